@@ -159,6 +159,7 @@ fn nothing_is_lost_whatever_happens_to_three_nodes() {
             cluster.suffer(left.swap_remove(next));
         }
         until_all_replicas_are_in_sync(&shared);
+        Workload::until_each_kind_commits(&shared);
         assert!(!shared.is_stopped(), "a client has failed");
         shared.stop();
         reader.join().expect("what it was shown")

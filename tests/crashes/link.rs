@@ -103,7 +103,7 @@ impl Shared {
         self.with_journal(|journal| journal.clone())
     }
 
-    fn with_journal<T>(&self, work: impl FnOnce(&mut Vec<Transaction>) -> T) -> T {
+    pub(crate) fn with_journal<T>(&self, work: impl FnOnce(&mut Vec<Transaction>) -> T) -> T {
         work(&mut self.journal.lock().unwrap_or_else(PoisonError::into_inner))
     }
 

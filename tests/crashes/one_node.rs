@@ -59,6 +59,7 @@ fn exactly_once_whenever_it_is_killed() {
         }
         broker.wait_until_it_listens();
         shared.wait_for_answers(500);
+        Workload::until_each_kind_commits(&shared);
         assert!(!shared.is_stopped(), "a client has failed");
     });
 

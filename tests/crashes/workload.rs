@@ -87,6 +87,23 @@ impl Workload {
         }
     }
 
+    /// Returns when a client of each kind has committed records in a transaction that begins from now on, or when a client
+    /// has failed. No number of requests promises that: a group waits a whole session for a member that has gone.
+    pub(crate) fn until_each_kind_commits(shared: &Shared) {
+        let begun = shared.with_journal(|journal| journal.len());
+        for name in ["producer-0", "producer-1", "classic-0", "consumer-0"] {
+            let is_done = |it: &check::Transaction| {
+                it.outcome == Outcome::Committed
+                    && it.name.starts_with(name)
+                    && !it.records.is_empty()
+            };
+            wait(&format!("{name} commits"), || {
+                shared.is_stopped()
+                    || shared.with_journal(|journal| journal[begun..].iter().any(is_done))
+            });
+        }
+    }
+
     /// The partitions that clients write to, and those in which coordinators keep what they know.
     pub(crate) fn places(&self) -> Vec<Place> {
         let outputs = self
@@ -111,18 +128,6 @@ impl Workload {
             "{run}: committed, unknown, abandoned: {counts:?}; {} requests",
             shared.request_count()
         );
-        // Everybody has come to something.
-        for name in ["producer-0", "producer-1", "classic-0", "consumer-0"] {
-            let is_done = |it: &&check::Transaction| {
-                it.outcome == Outcome::Committed
-                    && it.name.starts_with(name)
-                    && !it.records.is_empty()
-            };
-            assert!(
-                journal.iter().any(|it| is_done(&it)),
-                "{name} has committed nothing"
-            );
-        }
         let faults = check::faults(&journal, &self.chains, world);
         faults.iter().map(ToString::to_string).collect()
     }
