@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 };
 use replication::{
     peer::{self, Peer},
-    stream::Security,
+    stream::{Security, Stream},
 };
 use security::{
     sasl::{Mechanism, Secret, client::Login},
@@ -214,6 +214,57 @@ fn a_login_goes_through_an_encrypted_connection() {
         let entered = broker.runtime.block_on(connecting);
         assert_eq!(entered.is_ok(), enters, "{entered:?}");
     }
+}
+
+#[test]
+fn metrics_are_encrypted_and_ask_for_a_password_or_a_token() {
+    let broker = serve(&[
+        ("sordini.metrics.listener", "127.0.0.1:0"),
+        ("sordini.metrics.security.protocol", "SSL"),
+        ("sordini.metrics.basic.auth", "a:b"),
+        ("sordini.metrics.bearer.token", "geheim"),
+    ]);
+    let running = broker.running.as_ref().expect("it runs");
+    let address = running.metrics_address().expect("it is bound").to_string();
+    let security = Security {
+        tls: Some(Arc::new(client(&[]))),
+        login: None,
+    };
+    for (header, status) in [
+        ("Accept: */*", "401"),
+        ("Authorization: Bearer falsch", "401"),
+        ("Authorization: Bearer geheim", "200"),
+        ("Authorization: Basic YTpi", "200"),
+    ] {
+        let mut answer = *b"HTTP/1.1 ...";
+        let scraped = broker.runtime.block_on(async {
+            let mut stream = Stream::connect(&address, &security).await?;
+            let request = format!("GET /metrics HTTP/1.1\r\n{header}\r\n\r\n");
+            stream.send(request.as_bytes()).await?;
+            tokio::io::AsyncReadExt::read_exact(&mut stream, &mut answer).await
+        });
+        scraped.expect("an answer");
+        assert!(answer.ends_with(status.as_bytes()), "{header}");
+    }
+}
+
+#[test]
+fn nodes_tell_of_an_expired_certificate() {
+    let text = |name| fs::read_to_string(store(name)).expect("it is there");
+    let mut cluster = Nodes::new();
+    let [clients, controllers] = cluster.addresses(1);
+    cluster.start_but(
+        1,
+        &[
+            &format!(
+                "listeners=PLAINTEXT://{clients},SSL://127.0.0.1:0,CONTROLLER://{controllers}"
+            ),
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT",
+            &format!("ssl.keystore.key={}", text("expired.key")),
+            &format!("ssl.keystore.certificate.chain={}", text("expired.pem")),
+        ],
+    );
+    cluster.until_told(&[1], "certificate has expired");
 }
 
 /// A broker with a listener SSL, and one that asks for certificates.

@@ -2,6 +2,7 @@
 
 use std::{fs, io::Write, path::PathBuf};
 
+use proptest::{collection, prelude::*, sample};
 use rustls::{ClientConnection, ConnectionCommon, ServerConnection, SideData};
 use security::tls::{Client, Error, Server, Settings, server_name};
 
@@ -88,6 +89,53 @@ fn clients_are_who_their_certificates_say() {
     for name in ["", "unknown", "server-only", "forged"] {
         let refused = shake(&server, &client("ca.pem", name, "localhost"));
         assert!(refused.is_err(), "{name} is {refused:?}");
+    }
+}
+
+/// `deep`, `too-deep` and `forged-1` are of version 1, which rustls does not read.
+#[test]
+fn a_chain_counts_as_far_as_each_of_its_certificates_may_issue_the_next() {
+    // (who is trusted, the client's certificate, is it accepted?)
+    let cases = [
+        ("root.pem", "deep", true),
+        ("root.pem", "many-names", true),
+        ("root.pem", "too-deep", false),
+        ("root.pem", "forged-1", false),
+        ("root.pem", "expired", false),
+        ("deep.pem", "deep", true),
+        ("deep.pem", "forged-1", false),
+        ("ca.pem", "deep", false),
+    ];
+    let outcomes = cases.map(|(trusted, name, _)| {
+        let mut own = of_server("server", "required");
+        own.insert(0, ("ssl.truststore.location", path(trusted)));
+        let server = Server::open(settings(&own).unwrap()).unwrap();
+        let outcome = shake(&server, &client("ca.pem", name, "localhost"));
+        (trusted, name, outcome.is_ok())
+    });
+    assert_eq!(outcomes, cases);
+}
+
+proptest! {
+    #[test]
+    fn a_store_with_changed_bytes_is_read_or_refused_by_its_key(
+        store in sample::select(vec!["keytool.jks", "trust.jks", "openssl.p12", "server-all.pem"]),
+        password in sample::select(vec!["", "changeit"]),
+        changes in collection::vec(any::<(sample::Index, u8)>(), 1..4),
+    ) {
+        let mut bytes = fs::read(path(store)).unwrap();
+        for (at, byte) in changes {
+            *at.get_mut(&mut bytes) = byte;
+        }
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, bytes).unwrap();
+        for kind in ["ssl.keystore", "ssl.truststore"] {
+            let keys = ["location", "password"].map(|key| format!("{kind}.{key}"));
+            let own = [(&*keys[0], file.path().display().to_string()), (&keys[1], password.to_owned())];
+            if let Err(refused) = settings(&own).and_then(Client::open) {
+                prop_assert!(refused.to_string().starts_with("ssl."), "{refused}");
+            }
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use x509_cert::{
         Decode, Encode, SliceReader, Tag, Tagged,
         asn1::{AnyRef, ObjectIdentifier},
     },
-    ext::pkix::{BasicConstraints, ExtendedKeyUsage, SubjectAltName, name::GeneralName},
+    ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAltName, name::GeneralName},
 };
 
 const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
@@ -83,11 +83,28 @@ impl<'a> Certificate<'a> {
         )
     }
 
-    /// May it issue others? Version 1 has no way to say so; Java takes those that it is told to trust.
+    /// May it issue others, if it is trusted? Version 1 has no way to say so. Such a certificate is an authority only if it is its
+    /// own issuer: all others belong to clients.
     pub(super) fn is_authority(&self) -> bool {
         let tbs = self.parsed.tbs_certificate();
-        let constraints = tbs.get_extension::<BasicConstraints>();
-        tbs.version() != Version::V3 || matches!(constraints, Ok(Some((_, it))) if it.ca)
+        match tbs.version() {
+            Version::V3 => self.constraints().is_some_and(|it| it.ca),
+            _ => tbs.issuer() == tbs.subject(),
+        }
+    }
+
+    /// May it stand in the middle of a chain, with so many other authorities below it? RFC 5280, 6.1.4.
+    pub(super) fn is_intermediate(&self, below: usize) -> bool {
+        let usage = self.parsed.tbs_certificate().get_extension::<KeyUsage>();
+        usage.is_ok_and(|usage| usage.is_none_or(|(_, it)| it.key_cert_sign()))
+            && self.constraints().is_some_and(|it| {
+                it.ca && it.path_len_constraint.is_none_or(|max| below <= max.into())
+            })
+    }
+
+    fn constraints(&self) -> Option<BasicConstraints> {
+        let (_, constraints) = self.parsed.tbs_certificate().get_extension().ok()??;
+        Some(constraints)
     }
 
     pub(super) fn is_for(&self, purpose: Purpose) -> bool {

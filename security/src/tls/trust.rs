@@ -23,6 +23,9 @@ use rustls::{
 
 use super::certificate::{Certificate, Purpose};
 
+/// As in rustls. Each costs the check of a signature.
+const INTERMEDIATES_MAX: usize = 6;
+
 /// The certificates of a trust store.
 pub(super) struct Trust {
     certificates: Vec<CertificateDer<'static>>,
@@ -62,6 +65,7 @@ impl Trust {
         &self,
         decided: Result<(), Error>,
         leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
         purpose: Purpose,
     ) -> Result<(), Error> {
@@ -83,20 +87,44 @@ impl Trust {
             refusal,
             Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::BadEncoding)
         );
-        let (begin, end) = certificate.validity();
-        if !may_be_taken || !(begin..=end).contains(&now.as_secs()) || certificate.demands_more() {
-            return Err(refusal);
-        }
-        let is_issuer = |der: &CertificateDer<'_>| {
-            Certificate::read(der).is_ok_and(|it| {
-                it.is_authority()
-                    && !it.limits_names()
-                    && certificate.is_issued_by(&it, self.algorithms.all)
-            })
-        };
-        match self.certificates.iter().any(is_issuer) {
+        match may_be_taken && self.leads_to_store(certificate, intermediates, now, purpose) {
             true => Ok(()),
             false => Err(refusal),
+        }
+    }
+
+    /// Follows a chain in the order in which the peer has sent it, up to an authority of the store. Limits on names are not
+    /// evaluated here, so an authority that has some vouches for nobody.
+    fn leads_to_store<'a>(
+        &self,
+        mut certificate: Certificate<'a>,
+        intermediates: &'a [CertificateDer<'_>],
+        now: UnixTime,
+        purpose: Purpose,
+    ) -> bool {
+        let mut intermediates = intermediates.iter().take(INTERMEDIATES_MAX).enumerate();
+        loop {
+            let (begin, end) = certificate.validity();
+            if !(begin..=end).contains(&now.as_secs()) || certificate.demands_more() {
+                return false;
+            }
+            let is_issuer = |it: &Certificate<'_>| {
+                !it.limits_names() && certificate.is_issued_by(it, self.algorithms.all)
+            };
+            let mut trusted = self
+                .certificates
+                .iter()
+                .flat_map(|der| Certificate::read(der));
+            if trusted.any(|it| it.is_authority() && is_issuer(&it)) {
+                return true;
+            }
+            let Some((below, next)) = intermediates.next() else {
+                return false;
+            };
+            certificate = match Certificate::read(next) {
+                Ok(it) if it.is_intermediate(below) && it.is_for(purpose) && is_issuer(&it) => it,
+                _ => return false,
+            };
         }
     }
 
@@ -194,7 +222,7 @@ impl ClientCertVerifier for Clients {
                 .map(|_| ()),
         };
         self.trust
-            .decide(decided, end_entity, now, Purpose::Client)?;
+            .decide(decided, end_entity, intermediates, now, Purpose::Client)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -248,7 +276,7 @@ impl ServerCertVerifier for Servers {
             )
         });
         self.trust
-            .decide(decided, end_entity, now, Purpose::Server)?;
+            .decide(decided, end_entity, intermediates, now, Purpose::Server)?;
         if self.checks_hosts {
             Certificate::read(end_entity)?.check_host(server_name)?;
         }
