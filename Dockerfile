@@ -15,9 +15,10 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 
 FROM debian:bookworm-slim
 
-# Some health checks use nc to see whether the port is open. The apache/kafka image has it.
+# Some health checks use nc to see whether the port is open. The apache/kafka image has it. The public authorities vouch for
+# identity providers that publish their keys by HTTPS.
 RUN apt-get update \
- && apt-get install --yes --no-install-recommends netcat-openbsd libgssapi-krb5-2 \
+ && apt-get install --yes --no-install-recommends ca-certificates netcat-openbsd libgssapi-krb5-2 \
  && rm -rf /var/lib/apt/lists/*
 
 # The user has the id 1000 as in the apache/kafka image, so each image can read the other's volumes.
