@@ -18,6 +18,7 @@ use kafka_protocol::messages::{
     ExpireDelegationTokenRequest, FindCoordinatorRequest, InitProducerIdRequest, ListGroupsRequest,
     MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
     alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
+    describe_delegation_token_request::DescribeDelegationTokenOwner,
     describe_user_scram_credentials_request::UserName,
     metadata_request::MetadataRequestTopic,
 };
@@ -494,6 +495,25 @@ fn a_delegation_token_is_a_password_that_its_owner_can_end() {
     assert_eq!(alice.call(2, &ended).error_code, 0);
     assert_eq!(alice.call(2, &ended).error_code, TOKEN_NOT_FOUND);
     assert!(log_in(&mut client(&broker), &by_token(Hash::Sha256)).is_err());
+}
+
+#[test]
+fn a_token_is_listed_among_those_of_its_owner_and_of_its_requester() {
+    let broker = start(&[("delegation.token.secret.key", "secret")]);
+    let mut alice = client(&broker);
+    log_in(&mut alice, &login("PLAIN", "alice", "geheim")).expect("a login");
+    let for_bob = CreateDelegationTokenRequest::default()
+        .with_owner_principal_type(Some("User".into()))
+        .with_owner_principal_name(Some("bob".into()));
+    assert_eq!(alice.call(3, &for_bob).error_code, 0);
+    let counts = ["alice", "bob", "carol"].map(|name| {
+        let owner = DescribeDelegationTokenOwner::default()
+            .with_principal_type("User".into())
+            .with_principal_name(name.into());
+        let request = DescribeDelegationTokenRequest::default().with_owners(Some(vec![owner]));
+        alice.call(3, &request).tokens.len()
+    });
+    assert_eq!(counts, [1, 1, 0]);
 }
 
 #[test]

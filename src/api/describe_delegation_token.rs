@@ -1,4 +1,4 @@
-//! DescribeDelegationToken (key 41), v1-v3: the tokens that the client owns, may renew, or has the right to see.
+//! DescribeDelegationToken (key 41), v1-v3: the tokens that the client owns, has asked for, may renew, or has the right to see.
 //!
 //! Versions: v3 who has asked for each token (KIP-373).
 
@@ -37,15 +37,20 @@ pub(crate) fn handle(
         .filter(|token| {
             owners
                 .as_ref()
-                .is_none_or(|owners| owners.contains(&token.owner))
+                .is_none_or(|owners| owners.iter().any(|owner| is_of(token, owner)))
         })
         .filter(|token| is_seen(ctx, token))
         .map(|token| row(ctx, &tokens, token));
     DescribeDelegationTokenResponse::default().with_tokens(described.collect())
 }
 
+/// In Apache Kafka a token's requester sees it, and may not renew it.
+fn is_of(token: &DelegationTokenRecord, principal: &str) -> bool {
+    is_owner_or_renewer(token, principal) || token.requester == principal
+}
+
 fn is_seen(ctx: &Context, token: &DelegationTokenRecord) -> bool {
-    is_owner_or_renewer(token, ctx.principal.as_str())
+    is_of(token, ctx.principal.as_str())
         || ctx.rights.sees_token(&token.token_id)
         || Principal::parse(&token.owner)
             .is_some_and(|owner| ctx.rights.may_of_user(Operation::DESCRIBE_TOKENS, &owner))
