@@ -301,7 +301,7 @@ impl fmt::Display for Line<'_> {
             f,
             "Principal = {} is {outcome} operation = {} from host = {} on resource = {}:LITERAL:{} for request = {:?} with \
              resourceRefCount = 1 based on rule {}",
-            self.asked.principal,
+            self.asked.principal.as_str().replace(char::is_control, " "),
             self.operation,
             self.asked.host,
             self.kind.word(),

@@ -248,6 +248,39 @@ fn a_large_frame_before_a_login_is_refused_by_its_length_alone() {
     assert!(client.is_closed());
 }
 
+/// Its answer would be sixty times as large, and wait in memory for a client that does not read it.
+#[test]
+fn only_a_login_itself_may_be_large_before_a_login() {
+    let broker = start(&[]);
+    let mut client = client(&broker);
+    assert_eq!(client.call(1, &handshake("PLAIN")).error_code, 0);
+    let keys = vec!["".into(); 10_000];
+    client.send(
+        4,
+        &FindCoordinatorRequest::default().with_coordinator_keys(keys),
+    );
+    assert!(client.is_closed());
+}
+
+#[test]
+fn the_salt_of_a_token_does_not_tell_whether_a_user_has_its_name() {
+    let broker = start(&[]);
+    let alice = vec![set_password(Hash::Sha256, "alice", "geheim")];
+    let request = AlterUserScramCredentialsRequest::default().with_upsertions(alice);
+    broker.client().call(0, &request);
+    let salt = |user: &str, extension: &str| {
+        let mut client = client(&broker);
+        client.call(1, &handshake("SCRAM-SHA-256"));
+        let first = format!("n,,n={user},r=nonce{extension}");
+        let answer = authenticate(&mut client, first.into()).auth_bytes;
+        let answer = String::from_utf8_lossy(&answer);
+        answer.split_once(",s=").expect("a salt").1.to_owned()
+    };
+    for user in ["alice", "nobody"] {
+        assert_ne!(salt(user, ""), salt(user, ",tokenauth=true"), "{user}");
+    }
+}
+
 /// The test would wait for an hour if the one held up the other.
 #[test]
 fn a_refused_client_waits_for_its_answer_and_others_do_not() {

@@ -29,6 +29,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::{
+    ApiKey,
     error::ErrorCode,
     messages::ApiVersionsRequest,
     request::{self, Body, Header, Request},
@@ -47,10 +48,14 @@ use crate::config::Sasl;
 /// The room that is made before each read.
 const READ_SIZE: usize = 4 << 10;
 
+/// The largest request before a login, other than its own messages. Decoded and answered, a request can take hundreds of times
+/// its size.
+const REQUEST_MAX: usize = 4 << 10;
+
 /// What a login needs to know of the node.
 pub(super) struct Entrance<'a> {
     pub(super) sasl: &'a Sasl,
-    /// How long a client may be silent.
+    /// How long the whole login may take.
     pub(super) patience: Duration,
     /// Answers ApiVersions; `None` closes the connection.
     pub(super) versions: &'a (dyn Fn(&Header, ApiVersionsRequest) -> Option<Bytes> + Sync),
@@ -83,6 +88,11 @@ pub(super) struct Entered {
 
 /// Talks to a client until it has logged in.
 pub(super) async fn log_in(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Entered, Ended> {
+    let in_time = tokio::time::timeout(entrance.patience, converse(stream, entrance)).await;
+    in_time.map_err(|_| Ended::Protocol("the client has not logged in in time".to_owned()))?
+}
+
+async fn converse(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Entered, Ended> {
     let mut exchange = Exchange::Handshake;
     let mut software = Software::default();
     let mut knows_versions = false;
@@ -198,42 +208,38 @@ async fn bare(
 
 async fn next_request(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Request, Ended> {
     let frame = frame(stream, entrance).await?;
+    let is_login = frame.starts_with(&(ApiKey::SaslAuthenticate as i16).to_be_bytes());
+    if REQUEST_MAX < frame.len() && !is_login {
+        return Err(misplaced("a large request"));
+    }
     request::decode(frame).map_err(|err| Ended::Protocol(err.to_string()))
 }
 
 /// Reads one frame and nothing after it, which belongs to whoever serves the connection later.
 async fn frame(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Bytes, Ended> {
-    let read = async {
-        let mut size = [0; 4];
-        match stream.read_exact(&mut size).await {
-            Err(err) if err.kind() == io::ErrorKind::UnexpectedEof => {
-                return Err(Ended::Gone(None));
-            }
-            read => read?,
-        };
-        let (size, max) = (u32::from_be_bytes(size) as usize, entrance.sasl.message_max);
-        if max < size {
-            return Err(Ended::Protocol(format!(
-                "a frame of {size} bytes came before a login, and {max} are allowed (sasl.server.max.receive.size)"
-            )));
+    let mut size = [0; 4];
+    match stream.read_exact(&mut size).await {
+        Err(err) if err.kind() == io::ErrorKind::UnexpectedEof => {
+            return Err(Ended::Gone(None));
         }
-        let mut frame = BytesMut::new();
-        while frame.len() < size {
-            let missing = size - frame.len();
-            frame.reserve(missing.min(READ_SIZE));
-            let mut part = (&mut *stream).take(missing as u64);
-            if part.read_buf(&mut frame).await? == 0 {
-                return Err(Ended::Gone(None));
-            }
-        }
-        Ok(frame.freeze())
+        read => read?,
     };
-    match tokio::time::timeout(entrance.patience, read).await {
-        Ok(frame) => frame,
-        Err(_) => Err(Ended::Protocol(
-            "the client has not logged in in time".to_owned(),
-        )),
+    let (size, max) = (u32::from_be_bytes(size) as usize, entrance.sasl.message_max);
+    if max < size {
+        return Err(Ended::Protocol(format!(
+            "a frame of {size} bytes came before a login, and {max} are allowed (sasl.server.max.receive.size)"
+        )));
     }
+    let mut frame = BytesMut::new();
+    while frame.len() < size {
+        let missing = size - frame.len();
+        frame.reserve(missing.min(READ_SIZE));
+        let mut part = (&mut *stream).take(missing as u64);
+        if part.read_buf(&mut frame).await? == 0 {
+            return Err(Ended::Gone(None));
+        }
+    }
+    Ok(frame.freeze())
 }
 
 async fn refuse(

@@ -241,7 +241,8 @@ impl Connection {
         }
         let encoded = response::encode(header, &answer);
         let encoded = encoded.map_err(|err| Fault::Protocol(err.to_string()))?;
-        self.stream.send(&encoded).await?;
+        let sent = tokio::time::timeout(self.idle_max, self.stream.send(&encoded));
+        sent.await.map_err(|_| Fault::Idle)??;
         match refused {
             None => Ok(()),
             Some(reason) => Err(Fault::Protocol(format!("a new login is refused: {reason}"))),

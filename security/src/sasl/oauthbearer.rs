@@ -15,7 +15,7 @@ pub use signed::{Keys, KeysError, NotAccepted, Signed};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD_INDIFFERENT as BASE64};
 use serde_json::{Map, Value, json};
 
-use super::{Refused, jaas};
+use super::{Refused, jaas, shown};
 
 /// What a client sends when it has read why its token is refused.
 pub const ACKNOWLEDGED: &[u8] = b"\x01";
@@ -114,11 +114,14 @@ impl Message {
         if self.authzid.is_empty() || self.authzid == claims.user {
             return Ok(());
         }
-        Err(Refused::telling(&format!(
-            "Authentication failed: Client requested an authorization id ({}) that is different from the token's principal \
-             name ({})",
-            self.authzid, claims.user
-        )))
+        let (asked, user) = (&self.authzid, &claims.user);
+        Err(Refused {
+            told: Some(format!(
+                "Authentication failed: Client requested an authorization id ({asked}) that is different from the token's \
+                 principal name ({user})"
+            )),
+            reason: format!("user {} wants to act as {}", shown(user), shown(asked)),
+        })
     }
 }
 
@@ -309,6 +312,9 @@ mod tests {
         };
         assert!(message.check_user(&claims("alice")).is_ok());
         assert!(message.check_user(&claims("bob")).is_err());
+        let refused = message.check_user(&claims(&"line\n".repeat(1000)));
+        let logged = refused.expect_err("another user").reason;
+        assert!(!logged.contains('\n') && logged.len() < 300, "{logged}");
         assert_eq!(
             Message::parse(&Message::new("abc").to_bytes()),
             Ok(Message::new("abc"))

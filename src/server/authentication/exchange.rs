@@ -210,6 +210,8 @@ impl Exchange {
                 };
                 let (identity, credential) = match known {
                     Some((identity, credential)) => (Some(identity), credential),
+                    // Salted as tokens are. The salt of a user who does not exist would tell that there is none.
+                    None if first.by_token => (None, Credential::decoy(hash, &first.user, None)),
                     None => (None, accounts.decoy(hash, &first.user)),
                 };
                 let nonce = scram::new_nonce();
