@@ -20,16 +20,7 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    let changes = req.resources.iter().map(|resource| Change {
-        kind: resource.resource_type,
-        name: &resource.resource_name,
-        configs: resource
-            .configs
-            .iter()
-            .map(|config| (&*config.name, Value::Given(config.value.as_deref())))
-            .collect(),
-        wanted: Ok(wanted(resource)),
-    });
+    let changes = req.resources.iter().map(change);
     // Levels of loggers can only be altered one by one. Here they are not even a resource.
     let no_loggers = |_| invalid(&format!("Unknown resource type {BROKER_LOGGER}"));
     let (accepted, outcomes) = config_resource::check(broker, ctx, changes, no_loggers);
@@ -54,6 +45,19 @@ pub(crate) async fn handle(
         }
     });
     AlterConfigsResponse::default().with_responses(responses.collect())
+}
+
+pub(crate) fn change(resource: &AlterConfigsResource) -> Change<'_, Vec<(String, Option<String>)>> {
+    Change {
+        kind: resource.resource_type,
+        name: &resource.resource_name,
+        configs: resource
+            .configs
+            .iter()
+            .map(|config| (&*config.name, Value::Given(config.value.as_deref())))
+            .collect(),
+        wanted: Ok(wanted(resource)),
+    }
 }
 
 fn wanted(resource: &AlterConfigsResource) -> Vec<(String, Option<String>)> {

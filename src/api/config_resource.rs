@@ -66,8 +66,6 @@ pub(crate) fn check<'a, T>(
     for change in &changes {
         *counts.entry(change.identity()).or_default() += 1;
     }
-    // Clients ask a broker for its own configs. Controllers decide for all brokers.
-    let node_id = (ctx.role == Role::Broker).then(|| broker.node_id());
     let mut accepted = Vec::new();
     let mut outcomes = Vec::new();
     for (index, change) in changes.into_iter().enumerate() {
@@ -81,14 +79,7 @@ pub(crate) fn check<'a, T>(
         let outcome = match change.kind {
             BROKER_LOGGER => Some(checked.and_then(|()| alter_loggers(index))),
             _ => {
-                let resource = checked.and_then(|()| change.resource(node_id));
-                let resource = resource.and_then(|resource| {
-                    // Controllers decide for all brokers, and do not have their files.
-                    if ctx.role == Role::Broker && resource.kind == ResourceKind::Broker {
-                        change.check_listeners(broker)?;
-                    }
-                    Ok(resource)
-                });
+                let resource = checked.and_then(|()| change.judge(broker, ctx));
                 match change.wanted.and_then(|wanted| Ok((resource?, wanted))) {
                     Ok(change) => {
                         accepted.push(change);
@@ -191,9 +182,28 @@ impl<'a, T> Change<'a, T> {
         Ok(())
     }
 
+    /// Does the broker refuse this change of its own configs? It must not be passed on then: a controller would accept it.
+    pub(crate) fn is_refused_here(&self, broker: &Broker, ctx: &Context) -> bool {
+        self.kind == BROKER
+            && ctx.rights.has_cluster(Operation::ALTER_CONFIGS)
+            && self.judge(broker, ctx).is_err()
+    }
+
+    /// Clients ask a broker for its own configs. Controllers decide for all brokers, and do not have their files.
+    fn judge(&self, broker: &Broker, ctx: &Context) -> Result<Resource, Refusal> {
+        let node_id = (ctx.role == Role::Broker).then(|| broker.node_id());
+        let resource = self.resource(node_id)?;
+        if node_id.is_some() && resource.kind == ResourceKind::Broker {
+            self.check_listeners(broker)?;
+        }
+        Ok(resource)
+    }
+
     /// Refuses listeners and stores of certificates that this broker cannot have.
     fn check_listeners(&self, broker: &Broker) -> Result<(), Refusal> {
-        let is_of_listener = |(name, _): &(&str, Value<'_>)| name.starts_with("listener");
+        let is_of_listener = |(name, _): &(&str, Value<'_>)| {
+            name.starts_with("listener") || name.starts_with("ssl.")
+        };
         if self.name.is_empty() || !self.configs.iter().any(is_of_listener) {
             return Ok(());
         }
@@ -203,7 +213,7 @@ impl<'a, T> Change<'a, T> {
                 Value::Given(value) => (*name, *value),
                 Value::None => (*name, None),
                 // What comes out is known only where it is decided.
-                Value::Part(_) => return Ok(()),
+                Value::Part(_) => continue,
             });
         }
         // Reading files takes a while, and others are served meanwhile.

@@ -61,7 +61,7 @@ pub(crate) async fn handle(
     IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
 }
 
-fn change(resource: &AlterConfigsResource) -> Change<'_, Vec<Operation>> {
+pub(crate) fn change(resource: &AlterConfigsResource) -> Change<'_, Vec<Operation>> {
     Change {
         kind: resource.resource_type,
         name: &resource.resource_name,

@@ -10,7 +10,7 @@ use super::{
     Config, Error,
     dynamic::{Ignored, Layer},
     key::{Key, Update, Value},
-    open_listeners::JUDGED_BY_THE_BROKER,
+    open_listeners::{CHANGEABLE, JUDGED_BY_THE_BROKER},
     table,
 };
 
@@ -174,8 +174,7 @@ impl Config {
         let (_, ignored) = self.following(existing, &BTreeMap::new());
         let proposed = &without(Layer::AllBrokers, &ignored, proposed, existing);
         check_update(proposed)?;
-        let is_own =
-            |name: &&str| table::broker(name).is_some_and(|key| key.update == Update::PerBroker);
+        let is_own = |name: &&str| is_per_broker(name);
         let own: Vec<&str> = proposed.keys().map(String::as_str).filter(is_own).collect();
         if !own.is_empty() {
             return request(format!(
@@ -333,6 +332,12 @@ fn check_update(proposed: &BTreeMap<String, String>) -> Result<(), Refused> {
         }
     }
     Ok(())
+}
+
+/// Such a key cannot be set for all brokers at once. Of a listener's keys only its limits can.
+pub(super) fn is_per_broker(name: &str) -> bool {
+    table::broker(name).is_some_and(|key| key.update == Update::PerBroker)
+        || table::of_listener(name).is_some_and(|key| !CHANGEABLE.contains(&key.name))
 }
 
 /// These can be set while a broker runs, whatever the values.

@@ -9,7 +9,6 @@ use std::{collections::BTreeMap, fmt};
 use super::{
     Config, Error,
     check::{self, Refused},
-    key::Update,
     open_listeners::JUDGED_BY_THE_BROKER,
     table,
 };
@@ -136,12 +135,7 @@ impl Config {
 
 /// Why a key is no dynamic one on this layer, whatever its value.
 fn never(layer: Layer, key: &str) -> Option<String> {
-    let update = table::broker(key).map(|key| key.update);
-    let is_allowed = match layer {
-        Layer::AllBrokers => update != Some(Update::PerBroker),
-        Layer::ThisBroker => true,
-    };
-    if !is_allowed {
+    if layer == Layer::AllBrokers && check::is_per_broker(key) {
         return Some("it can only be set for one broker".to_owned());
     }
     match check::check_names([key]) {

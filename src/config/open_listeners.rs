@@ -13,7 +13,7 @@ use super::{
 };
 
 /// What can be set for an open listener, besides stores of certificates.
-const CHANGEABLE: [&str; 3] = [
+pub(super) const CHANGEABLE: [&str; 3] = [
     "max.connection.creation.rate",
     "max.connections",
     "num.network.threads",

@@ -47,7 +47,6 @@ use super::{
     voters,
 };
 use crate::{
-    api::tokens,
     broker::Broker,
     clock,
     metrics::Served,
@@ -457,7 +456,8 @@ impl Connection {
         }
         let answer = match passed_on {
             Some(frame)
-                if dispatch::is_for_controllers(&request) && !tokens::is_refused(&ctx, api_key) =>
+                if dispatch::is_for_controllers(&request)
+                    && !dispatch::is_refused_here(&self.broker, &ctx, &request) =>
             {
                 dispatch::ask_controllers(&self.broker, ctx, request, frame)
             }

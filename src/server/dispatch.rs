@@ -233,6 +233,24 @@ pub(crate) fn is_for_controllers(request: &Request) -> bool {
     }
 }
 
+/// Does this broker refuse what [`is_for_controllers`], for a reason that controllers cannot see?
+pub(super) fn is_refused_here(broker: &Broker, ctx: &Context, request: &Request) -> bool {
+    match &request.body {
+        Body::Codec(Req::AlterConfigs(req)) => {
+            let mut changes = req.resources.iter().map(api::alter_configs::change);
+            changes.any(|change| change.is_refused_here(broker, ctx))
+        }
+        Body::Codec(Req::IncrementalAlterConfigs(req)) => {
+            let mut changes = req
+                .resources
+                .iter()
+                .map(api::incremental_alter_configs::change);
+            changes.any(|change| change.is_refused_here(broker, ctx))
+        }
+        _ => api::tokens::is_refused(ctx, request.header.api_key),
+    }
+}
+
 /// How long another controller may take beyond the time of a request, which it keeps itself.
 const GRACE: Duration = Duration::from_secs(1);
 
