@@ -20,6 +20,7 @@ mod fetching;
 mod group;
 mod java_options;
 mod key;
+mod listener_limits;
 mod listeners;
 mod oauthbearer;
 mod open_listeners;
@@ -63,6 +64,8 @@ pub use tokens::DelegationTokens;
 pub use topic::{Compression, TopicConfig};
 pub use transaction::Transactions;
 
+use environment::FirstAccount;
+use listener_limits::ListenerLimits;
 use listeners::Network;
 use replication::cluster::ResourceKind;
 use security::{acl::authorizer::Authorizer, http::Allowed, sasl::client::Login};
@@ -122,6 +125,7 @@ pub struct Config {
     pub max_connections: usize,
     /// New connections a second; `None` for any number.
     pub max_connection_creation_rate: Option<i32>,
+    listener_limits: BTreeMap<String, ListenerLimits>,
     pub max_connections_per_ip: usize,
     /// Address or host name, as written, and its own limit.
     pub max_connections_per_ip_overrides: BTreeMap<String, usize>,
@@ -259,6 +263,7 @@ impl Config {
             .listeners
             .iter()
             .chain(&network.controller_listeners);
+        let listener_limits = listener_limits::read(&mut read, served.clone());
         let sasl = sasl::read(&mut read, &settings, served);
         let (inter_broker_login, controller_login) = logins(&mut read, &settings, &network);
         let metrics = match read.text("sordini.metrics.security.protocol").as_str() {
@@ -312,6 +317,7 @@ impl Config {
             max_connections: read.size("max.connections"),
             max_connection_creation_rate: Some(read.int("max.connection.creation.rate"))
                 .filter(|rate| *rate < i32::MAX),
+            listener_limits,
             max_connections_per_ip: read.size("max.connections.per.ip"),
             max_connections_per_ip_overrides: max_connections_per_ip_overrides(&mut read),
             socket_request_max_bytes: read.size("socket.request.max.bytes"),

@@ -243,9 +243,14 @@ impl Quotas {
 
     /// Counts a new connection from anywhere. Returns how long to accept no other, by `limit` connections a second.
     pub(crate) fn accept(&self, limit: f64) -> Duration {
+        self.accept_at(&mut lock(&self.accepted), limit)
+    }
+
+    /// The same for one listener, whose connections `rate` counts.
+    pub(crate) fn accept_at(&self, rate: &mut Rate, limit: f64) -> Duration {
         let (window, now) = (self.windows.clients, clock::steady_now());
         let longest_ms = SHORT_WAIT_SPANS * window.span_ms;
-        let waits_ms = lock(&self.accepted).record(1.0, limit, now, window);
+        let waits_ms = rate.record(1.0, limit, now, window);
         milliseconds(waits_ms.min(longest_ms))
     }
 

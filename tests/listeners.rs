@@ -9,7 +9,8 @@ use std::{
 
 use common::{Client, TestBroker};
 use kafka_protocol::messages::{
-    IncrementalAlterConfigsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+    ApiVersionsRequest, IncrementalAlterConfigsRequest, MetadataRequest, SaslAuthenticateRequest,
+    SaslHandshakeRequest,
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
 
@@ -168,7 +169,7 @@ fn what_is_in_use_is_not_changed() {
         ),
         (
             "listener.name.side.principal.builder.class",
-            "x",
+            "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
             "restart broker or create a new listener for update",
         ),
         (
@@ -208,4 +209,70 @@ fn a_broker_of_a_cluster_adds_a_listener_too() {
     let mut client = connect(&second, "NEW").expect("it is open");
     until(|| ports(&mut client).len() == 1);
     assert_eq!(ports(&mut first.client()).len(), 2);
+}
+
+#[test]
+fn a_broker_judges_its_listeners_before_it_asks_the_controller_of_another_node() {
+    let first = TestBroker::start_with_controller(&[]);
+    let second = first.join(&[]);
+    let mechanisms = [(
+        "listener.name.plaintext.sasl.enabled.mechanisms",
+        Some("PLAIN"),
+    )];
+    for (id, why) in [
+        ("2", "create a new listener"),
+        ("1", "Unexpected broker id"),
+    ] {
+        let refused = alter(&second, id, &mechanisms).expect_err(why);
+        assert!(refused.contains(why), "{refused}");
+    }
+}
+
+#[test]
+fn of_a_listener_only_limits_are_set_for_all_brokers() {
+    let broker = start();
+    for (key, value) in [
+        ("listener.name.side.ssl.client.auth", "none"),
+        ("listener.name.side.ssl.principal.mapping.rules", "DEFAULT"),
+    ] {
+        let refused = alter(&broker, "", &[(key, Some(value))]).expect_err(key);
+        assert!(refused.contains("broker id must be specified"), "{refused}");
+    }
+    alter(
+        &broker,
+        "",
+        &[("listener.name.side.max.connections", Some("5"))],
+    )
+    .expect("a limit");
+}
+
+fn is_served(client: &mut Client) -> bool {
+    client.try_call(0, &ApiVersionsRequest::default()).is_ok()
+}
+
+#[test]
+fn a_listener_has_a_limit_on_connections_of_its_own() {
+    let broker = start();
+    alter(
+        &broker,
+        "1",
+        &[("listener.name.side.max.connections", Some("1"))],
+    )
+    .expect("a limit");
+    let side = || connect(&broker, "SIDE").expect("it is open");
+    let mut first = side();
+    assert!(is_served(&mut first));
+    assert!(!is_served(&mut side()));
+    assert!(is_served(&mut broker.client()));
+    drop(first);
+    until(|| is_served(&mut side()));
+}
+
+#[test]
+fn clients_do_not_use_up_the_connections_of_controllers() {
+    let broker = TestBroker::start_with_controller(&[("max.connections", "1")]);
+    let mut first = broker.client();
+    assert!(is_served(&mut first));
+    assert!(!is_served(&mut broker.client()));
+    assert!(is_served(&mut broker.controller_client()));
 }

@@ -136,7 +136,7 @@ impl Listeners {
                 Ok((address, bound)) => {
                     self.open().insert(name.clone(), Open::at(address));
                     // Nobody takes it if the broker stops.
-                    let _ = self.bound.send(bound.secured(tls));
+                    let _ = self.bound.send(bound.secured(tls, config));
                     self.not_told();
                 }
                 Err(err) => error!(%listener, %err, "the listener cannot be opened"),

@@ -49,6 +49,7 @@ use super::{
 use crate::{
     broker::Broker,
     clock,
+    config::Sasl,
     metrics::Served,
     quotas::{Bill, Receipt},
     share::session::Member,
@@ -158,11 +159,8 @@ impl Connection {
         (self.stream, self.inbox)
     }
 
-    /// Has the client log in, where the listener asks for that. Returns whether the connection may be served.
-    pub(super) async fn has_logged_in(&mut self) -> bool {
-        let Some(sasl) = self.broker.config().sasl.get(&*self.listener).cloned() else {
-            return true;
-        };
+    /// Has the client log in. Returns whether the connection may be served.
+    pub(super) async fn has_logged_in(&mut self, sasl: Arc<Sasl>) -> bool {
         let (broker, peer) = (Arc::clone(&self.broker), self.peer);
         let context = self.context(ApiKey::ApiVersions, 0, None);
         let entrance = Entrance {

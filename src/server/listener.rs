@@ -9,7 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use security::tls;
+use security::{quotas::rate::Rate, tls};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -19,7 +19,11 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 use super::{Role, connection::Connection, door, voters};
-use crate::{broker::Broker, config::Sockets, metrics::Listener as Counts};
+use crate::{
+    broker::Broker,
+    config::{Config, Sasl, Sockets},
+    metrics::Listener as Counts,
+};
 
 /// How long to wait after the system had no descriptor or memory for a connection.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -34,6 +38,8 @@ pub(crate) struct Listener {
     socket: TcpListener,
     /// `None`: what is said there is not encrypted.
     tls: Option<Arc<tls::Server>>,
+    /// `None`: nobody logs in. It is kept here because the configuration forgets a removed listener before that is closed.
+    sasl: Option<Arc<Sasl>>,
 }
 
 impl Listener {
@@ -62,6 +68,7 @@ impl Listener {
                         role,
                         socket,
                         tls: None,
+                        sasl: None,
                     });
                 }
                 Err(err) => failed = err,
@@ -70,9 +77,10 @@ impl Listener {
         Err(failed)
     }
 
-    /// The same, with encryption if there is to be any.
-    pub(crate) fn secured(self, tls: Option<Arc<tls::Server>>) -> Self {
-        Self { tls, ..self }
+    /// The same, with the encryption and the login that it is to have.
+    pub(crate) fn secured(self, tls: Option<Arc<tls::Server>>, config: &Config) -> Self {
+        let sasl = config.sasl.get(&*self.name).cloned();
+        Self { tls, sasl, ..self }
     }
 
     pub(super) fn tls(&self) -> Option<Arc<tls::Server>> {
@@ -99,6 +107,7 @@ impl Listener {
         let counts = broker.metrics().listener(&self.name);
         let stopping = broker.stopping();
         tokio::pin!(stopping);
+        let mut rate = Rate::default();
         loop {
             let (socket, peer) = tokio::select! {
                 accepted = self.accepted() => accepted,
@@ -108,7 +117,7 @@ impl Listener {
             // A socket that takes both kinds of address shows IPv4 ones as IPv6 ones, which nobody
             // writes into a configuration or recognises in a list of members.
             let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-            let pause = self.pause(&broker);
+            let pause = self.pause(&broker, &mut rate);
             if !pause.is_zero() {
                 tokio::select! {
                     () = tokio::time::sleep(pause) => (),
@@ -124,16 +133,22 @@ impl Listener {
         drop(is_over);
     }
 
-    /// For how long the newest connection and all others have to wait (`max.connection.creation.rate`). Brokers that have a
-    /// listener of their own do not wait for clients.
-    fn pause(&self, broker: &Broker) -> Duration {
-        let config = broker.config();
-        let is_of_brokers =
-            1 < config.listeners.len() && *self.name == *config.inter_broker_listener_name;
-        match config.max_connection_creation_rate {
-            Some(limit) if !is_of_brokers => broker.quotas().accept(limit.into()),
-            _ => Duration::ZERO,
-        }
+    /// For how long the newest connection and all others have to wait (`max.connection.creation.rate`). `rate` counts those of
+    /// this listener.
+    fn pause(&self, broker: &Broker, rate: &mut Rate) -> Duration {
+        let (config, quotas) = (broker.config(), broker.quotas());
+        let of_all = config.max_connection_creation_rate;
+        let of_all = of_all.filter(|_| !self.is_for_nodes(&config));
+        let own = config.limits_of(&self.name).max_connection_creation_rate;
+        let for_all = of_all.map(|limit| quotas.accept(limit.into()));
+        let for_own = own.map(|limit| quotas.accept_at(rate, limit.into()));
+        for_all.max(for_own).unwrap_or_default()
+    }
+
+    /// Nodes that have a listener of their own are not held to the limits that clients use up (KIP-402, KIP-612).
+    fn is_for_nodes(&self, config: &Config) -> bool {
+        self.role == Role::Controller
+            || 1 < config.listeners.len() && *self.name == *config.inter_broker_listener_name
     }
 
     /// The next connection.
@@ -169,13 +184,25 @@ impl Listener {
     ) {
         let config = broker.config();
         let limits = Limits {
-            all: config.max_connections,
+            // A broker that is alone has only clients, at its inter-broker listener too.
+            all: match self.is_for_nodes(&config)
+                && (self.role == Role::Controller || 1 < broker.image().brokers.len())
+            {
+                true => usize::MAX,
+                false => config.max_connections,
+            },
             from_one_ip: broker
                 .connections()
                 .own_limit(&peer.ip())
                 .unwrap_or(config.max_connections_per_ip),
         };
-        let Some(seat) = broker.connections().sit_down(peer.ip(), limits) else {
+        // Only this task opens connections here, so there are no more by the time that it does.
+        let open = counts.created.load(Relaxed) - counts.closed.load(Relaxed);
+        let seat = match config.limits_of(&self.name).max_connections {
+            Some(max) if max as u64 <= open => None,
+            _ => broker.connections().sit_down(peer.ip(), limits),
+        };
+        let Some(seat) = seat else {
             counts.refused.fetch_add(1, Relaxed);
             if broker.is_news(peer.ip(), REFUSED) {
                 info!(%peer, "{REFUSED}");
@@ -202,11 +229,10 @@ impl Listener {
             Role::Broker => None,
             Role::Controller => broker.link().voters().cloned(),
         };
-        let asks_for_login = config.sasl.contains_key(&*self.name);
-        let (server, tls) = (Arc::clone(broker), self.tls());
+        let (server, tls, sasl) = (Arc::clone(broker), self.tls(), self.sasl.clone());
         let (name, role) = (Arc::clone(&self.name), self.role);
         let task = tokio::spawn(async move {
-            let guest = match door::enter(socket, tls.as_deref(), asks_for_login).await {
+            let guest = match door::enter(socket, tls.as_deref(), sasl.is_some()).await {
                 Ok(guest) => guest,
                 Err(failure) => {
                     return door::turn_away(&server, &name, &open.0, peer, &failure);
@@ -214,7 +240,9 @@ impl Listener {
             };
             let mut connection = Connection::new(server, guest, peer, name, role);
             // On the heap, because it is over soon and the task stays.
-            if asks_for_login && !Box::pin(connection.has_logged_in()).await {
+            if let Some(sasl) = sasl
+                && !Box::pin(connection.has_logged_in(sasl)).await
+            {
                 return;
             }
             match voters {

@@ -29,7 +29,7 @@ pub(super) async fn bind(
             listener: listener.clone(),
             source,
         })?;
-        listeners.push(bound.secured(certificates.server(&listener.name)));
+        listeners.push(bound.secured(certificates.server(&listener.name), config));
     }
     Ok(listeners)
 }
