@@ -225,10 +225,36 @@ fn an_address_that_connects_too_often_is_refused() {
 
 #[test]
 fn new_connections_wait_if_there_are_too_many() {
-    let broker = TestBroker::start_with(&[("max.connection.creation.rate", "2")]);
-    let begin = Instant::now();
-    for _ in 0..22 {
-        broker.client().call(0, &MetadataRequest::default());
+    for prefix in ["", "listener.name.plaintext."] {
+        let key = format!("{prefix}max.connection.creation.rate");
+        let broker = TestBroker::start_with(&[(&key, "2")]);
+        let begin = Instant::now();
+        for _ in 0..22 {
+            broker.client().call(0, &MetadataRequest::default());
+        }
+        assert!(Duration::from_millis(500) <= begin.elapsed(), "{key}");
     }
-    assert!(Duration::from_millis(500) <= begin.elapsed());
+}
+
+#[test]
+fn a_client_that_takes_too_much_time_is_told_to_wait() {
+    let broker = TestBroker::start();
+    let mut client = broker.client();
+    limit(&mut client, &[("user", "*")], "request_percentage", 0.001);
+    let mut answers = (0..1000).map(|_| client.call(9, &MetadataRequest::default()));
+    assert!(answers.any(|answer| 0 < answer.throttle_time_ms));
+}
+
+#[test]
+fn a_producer_is_held_back_while_its_records_wait_for_the_disk() {
+    let broker = TestBroker::start();
+    let mut client = broker.client();
+    client.create_topic_with("t", 1, &[("flush.messages", "1")]);
+    limit(&mut client, &[("user", "*")], "producer_byte_rate", 1.0);
+    for _ in 0..10 {
+        client.send(9, &produce_request("t", 0, batch(&["x"])));
+    }
+    client.receive_frame().expect("the first answer");
+    let read = broker.client().fetch("t", 0, 0);
+    assert_eq!(read.responses[0].partitions[0].high_watermark, 1);
 }

@@ -368,10 +368,18 @@ fn produced(broker: &Arc<Broker>, ctx: &Context, header: Header, req: ProduceReq
         }
         Produced::Waiting(waiting) => {
             let broker = Arc::clone(broker);
-            Answer::Later(Box::pin(async move {
-                let response = Res::Produce(waiting.answer(&broker).await);
-                encode(&broker, &header, bill.as_ref(), response)
-            }))
+            // The records are in the log, whether or not the client waits for its answer.
+            let receipt = bill.map(|bill| bill.produced(true));
+            let throttle_time_ms = throttle_time_ms(receipt.as_ref());
+            let pending = Box::pin(async move {
+                let mut response = waiting.answer(&broker).await;
+                response.throttle_time_ms = throttle_time_ms;
+                encode(&broker, &header, None, Res::Produce(response)).charged(receipt)
+            });
+            match throttle_time_ms {
+                0 => Answer::Later(pending),
+                _ => Answer::InOrder(pending),
+            }
         }
     }
 }
