@@ -81,6 +81,8 @@ pub struct Config {
     pub cluster_id: Option<String>,
     /// `KAFKA_CREATE_TOPICS`
     pub first_topics: Vec<FirstTopic>,
+    /// The SCRAM accounts with which a new cluster begins: `KAFKA_CLIENT_USERS`.
+    pub(crate) first_accounts: Vec<FirstAccount>,
     pub broker_rack: Option<String>,
     /// `replica.selector.class` sends consumers to a replica in their own rack.
     pub reads_in_rack: bool,
@@ -276,6 +278,7 @@ impl Config {
             authorizer: authorizer::read(&mut read),
             cluster_id: None,
             first_topics: Vec::new(),
+            first_accounts: Vec::new(),
             broker_rack: read.optional_text("broker.rack"),
             reads_in_rack: fetching::reads_in_rack(&mut read),
 

@@ -27,6 +27,7 @@ use security::sasl::{
     client::{Login, Step},
     scram::Hash,
 };
+use sordini::{Config, config::Sources};
 
 const JAAS: &str =
     "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"geheim\";";
@@ -556,4 +557,40 @@ fn without_a_secret_there_are_no_tokens() {
     log_in(&mut alice, &login("PLAIN", "alice", "geheim")).expect("a login");
     let made = alice.call(2, &CreateDelegationTokenRequest::default());
     assert_eq!(made.error_code, TOKENS_DISABLED);
+}
+
+#[test]
+fn nodes_without_rights_are_told_what_they_lack() {
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let mut cluster = Nodes::new();
+    for id in cluster.ids() {
+        cluster.start_but(id, &[authorizer]);
+    }
+    cluster.until_told(&[1, 2, 3], "to super.users of every node");
+}
+
+#[test]
+fn the_users_of_a_file_for_the_bitnami_image_log_in_by_scram() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let variables = [
+        ("KAFKA_CFG_LOG_DIRS", &*dir.path().display().to_string()),
+        ("KAFKA_CFG_LISTENERS", "SASL_PLAINTEXT://127.0.0.1:0"),
+        ("KAFKA_CLIENT_USERS", "alice"),
+        ("KAFKA_CLIENT_PASSWORDS", "geheim"),
+        ("KAFKA_SORDINI_METRICS_LISTENER", ""),
+    ]
+    .map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let config = Config::load(&Sources {
+        environment: variables.into(),
+        ..Sources::default()
+    });
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let running = runtime.block_on(sordini::start(config.expect("a configuration")));
+    let running = running.expect("it starts");
+    let address = running.address("SASL_PLAINTEXT").expect("it is bound");
+    for mechanism in ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"] {
+        let alice = login(mechanism, "alice", "geheim");
+        log_in(&mut Client::connect(address), &alice).expect(mechanism);
+    }
 }

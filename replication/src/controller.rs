@@ -51,7 +51,7 @@ pub mod voters;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use protocol::records::metadata::MetadataRecord;
+use protocol::records::metadata::{MetadataRecord, UserScramCredentialRecord};
 use security::acl::{Acl, filter::Filter};
 use storage::{directory::Directory, disk::Disk};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -118,6 +118,8 @@ pub struct ControllerConfig {
     pub supported_features: Supported,
     /// What a new cluster starts with.
     pub features: BTreeMap<String, i16>,
+    /// The accounts of a new cluster whose directory was not formatted with any.
+    pub accounts: Vec<UserScramCredentialRecord>,
     /// `num.partitions` and `default.replication.factor`
     pub defaults: Defaults,
     pub rules: Arc<dyn ConfigRules>,

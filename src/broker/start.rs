@@ -23,6 +23,7 @@ use replication::{
     controller::{
         Controller, ControllerConfig, History,
         brokers::{Registration, SupportedFeature},
+        scram::credential_record,
         topics::Defaults,
         voters::{Timeouts, Voters},
     },
@@ -30,6 +31,7 @@ use replication::{
     partitions::Partitions,
     stream::Security,
 };
+use security::sasl::scram::{Credential, ITERATIONS, new_salt};
 use storage::{
     directory::{self, Directory},
     disk::{self, Disk},
@@ -535,6 +537,10 @@ fn controller_config(
     let is_home = |directory: &&Arc<Directory>| directory.path() == config.metadata_log_dir;
     let home = directories.iter().find(is_home).unwrap_or(&directories[0]);
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let accounts = config.first_accounts.iter().map(|it| {
+        let credential = Credential::new(it.hash, &it.password, new_salt(), *ITERATIONS.start());
+        credential_record(&it.user, it.hash, credential)
+    });
     ControllerConfig {
         node_id: config.node_id,
         voters,
@@ -551,6 +557,7 @@ fn controller_config(
         endpoints,
         supported_features: features::supported(),
         features: features::initial(),
+        accounts: accounts.collect(),
         defaults: Defaults {
             partition_count: config.num_partitions,
             replication_factor: config.default_replication_factor,

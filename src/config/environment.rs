@@ -12,15 +12,19 @@ mod secrets;
 mod topics;
 mod wurstmeister;
 
-use std::{collections::BTreeMap, io};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+};
 
+pub(crate) use self::bitnami::FirstAccount;
 pub use self::topics::FirstTopic;
 
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
 /// What start scripts keep for themselves: those of `kafka.docker.Constants` of 4.4.0, then those of the other images.
-const NOT_PROPERTIES: [&str; 27] = [
+const NOT_PROPERTIES: [&str; 29] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
     "KAFKA_LOG4J_OPTS",
@@ -36,7 +40,9 @@ const NOT_PROPERTIES: [&str; 27] = [
     "KAFKA_BROKER_PASSWORD",
     "KAFKA_BROKER_USER",
     "KAFKA_CERTIFICATE_PASSWORD",
+    "KAFKA_CLIENT_LISTENER_NAME",
     "KAFKA_CLIENT_PASSWORDS",
+    "KAFKA_CLIENT_SASL_MECHANISM",
     "KAFKA_CLIENT_USERS",
     "KAFKA_CONTROLLER_PASSWORD",
     "KAFKA_CONTROLLER_USER",
@@ -63,10 +69,15 @@ const COMMANDS: [&str; 4] = [
 pub(super) struct Environment {
     /// By key: the value, and the variable that it comes from.
     pub(super) properties: BTreeMap<String, (String, String)>,
+    /// Those of the keys that only follow from variables. What a file writes out goes before them.
+    pub(super) derived: BTreeSet<String>,
     /// The cluster that a new directory is for.
     pub(super) cluster_id: Option<String>,
     /// What is created at the first start.
     pub(super) topics: Vec<FirstTopic>,
+    pub(super) accounts: Vec<FirstAccount>,
+    /// A JAAS file that counts because of where it is mounted.
+    pub(super) jaas_file: Option<String>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -122,6 +133,7 @@ impl Environment {
     fn derive(&mut self, key: &str, value: &str, variable: &str) {
         if !self.properties.contains_key(key) {
             self.set(key, value, variable);
+            self.derived.insert(key.to_owned());
         }
     }
 

@@ -29,7 +29,7 @@ use super::{
 use crate::{jwks::Issuer, text_file};
 
 /// The JAAS file, for Java.
-const JAAS_FILE: &str = "java.security.auth.login.config";
+pub(super) const JAAS_FILE: &str = "java.security.auth.login.config";
 
 const JAAS: &str = "sasl.jaas.config";
 
@@ -78,13 +78,11 @@ pub(super) struct JaasFile {
 }
 
 impl JaasFile {
-    /// Reads the file that Java is told of, if it is told of one.
-    pub(super) fn read(java: &BTreeMap<String, String>) -> Option<Self> {
-        let path = java.get(JAAS_FILE)?;
+    pub(super) fn read(path: &str) -> Self {
         let path = Path::new(path.trim_start_matches("file:")).to_owned();
         let text = text_file::read(&path).map_err(|err| err.to_string());
         let contexts = text.and_then(|text| jaas::parse_file(&text).map_err(|err| err.to_string()));
-        Some(Self { path, contexts })
+        Self { path, contexts }
     }
 
     /// A listener's own context goes before that of all.

@@ -11,8 +11,8 @@ use std::{
 use super::{
     Config, Error,
     environment::{self, Environment},
-    java_options, properties,
-    sasl::JaasFile,
+    java_options, properties, providers,
+    sasl::{JAAS_FILE, JaasFile},
     settings::{ALLOWED_URLS, Origin, Setting, Settings},
     table,
 };
@@ -82,6 +82,9 @@ impl Config {
         let mut from_environment = false;
         let told = Environment::read(environment, &|path| text_file::read(Path::new(path)));
         for (key, (value, variable)) in told.properties {
+            if told.derived.contains(&key) && fixed.contains_key(&key) {
+                continue;
+            }
             // `KAFKA_HOME` and the like of some shell are not a configuration.
             from_environment |= table::broker(&key).is_some();
             fixed.insert(key, Setting::new(&value, Origin::Environment(variable)));
@@ -107,10 +110,14 @@ impl Config {
         }
         let mut settings = Settings::new(fixed);
         let mut java = java_options::read(environment);
-        settings.jaas_file = JaasFile::read(&java).map(Arc::new);
+        settings.jaas_file = java
+            .remove(JAAS_FILE)
+            .or(told.jaas_file)
+            .map(|path| Arc::new(JaasFile::read(&path)));
         settings.allowed_urls = java.remove(ALLOWED_URLS);
         let mut config = Config::build(settings)?;
         config.cluster_id = told.cluster_id;
+        config.first_accounts = told.accounts;
         config.first_topics = told.topics;
         config.warnings.extend(told.warnings);
         Ok(config)

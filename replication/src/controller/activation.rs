@@ -69,7 +69,10 @@ fn beginning(
             return Ok(records);
         }
     }
-    Ok(features(config))
+    let mut records = features(config);
+    let accounts = config.accounts.iter().cloned();
+    records.extend(accounts.map(MetadataRecord::UserScramCredential));
+    Ok(records)
 }
 
 fn level(beginning: &[MetadataRecord], name: &str) -> i16 {

@@ -59,6 +59,7 @@ impl Stage {
             endpoints: Vec::new(),
             supported_features: BTreeMap::new(),
             features: BTreeMap::new(),
+            accounts: Vec::new(),
             defaults: Defaults {
                 partition_count: 1,
                 replication_factor: 1,

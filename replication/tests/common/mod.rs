@@ -536,6 +536,7 @@ fn config(
         }],
         supported_features: BTreeMap::from([("metadata.version".to_owned(), (7, 33))]),
         features,
+        accounts: Vec::new(),
         defaults: Defaults {
             partition_count: 1,
             replication_factor: 1,

@@ -76,6 +76,13 @@ fn a_file_for_the_wurstmeister_image_has_one_listener_and_its_topics() {
     );
 }
 
+#[test]
+fn a_file_goes_before_what_only_follows_from_variables() {
+    let config = load("ssl.client.auth=none", &["KAFKA_TLS_TYPE=JKS"], &[]);
+    let settings = config.expect("a configuration").settings;
+    assert_eq!(settings.set_value("ssl.client.auth"), Some("none"));
+}
+
 fn of(file: &str) -> Config {
     let path = format!("{}/tests/compose/{file}", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(path).expect("a Compose file");
