@@ -25,6 +25,7 @@ mod listeners;
 mod oauthbearer;
 mod open_listeners;
 pub(crate) mod properties;
+mod providers;
 mod quotas;
 mod sasl;
 mod settings;
@@ -393,7 +394,8 @@ impl Config {
             warnings: Vec::new(),
             idle: Vec::new(),
         };
-        unsupported::refuse(&mut read);
+        unsupported::refuse(&mut read, &config);
+        providers::refuse_dynamic(&mut read);
         topic::check_broker(&mut read);
         let (used, problems) = read.finish();
         if !problems.is_empty() {
@@ -401,6 +403,7 @@ impl Config {
         }
         let mut warnings = settings.warnings(&used);
         warnings.extend(authorizer::warnings(&settings, &config));
+        warnings.extend(oauthbearer::warnings(&config));
         let idle = settings.idle_dynamic(&used);
         Ok(Config {
             settings,

@@ -45,6 +45,16 @@ impl Config {
     }
 }
 
+pub(super) fn warnings(config: &Config) -> impl Iterator<Item = String> {
+    config.sasl.iter().filter_map(|(listener, sasl)| {
+        let offer = sasl.mechanisms.get(&Mechanism::OAuthBearer)?;
+        matches!(offer.users, Users::Unsecured(_)).then(|| format!(
+            "the listener {listener} takes tokens that nobody has signed, so anybody can log in as anybody: outside of tests, \
+             set sasl.oauthbearer.jwks.endpoint.url"
+        ))
+    })
+}
+
 /// Must tokens be signed at this listener? `None`: a class is named that nobody knows here.
 pub(super) fn wants_signed(read: &mut Reader<'_>, listener: &str) -> Option<bool> {
     read.of_mechanism(listener, Mechanism::OAuthBearer.name(), |read| {

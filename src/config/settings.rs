@@ -14,6 +14,7 @@ use security::sasl::Mechanism;
 use super::{
     Problem, group,
     key::{Key, Value},
+    providers::PROVIDERS,
     sasl::JaasFile,
     share, streams, table,
 };
@@ -190,7 +191,7 @@ impl Settings {
         let mut idle = Vec::new();
         let mut of_zookeeper = Vec::new();
         for (name, setting) in &self.fixed {
-            if setting.origin == Origin::BuiltIn {
+            if setting.origin == Origin::BuiltIn || name.starts_with(PROVIDERS) {
                 continue;
             }
             if used.contains(name.as_str()) {
@@ -359,10 +360,14 @@ impl<'a> Reader<'a> {
 
     /// Notes what is wrong with the login of a mechanism: `why` follows the name of its key. It must not show a password.
     pub(super) fn refuse_login(&mut self, listener: &str, mechanism: Mechanism, why: &str) {
-        let name = login_of(listener, mechanism);
+        self.refuse_secret(&login_of(listener, mechanism), why);
+    }
+
+    /// Notes what is wrong with a value that must not be shown: `why` follows the name of its key.
+    pub(super) fn refuse_secret(&mut self, name: &str, why: &str) {
         self.problems.push(Problem {
             reason: format!("{name} {why}"),
-            origin: self.settings.origin(&name),
+            origin: self.settings.origin(name),
             allowed: None,
         });
     }
@@ -377,7 +382,6 @@ impl<'a> Reader<'a> {
         self.settings
     }
 
-    /// Notes that a key's value will not do, for a reason of ours.
     /// Refuses what contradicts another key, as Kafka words that.
     pub(super) fn refuse_together(&mut self, name: &'static str, why: &str) {
         self.problems.push(Problem {
@@ -403,6 +407,7 @@ impl<'a> Reader<'a> {
         });
     }
 
+    /// Notes that a key's value will not do, for a reason of ours.
     pub(super) fn refuse(&mut self, name: &'static str, why: &str) {
         let key = row(name);
         let name = self.full_name(name);

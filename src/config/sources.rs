@@ -99,6 +99,7 @@ impl Config {
         for (key, value) in overrides {
             fixed.insert(key.clone(), Setting::new(value, Origin::Override));
         }
+        providers::resolve(&mut fixed, environment)?;
         complete(&mut fixed);
         if !fixed.contains_key("listeners")
             && let Some(advertised) = fixed.get("advertised.listeners")

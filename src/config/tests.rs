@@ -1,4 +1,5 @@
 mod compose;
+mod secrets;
 
 use security::tls::ClientAuth;
 

@@ -11,6 +11,7 @@ pub(super) fn read<'a>(
     read: &mut Reader<'_>,
     listeners: impl Iterator<Item = (&'a str, Protocol)>,
 ) -> BTreeMap<String, tls::Settings> {
+    refuse_broken_pem(read);
     let encrypted = listeners.filter(|(_, protocol)| protocol.is_encrypted());
     let mut settings = BTreeMap::new();
     for (name, protocol) in encrypted {
@@ -32,5 +33,15 @@ fn value(read: &mut Reader<'_>, key: &'static str, protocol: Protocol) -> Option
         // Clients that log in by SASL are asked for certificates only where their own listener says so, as in Kafka.
         "ssl.client.auth" if protocol == Protocol::SaslSsl && !read.is_own(key) => None,
         _ => read.optional_text(key).filter(|text| !text.is_empty()),
+    }
+}
+
+/// The other lines of such a text would be taken for keys, and the warnings about unknown keys would log them.
+fn refuse_broken_pem(read: &mut Reader<'_>) {
+    for (name, setting) in &read.settings().fixed {
+        if setting.value.contains("-----BEGIN") && !setting.value.contains("-----END") {
+            let why = "has a PEM text without its end: in a file, each of its lines but the last must end with a backslash";
+            read.refuse_secret(name, why);
+        }
     }
 }

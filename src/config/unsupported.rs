@@ -4,36 +4,24 @@ use replication::cluster::ResourceKind;
 
 use super::{Config, listeners, settings::Reader};
 
-pub(super) fn refuse(read: &mut Reader<'_>) {
-    for (name, why) in [
-        (
-            "alter.config.policy.class.name",
-            "Java classes cannot be loaded, so everything that it forbids would be allowed",
-        ),
-        (
-            "client.quota.callback.class",
-            "Java classes cannot be loaded, so clients would have no limits",
-        ),
-        (
-            "create.topic.policy.class.name",
-            "Java classes cannot be loaded, so everything that it forbids would be allowed",
-        ),
-        (
-            "principal.builder.class",
-            "Java classes cannot be loaded, so users would have other names",
-        ),
-    ] {
-        // Whoever writes down Kafka's default wants nothing else.
-        let is_default = |text: &str| {
-            Config::key(ResourceKind::Broker, name)
-                .and_then(|key| key.default)
-                .unwrap_or_default()
-                == text
-        };
-        let class = read.text(name);
-        if !class.is_empty() && !is_default(&class) {
-            read.refuse(name, why);
-        }
+pub(super) fn refuse(read: &mut Reader<'_>, config: &Config) {
+    const PRINCIPALS: &str = "principal.builder.class";
+    const OTHER_NAMES: &str = "users would have other names";
+    const ALLOWED: &str = "everything that it forbids would be allowed";
+    refuse_class(read, "alter.config.policy.class.name", ALLOWED);
+    refuse_class(
+        read,
+        "client.quota.callback.class",
+        "clients would have no limits",
+    );
+    refuse_class(read, "create.topic.policy.class.name", ALLOWED);
+    refuse_class(read, PRINCIPALS, OTHER_NAMES);
+    for listener in config.listeners.iter().chain(&config.controller_listeners) {
+        read.of_listener(&listener.name, |read| {
+            if read.is_own(PRINCIPALS) {
+                refuse_class(read, PRINCIPALS, OTHER_NAMES);
+            }
+        });
     }
     if read.boolean("remote.log.storage.system.enable") {
         read.refuse(
@@ -74,5 +62,14 @@ pub(super) fn refuse(read: &mut Reader<'_>) {
             "controller.quorum.bootstrap.servers",
             "several controllers are to be named in controller.quorum.voters: dynamic quorums are not supported yet",
         );
+    }
+}
+
+/// Whoever writes down Kafka's default wants nothing else.
+fn refuse_class(read: &mut Reader<'_>, name: &'static str, result: &str) {
+    let default = Config::key(ResourceKind::Broker, name).and_then(|key| key.default);
+    let class = read.text(name);
+    if !class.is_empty() && default != Some(&class) {
+        read.refuse(name, &format!("Java classes cannot be loaded, so {result}"));
     }
 }
