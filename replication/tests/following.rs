@@ -180,6 +180,29 @@ async fn another_fetcher_goes_on_where_the_one_before_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_is_behind_has_another_connection_until_it_is_in_sync() {
+    let cluster = Cluster::new("1@0 40", "").await;
+    let fetched_by = |id: &str| *cluster.leader.last_client.lock().unwrap() == id;
+    let outside = Leadership {
+        isr: vec![LEADER],
+        partition_epoch: 0,
+        ..leadership(LEADER, 1)
+    };
+    cluster.follower.lead(outside, 0);
+    cluster.fetchers.follow([&cluster.follower]);
+    cluster.reaches(40).await;
+    assert!(fetched_by(&format!("broker-{FOLLOWER}-fetcher-0-backlog")));
+
+    cluster.lead(LEADER, 1);
+    cluster.leader.append(1, 1);
+    until(|| fetched_by(&format!("broker-{FOLLOWER}-fetcher-0"))).await;
+    cluster.leader.append(1, 1);
+    cluster.leader.commit(42);
+    cluster.reaches(42).await;
+    assert_eq!(bytes(&cluster.follower.log()), bytes(&cluster.leader.log));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_throttled_partition_comes_slowly() {
     let cluster = Cluster::new("1@0 40", "").await;
     let size = cluster.leader.log.size();
@@ -224,6 +247,7 @@ impl Cluster {
             log: home.log,
             damage: AtomicI64::new(0),
             refusal: AtomicI16::new(0),
+            last_client: Mutex::default(),
             news: Notify::new(),
             _directory: home.directory,
         });
@@ -378,6 +402,8 @@ struct Leader {
     damage: AtomicI64,
     /// What a partition is answered with the next time, if not 0.
     refusal: AtomicI16,
+    /// The client id of the latest request.
+    last_client: Mutex<String>,
     news: Notify,
     _directory: Arc<Directory>,
 }
@@ -416,7 +442,8 @@ impl Leader {
                     FetchRequest::KEY => FetchRequest::header_version(version),
                     _ => ListOffsetsRequest::header_version(version),
                 };
-                RequestHeader::decode(&mut frame, header).expect("a header");
+                let header = RequestHeader::decode(&mut frame, header).expect("a header");
+                *self.last_client.lock().unwrap() = header.client_id.unwrap().to_string();
                 // No tagged fields in the answer's header.
                 body.put_u8(0);
                 if key == FetchRequest::KEY {

@@ -32,7 +32,7 @@ use uuid::Uuid;
 
 use super::{
     answer::{Answer, Trouble},
-    fetchers::{Command, Progress, Settings, Shared},
+    fetchers::{Command, FetcherId, Handover, Lane, Progress, Settings, Shared},
     follower::{Key, Position, Source, Wanted},
 };
 use crate::{
@@ -61,13 +61,17 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// Runs until `commands` ends.
 pub(super) async fn run(
     shared: Arc<Shared>,
-    (broker, share): (i32, usize),
+    id: FetcherId,
+    handover: Handover,
     mut commands: UnboundedReceiver<Command>,
 ) {
+    let FetcherId { broker, lane, .. } = id;
     let mut fetcher = Fetcher {
-        caller: caller(&shared.settings, share),
+        caller: caller(&shared.settings, id),
         shared,
         broker,
+        lane,
+        handover,
         source: Source::default(),
         partitions: HashMap::new(),
         connection: None,
@@ -182,6 +186,8 @@ struct Fetcher {
     caller: Caller,
     /// The broker that leads.
     broker: i32,
+    lane: Lane,
+    handover: Handover,
     source: Source,
     partitions: HashMap<Key, (Arc<Partition>, Arc<Progress>)>,
     /// `None` before the first request, and after a failure.
@@ -366,10 +372,32 @@ impl Fetcher {
                         if let Some(until) = throttled_until.filter(|_| 0 < lag) {
                             self.source.throttle(key, until);
                         }
+                        if asked.is_none() {
+                            self.change_lane(key, &partition, &progress, lag);
+                        }
                     }
                     Err(trouble) => self.note(key, &partition, &progress, trouble),
                 }
             }
+        }
+    }
+
+    /// Called between two requests of the session. A replica that has caught up stays until it is in sync, so that it does not
+    /// go back and forth under load.
+    fn change_lane(&mut self, key: Key, partition: &Partition, progress: &Arc<Progress>, lag: i64) {
+        let is_in_sync = || {
+            partition
+                .leadership()
+                .isr
+                .contains(&self.shared.settings.node_id)
+        };
+        let lane = match self.lane {
+            Lane::Current if 0 < lag && !is_in_sync() => Lane::Backlog,
+            Lane::Backlog if is_in_sync() => Lane::Current,
+            _ => return,
+        };
+        if self.handover.give(&self.shared, key, progress, lane) {
+            self.leave(key);
         }
     }
 
@@ -493,12 +521,16 @@ async fn blocking<T: Send + 'static>(
     done.unwrap_or(Err(Trouble::Here(PartitionError::ShuttingDown)))
 }
 
-/// A Fetch of these partitions without a session.
-fn caller(settings: &Settings, share: usize) -> Caller {
-    let client_id = format!("broker-{}-fetcher-{share}", settings.node_id);
+fn caller(settings: &Settings, FetcherId { share, lane, .. }: FetcherId) -> Caller {
+    let suffix = match lane {
+        Lane::Current => "",
+        Lane::Backlog => "-backlog",
+    };
+    let client_id = format!("broker-{}-fetcher-{share}{suffix}", settings.node_id);
     settings.security.caller(&client_id)
 }
 
+/// A Fetch of these partitions without a session.
 fn request(settings: &Settings, wanted: Vec<(Key, Wanted)>) -> FetchRequest {
     let mut topics: Vec<FetchTopic> = Vec::new();
     for ((topic_id, index), wanted) in wanted {

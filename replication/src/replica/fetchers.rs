@@ -3,6 +3,9 @@
 //! A [fetcher](super::fetcher) is a task with its own connection to one leading broker. It starts with the first partition that
 //! follows this broker. `num.replica.fetchers` fetchers share the partitions of one leading broker.
 //!
+//! Replicas that are behind have fetchers of their own ([`Lane`]). Their answers are large and come from the leader's disk. In
+//! the same Fetch they would hold up the replicas in sync, and with them every producer with `acks=all`.
+//!
 //! A broker that leads all of its partitions has no fetcher, and takes no lock here.
 
 use std::{
@@ -10,7 +13,7 @@ use std::{
     fmt,
     hash::{DefaultHasher, Hash, Hasher},
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -155,26 +158,74 @@ pub struct Followed {
 pub struct Fetchers {
     shared: Arc<Shared>,
     /// Set when the first partition follows another broker.
-    state: OnceLock<Mutex<State>>,
+    state: OnceLock<Arc<Mutex<State>>>,
 }
 
 #[derive(Default)]
 struct State {
-    running: HashMap<Source, UnboundedSender<Command>>,
+    running: HashMap<FetcherId, UnboundedSender<Command>>,
     followed: HashMap<Key, Told>,
     stopped: bool,
 }
 
 /// The last command for a partition, and the fetcher that has it.
+#[derive(Clone)]
 struct Told {
-    source: Source,
+    fetcher: FetcherId,
     leader_epoch: i32,
     partition: Arc<Partition>,
     progress: Arc<Progress>,
 }
 
-/// A fetcher: the broker that it fetches from, and its number among the fetchers of that broker.
-type Source = (i32, usize);
+/// Which fetcher it is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct FetcherId {
+    /// The broker that it fetches from.
+    pub(super) broker: i32,
+    /// Its number, below `num.replica.fetchers`.
+    pub(super) share: usize,
+    pub(super) lane: Lane,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Lane {
+    /// Every partition begins a leader epoch here.
+    Current,
+    /// For replicas that lack committed records, until they are in sync.
+    Backlog,
+}
+
+/// How a fetcher gives a partition to the one in the other lane.
+pub(super) struct Handover(Weak<Mutex<State>>);
+
+impl Handover {
+    /// The caller must have no Fetch of the partition under way: the leader believes the position that it hears last.
+    ///
+    /// Returns `false` if `progress` is not that of the newest command for the partition. That command then says what to do.
+    pub(super) fn give(
+        &self,
+        shared: &Arc<Shared>,
+        key: Key,
+        progress: &Arc<Progress>,
+        lane: Lane,
+    ) -> bool {
+        let Some(all) = self.0.upgrade() else {
+            return false;
+        };
+        let mut state = all.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(told) = state
+            .followed
+            .get(&key)
+            .filter(|it| Arc::ptr_eq(&it.progress, progress))
+        else {
+            return false;
+        };
+        let mut told = told.clone();
+        told.fetcher.lane = lane;
+        state.assign(key, told, shared, &all);
+        true
+    }
+}
 
 impl fmt::Debug for Fetchers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -221,25 +272,33 @@ impl Fetchers {
         let name = partition.name();
         let key = (name.topic_id, name.index);
         let is_followed = self.is_elsewhere(leadership.leader);
-        let source = is_followed.then(|| (leadership.leader, self.share_of(key)));
+        let fetcher = is_followed.then(|| FetcherId {
+            broker: leadership.leader,
+            share: self.share_of(key),
+            lane: Lane::Current,
+        });
         let leader_epoch = leadership.leader_epoch;
         if let Some(told) = state.followed.get(&key) {
-            if Some(told.source) == source && told.leader_epoch == leader_epoch {
+            let began_with = FetcherId {
+                lane: Lane::Current,
+                ..told.fetcher
+            };
+            if Some(began_with) == fetcher && told.leader_epoch == leader_epoch {
                 return;
             }
-            if Some(told.source) != source {
-                state.tell(told.source, Command::Leave(key));
+            if Some(told.fetcher) != fetcher {
+                state.tell(told.fetcher, Command::Leave(key));
             }
             state.followed.remove(&key);
         }
-        let Some(source) = source else { return };
+        let Some(fetcher) = fetcher else { return };
         if state.stopped {
             return;
         }
         let now = (self.shared.settings.now)();
         if let Err(err) = partition.begin_following(leader_epoch, now) {
             // The fetcher may still have the partition from the epoch before.
-            state.tell(source, Command::Leave(key));
+            state.tell(fetcher, Command::Leave(key));
             // Otherwise there is a newer epoch already, and another call for it.
             if !matches!(err, PartitionError::FencedLeaderEpoch) {
                 error!(partition = %name, %err, "cannot follow the partition's leader");
@@ -247,20 +306,12 @@ impl Fetchers {
             return;
         }
         let told = Told {
-            source,
+            fetcher,
             leader_epoch,
             partition: Arc::clone(partition),
             progress: Arc::default(),
         };
-        let progress = Arc::clone(&told.progress);
-        state.followed.insert(key, told);
-        state.running.entry(source).or_insert_with(|| {
-            let (sender, commands) = unbounded_channel();
-            tokio::spawn(fetcher::run(Arc::clone(&self.shared), source, commands));
-            sender
-        });
-        let follow = Command::Follow(Arc::clone(partition), leader_epoch, progress);
-        state.tell(source, follow);
+        state.assign(key, told, &self.shared, self.state());
     }
 
     /// Changes the limits. Needs tokio's runtime.
@@ -292,8 +343,8 @@ impl Fetchers {
         };
         let followed = state.followed.values().map(|told| Followed {
             name: told.partition.name().clone(),
-            leader: told.source.0,
-            fetcher: told.source.1,
+            leader: told.fetcher.broker,
+            fetcher: told.fetcher.share,
             lag: told.progress.lag.load(Ordering::Relaxed),
             has_failed: told.progress.failed.load(Ordering::Relaxed),
         });
@@ -336,10 +387,13 @@ impl Fetchers {
         usize::try_from(hasher.finish() % shares).unwrap_or(0)
     }
 
+    fn state(&self) -> &Arc<Mutex<State>> {
+        self.state.get_or_init(Arc::default)
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         // A panic cannot leave half a change behind: each is one statement.
-        let state = self.state.get_or_init(Mutex::default);
-        state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state().lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// `None` if no partition has ever followed another broker.
@@ -350,8 +404,28 @@ impl Fetchers {
 }
 
 impl State {
-    fn tell(&self, source: Source, command: Command) {
-        if let Some(fetcher) = self.running.get(&source) {
+    /// Gives the partition to its fetcher, which is started if it does not run. `own` is where this state is.
+    fn assign(&mut self, key: Key, told: Told, shared: &Arc<Shared>, own: &Arc<Mutex<State>>) {
+        self.running.entry(told.fetcher).or_insert_with(|| {
+            let (sender, commands) = unbounded_channel();
+            let handover = Handover(Arc::downgrade(own));
+            tokio::spawn(fetcher::run(
+                Arc::clone(shared),
+                told.fetcher,
+                handover,
+                commands,
+            ));
+            sender
+        });
+        self.followed.insert(key, told.clone());
+        self.tell(
+            told.fetcher,
+            Command::Follow(told.partition, told.leader_epoch, told.progress),
+        );
+    }
+
+    fn tell(&self, id: FetcherId, command: Command) {
+        if let Some(fetcher) = self.running.get(&id) {
             // A fetcher ends only when the broker stops.
             let _ = fetcher.send(command);
         }
