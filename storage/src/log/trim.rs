@@ -101,6 +101,10 @@ impl Log {
             writer.next_offset
         };
         let (start_offset, segments) = self.snapshot_of_segments();
+        // An empty active segment stays, whatever its age. To ask for that would cost each idle log a system call.
+        if let [(_, 0)] = segments[..] {
+            return Ok(0);
+        }
         let mut candidates = Vec::with_capacity(segments.len());
         for (at, (segment, size)) in segments.iter().enumerate() {
             let next = segments.get(at + 1);
