@@ -56,7 +56,7 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
     ];
     let note = format!(
         "The node has missed {} MB of one partition. Timed from its first answer until it is in sync. The producer writes a \
-         record each millisecond to another partition with acks=all. Kafka was measured once.",
+         record each millisecond to another partition of the same leader, with acks=all. Kafka was measured once.",
         bench.sizes.missed_bytes / 1_000_000
     );
     Ok(Measured {
@@ -71,18 +71,17 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
 fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
     let mut cluster = Cluster::start(bench, side, "catch-up", "")?;
     client::create_topic(&cluster, MISSED, 1, &[])?;
-    client::create_topic(&cluster, BESIDE, 1, &[])?;
-    cluster.until_whole()?;
+    // Each node leads one of them.
+    client::create_topic(&cluster, BESIDE, 3, &[])?;
+    let (leader, beside) = with_same_leader(&cluster)?;
     let p99_ms = |mut micros: Vec<u64>| quantile(&mut micros, 0.99) as f64 / 1e3;
     let address = cluster.address();
-    let alone = write_during(&address, BESIDE, 0, || {
+    let alone = write_during(&address, BESIDE, beside, || {
         thread::sleep(ALONE);
         Ok(())
     })?;
 
-    let partitions = client::partitions(&cluster, None)?;
-    let leads = |id: &i32| partitions.iter().any(|it| it.leader == *id);
-    let away = (1..=3).find(|id| !leads(id)).ok_or("all nodes lead")?;
+    let away = leader % 3 + 1;
     cluster.kill(away)?;
     cluster.until("the node is missed", |it| !it.isr.contains(&away))?;
     let load = Load {
@@ -93,9 +92,11 @@ fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
         settings: &[("acks", "all")],
     };
     client::produce(&cluster, load)?;
+    // What the other two have to write back is no part of catching up.
+    nix::unistd::sync();
 
     let mut elapsed = Duration::ZERO;
-    let meanwhile = write_during(&address, BESIDE, 0, || {
+    let meanwhile = write_during(&address, BESIDE, beside, || {
         cluster.start_again(bench, away)?;
         let begin = Instant::now();
         cluster.until("it has caught up", |it| it.isr.contains(&away))?;
@@ -107,4 +108,19 @@ fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
         p99_alone_ms: p99_ms(alone.micros),
         p99_meanwhile_ms: p99_ms(meanwhile.micros),
     })
+}
+
+/// The leader of the partition that is missed, and the index of a partition beside it there.
+fn with_same_leader(cluster: &Cluster) -> Result<(i32, i32)> {
+    // The node that is asked may hear of the topics a moment after the one that has created them.
+    for _ in 0..100 {
+        let missed = client::partitions(cluster, Some(MISSED))?;
+        let leader = missed.first().map(|it| it.leader).filter(|id| 0 <= *id);
+        let beside = client::partitions(cluster, Some(BESIDE))?;
+        if let Some(found) = beside.iter().find(|it| Some(it.leader) == leader) {
+            return Ok((found.leader, found.index));
+        }
+        thread::sleep(Duration::from_millis(100));
+    }
+    Err("no two partitions have the same leader".into())
 }

@@ -25,6 +25,7 @@ pub(super) const KEEP_ONE_GIB: [(&str, &str); 2] = [
 const KIB: usize = 1024;
 
 const ACKS_ONE: &[(&str, &str)] = &[("acks", "1")];
+const ACKS_ALL: &[(&str, &str)] = &[("acks", "all")];
 const IDEMPOTENT: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence", "true")];
 
 /// Of processor time and throughput.
@@ -108,11 +109,18 @@ pub(super) fn replicated(bench: &Bench) -> Result<Measured> {
         client::create_topic(&cluster, TOPIC, 1, &KEEP_ONE_GIB)?;
         Ok(cluster)
     })?;
-    let runs = in_turns(&mut clusters, bench.runs, |_, cluster| {
-        measure(cluster, kib_records(bench.sizes.load_bytes, IDEMPOTENT))
-    })?;
+    let mut rows = Vec::new();
+    for (settings, suffix) in [(ACKS_ALL, ""), (IDEMPOTENT, ", idempotent")] {
+        let runs = in_turns(&mut clusters, bench.runs, |_, cluster| {
+            measure(cluster, kib_records(bench.sizes.load_bytes, settings))
+        })?;
+        for mut row in throughput_rows(&runs, THREE_NODES) {
+            row.work += suffix;
+            rows.push(row);
+        }
+    }
     Ok(Measured {
-        rows: throughput_rows(&runs, THREE_NODES),
+        rows,
         runs: bench.runs,
         notes: vec!["The processor time is that of all three nodes.".into()],
     })

@@ -9,7 +9,7 @@ use crate::{
     Result,
     bench::Bench,
     broker::{Side, Subject},
-    client,
+    client::{self, Load},
     cluster::Cluster,
     process,
     report::{Measured, Wanted},
@@ -17,10 +17,12 @@ use crate::{
 };
 
 const TOPIC: &str = "many";
+const RETENTION_AS_BY_DEFAULT: &str = "log.retention.check.interval.ms=300000\n";
 const IDLE: Duration = Duration::from_secs(20);
 const RUNS_MAX: u32 = 3;
 
 struct Run {
+    shown: Duration,
     create: Duration,
     elect: Duration,
     /// Of the node that needs most.
@@ -33,7 +35,13 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
     let runs = kafka_once(&bench.sides, runs_each, |side| measure_once(bench, side))?;
     let rows = vec![
         runs.row(
-            "create them, until all replicas are in sync",
+            "create them, until Metadata shows them",
+            "s",
+            |run| run.shown.as_secs_f64(),
+            Wanted::Nothing,
+        ),
+        runs.row(
+            "create them, until all replicas have a record",
             "s",
             |run| run.create.as_secs_f64(),
             Wanted::RatioAtMost(0.5),
@@ -58,7 +66,8 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
         ),
     ];
     let note = format!(
-        "{} partitions. Of the three nodes the figure of the one that needs most is shown. Kafka was measured once.",
+        "{} partitions. Of the three nodes the figure of the one that needs most is shown. Retention is checked every five minutes, \
+         as by default. Kafka was measured once.",
         bench.sizes.replicated_partitions
     );
     Ok(Measured {
@@ -71,10 +80,21 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
 // Memory in KiB is far below 2^53.
 #[allow(clippy::cast_precision_loss)]
 fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
-    let mut cluster = Cluster::start(bench, side, "replicas", "")?;
+    let mut cluster = Cluster::start(bench, side, "replicas", RETENTION_AS_BY_DEFAULT)?;
     let begin = Instant::now();
     client::create_topic(&cluster, TOPIC, bench.sizes.replicated_partitions, &[])?;
     cluster.until_whole()?;
+    // Apache Kafka shows them before it has made their logs.
+    let shown = begin.elapsed();
+    let partitions = bench.sizes.replicated_partitions;
+    let one_each = Load {
+        topic: TOPIC,
+        partitions,
+        records: partitions.try_into()?,
+        record_size: 100,
+        settings: &[("acks", "all")],
+    };
+    client::produce(&cluster, one_each)?;
     let create = begin.elapsed();
 
     let spent = || -> Result<Vec<Duration>> {
@@ -101,6 +121,7 @@ fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
     cluster.kill(victim)?;
     cluster.until("others lead", |it| it.leader >= 0 && it.leader != victim)?;
     Ok(Run {
+        shown,
         create,
         elect: begin.elapsed(),
         idle_percent: idle.as_secs_f64() / IDLE.as_secs_f64() * 100.0,
