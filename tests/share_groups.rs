@@ -2,7 +2,7 @@
 
 mod common;
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use common::{Client, TestBroker, batch, produce_request, topic_name};
 use kafka_protocol::{
@@ -19,13 +19,19 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::{
+    ApiKey,
     batch::{Batch, Builder},
     error::ErrorCode,
+    share as v2,
 };
 use uuid::Uuid;
 
 /// How long a busy machine may take.
 const PATIENCE: Duration = Duration::from_secs(20);
+
+/// What members say of records.
+const ACCEPT: i8 = 1;
+const RENEW: i8 = 4;
 
 /// A member of the group `g`, on a connection of its own.
 struct Member {
@@ -126,6 +132,78 @@ impl Member {
         acquired(&data)
     }
 
+    /// Fetches from these partitions in version 2, which the codec lacks. Returns the partitions of the answer.
+    fn fetch_with(
+        &mut self,
+        indexes: &[i32],
+        change: impl FnOnce(&mut v2::ShareFetchRequest),
+    ) -> Vec<v2::PartitionData> {
+        let partitions = indexes.iter().map(|index| v2::FetchPartition {
+            partition_index: *index,
+            acknowledgement_batches: Vec::new(),
+        });
+        let topic = v2::FetchTopic {
+            topic_id: self.topic_id,
+            partitions: partitions.collect(),
+        };
+        let mut request = v2::ShareFetchRequest {
+            group_id: Some(group().0),
+            member_id: Some(self.id.clone()),
+            share_session_epoch: self.epoch,
+            max_wait_ms: 20_000,
+            min_bytes: 1,
+            max_records: 500,
+            batch_size: 500,
+            topics: vec![topic],
+            ..v2::ShareFetchRequest::default()
+        };
+        change(&mut request);
+        self.epoch += 1;
+        let body = request.encode(2).expect("a request");
+        let answer = self.client.call_own(ApiKey::ShareFetch, 2, &body);
+        let answer = v2::ShareFetchResponse::decode(answer.expect("an answer"), 2);
+        let answer = answer.expect("records");
+        assert_eq!(answer.error_code, 0);
+        let topics = answer.responses.into_iter();
+        topics.flat_map(|topic| topic.partitions).collect()
+    }
+
+    /// Acknowledges offsets of a partition in version 2. Returns the partition's error code.
+    fn tell(&mut self, index: i32, answers: &[(i64, i64, i8)]) -> i16 {
+        self.tell_whole(index, answers).responses[0].partitions[0].error_code
+    }
+
+    fn tell_whole(
+        &mut self,
+        index: i32,
+        answers: &[(i64, i64, i8)],
+    ) -> v2::ShareAcknowledgeResponse {
+        let batch = |&(first_offset, last_offset, kind)| v2::AcknowledgementBatch {
+            first_offset,
+            last_offset,
+            acknowledge_types: vec![kind],
+        };
+        let partition = v2::FetchPartition {
+            partition_index: index,
+            acknowledgement_batches: answers.iter().map(batch).collect(),
+        };
+        let topic = v2::FetchTopic {
+            topic_id: self.topic_id,
+            partitions: vec![partition],
+        };
+        let request = v2::ShareAcknowledgeRequest {
+            group_id: Some(group().0),
+            member_id: Some(self.id.clone()),
+            share_session_epoch: self.epoch,
+            is_renew_ack: answers.iter().any(|(.., kind)| *kind == RENEW),
+            topics: vec![topic],
+        };
+        self.epoch += 1;
+        let body = request.encode(2).expect("a request");
+        let answer = self.client.call_own(ApiKey::ShareAcknowledge, 2, &body);
+        v2::ShareAcknowledgeResponse::decode(answer.expect("an answer"), 2).expect("outcomes")
+    }
+
     fn leave_group(&mut self) {
         let leave = ShareGroupHeartbeatRequest::default()
             .with_group_id(group())
@@ -168,8 +246,35 @@ fn acquired(data: &PartitionData) -> Vec<(i64, i64, i16)> {
     acquired.collect()
 }
 
+/// The acquired records of an answer: partition, first and last offset, and delivery count.
+fn given(partitions: &[v2::PartitionData]) -> Vec<(i32, i64, i64, i16)> {
+    let all = partitions.iter().flat_map(|data| {
+        let (index, acquired) = (data.partition_index, data.acquired_records.iter());
+        acquired.map(move |it| (index, it.first_offset, it.last_offset, it.delivery_count))
+    });
+    all.collect()
+}
+
+/// Asks for no record more than `count`.
+fn exactly(count: i32) -> impl FnOnce(&mut v2::ShareFetchRequest) {
+    move |request| (request.share_acquire_mode, request.max_records) = (1, count)
+}
+
+/// A broker with the topic `t`, which the group reads from its beginning.
+fn queue(partition_count: i32, properties: &[(&str, &str)]) -> TestBroker {
+    let broker = TestBroker::start_with(properties);
+    broker.client().create_topic("t", partition_count);
+    let earliest = [("share.auto.offset.reset", "earliest")];
+    configure(&broker, GROUP, "g", &earliest);
+    broker
+}
+
 fn produce(broker: &TestBroker, texts: &[&str]) {
-    let produced = broker.client().produce("t", 0, batch(texts));
+    produce_to(broker, 0, texts);
+}
+
+fn produce_to(broker: &TestBroker, index: i32, texts: &[&str]) {
+    let produced = broker.client().produce("t", index, batch(texts));
     assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
 }
 
@@ -664,4 +769,73 @@ fn bad_requests_are_refused_and_change_nothing() {
     assert_eq!(a.acknowledge(3, 1, 0, 1), (0, invalid));
     assert_eq!(a.acknowledge(4, 0, 0, 9), (0, invalid));
     assert_eq!(a.acknowledge(5, 0, 1, 1), (0, 0));
+}
+
+#[test]
+fn a_million_ranges_are_refused_and_change_nothing() {
+    let broker = queue(1, &[]);
+    let mut a = Member::open(&broker, "a");
+    produce(&broker, &["0", "1"]);
+    assert_eq!(a.records(), [(0, 1, 1)]);
+    let ranges: Vec<_> = (0..1_000_000).map(|at| (2 * at, 2 * at, ACCEPT)).collect();
+    assert_eq!(a.tell(0, &ranges), ErrorCode::InvalidRequest.code());
+    assert_eq!(broker.metric("sordini_sharegroup_acquired_records"), 2.0);
+    assert_eq!(a.tell(0, &[(0, 1, ACCEPT)]), 0);
+}
+
+#[test]
+fn a_member_renews_its_locks_if_the_group_allows_it() {
+    let broker = queue(1, &[]);
+    let mut a = Member::open(&broker, "a");
+    produce(&broker, &["0"]);
+    assert_eq!(a.records(), [(0, 0, 1)]);
+    let renewed = a.tell_whole(0, &[(0, 0, RENEW)]);
+    assert_eq!(renewed.responses[0].partitions[0].error_code, 0);
+    assert_eq!(renewed.acquisition_lock_timeout_ms, 30_000);
+    assert_eq!(broker.metric("sordini_sharegroup_acquired_records"), 1.0);
+    let forbidden = [("share.renew.acknowledge.enable", "false")];
+    configure(&broker, GROUP, "g", &forbidden);
+    let refused = a.tell(0, &[(0, 0, RENEW)]);
+    assert_eq!(refused, ErrorCode::InvalidRecordState.code());
+    assert_eq!(a.tell(0, &[(0, 0, ACCEPT)]), 0);
+}
+
+#[test]
+fn only_a_strict_limit_cuts_through_a_batch() {
+    let broker = queue(1, &[]);
+    let mut a = Member::open(&broker, "a");
+    produce(&broker, &["0", "1", "2", "3", "4"]);
+    assert_eq!(given(&a.fetch_with(&[0], exactly(2))), [(0, 0, 1, 1)]);
+    let rest = a.fetch_with(&[0], |it| it.max_records = 2);
+    assert_eq!(given(&rest), [(0, 2, 4, 1)]);
+}
+
+#[test]
+fn a_group_can_begin_with_the_records_of_the_last_hour() {
+    let broker = queue(1, &[]);
+    let an_hour = [("share.auto.offset.reset", "by_duration:PT1H")];
+    configure(&broker, GROUP, "g", &an_hour);
+    let now = UNIX_EPOCH.elapsed().expect("a clock").as_millis();
+    let now = i64::try_from(now).expect("a time");
+    for minutes in [90, 30] {
+        let mut records = Builder::new();
+        records.push(now - minutes * 60_000, None, Some(b"job"), &[]);
+        let records = records.build().expect("a batch").bytes().clone();
+        broker.client().produce("t", 0, records);
+    }
+    assert_eq!(Member::open(&broker, "a").records(), [(1, 1, 1)]);
+}
+
+#[test]
+fn an_upgrade_turns_share_groups_on_without_a_restart() {
+    let broker = queue(1, &[]);
+    broker.client().set_feature("share.version", 0);
+    let broker = broker.restart(&[]);
+    let refused = a_session_of_before(&broker);
+    assert_eq!(refused, ErrorCode::UnsupportedVersion.code());
+    broker.client().set_feature("share.version", 2);
+    produce(&broker, &["0"]);
+    let mut a = Member::open(&broker, "a");
+    assert_eq!(a.records(), [(0, 0, 1)]);
+    assert_eq!(a.tell(0, &[(0, 0, ACCEPT)]), 0);
 }

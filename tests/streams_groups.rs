@@ -46,6 +46,46 @@ fn heartbeat(
     StreamsGroupHeartbeatResponse::decode(answer.expect("an answer"), 1).expect("a heartbeat")
 }
 
+fn member() -> StreamsGroupHeartbeatRequest {
+    StreamsGroupHeartbeatRequest {
+        group_id: "words".into(),
+        member_id: "me".into(),
+        ..StreamsGroupHeartbeatRequest::default()
+    }
+}
+
+fn join(client: &mut Client, topology: StreamsGroupTopologyValue) -> StreamsGroupHeartbeatResponse {
+    let deadline = Instant::now() + PATIENCE;
+    let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["words".into()]);
+    while client.call(4, &find).coordinators[0].error_code != 0 {
+        assert!(Instant::now() < deadline, "no coordinator");
+    }
+    let join = StreamsGroupHeartbeatRequest {
+        rebalance_timeout_ms: 60_000,
+        topology: Some(topology),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        process_id: Some("process".into()),
+        ..member()
+    };
+    loop {
+        let joined = heartbeat(client, &join);
+        // The coordinator has just been found, and may still be loading.
+        match ErrorCode::try_from_code(joined.error_code) {
+            Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator) => {
+                assert!(Instant::now() < deadline, "no coordinator");
+            }
+            _ => break joined,
+        }
+    }
+}
+
+fn status(answer: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
+    let status = answer.status.iter().flatten();
+    status.map(|it| it.status_code).collect()
+}
+
 fn describe(client: &mut Client, group_id: &'static str) -> DescribedGroup {
     let request = StreamsGroupDescribeRequest {
         group_ids: vec![StrBytes::from_static_str(group_id)],
@@ -101,42 +141,10 @@ fn an_application_gets_its_topics_and_its_tasks_and_commits() {
     let mut client = broker.client();
     client.create_topic("lines", 2);
     let deadline = Instant::now() + PATIENCE;
-    let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["words".into()]);
-    while client.call(4, &find).coordinators[0].error_code != 0 {
-        assert!(Instant::now() < deadline, "no coordinator");
-    }
-    let member = StreamsGroupHeartbeatRequest {
-        group_id: "words".into(),
-        member_id: "me".into(),
-        ..StreamsGroupHeartbeatRequest::default()
-    };
-    let join = StreamsGroupHeartbeatRequest {
-        rebalance_timeout_ms: 60_000,
-        topology: Some(words()),
-        active_tasks: Some(Vec::new()),
-        standby_tasks: Some(Vec::new()),
-        warmup_tasks: Some(Vec::new()),
-        process_id: Some("process".into()),
-        ..member.clone()
-    };
-    let joined = loop {
-        let joined = heartbeat(&mut client, &join);
-        // The coordinator has just been found, and may still be loading.
-        match ErrorCode::try_from_code(joined.error_code) {
-            Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator) => {
-                assert!(Instant::now() < deadline, "no coordinator");
-            }
-            _ => break joined,
-        }
-    };
+    let member = member();
+    let joined = join(&mut client, words());
     assert_eq!(joined.error_code, 0, "{:?}", joined.error_message);
-    let status: Vec<i8> = joined
-        .status
-        .iter()
-        .flatten()
-        .map(|it| it.status_code)
-        .collect();
-    assert_eq!(status, [MISSING_INTERNAL_TOPICS]);
+    assert_eq!(status(&joined), [MISSING_INTERNAL_TOPICS]);
 
     let mut epoch = joined.member_epoch;
     let active = loop {
@@ -244,4 +252,64 @@ fn topologies_may_not_use_the_brokers_topics() {
     };
     let refused = heartbeat(&mut client, &join);
     assert_eq!(refused.error_code, 130);
+}
+
+/// Reads these topics, and has no state.
+fn reading(source_topics: Vec<String>) -> StreamsGroupTopologyValue {
+    let subtopology = Subtopology {
+        subtopology_id: "0".to_owned(),
+        source_topics,
+        ..Subtopology::default()
+    };
+    StreamsGroupTopologyValue {
+        epoch: 0,
+        subtopologies: vec![subtopology],
+    }
+}
+
+#[test]
+fn an_upgrade_turns_streams_groups_on_without_a_restart() {
+    let broker = start();
+    let mut client = broker.client();
+    client.create_topic("lines", 1);
+    client.set_feature("streams.version", 0);
+    let topology = reading(vec!["lines".to_owned()]);
+    let refused = join(&mut client, topology.clone());
+    assert_eq!(refused.error_code, ErrorCode::UnsupportedVersion.code());
+    client.set_feature("streams.version", 1);
+    let joined = join(&mut client, topology);
+    assert_eq!(joined.active_tasks, Some(vec![tasks("0", &[0])]));
+}
+
+#[test]
+fn the_tool_describes_the_lag_the_state_and_the_members_of_a_group() {
+    let broker = start();
+    let mut client = broker.client();
+    client.create_topic("lines", 2);
+    client.produce("lines", 1, common::batch(&["a", "b", "c"]));
+    join(&mut client, reading(vec!["lines".to_owned()]));
+    let table = |options| -> Vec<String> {
+        let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+        tool(&broker, options).trim().lines().map(words).collect()
+    };
+    let lags = [
+        "GROUP TOPIC PARTITION OFFSET-LAG",
+        "words lines 0 0",
+        "words lines 1 3",
+    ];
+    assert_eq!(table("--describe"), lags);
+    let state = format!("words {} (1) Stable 1", broker.address);
+    assert_eq!(table("--describe --state")[1], state);
+    let member = "words me process ACTIVE: 0:[0,1];";
+    assert_eq!(table("--describe --members")[1], member);
+}
+
+#[test]
+fn a_member_is_told_a_few_of_ten_thousand_missing_topics() {
+    let broker = start();
+    let names = (0..10_000).map(|at| format!("t{at}")).collect();
+    let joined = join(&mut broker.client(), reading(names));
+    let detail = &joined.status.expect("a status")[0].status_detail;
+    assert!(detail.ends_with("additional topics are missing."));
+    assert!(detail.len() < 200, "{detail}");
 }

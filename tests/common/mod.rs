@@ -318,6 +318,22 @@ impl Client {
         matches!(self.socket.read(&mut [0]), Ok(0) | Err(_))
     }
 
+    /// Sets the level of a feature. Level 0 turns the feature off.
+    pub(crate) fn set_feature(&mut self, name: &'static str, level: i16) {
+        use kafka_protocol::messages::{
+            UpdateFeaturesRequest, update_features_request::FeatureUpdateKey,
+        };
+        const UPGRADE: i8 = 1;
+        const DOWNGRADE: i8 = 2;
+        let update = FeatureUpdateKey::default()
+            .with_feature(name.into())
+            .with_max_version_level(level)
+            .with_upgrade_type(if level == 0 { DOWNGRADE } else { UPGRADE });
+        let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+        let answer = self.call(2, &request);
+        assert_eq!(answer.error_code, 0, "{answer:?}");
+    }
+
     pub(crate) fn create_topic(&mut self, name: &str, partitions: i32) {
         self.create_topic_with(name, partitions, &[]);
     }
