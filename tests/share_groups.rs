@@ -2,7 +2,11 @@
 
 mod common;
 
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::{
+    io::{BufRead, BufReader},
+    process::{Command, Stdio},
+    time::{Duration, Instant, UNIX_EPOCH},
+};
 
 use common::{Client, TestBroker, batch, produce_request, topic_name};
 use kafka_protocol::{
@@ -838,4 +842,45 @@ fn an_upgrade_turns_share_groups_on_without_a_restart() {
     let mut a = Member::open(&broker, "a");
     assert_eq!(a.records(), [(0, 0, 1)]);
     assert_eq!(a.tell(0, &[(0, 0, ACCEPT)]), 0);
+}
+
+/// `sordini share-consume` as a member of the group, until it has printed so many records.
+fn console_consumer(broker: &TestBroker, count: usize) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_sordini"));
+    command
+        .args(["share-consume", "--topic", "t", "--group", "g"])
+        .args(["--bootstrap-server", &broker.address.to_string()])
+        .args(["--max-messages", &count.to_string()])
+        .args(["--timeout-ms", &PATIENCE.as_millis().to_string()])
+        .env_clear()
+        .stderr(Stdio::null());
+    command
+}
+
+#[test]
+fn the_console_consumer_acknowledges_and_forgets_a_partition_that_it_loses() {
+    let eager = [
+        ("group.share.min.heartbeat.interval.ms", "1"),
+        ("group.share.heartbeat.interval.ms", "1"),
+        ("group.share.assignment.interval.ms", "0"),
+    ];
+    let broker = queue(2, &eager);
+    // No pipe holds this record, so the consumer is still printing it when the second member joins.
+    produce_to(&broker, 1, &[&"x".repeat(500_000)]);
+    let consumer = console_consumer(&broker, 4).stdout(Stdio::piped()).spawn();
+    let mut consumer = consumer.expect("the program runs");
+    let mut output = BufReader::new(consumer.stdout.take().expect("a pipe"));
+    output.fill_buf().expect("the record's beginning");
+    let mut b = Member::open(&broker, "b");
+    let mut lines = output.lines().skip(1);
+    let mut round = || {
+        produce_to(&broker, 0, &["kept"]);
+        assert_eq!(lines.next().expect("a line").expect("text"), "kept");
+    };
+    round();
+    produce_to(&broker, 1, &["lost"]);
+    round();
+    round();
+    assert!(consumer.wait().expect("it ends").success());
+    assert_eq!(given(&b.fetch_with(&[1], |_| ())), [(1, 1, 1, 1)]);
 }

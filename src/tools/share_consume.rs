@@ -2,7 +2,11 @@
 //!
 //! Records that were printed are accepted, or given back or rejected if asked. What came and was not printed is given back.
 
-use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::Ordering,
+    time::Duration,
+};
 
 use clap::Args;
 use kafka_protocol::{
@@ -157,10 +161,18 @@ struct Member {
     heard_at: Instant,
     heartbeat_interval: Duration,
     assigned: BTreeMap<Place, Partition>,
-    /// The next epoch of the session with each leader.
-    sessions: BTreeMap<i32, i32>,
+    /// By leader.
+    sessions: BTreeMap<i32, Session>,
     /// What the leaders are to hear: first and last offset, and what became of the records.
     answers: BTreeMap<Place, Vec<(i64, i64, i8)>>,
+}
+
+/// What a leader remembers of the member.
+#[derive(Default)]
+struct Session {
+    next_epoch: i32,
+    /// The leader gives records of these partitions until the member has it forget them.
+    places: BTreeSet<Place>,
 }
 
 impl Member {
@@ -225,14 +237,28 @@ impl Member {
     async fn fetch(&mut self) -> Result<Vec<(Place, Vec<Fetched>)>, Failure> {
         let mut leaders: Vec<i32> = self.assigned.keys().map(|(leader, ..)| *leader).collect();
         leaders.dedup();
+        let unused = self.sessions.keys().filter(|it| !leaders.contains(it));
+        for leader in unused.copied().collect::<Vec<_>>() {
+            // The broker may be gone. Its records are then delivered again.
+            let _ = self.end_session(leader).await;
+        }
         if leaders.is_empty() {
             self.client.pause().await;
         }
         let mut all = Vec::new();
         for leader in leaders {
-            let epoch = self.sessions.get(&leader).copied().unwrap_or(0);
+            let session = self.sessions.remove(&leader).unwrap_or_default();
+            let places = self.assigned.keys().filter(|(it, ..)| *it == leader);
+            let places: BTreeSet<Place> = places.copied().collect();
+            let revoked = session.places.difference(&places);
+            let forgotten = revoked.map(|(_, topic_id, index)| {
+                fetch::ForgottenTopic::default()
+                    .with_topic_id(*topic_id)
+                    .with_partitions(vec![*index])
+            });
             let mut topics: Vec<fetch::FetchTopic> = Vec::new();
-            for place in self.assigned.keys().filter(|(it, ..)| *it == leader) {
+            // A partition that is forgotten has its last acknowledgements in the same request.
+            for place in places.union(&session.places) {
                 let mut answers = self.answers.remove(place).unwrap_or_default();
                 answers.sort_unstable();
                 let batches = answers.into_iter().map(|(first, last, kind)| {
@@ -256,24 +282,23 @@ impl Member {
             let request = ShareFetchRequest::default()
                 .with_group_id(Some(GroupId(self.group.clone().into())))
                 .with_member_id(Some(self.id.clone()))
-                .with_share_session_epoch(epoch)
+                .with_share_session_epoch(session.next_epoch)
                 .with_max_wait_ms(FETCH_WAIT_MS)
                 .with_min_bytes(1)
                 .with_max_bytes(BYTES_MAX)
                 .with_max_records(RECORDS_MAX)
                 .with_batch_size(RECORDS_MAX)
-                .with_topics(topics);
+                .with_topics(topics)
+                .with_forgotten_topics_data(forgotten.collect());
             let answer = self.client.at(leader, 1, &request).await?;
             match refused(answer.error_code, answer.error_message.as_ref()) {
                 Ok(()) => (),
-                Err(refusal) if refusal.code.is_retriable() => {
-                    // The session is gone, and another one begins.
-                    self.sessions.remove(&leader);
-                    continue;
-                }
+                // The session is gone, and another one begins.
+                Err(refusal) if refusal.code.is_retriable() => continue,
                 Err(refusal) => return Err(refusal.into()),
             }
-            self.sessions.insert(leader, epoch + 1);
+            let next_epoch = session.next_epoch.checked_add(1).unwrap_or(1);
+            self.sessions.insert(leader, Session { next_epoch, places });
             for topic in answer.responses {
                 for data in topic.partitions {
                     let place = (leader, topic.topic_id, data.partition_index);
@@ -339,37 +364,8 @@ impl Member {
 
     /// Tells the leaders what is left to tell, and leaves the group.
     async fn leave(&mut self) -> Result<(), Failure> {
-        let sessions = std::mem::take(&mut self.sessions);
-        for leader in sessions.into_keys() {
-            let mut topics = Vec::new();
-            for ((_, topic_id, index), answers) in self
-                .answers
-                .iter_mut()
-                .filter(|((it, ..), _)| *it == leader)
-            {
-                answers.sort_unstable();
-                let batches = answers.iter().map(|(first, last, kind)| {
-                    acknowledge::AcknowledgementBatch::default()
-                        .with_first_offset(*first)
-                        .with_last_offset(*last)
-                        .with_acknowledge_types(vec![*kind])
-                });
-                let partition = acknowledge::AcknowledgePartition::default()
-                    .with_partition_index(*index)
-                    .with_acknowledgement_batches(batches.collect());
-                topics.push(
-                    acknowledge::AcknowledgeTopic::default()
-                        .with_topic_id(*topic_id)
-                        .with_partitions(vec![partition]),
-                );
-            }
-            let request = ShareAcknowledgeRequest::default()
-                .with_group_id(Some(GroupId(self.group.clone().into())))
-                .with_member_id(Some(self.id.clone()))
-                .with_share_session_epoch(ENDS)
-                .with_topics(topics);
-            let answer = self.client.at(leader, 1, &request).await?;
-            refused(answer.error_code, answer.error_message.as_ref())?;
+        while let Some(&leader) = self.sessions.keys().next() {
+            self.end_session(leader).await?;
         }
         if self.epoch == 0 {
             return Ok(());
@@ -380,6 +376,40 @@ impl Member {
             .client
             .in_group(&group, 1, &request, |response| response.error_code);
         refused(left.await?.error_code, None)?;
+        Ok(())
+    }
+
+    /// Sends a leader the last acknowledgements. The leader gives all other records of this member back.
+    async fn end_session(&mut self, leader: i32) -> Result<(), Failure> {
+        let session = self.sessions.remove(&leader).unwrap_or_default();
+        let mut topics = Vec::new();
+        for place @ (_, topic_id, index) in session.places {
+            let Some(mut answers) = self.answers.remove(&place) else {
+                continue;
+            };
+            answers.sort_unstable();
+            let batches = answers.iter().map(|(first, last, kind)| {
+                acknowledge::AcknowledgementBatch::default()
+                    .with_first_offset(*first)
+                    .with_last_offset(*last)
+                    .with_acknowledge_types(vec![*kind])
+            });
+            let partition = acknowledge::AcknowledgePartition::default()
+                .with_partition_index(index)
+                .with_acknowledgement_batches(batches.collect());
+            topics.push(
+                acknowledge::AcknowledgeTopic::default()
+                    .with_topic_id(topic_id)
+                    .with_partitions(vec![partition]),
+            );
+        }
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(GroupId(self.group.clone().into())))
+            .with_member_id(Some(self.id.clone()))
+            .with_share_session_epoch(ENDS)
+            .with_topics(topics);
+        let answer = self.client.at(leader, 1, &request).await?;
+        refused(answer.error_code, answer.error_message.as_ref())?;
         Ok(())
     }
 }
