@@ -884,3 +884,15 @@ fn the_console_consumer_acknowledges_and_forgets_a_partition_that_it_loses() {
     assert!(consumer.wait().expect("it ends").success());
     assert_eq!(given(&b.fetch_with(&[1], |_| ())), [(1, 1, 1, 1)]);
 }
+
+#[test]
+fn the_console_consumer_gives_back_what_it_cannot_write() {
+    let broker = queue(1, &[]);
+    produce(&broker, &["0", "1"]);
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    drop(reader);
+    let ended = console_consumer(&broker, 2).stdout(writer).status();
+    ended.expect("the program runs");
+    assert_eq!(broker.metric("sordini_sharegroup_lag"), 2.0);
+    assert_eq!(Member::open(&broker, "a").records(), [(0, 1, 2)]);
+}

@@ -132,6 +132,7 @@ async fn read(
         member.live(topic).await?;
         for (place, records) in member.fetch().await? {
             records_at = Instant::now();
+            let mut answers = Vec::with_capacity(records.len());
             for record in records {
                 let said = match is_over(*printed) {
                     true => RELEASE,
@@ -141,10 +142,14 @@ async fn read(
                         kind
                     }
                 };
-                member.answer(place, record.offset, said);
+                answers.push((record.offset, said));
+            }
+            // Records that cannot be written get no answer, so the end of the session gives them back.
+            console.flush()?;
+            for (offset, said) in answers {
+                member.answer(place, offset, said);
             }
         }
-        console.flush()?;
     }
     Ok(())
 }
