@@ -92,6 +92,18 @@ impl Member {
         member
     }
 
+    /// A member that has accepted offset 0 of these partitions of a [`queue`], so that the leader has all their states.
+    fn at_work(broker: &TestBroker, indexes: &[i32]) -> Member {
+        let mut member = Self::open(broker, "a");
+        for &index in indexes {
+            produce_to(broker, index, &["0"]);
+            let first = member.fetch_with(&[index], |_| ());
+            assert_eq!(given(&first), [(index, 0, 0, 1)]);
+            assert_eq!(member.tell(index, &[(0, 0, ACCEPT)]), 0);
+        }
+        member
+    }
+
     /// Fetches from partition 0, and says what became of offsets: first, last and type.
     fn fetch(&mut self, max_wait_ms: i32, answers: &[(i64, i64, i8)]) -> PartitionData {
         let answer = self.fetch_whole(max_wait_ms, answers);
@@ -895,4 +907,18 @@ fn the_console_consumer_gives_back_what_it_cannot_write() {
     ended.expect("the program runs");
     assert_eq!(broker.metric("sordini_sharegroup_lag"), 2.0);
     assert_eq!(Member::open(&broker, "a").records(), [(0, 1, 2)]);
+}
+
+#[test]
+fn only_the_first_batch_of_an_answer_may_exceed_the_limit_of_bytes() {
+    let broker = queue(8, &[("fetch.max.bytes", "35000")]);
+    let all: Vec<i32> = (0..8).collect();
+    let mut a = Member::at_work(&broker, &all);
+    for index in all {
+        produce_to(&broker, index, &[&"x".repeat(10_000)]);
+    }
+    for (max_bytes, batch_count) in [(1, 1), (25_000, 2), (i32::MAX, 3), (i32::MAX, 2)] {
+        let answer = a.fetch_with(&[], |it| it.max_bytes = max_bytes);
+        assert_eq!(given(&answer).len(), batch_count, "{max_bytes}");
+    }
 }

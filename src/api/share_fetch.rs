@@ -4,6 +4,7 @@
 //!   others only those are that have records or an error, and once more when the error is over.
 //! - A member may fetch from any partition in its session: the leader knows nothing of assignments.
 //! - The answer has whole batches, in which there may be records that others have. Members use only `acquired_records`.
+//! - Only the first batch of an answer may exceed `max_bytes` and `fetch.max.bytes`.
 //! - It waits until there is something to acquire. Records that come back end the wait as well as new ones.
 //! - Sessions: see `share::session`.
 //!
@@ -255,7 +256,8 @@ async fn fetch(
         false => Isolation::ReadUncommitted,
     };
     let max_bytes = usize::try_from(req.max_bytes).unwrap_or(0);
-    let max_bytes = max_bytes.min(broker.config().fetch_max_bytes) / plan.partitions.len().max(1);
+    let answer_max = max_bytes.min(broker.config().fetch_max_bytes);
+    let max_bytes = answer_max / plan.partitions.len().max(1);
     let min_bytes = usize::try_from(req.min_bytes).unwrap_or(0).min(max_bytes);
     let shares = plan.partitions.iter();
     let open = |place: &Place| {
@@ -284,6 +286,10 @@ async fn fetch(
             let limits = Limits {
                 min_bytes: if is_last { 0 } else { min_bytes },
                 max_bytes,
+                room_bytes: match answer.records_size {
+                    0 => usize::MAX,
+                    size => answer_max.saturating_sub(size),
+                },
                 wish: Wish {
                     records_max: left,
                     is_strict: req.share_acquire_mode == STRICT,
@@ -341,6 +347,8 @@ fn leader(err: &Error) -> Option<LeaderIdAndEpoch> {
 #[derive(Default)]
 struct Answer {
     partitions: BTreeMap<Place, PartitionData>,
+    /// Bytes of records in all partitions.
+    records_size: usize,
 }
 
 impl Answer {
@@ -354,6 +362,7 @@ impl Answer {
     }
 
     fn give(&mut self, place: Place, given: Given) {
+        self.records_size += given.records.len();
         let data = self.partition(place);
         data.records = Records::Bytes(given.records);
         let acquired = given.acquired.iter().map(|one| AcquiredRecords {

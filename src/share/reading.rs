@@ -19,7 +19,10 @@ use crate::{api::error::Error, broker::Broker, clock};
 pub(crate) struct Limits {
     /// Less than this is not worth an answer.
     pub(crate) min_bytes: usize,
+    /// The first batch may be larger than this.
     pub(crate) max_bytes: usize,
+    /// What the answer still has room for. Not even the first batch may be larger.
+    pub(crate) room_bytes: usize,
     pub(crate) wish: Wish,
 }
 
@@ -80,6 +83,7 @@ impl Share {
         let now = clock::now();
         let record_size = self.record_size.load(Relaxed);
         let size = read_size(limits.wish.records_max, record_size, limits.max_bytes);
+        let size = size.min(limits.room_bytes);
         let read = match self.partition.read(from, size, true, reader, now) {
             Ok(read) => read,
             // Retention has passed the group, which goes on where the log begins. Or the log is not as long as that: somebody has
@@ -94,7 +98,8 @@ impl Share {
             Err(err) => return Err(err.into()),
         };
         let enough = |slice: &Slice| limits.min_bytes <= slice.size() || slice.has_more();
-        let Some(slice) = read.slice.filter(enough) else {
+        let fits = |slice: &Slice| slice.size() <= limits.room_bytes;
+        let Some(slice) = read.slice.filter(enough).filter(fits) else {
             return Ok(Given::default());
         };
         let bytes = match slice.read_now() {
