@@ -11,6 +11,7 @@
 //! - Outcomes are stored by tasks of their own. They are finished whatever becomes of the member's connection.
 
 pub(crate) mod acknowledgement;
+mod batches;
 pub(crate) mod coordinator;
 mod dead_letters;
 pub(crate) mod figures;
@@ -41,7 +42,10 @@ use storage::log::Log;
 use tokio::sync::{Mutex as AsyncMutex, Notify};
 use tracing::{debug, error};
 
-pub(crate) use self::reading::{Given, Limits};
+pub(crate) use self::{
+    batches::Content,
+    reading::{Given, Limits},
+};
 use self::{
     figures::{Counts, Figures},
     partition::{Answer, Range, Refusal, Rules, SharePartition, Stored, Write},

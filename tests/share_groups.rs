@@ -26,6 +26,7 @@ use protocol::{
     ApiKey,
     batch::{Batch, Builder},
     error::ErrorCode,
+    fetch::Records,
     share as v2,
 };
 use uuid::Uuid;
@@ -920,5 +921,27 @@ fn only_the_first_batch_of_an_answer_may_exceed_the_limit_of_bytes() {
     for (max_bytes, batch_count) in [(1, 1), (25_000, 2), (i32::MAX, 3), (i32::MAX, 2)] {
         let answer = a.fetch_with(&[], |it| it.max_bytes = max_bytes);
         assert_eq!(given(&answer).len(), batch_count, "{max_bytes}");
+    }
+}
+
+#[test]
+fn an_answer_has_the_batches_of_its_records_whether_they_are_copied_or_not() {
+    for sendfile_min in ["0", "8000", "2147483647"] {
+        let broker = queue(1, &[("sordini.fetch.sendfile.min.bytes", sendfile_min)]);
+        let mut a = Member::open(&broker, "a");
+        let sizes = [1, 2000, 1900, 9000, 1, 1, 70_000, 5000, 1].into_iter();
+        let written: Vec<_> = (0..).zip(sizes.map(|size| "x".repeat(size))).collect();
+        for (_, value) in &written {
+            produce(&broker, &[value]);
+        }
+        let mut read = Vec::new();
+        while read.len() < written.len() {
+            let answer = a.fetch_with(&[0], exactly(2));
+            let Records::Bytes(records) = &answer[0].records else {
+                panic!("{answer:?}");
+            };
+            read.extend(common::values(records.clone()));
+        }
+        assert!(read == written, "{sendfile_min}");
     }
 }

@@ -30,6 +30,7 @@ use replication::{
     watermark::Waiter,
 };
 use security::acl::Operation;
+use storage::log::Slice;
 
 use super::{
     error::Error,
@@ -41,7 +42,7 @@ use crate::{
     rights::Forbidden,
     server::Context,
     share::{
-        Given, Limits, Share,
+        Content, Given, Limits, Share,
         acknowledgement::{self, Allowed},
         group_config,
         partition::Wish,
@@ -55,14 +56,18 @@ const RENEWALS: i16 = 2;
 /// `ShareAcquireMode` that asks for no record more than the limit.
 const STRICT: i8 = 1;
 
+/// Returns the answer, and the ranges of files that its records refer to.
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
     req: ShareFetchRequest,
-) -> ShareFetchResponse {
-    let refused = |code: ErrorCode| ShareFetchResponse {
-        error_code: code.code(),
-        ..ShareFetchResponse::default()
+) -> (ShareFetchResponse, Vec<Slice>) {
+    let refused = |code: ErrorCode| {
+        let response = ShareFetchResponse {
+            error_code: code.code(),
+            ..ShareFetchResponse::default()
+        };
+        (response, Vec::new())
     };
     let member = match member(
         broker,
@@ -297,8 +302,8 @@ async fn fetch(
                 },
             };
             match known.take(broker, &member.id, limits).await {
-                Ok(given) if given.acquired.is_empty() => (),
-                Ok(given) => {
+                Ok(None) => (),
+                Ok(Some(given)) => {
                     left -= given
                         .acquired
                         .iter()
@@ -349,6 +354,7 @@ struct Answer {
     partitions: BTreeMap<Place, PartitionData>,
     /// Bytes of records in all partitions.
     records_size: usize,
+    slices: Vec<Slice>,
 }
 
 impl Answer {
@@ -362,9 +368,17 @@ impl Answer {
     }
 
     fn give(&mut self, place: Place, given: Given) {
-        self.records_size += given.records.len();
+        let records = match given.records {
+            Content::Copied(bytes) => Records::Bytes(bytes),
+            Content::InFile(slice) => {
+                let (index, size) = (self.slices.len(), slice.size());
+                self.slices.push(slice);
+                Records::File { index, size }
+            }
+        };
+        self.records_size += records.size();
         let data = self.partition(place);
-        data.records = Records::Bytes(given.records);
+        data.records = records;
         let acquired = given.acquired.iter().map(|one| AcquiredRecords {
             first_offset: one.range.first,
             last_offset: one.range.last,
@@ -373,7 +387,12 @@ impl Answer {
         data.acquired_records = acquired.collect();
     }
 
-    fn response(self, broker: &Broker, ctx: &Context, lock_ms: i32) -> ShareFetchResponse {
+    fn response(
+        self,
+        broker: &Broker,
+        ctx: &Context,
+        lock_ms: i32,
+    ) -> (ShareFetchResponse, Vec<Slice>) {
         let partitions = self.partitions.values();
         let leaders = partitions.filter(|it| it.error_code != 0);
         let leaders = leaders.map(|it| it.current_leader.leader_id);
@@ -388,12 +407,13 @@ impl Answer {
                 }),
             }
         }
-        ShareFetchResponse {
+        let response = ShareFetchResponse {
             acquisition_lock_timeout_ms: lock_ms,
             responses,
             node_endpoints,
             ..ShareFetchResponse::default()
-        }
+        };
+        (response, self.slices)
     }
 }
 

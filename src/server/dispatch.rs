@@ -109,7 +109,7 @@ pub(crate) fn dispatch(broker: &Arc<Broker>, ctx: Context, request: Request) -> 
         Body::ShareFetch(req) => {
             let broker = Arc::clone(broker);
             Answer::InOrder(Box::pin(async move {
-                let mut response = api::share_fetch::handle(&broker, &ctx, req).await;
+                let (mut response, slices) = api::share_fetch::handle(&broker, &ctx, req).await;
                 let mut encoded = response.encode(&header);
                 // The records are the member's already.
                 let size = encoded.as_ref().map_or(0, Encoded::size);
@@ -118,7 +118,8 @@ pub(crate) fn dispatch(broker: &Arc<Broker>, ctx: Context, request: Request) -> 
                 if response.throttle_time_ms != 0 {
                     encoded = response.encode(&header);
                 }
-                own(&broker, &header, response.error_code, encoded).charged(receipt)
+                own_with_files(&broker, &header, response.error_code, encoded, slices)
+                    .charged(receipt)
             }))
         }
         Body::ShareAcknowledge(req) => {
@@ -431,11 +432,22 @@ fn own(
     code: i16,
     encoded: Result<Encoded, EncodeError>,
 ) -> Reply {
+    own_with_files(broker, header, code, encoded, Vec::new())
+}
+
+/// The same for an answer whose holes are filled from `slices`.
+fn own_with_files(
+    broker: &Broker,
+    header: &Header,
+    code: i16,
+    encoded: Result<Encoded, EncodeError>,
+    slices: Vec<Slice>,
+) -> Reply {
     if let Some(api) = broker.metrics().api(header.api_key) {
         api.answered(code, 1);
     }
     match encoded {
-        Ok(encoded) => Reply::Files(encoded, Vec::new()),
+        Ok(encoded) => Reply::Files(encoded, slices),
         Err(err) => Reply::Close(format!("cannot encode the answer: {err}")),
     }
 }

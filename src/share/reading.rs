@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use bytes::Bytes;
-use protocol::batch::Header;
 use replication::partition::{self, Isolation, Source};
-use storage::{aborted::Aborted, log::Slice};
+use storage::log::Slice;
 
 use super::{
-    Phase, Share, lock,
+    Phase, Share,
+    batches::{Batches, Content},
+    lock,
     partition::{Acquired, Range, Read, Wish},
     rules,
 };
@@ -41,18 +41,11 @@ fn read_size(records_max: i64, record_size: usize, max_bytes: usize) -> usize {
 }
 
 /// What a member gets of one partition.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Given {
     /// Whole batches, with all acquired records in them.
-    pub(crate) records: Bytes,
+    pub(crate) records: Content,
     pub(crate) acquired: Vec<Acquired>,
-}
-
-/// A batch that was read.
-struct Batch {
-    range: Range,
-    /// Its place among the bytes that were read.
-    at: std::ops::Range<usize>,
 }
 
 impl Share {
@@ -62,7 +55,7 @@ impl Share {
         broker: &Broker,
         member: &Arc<str>,
         limits: Limits,
-    ) -> Result<Given, Error> {
+    ) -> Result<Option<Given>, Error> {
         let config = self.config(broker);
         let rules = rules(&config);
         let isolation = match config.is_read_committed {
@@ -77,7 +70,7 @@ impl Share {
             Phase::Ready(ready) => ready.records.fetch_offset(&rules),
         };
         let Some(from) = from else {
-            return Ok(Given::default());
+            return Ok(None);
         };
         let reader = (isolation, Source::Leader);
         let now = clock::now();
@@ -93,33 +86,23 @@ impl Share {
                 if self.look(|ready| ready.records.log_starts(start)) == Ok(true) {
                     self.changed();
                 }
-                return Ok(Given::default());
+                return Ok(None);
             }
             Err(err) => return Err(err.into()),
         };
         let enough = |slice: &Slice| limits.min_bytes <= slice.size() || slice.has_more();
         let fits = |slice: &Slice| slice.size() <= limits.room_bytes;
         let Some(slice) = read.slice.filter(enough).filter(fits) else {
-            return Ok(Given::default());
+            return Ok(None);
         };
-        let bytes = match slice.read_now() {
-            Ok(Some(bytes)) => Ok(bytes),
-            _ => tokio::task::spawn_blocking(move || slice.read())
-                .await
-                .map_err(|_| Error::ShuttingDown)?,
-        };
-        let bytes = bytes.map_err(|err| Error::Partition(partition::Error::Storage(err)))?;
-        let (batches, aborted) = batches(&bytes, &read.aborted.unwrap_or_default());
-        let ranges: Vec<Range> = batches.iter().map(|batch| batch.range).collect();
-        if let (Some(first), Some(last)) = (batches.first(), batches.last()) {
-            let offsets = usize::try_from(last.range.last - first.range.first + 1).unwrap_or(1);
-            let record_size = (last.at.end - first.at.start) / offsets.max(1);
+        let batches = Batches::read(slice, broker.config().sendfile_min_bytes).await?;
+        if let Some(record_size) = batches.record_size() {
             self.record_size.store(record_size, Relaxed);
         }
         let found = Read {
             from,
-            batches: &ranges,
-            aborted: &aborted,
+            batches: &batches.ranges(),
+            aborted: &batches.aborted(&read.aborted.unwrap_or_default()),
         };
         let steady_now = clock::steady_now();
         let acquired = self.look(|ready| {
@@ -137,57 +120,14 @@ impl Share {
                 first: first.range.first,
                 last: last.range.last,
             };
-            return Ok(Given {
-                records: bytes.slice(place_of(needed, &batches)),
-                acquired,
-            });
+            let records = batches.cut(needed, &self.partition.log())?;
+            return Ok(Some(Given { records, acquired }));
         }
         if next.is_some_and(|next| from < next) {
             // All of that was aborted. What comes after it may be there.
             self.changed();
         }
-        Ok(Given::default())
-    }
-}
-
-/// The whole batches among the bytes, and those that belong to aborted transactions.
-fn batches(bytes: &[u8], aborted: &[Aborted]) -> (Vec<Batch>, Vec<Range>) {
-    let mut batches = Vec::new();
-    let mut gone = Vec::new();
-    let mut at = 0;
-    while let Ok(header) = Header::parse(&bytes[at..])
-        && at + header.size <= bytes.len()
-    {
-        let range = Range {
-            first: header.base_offset,
-            last: header.last_offset(),
-        };
-        let is_of = |one: &Aborted| {
-            one.producer_id == header.producer_id
-                && one.first_offset <= range.first
-                && range.last < one.last_offset
-        };
-        if header.is_transactional() && !header.is_control() && aborted.iter().any(is_of) {
-            gone.push(range);
-        }
-        batches.push(Batch {
-            range,
-            at: at..at + header.size,
-        });
-        at += header.size;
-    }
-    (batches, gone)
-}
-
-/// Where the batches are that have these offsets.
-fn place_of(needed: Range, batches: &[Batch]) -> std::ops::Range<usize> {
-    let has_some =
-        |batch: &&Batch| needed.first <= batch.range.last && batch.range.first <= needed.last;
-    let first = batches.iter().find(has_some);
-    let last = batches.iter().rev().find(has_some);
-    match (first, last) {
-        (Some(first), Some(last)) => first.at.start..last.at.end,
-        _ => 0..0,
+        Ok(None)
     }
 }
 

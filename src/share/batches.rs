@@ -1,0 +1,147 @@
+//! The batches in a range of the log. Acquiring records needs only their headers, so large ranges stay in their file.
+
+use bytes::Bytes;
+use protocol::{
+    batch::{HEADER_SIZE, Header},
+    error::ErrorCode,
+};
+use replication::partition;
+use storage::{
+    aborted::Aborted,
+    log::{Log, Slice},
+};
+
+use super::partition::Range;
+use crate::api::error::Error;
+
+/// Smaller batches are read in passing, so that their headers cost less than a system call each.
+const CHUNK: usize = 4096;
+
+/// Batches in a row.
+#[derive(Debug)]
+pub(crate) enum Content {
+    Copied(Bytes),
+    InFile(Slice),
+}
+
+pub(super) struct Batches {
+    content: Content,
+    /// Of the whole batches. The content may end with a part of one more.
+    headers: Vec<Header>,
+}
+
+impl Batches {
+    /// Leaves the slice in its file if it has at least `in_file_min` bytes, and is in the page cache.
+    pub(super) async fn read(slice: Slice, in_file_min: usize) -> Result<Self, Error> {
+        if in_file_min <= slice.size()
+            && slice.resident()
+            && let Some(batches) = Self::in_file(&slice)
+        {
+            return Ok(batches);
+        }
+        let bytes = match slice.read_now() {
+            Ok(Some(bytes)) => Ok(bytes),
+            _ => tokio::task::spawn_blocking(move || slice.read())
+                .await
+                .map_err(|_| Error::ShuttingDown)?,
+        };
+        let bytes = bytes.map_err(partition::Error::Storage)?;
+        let (mut headers, mut at) = (Vec::new(), 0);
+        while let Ok(header) = Header::parse(&bytes[at..])
+            && at + header.size <= bytes.len()
+        {
+            at += header.size;
+            headers.push(header);
+        }
+        let content = Content::Copied(bytes);
+        Ok(Self { content, headers })
+    }
+
+    /// `None` if anything is wrong with the file. Reading all of the slice finds out what it is.
+    fn in_file(slice: &Slice) -> Option<Self> {
+        let slice = slice.clone().sound().ok()?;
+        let mut headers: Vec<Header> = Vec::new();
+        let (mut buffer, mut held, mut at) = ([0; CHUNK], 0..0, 0);
+        while at + HEADER_SIZE <= slice.size() {
+            let before = headers.last();
+            if held.end < at + HEADER_SIZE {
+                let are_small = before.is_some_and(|it| it.size < CHUNK);
+                let wanted = if are_small { CHUNK } else { HEADER_SIZE };
+                held = at..at + slice.copy(at, &mut buffer[..wanted]).ok()?;
+            }
+            let header = Header::parse(&buffer[at - held.start..held.len()]).ok()?;
+            if before.is_some_and(|it| header.base_offset < it.next_offset()) {
+                return None;
+            }
+            at += header.size;
+            if at <= slice.size() {
+                headers.push(header);
+            }
+        }
+        let content = Content::InFile(slice);
+        Some(Self { content, headers })
+    }
+
+    /// The offsets of each batch.
+    pub(super) fn ranges(&self) -> Vec<Range> {
+        self.headers.iter().map(range).collect()
+    }
+
+    /// The offsets of the batches that belong to these transactions.
+    pub(super) fn aborted(&self, transactions: &[Aborted]) -> Vec<Range> {
+        let is_aborted = |header: &&Header| {
+            let is_of = |one: &Aborted| {
+                one.producer_id == header.producer_id
+                    && one.first_offset <= header.base_offset
+                    && header.last_offset() < one.last_offset
+            };
+            header.is_transactional() && !header.is_control() && transactions.iter().any(is_of)
+        };
+        self.headers.iter().filter(is_aborted).map(range).collect()
+    }
+
+    /// How many bytes an offset has on average.
+    pub(super) fn record_size(&self) -> Option<usize> {
+        let offsets = self.headers.last()?.next_offset() - self.headers.first()?.base_offset;
+        size(&self.headers).checked_div(usize::try_from(offsets).ok()?)
+    }
+
+    /// The batches that have these offsets.
+    pub(super) fn cut(self, needed: Range, log: &Log) -> Result<Content, Error> {
+        let headers = &self.headers;
+        let before = headers.partition_point(|it| it.last_offset() < needed.first);
+        let through = headers.partition_point(|it| it.base_offset <= needed.last);
+        let place = size(&headers[..before])..size(&headers[..through]);
+        let slice = match self.content {
+            Content::Copied(bytes) => return Ok(Content::Copied(bytes.slice(place))),
+            Content::InFile(slice) if slice.size() == place.len() => {
+                return Ok(Content::InFile(slice));
+            }
+            Content::InFile(slice) => slice,
+        };
+        let end = headers[..through].last().map_or(0, Header::next_offset);
+        match log.read(needed.first, place.len(), false, end) {
+            Ok(part) if part.size() == place.len() => Ok(Content::InFile(part)),
+            // Retention or compaction has changed the log meanwhile. The slice keeps its file.
+            _ => {
+                let bytes = slice.read().map_err(partition::Error::Storage)?;
+                match place.end <= bytes.len() {
+                    true => Ok(Content::Copied(bytes.slice(place))),
+                    // Only a follower truncates its log. A member would take the missing records for gaps.
+                    false => Err(Error::Share(ErrorCode::NotLeaderOrFollower)),
+                }
+            }
+        }
+    }
+}
+
+fn range(header: &Header) -> Range {
+    Range {
+        first: header.base_offset,
+        last: header.last_offset(),
+    }
+}
+
+fn size(headers: &[Header]) -> usize {
+    headers.iter().map(|header| header.size).sum()
+}
