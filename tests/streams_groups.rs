@@ -313,3 +313,16 @@ fn a_member_is_told_a_few_of_ten_thousand_missing_topics() {
     assert!(detail.ends_with("additional topics are missing."));
     assert!(detail.len() < 200, "{detail}");
 }
+
+/// A look at each sink for each source would take longer than the client waits.
+#[test]
+fn a_topology_with_very_many_sources_and_sinks_is_answered() {
+    let broker = start();
+    let mut client = broker.client();
+    client.create_topic("t", 1);
+    let mut topology = reading(vec!["t".to_owned(); 100_000]);
+    let sinks = (0..50_000).map(|at| format!("r{at}"));
+    topology.subtopologies[0].repartition_sink_topics = sinks.collect();
+    let joined = join(&mut client, topology);
+    assert_eq!(joined.active_tasks, Some(vec![tasks("0", &[0])]));
+}

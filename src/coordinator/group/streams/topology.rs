@@ -10,6 +10,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    mem,
     sync::Arc,
 };
 
@@ -18,6 +19,9 @@ use replication::{cluster::ClusterImage, controller::topics::NewTopic};
 use uuid::Uuid;
 
 use super::{super::consumer::hash, listed};
+
+/// How many partitions all subtopologies may read together. This bounds the tasks, of which a small request could ask for millions.
+const PARTITIONS_MAX: i64 = 100_000;
 
 /// Why an application cannot run, as members are told it (`StreamsGroupHeartbeatResponse.Status`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -204,6 +208,13 @@ fn arrange(
         };
         arranged.insert(Arc::from(&*subtopology.subtopology_id), one);
     }
+    let read = arranged.values().flat_map(|it| &it.sources);
+    let read: i64 = read.map(|(_, count)| i64::from(*count)).sum();
+    if PARTITIONS_MAX < read {
+        return Err(wrong(format!(
+            "The subtopologies read {read} partitions, but at most {PARTITIONS_MAX} are allowed."
+        )));
+    }
     let mut missing = Vec::new();
     for (name, (wanted, topic)) in needed {
         match count(name) {
@@ -230,18 +241,20 @@ fn arrange(
 /// Gives repartition topics without a number the largest of what flows into them: numbers go downstream, the largest first, and
 /// each subtopology passes on the first that reaches it.
 fn flow<'a>(subtopologies: &'a [group::Subtopology], counts: &mut HashMap<&'a str, i32>) {
-    let mut readers: HashMap<&str, Vec<&group::Subtopology>> = HashMap::new();
-    for subtopology in subtopologies {
+    let mut readers: HashMap<&str, Vec<usize>> = HashMap::new();
+    for (at, subtopology) in subtopologies.iter().enumerate() {
         for name in sources([subtopology]) {
-            readers.entry(name).or_default().push(subtopology);
+            readers.entry(name).or_default().push(at);
         }
     }
+    let sinks = subtopologies.iter().map(|it| &*it.repartition_sink_topics);
+    let mut sinks: Vec<&[String]> = sinks.collect();
     let mut springs: Vec<(i32, &str)> = counts.iter().map(|(name, it)| (*it, *name)).collect();
     springs.sort_unstable();
     while let Some((count, name)) = springs.pop() {
-        // Readers are taken: nothing smaller passes through them any more.
         for reader in readers.remove(name).into_iter().flatten() {
-            for sink in &reader.repartition_sink_topics {
+            // The sinks are taken: nothing smaller passes through this reader any more.
+            for sink in mem::take(&mut sinks[reader]) {
                 if !counts.contains_key(&**sink) {
                     counts.insert(sink, count);
                     springs.push((count, sink));
@@ -426,5 +439,14 @@ mod tests {
                     2+: r* s*";
         // `r` and `s` alone decide, and the larger one wins.
         check(both, "a=2 b=3", "MissingInternalTopics r=3 s=3");
+    }
+
+    #[test]
+    fn a_topology_reads_only_so_many_partitions() {
+        let refused = "IncorrectlyPartitionedTopics";
+        check("0: a\n1: a", "a=50000", "0=50000 1=50000");
+        check("0: a\n1: a", "a=50001", refused);
+        check("0: a b", "a=50001 b=50000", refused);
+        check("0: r*2147483647\n1: s*2147483647", "", refused);
     }
 }
