@@ -210,6 +210,14 @@ impl Shares {
         rows
     }
 
+    /// A connection has ended, and with it all sessions that were opened on it.
+    pub(crate) fn disconnected(&self, broker: &Arc<Broker>, peer: SocketAddr) {
+        let members = self.sessions().opened_from(peer);
+        for member in &members {
+            self.leave(broker, member, Some(peer));
+        }
+    }
+
     /// A member has left, or the connection `ended` that it had: its session is over, and its records go to others.
     pub(crate) fn leave(&self, broker: &Arc<Broker>, member: &Member, ended: Option<SocketAddr>) {
         // Locks are not stored: when this broker stops, the next leader finds none.

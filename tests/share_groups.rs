@@ -945,3 +945,33 @@ fn an_answer_has_the_batches_of_its_records_whether_they_are_copied_or_not() {
         assert!(read == written, "{sendfile_min}");
     }
 }
+
+#[test]
+fn the_end_of_a_connection_ends_all_of_its_sessions() {
+    let broker = queue(
+        1,
+        &[
+            ("group.share.max.share.sessions", "3"),
+            ("group.share.max.size", "3"),
+        ],
+    );
+    // Returns when the broker has room for the session.
+    let open = |client: &mut Client, id: &'static str| {
+        let request = ShareFetchRequest::default()
+            .with_group_id(Some(group()))
+            .with_member_id(Some(id.into()))
+            .with_max_wait_ms(10);
+        let deadline = Instant::now() + PATIENCE;
+        while client.call(1, &request).error_code != 0 {
+            assert!(Instant::now() < deadline, "no session for {id}");
+        }
+    };
+    let mut stays = Member::join(&broker, "stays");
+    for ids in [["a", "b"], ["c", "d"]] {
+        let mut client = broker.client();
+        for id in ids {
+            open(&mut client, id);
+        }
+    }
+    assert_eq!(stays.fetch_whole(0, &[]).error_code, 0);
+}

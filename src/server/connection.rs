@@ -52,7 +52,6 @@ use crate::{
     config::Sasl,
     metrics::Served,
     quotas::{Bill, Receipt},
-    share::session::Member,
 };
 
 /// Requests of one connection that may wait for replicas at the same time. Clients keep five in
@@ -114,8 +113,8 @@ pub(super) struct Connection {
     frame_max: usize,
     /// The broker that sends its heartbeats here, with its epoch.
     heartbeats_of: Option<(i32, i64)>,
-    /// The member of a share group that fetches here.
-    shares_with: Option<Member>,
+    /// Members of share groups have fetched here.
+    has_share_sessions: bool,
     /// By the client's quotas nothing is read before this.
     muted_until: Option<Instant>,
 }
@@ -144,7 +143,7 @@ impl Connection {
             inbox: BytesMut::new(),
             outbox: Outbox::default(),
             heartbeats_of: None,
-            shares_with: None,
+            has_share_sessions: false,
             muted_until: None,
         }
     }
@@ -271,10 +270,8 @@ impl Connection {
             Err(Fault::Protocol(reason)) => self.tell(&reason),
         }
         self.stream.close();
-        if let Some(member) = &self.shares_with {
-            self.broker
-                .shares()
-                .leave(&self.broker, member, Some(self.peer));
+        if self.has_share_sessions {
+            self.broker.shares().disconnected(&self.broker, self.peer);
         }
         if let Some((id, epoch)) = self.heartbeats_of
             && let Some(controller) = self.broker.link().active()
@@ -443,15 +440,7 @@ impl Connection {
         {
             self.heartbeats_of = Some((beat.broker_id.0, beat.broker_epoch));
         }
-        if let Body::ShareFetch(fetch) = &request.body
-            && let (Some(group_id), Some(id)) = (&fetch.group_id, &fetch.member_id)
-            && fetch.share_session_epoch == 0
-        {
-            self.shares_with = Some(Member {
-                group_id: Arc::from(&**group_id),
-                id: Arc::from(&**id),
-            });
-        }
+        self.has_share_sessions |= api_key == ApiKey::ShareFetch;
         let answer = match passed_on {
             Some(frame)
                 if dispatch::is_for_controllers(&request)

@@ -87,6 +87,18 @@ impl Sessions {
         self.groups.contains_key(group_id)
     }
 
+    /// The members whose sessions were opened on this connection.
+    pub(crate) fn opened_from(&self, peer: SocketAddr) -> Vec<Member> {
+        let members = self.groups.iter().flat_map(|(group_id, sessions)| {
+            let opened = sessions.iter().filter(|(_, session)| session.from == peer);
+            opened.map(|(id, _)| Member {
+                group_id: Arc::clone(group_id),
+                id: Arc::clone(id),
+            })
+        });
+        members.collect()
+    }
+
     /// Takes a ShareFetch. `acknowledges` says whether it has acknowledgements.
     pub(crate) fn fetch(
         &mut self,
