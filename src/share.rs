@@ -26,7 +26,7 @@ use std::{
     net::SocketAddr,
     slice,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -101,7 +101,8 @@ pub(crate) struct Share {
     turn: AsyncMutex<()>,
     /// Moves when records have become available, or the state is there.
     changes: Watermark,
-    counts: Arc<Counts>,
+    /// Set with the state, so that a group that does not exist has no metrics.
+    counts: OnceLock<Arc<Counts>>,
     /// How many bytes an offset had in what was read last.
     record_size: AtomicUsize,
     /// It is only kept until everything is stored.
@@ -167,11 +168,9 @@ impl Shares {
             }
             return Ok(Arc::clone(known));
         }
-        let topic = &partition.name().topic;
-        let counts = lock(&self.figures).of(group_id, topic, clock::steady_now());
         let share = Arc::new(Share {
             key: key.clone(),
-            counts,
+            counts: OnceLock::new(),
             latest: partition.high_watermark(),
             partition,
             leader_epoch,
@@ -353,12 +352,12 @@ impl Share {
             Ok(Ok((_, None))) => Ok(None),
             Ok(Ok((state_epoch, Some(write)))) => Ok(Some(store(broker, self, state_epoch, write))),
         };
-        let (counts, answers) = (Arc::clone(&self.counts), answers.to_vec());
+        let (share, answers) = (Arc::clone(self), answers.to_vec());
         async move {
             if let Some(storing) = storing? {
                 storing.await?;
             }
-            counts.acknowledged(&answers);
+            share.count(|it| it.acknowledged(&answers));
             Ok(())
         }
     }
@@ -367,6 +366,12 @@ impl Share {
     fn is_current(&self) -> bool {
         let epoch = self.partition.check_epoch(-1);
         !self.has_failed() && epoch.is_ok_and(|epoch| epoch == self.leader_epoch)
+    }
+
+    fn count(&self, count: impl FnOnce(&Counts)) {
+        if let Some(counts) = self.counts.get() {
+            count(counts);
+        }
     }
 
     fn has_failed(&self) -> bool {
@@ -440,7 +445,7 @@ fn store(
                 });
                 share.changed();
                 if stored.is_ok() {
-                    share.counts.exhausted(write.exhausted_count());
+                    share.count(|it| it.exhausted(write.exhausted_count()));
                     if write.has_dead_letters() {
                         dead_letters::bury(&broker, &share, write.given_up);
                     }
@@ -469,6 +474,10 @@ async fn load(broker: Arc<Broker>, share: Arc<Share>) {
     };
     match ready {
         Ok(ready) => {
+            share.counts.get_or_init(|| {
+                let (group_id, topic) = (&share.key.group_id, &share.partition.name().topic);
+                lock(&broker.shares().figures).of(group_id, topic, clock::steady_now())
+            });
             let left = ready.records.dead_letters(&rules(&share.config(&broker)));
             *lock(&share.state) = Phase::Ready(ready);
             share.changed();

@@ -975,3 +975,13 @@ fn the_end_of_a_connection_ends_all_of_its_sessions() {
     }
     assert_eq!(stays.fetch_whole(0, &[]).error_code, 0);
 }
+
+#[test]
+fn a_group_that_does_not_exist_has_no_metrics() {
+    let broker = queue(1, &[]);
+    let mut a = Member::open(&broker, "a");
+    let answer = a.fetch_with(&[0], |it| it.group_id = Some("nosuch".into()));
+    assert_ne!(answer[0].error_code, 0);
+    let running = broker.running.as_ref().expect("it runs");
+    assert!(!running.broker().metrics().render().contains("nosuch"));
+}

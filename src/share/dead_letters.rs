@@ -100,7 +100,7 @@ async fn write(broker: &Arc<Broker>, share: &Share, given_up: &GivenUp) {
     while next <= last && share.is_current() {
         match write_some(broker, share, given_up, next).await {
             Ok(end) => {
-                share.counts.buried(end - next);
+                share.count(|it| it.buried(end - next));
                 next = end;
                 backoff = BACKOFF;
             }
@@ -110,7 +110,7 @@ async fn write(broker: &Arc<Broker>, share: &Share, given_up: &GivenUp) {
                 backoff = (2 * backoff).min(BACKOFF_MAX);
             }
             Err(Problem::Lasting(why)) => {
-                share.counts.lost(last - next + 1);
+                share.count(|it| it.lost(last - next + 1));
                 let (partition, group_id) = (share.partition.name(), &*share.key.group_id);
                 warn!(%partition, group_id, next, last, "records are not in the dead letter queue: {why}");
                 return;

@@ -111,7 +111,7 @@ impl Share {
             (acquired, records.fetch_offset(&rules))
         });
         let (acquired, next) = acquired.map_err(Error::Share)?;
-        self.counts.delivered(&acquired);
+        self.count(|it| it.delivered(&acquired));
         if let (Some(first), Some(last)) = (acquired.first(), acquired.last()) {
             broker
                 .shares()
