@@ -25,10 +25,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     net::SocketAddr,
     slice,
-    sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::AtomicUsize},
     time::Duration,
 };
 
@@ -105,8 +102,6 @@ pub(crate) struct Share {
     counts: OnceLock<Arc<Counts>>,
     /// How many bytes an offset had in what was read last.
     record_size: AtomicUsize,
-    /// It is only kept until everything is stored.
-    is_unused: AtomicBool,
 }
 
 enum Phase {
@@ -163,9 +158,6 @@ impl Shares {
             && Arc::ptr_eq(&known.partition, &partition)
             && !known.has_failed()
         {
-            if known.is_unused.swap(false, Relaxed) {
-                tokio::spawn(compare(Arc::clone(broker), Arc::clone(known)));
-            }
             return Ok(Arc::clone(known));
         }
         let share = Arc::new(Share {
@@ -178,11 +170,43 @@ impl Shares {
             turn: AsyncMutex::default(),
             changes: Watermark::new(0),
             record_size: AtomicUsize::new(RECORD_SIZE),
-            is_unused: AtomicBool::new(false),
         });
         open.insert(key, Arc::clone(&share));
         tokio::spawn(load(Arc::clone(broker), Arc::clone(&share)));
         Ok(share)
+    }
+
+    /// Gives up states that the share coordinator no longer has, so that they are read again. Leaders are not told when a group is
+    /// moved or deleted. The group has no members then, so it is enough to ask when a session adds partitions.
+    pub(crate) async fn drop_stale(
+        &self,
+        broker: &Arc<Broker>,
+        group_id: &Arc<str>,
+        places: &[Place],
+    ) {
+        for place in places {
+            let Some(share) = self.known(group_id, *place) else {
+                continue;
+            };
+            let Ok(state_epoch) = share.look(|ready| ready.state_epoch) else {
+                continue;
+            };
+            let request = Request::Summarize(share.key.clone());
+            match coordinator::ask_patiently(broker, request)
+                .await
+                .map_err(told)
+            {
+                // A new group of the same name may have the same epoch, but it has not begun anywhere.
+                Ok(Response::Summary(now))
+                    if now.state_epoch != state_epoch || now.start_offset < 0 =>
+                {
+                    share.fail(ErrorCode::NotLeaderOrFollower);
+                }
+                // The member does not wait as long for each partition. The next write of a moved state is fenced.
+                Err(ErrorCode::CoordinatorNotAvailable) => return,
+                _ => (),
+            }
+        }
     }
 
     /// The share, if a member has had records of it.
@@ -251,7 +275,6 @@ impl Shares {
         for share in shares {
             // It is forgotten when everything is stored.
             if share.look(|ready| ready.records.is_busy()) == Ok(true) {
-                share.is_unused.store(true, Relaxed);
                 continue;
             }
             if open
@@ -489,16 +512,6 @@ async fn load(broker: Arc<Broker>, share: Arc<Share>) {
             debug!(partition = %share.partition.name(), ?code, "a share group's state cannot be read");
             share.fail(code);
         }
-    }
-}
-
-/// Somebody may have moved the group while it had no members. The state is then read again.
-async fn compare(broker: Arc<Broker>, share: Arc<Share>) {
-    let request = Request::Summarize(share.key.clone());
-    if let Ok(Response::Summary(now)) = coordinator::ask_patiently(&broker, request).await
-        && share.look(|ready| ready.state_epoch) != Ok(now.state_epoch)
-    {
-        share.fail(ErrorCode::NotLeaderOrFollower);
     }
 }
 

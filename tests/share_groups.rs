@@ -338,7 +338,7 @@ fn records_of_a_member_that_is_gone_go_to_others() {
     assert_eq!(b.records(), [(0, 1, 2)]);
     // It says that it leaves.
     assert_eq!(b.acknowledge(-1, 0, 0, 1), (0, 0));
-    let mut c = Member::join(&broker, "c");
+    let mut c = Member::open(&broker, "c");
     assert_eq!(c.records(), [(1, 1, 3)]);
 }
 
@@ -671,9 +671,6 @@ fn the_next_leader_writes_the_dead_letters_that_are_left() {
 /// The dead letter queue takes nothing, so the leader has something to do for a group without members.
 #[test]
 fn a_group_that_is_moved_goes_on_there_whatever_waits_for_its_dead_letter_queue() {
-    use alter_share_group_offsets_request::{
-        AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-    };
     let broker = TestBroker::start();
     broker.client().create_topic("t", 1);
     let takes_nothing = [
@@ -696,7 +693,41 @@ fn a_group_that_is_moved_goes_on_there_whatever_waits_for_its_dead_letter_queue(
     assert_eq!(a.acknowledge(-1, 1, 1, 1), (0, 0));
     a.leave_group();
 
-    let partition = AlterShareGroupOffsetsRequestPartition::default().with_start_offset(0);
+    move_group(&broker, 0);
+    assert_eq!(Member::open(&broker, "b").records(), [(0, 1, 1)]);
+}
+
+#[test]
+fn a_group_that_is_moved_goes_on_there_while_a_session_of_before_lives() {
+    let broker = queue(1, &[]);
+    let mut a = Member::at_work(&broker, &[0]);
+    a.leave_group();
+    produce(&broker, &["1"]);
+    move_group(&broker, 0);
+    let mut b = Member::open(&broker, "b");
+    assert_eq!(b.records(), [(0, 1, 1)]);
+    b.leave_group();
+    produce(&broker, &["2", "3"]);
+    move_group(&broker, 3);
+    assert_eq!(Member::open(&broker, "c").records(), [(3, 3, 1)]);
+}
+
+#[test]
+fn a_group_that_is_deleted_begins_anew_while_a_session_of_before_lives() {
+    let broker = queue(1, &[]);
+    let mut a = Member::at_work(&broker, &[0]);
+    a.leave_group();
+    produce(&broker, &["1"]);
+    let delete = DeleteGroupsRequest::default().with_groups_names(vec![group()]);
+    assert_eq!(broker.client().call(2, &delete).results[0].error_code, 0);
+    assert_eq!(Member::open(&broker, "b").records(), [(0, 1, 1)]);
+}
+
+fn move_group(broker: &TestBroker, offset: i64) {
+    use alter_share_group_offsets_request::{
+        AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+    };
+    let partition = AlterShareGroupOffsetsRequestPartition::default().with_start_offset(offset);
     let topic = AlterShareGroupOffsetsRequestTopic::default()
         .with_topic_name(topic_name("t"))
         .with_partitions(vec![partition]);
@@ -705,16 +736,6 @@ fn a_group_that_is_moved_goes_on_there_whatever_waits_for_its_dead_letter_queue(
         .with_topics(vec![topic]);
     let moved = broker.client().call(0, &request);
     assert_eq!(moved.responses[0].partitions[0].error_code, 0);
-    let mut b = Member::open(&broker, "b");
-    let deadline = Instant::now() + PATIENCE;
-    let given = loop {
-        let data = b.fetch(1000, &[]);
-        if !data.acquired_records.is_empty() {
-            break acquired(&data);
-        }
-        assert!(Instant::now() < deadline, "no records");
-    };
-    assert_eq!(given, [(0, 1, 1)]);
 }
 
 fn a_session_of_before(broker: &TestBroker) -> i16 {

@@ -109,8 +109,12 @@ pub(crate) async fn handle(
         let data = answer.partition(place);
         data.acknowledge_error_code = outcome.err().map_or(0, |code| code.code());
     }
+    let shares = broker.shares();
+    shares
+        .drop_stale(broker, &member.group_id, &plan.added)
+        .await;
     if plan.is_last {
-        broker.shares().leave(broker, &member, None);
+        shares.leave(broker, &member, None);
     } else if !req.is_renew_ack && 0 < req.max_records && 0 < req.max_bytes {
         fetch(broker, ctx, &member, &plan, &req, deadline, &mut answer).await;
     }

@@ -66,6 +66,8 @@ pub(crate) struct Sessions {
 pub(crate) struct Plan {
     /// In the order in which they are to be served. Another one is the first each time, so that none starves.
     pub(crate) partitions: Vec<Place>,
+    /// The partitions that the session did not have before.
+    pub(crate) added: Vec<Place>,
     /// The member leaves.
     pub(crate) is_last: bool,
 }
@@ -124,10 +126,10 @@ impl Sessions {
             let session = Session {
                 from,
                 next_epoch: 1,
-                partitions: added,
+                partitions: added.clone(),
                 failed: BTreeSet::new(),
             };
-            let plan = session.plan(OPENS);
+            let plan = session.plan(OPENS, &added);
             let group = self.groups.entry(Arc::clone(&member.group_id));
             group.or_default().insert(Arc::clone(&member.id), session);
             return Ok(plan);
@@ -140,12 +142,12 @@ impl Sessions {
         }
         session.advance(epoch)?;
         let before = session.partitions.len();
-        session.partitions.append(&mut added);
+        session.partitions.extend(&added);
         for place in forgotten {
             session.partitions.remove(&place);
             session.failed.remove(&place);
         }
-        let (plan, after) = (session.plan(epoch), session.partitions.len());
+        let (plan, after) = (session.plan(epoch, &added), session.partitions.len());
         self.partition_count = partition_count - before + after;
         Ok(plan)
     }
@@ -219,7 +221,7 @@ impl Session {
         Ok(())
     }
 
-    fn plan(&self, epoch: i32) -> Plan {
+    fn plan(&self, epoch: i32, added: &BTreeSet<Place>) -> Plan {
         let mut partitions: Vec<Place> = self.partitions.iter().copied().collect();
         if epoch != ENDS && !partitions.is_empty() {
             let first = usize::try_from(epoch).unwrap_or(0) % partitions.len();
@@ -227,6 +229,7 @@ impl Session {
         }
         Plan {
             partitions,
+            added: added.intersection(&self.partitions).copied().collect(),
             is_last: epoch == ENDS,
         }
     }
