@@ -298,7 +298,7 @@ impl Machine for GroupCoordinator {
             Request::ShareInitialized(states) => self.share_initialized(ticket, &states, env),
             Request::ShareStates(group) => self.share_states(ticket, &group.0),
             Request::ShareStatesChanged(changed) => self.share_states_changed(ticket, changed, env),
-            Request::ShareDeleting(deleting) => self.share_deleting(ticket, &deleting.0),
+            Request::ShareDeleting(deleting) => self.share_deleting(ticket, &deleting.0, env),
         }
     }
 

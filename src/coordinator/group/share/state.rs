@@ -236,7 +236,12 @@ impl GroupCoordinator {
     }
 
     /// Notes that the states of a group go, and says which they are.
-    pub(in super::super) fn share_deleting(&mut self, ticket: Ticket, group_id: &str) -> Effects {
+    pub(in super::super) fn share_deleting(
+        &mut self,
+        ticket: Ticket,
+        group_id: &str,
+        env: &Env<'_>,
+    ) -> Effects {
         let Some(Group::Share(group)) = self.groups.get(group_id) else {
             // There are none.
             return Effects::answer(ticket, Ok(Response::ShareDeleting(Partitions::new())));
@@ -248,8 +253,14 @@ impl GroupCoordinator {
         for (topic, indexes) in &group.states.initializing {
             all.entry(*topic).or_default().extend(indexes);
         }
+        // An earlier attempt has failed. Its record names only the topics.
+        let left = group.states.deleting.iter();
+        for topic in left.filter_map(|id| env.image.topic_by_id(*id)) {
+            let indexes = topic.partitions.keys();
+            all.entry(topic.id).or_default().extend(indexes);
+        }
         let states = States {
-            deleting: all.keys().chain(&group.states.deleting).copied().collect(),
+            deleting: all.keys().copied().collect(),
             names: group.states.names.clone(),
             ..States::default()
         };

@@ -356,8 +356,10 @@ fn a_group_is_deleted_after_its_states() {
     let deleting = || Request::ShareDeleting(Deleting(Arc::from("g")));
     assert_eq!(world.ask(deleting()), Err(ErrorCode::NonEmptyGroup));
     world.say("a -1");
-    let states = [(id("t"), [0].into())].into();
-    assert_eq!(world.ask(deleting()), Ok(Response::ShareDeleting(states)));
+    for attempt in ["first", "after the share coordinator has failed"] {
+        let states = Response::ShareDeleting([(id("t"), [0].into())].into());
+        assert_eq!(world.ask(deleting()), Ok(states), "{attempt}");
+    }
     let tombstones = world.group().expect("a group").tombstones("g");
     let effects = Effects {
         append: tombstones,
