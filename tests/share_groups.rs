@@ -1006,3 +1006,22 @@ fn a_group_that_does_not_exist_has_no_metrics() {
     let running = broker.running.as_ref().expect("it runs");
     assert!(!running.broker().metrics().render().contains("nosuch"));
 }
+
+#[test]
+fn partitions_take_turns_whatever_a_member_asks_in_between() {
+    let broker = queue(2, &[]);
+    let mut a = Member::at_work(&broker, &[0, 1]);
+    for index in [0, 1] {
+        produce_to(&broker, index, &["job"; 8]);
+    }
+    let mut served = Vec::new();
+    for round in 0..8 {
+        let (index, first, last, _) = given(&a.fetch_with(&[], exactly(1)))[0];
+        served.push(index);
+        match round < 4 {
+            true => assert_eq!(a.tell(index, &[(first, last, ACCEPT)]), 0),
+            false => assert_eq!(a.fetch_with(&[], exactly(0)), []),
+        }
+    }
+    assert_eq!(served, [0, 1, 0, 1, 0, 1, 0, 1]);
+}

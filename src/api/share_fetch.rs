@@ -280,6 +280,7 @@ async fn fetch(
         .iter()
         .filter_map(|(_, share)| Some(share.as_ref().ok()?.listen(isolation, &waiter)))
         .collect();
+    let mut served_first = None;
     let mut is_last = deadline <= Instant::now();
     loop {
         let mut left = i64::from(req.max_records);
@@ -314,6 +315,7 @@ async fn fetch(
                         .map(|it| it.range.count())
                         .sum::<i64>();
                     is_enough = true;
+                    served_first.get_or_insert(*place);
                     answer.give(*place, given);
                 }
                 Err(err) => {
@@ -330,6 +332,9 @@ async fn fetch(
     }
     drop(listening);
     let mut sessions = broker.shares().sessions();
+    if let Some(place) = served_first {
+        sessions.served_first(member, place);
+    }
     for (place, share) in shares {
         if sessions.note(member, place, share.is_err()) {
             let data = answer.partition(place);

@@ -48,6 +48,8 @@ struct Session {
     partitions: BTreeSet<Place>,
     /// Where the last answer had an error: the member is to hear when that is over.
     failed: BTreeSet<Place>,
+    /// The partition that was the first to give records the last time.
+    served_first: Option<Place>,
 }
 
 #[derive(Debug)]
@@ -64,7 +66,7 @@ pub(crate) struct Sessions {
 /// What a request asks for, with what the session knows.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// In the order in which they are to be served. Another one is the first each time, so that none starves.
+    /// In the order in which they are to be served. They take turns at being the first, so that none starves.
     pub(crate) partitions: Vec<Place>,
     /// The partitions that the session did not have before.
     pub(crate) added: Vec<Place>,
@@ -128,6 +130,7 @@ impl Sessions {
                 next_epoch: 1,
                 partitions: added.clone(),
                 failed: BTreeSet::new(),
+                served_first: None,
             };
             let plan = session.plan(OPENS, &added);
             let group = self.groups.entry(Arc::clone(&member.group_id));
@@ -168,6 +171,13 @@ impl Sessions {
 
     fn get_mut(&mut self, member: &Member) -> Option<&mut Session> {
         self.groups.get_mut(&member.group_id)?.get_mut(&member.id)
+    }
+
+    /// Notes the first partition that gives records to an answer. It is the last one to be asked for the next answer.
+    pub(crate) fn served_first(&mut self, member: &Member, place: Place) {
+        if let Some(session) = self.get_mut(member) {
+            session.served_first = Some(place);
+        }
     }
 
     /// Notes whether a partition is answered with an error. Returns whether the member is to hear of the partition although it
@@ -223,10 +233,8 @@ impl Session {
 
     fn plan(&self, epoch: i32, added: &BTreeSet<Place>) -> Plan {
         let mut partitions: Vec<Place> = self.partitions.iter().copied().collect();
-        if epoch != ENDS && !partitions.is_empty() {
-            let first = usize::try_from(epoch).unwrap_or(0) % partitions.len();
-            partitions.rotate_left(first);
-        }
+        let first = partitions.partition_point(|it| Some(*it) <= self.served_first);
+        partitions.rotate_left(first);
         Plan {
             partitions,
             added: added.intersection(&self.partitions).copied().collect(),
@@ -249,6 +257,7 @@ mod tests {
         let (a, none) = (member("a"), || std::iter::empty());
         let plan = sessions.fetch(&a, HERE, 0, places(&[0, 1, 2]), none(), false);
         assert_eq!(indexes(plan), [0, 1, 2]);
+        sessions.served_first(&a, places(&[0]).next().expect("one"));
         assert_eq!(
             indexes(sessions.fetch(&a, HERE, 1, none(), none(), true)),
             [1, 2, 0]
