@@ -36,6 +36,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// What members say of records.
 const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
 const RENEW: i8 = 4;
 
 /// A member of the group `g`, on a connection of its own.
@@ -1024,4 +1025,24 @@ fn partitions_take_turns_whatever_a_member_asks_in_between() {
         }
     }
     assert_eq!(served, [0, 1, 0, 1, 0, 1, 0, 1]);
+}
+
+#[test]
+fn the_last_delivery_of_a_record_has_no_records_of_other_partitions() {
+    let broker = queue(2, &[("group.share.delivery.count.limit", "3")]);
+    let mut a = Member::at_work(&broker, &[0, 1]);
+    for bad in [0, 1] {
+        produce_to(&broker, bad, &["bad"]);
+        for _ in 0..2 {
+            let (_, first, last, _) = given(&a.fetch_with(&[], |_| ()))[0];
+            assert_eq!(a.tell(bad, &[(first, last, RELEASE)]), 0);
+        }
+        produce_to(&broker, 1 - bad, &["good"]);
+        let good = given(&a.fetch_with(&[], |_| ()));
+        assert!(matches!(good[..], [(.., 1)]), "{good:?}");
+        produce_to(&broker, 1 - bad, &["good"]);
+        let last = given(&a.fetch_with(&[], |_| ()));
+        assert!(matches!(last[..], [(.., 3)]), "{last:?}");
+        assert_eq!(given(&a.fetch_with(&[], |_| ())).len(), 1);
+    }
 }

@@ -304,16 +304,17 @@ async fn fetch(
                     records_max: left,
                     is_strict: req.share_acquire_mode == STRICT,
                     batch_size: i64::from(req.batch_size.max(1)),
+                    has_others: served_first.is_some(),
                 },
             };
             match known.take(broker, &member.id, limits).await {
                 Ok(None) => (),
                 Ok(Some(given)) => {
-                    left -= given
-                        .acquired
-                        .iter()
-                        .map(|it| it.range.count())
-                        .sum::<i64>();
+                    let counts = given.acquired.iter().map(|it| it.range.count());
+                    left = match given.is_alone {
+                        true => 0,
+                        false => left - counts.sum::<i64>(),
+                    };
                     is_enough = true;
                     served_first.get_or_insert(*place);
                     answer.give(*place, given);

@@ -484,6 +484,7 @@ impl World<'_> {
             records_max,
             is_strict: self.random.one_in(3),
             batch_size: 4,
+            has_others: false,
         };
         let batches = self.batches.clone();
         self.members[at].has_session = true;

@@ -128,6 +128,13 @@ pub(crate) struct Rules {
     pub(crate) has_dead_letters: bool,
 }
 
+impl Rules {
+    /// Is a record alone in the answer that gives it this delivery count? A bad record then cannot spoil a good one's last chance.
+    pub(crate) fn delivers_alone(&self, delivery_count: i16) -> bool {
+        2 < self.delivery_count_limit && self.delivery_count_limit <= delivery_count
+    }
+}
+
 /// What was read of the log.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Read<'a> {
@@ -147,6 +154,8 @@ pub(crate) struct Wish {
     pub(crate) is_strict: bool,
     /// Acquired records are told in pieces that end with a producer's batch once they are so large.
     pub(crate) batch_size: i64,
+    /// The answer has records of other partitions already.
+    pub(crate) has_others: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -272,7 +281,11 @@ impl SharePartition {
                 at = span_last + 1;
                 continue;
             }
-            let portion = portion(span, rules.delivery_count_limit);
+            let portion = match rules.delivers_alone(span.delivery_count.saturating_add(1)) {
+                true if wish.has_others || !acquired.is_empty() => break,
+                true => Some(1),
+                false => portion(span, rules.delivery_count_limit),
+            };
             let mut to = span_last.min(wish.reach(at, left, read.batches));
             if let Some(portion) = portion {
                 to = to.min(at + portion - 1);
@@ -625,14 +638,11 @@ impl Wish {
 }
 
 /// How many offsets of a span may be delivered at a time, if it has come back so often that one bad record among them is likely:
-/// half of what was delivered together, then a quarter, and each record alone the last time.
+/// half of what was delivered together, then a quarter, and so on.
 fn portion(span: &Span, limit: i16) -> Option<i64> {
     let suspicious = 2.max((limit + 1) / 2);
     if span.delivery_count < suspicious {
         return None;
-    }
-    if 2 < limit && limit - 1 <= span.delivery_count {
-        return Some(1);
     }
     let halvings = span.delivery_count - suspicious + 1;
     Some((span.delivered_with >> halvings.min(62)).max(1))

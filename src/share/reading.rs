@@ -46,6 +46,8 @@ pub(crate) struct Given {
     /// Whole batches, with all acquired records in them.
     pub(crate) records: Content,
     pub(crate) acquired: Vec<Acquired>,
+    /// The answer must have no other records.
+    pub(crate) is_alone: bool,
 }
 
 impl Share {
@@ -121,7 +123,11 @@ impl Share {
                 last: last.range.last,
             };
             let records = batches.cut(needed, &self.partition.log())?;
-            return Ok(Some(Given { records, acquired }));
+            return Ok(Some(Given {
+                is_alone: rules.delivers_alone(first.delivery_count),
+                records,
+                acquired,
+            }));
         }
         if next.is_some_and(|next| from < next) {
             // All of that was aborted. What comes after it may be there.

@@ -129,6 +129,19 @@ fn a_record_that_comes_back_too_often_is_found_and_archived() {
 }
 
 #[test]
+fn the_last_delivery_of_a_record_has_none_of_its_neighbours() {
+    let bad = Stored {
+        range: Range::one(1),
+        outcome: Outcome::Available,
+        delivery_count: RULES.delivery_count_limit - 1,
+    };
+    let mut partition = SharePartition::restore(0, &[bad]);
+    for expected in ["0-0x1", "1-1x5", "2-2x1"] {
+        assert_eq!(get(&mut partition, "a", "0-2", 10), expected);
+    }
+}
+
+#[test]
 fn only_so_many_records_are_locked() {
     let rules = Rules {
         record_locks_max: 10,
@@ -318,7 +331,7 @@ proptest! {
                     let Some(from) = partition.fetch_offset(&rules) else { continue };
                     let read: Vec<Range> = batches.iter().copied().filter(|batch| from <= batch.last).collect();
                     let read = Read { from, batches: &read, aborted: &[] };
-                    let wish = Wish { records_max, is_strict, batch_size: 4 };
+                    let wish = Wish { records_max, is_strict, batch_size: 4, has_others: false };
                     let got = partition.acquire(&members[who], &read, wish, &rules, now);
                     let total: i64 = got.iter().map(|one| one.range.count()).sum();
                     let more = if is_strict { 0 } else { 2 };
@@ -416,6 +429,7 @@ fn wish(records_max: i64) -> Wish {
         records_max,
         is_strict: false,
         batch_size: 1000,
+        has_others: false,
     }
 }
 
