@@ -11,16 +11,19 @@ use std::{
 use common::{Client, TestBroker, batch, produce_request, topic_name};
 use kafka_protocol::{
     messages::{
-        AlterShareGroupOffsetsRequest, DeleteGroupsRequest, EndTxnRequest, FindCoordinatorRequest,
-        GroupId, IncrementalAlterConfigsRequest, InitProducerIdRequest, ListGroupsRequest,
-        MetadataRequest, ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
+        AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest,
+        DescribeShareGroupOffsetsRequest, EndTxnRequest, FindCoordinatorRequest, GroupId,
+        IncrementalAlterConfigsRequest, InitProducerIdRequest, ListGroupsRequest, MetadataRequest,
+        ReadShareGroupStateRequest, ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
         ShareGroupDescribeRequest, ShareGroupHeartbeatRequest, TransactionalId,
         WriteShareGroupStateRequest, alter_share_group_offsets_request,
-        incremental_alter_configs_request as alter_configs,
+        delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
+        describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
+        incremental_alter_configs_request as alter_configs, read_share_group_state_request,
         share_acknowledge_request as acknowledge, share_fetch_request as fetch,
         share_fetch_response::PartitionData, write_share_group_state_request,
     },
-    protocol::StrBytes,
+    protocol::{Encodable, StrBytes},
 };
 use protocol::{
     ApiKey,
@@ -1045,4 +1048,61 @@ fn the_last_delivery_of_a_record_has_no_records_of_other_partitions() {
         assert!(matches!(last[..], [(.., 3)]), "{last:?}");
         assert_eq!(given(&a.fetch_with(&[], |_| ())).len(), 1);
     }
+}
+
+/// Asks for all offsets of the group, which the request names so many times.
+fn offsets(broker: &TestBroker, times: usize) -> v2::DescribeShareGroupOffsetsResponse {
+    let group = DescribeShareGroupOffsetsRequestGroup::default()
+        .with_group_id(group())
+        .with_topics(None);
+    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group; times]);
+    let mut body = Vec::new();
+    request.encode(&mut body, 0).expect("a request");
+    let answer = broker
+        .client()
+        .call_own(ApiKey::DescribeShareGroupOffsets, 1, &body);
+    v2::DescribeShareGroupOffsetsResponse::decode(answer.expect("an answer"), 1).expect("offsets")
+}
+
+#[test]
+fn a_group_that_is_named_again_is_not_described_without_end() {
+    let broker = queue(100, &[]);
+    Member::open(&broker, "a");
+    let groups = offsets(&broker, 2000).groups;
+    assert_eq!(groups[1].topics[0].partitions.len(), 100);
+    assert_eq!(groups[1999].error_code, ErrorCode::InvalidRequest.code());
+}
+
+#[test]
+fn a_state_that_is_named_again_is_not_read_without_end() {
+    use read_share_group_state_request::{PartitionData, ReadStateData};
+    let broker = queue(1, &[]);
+    let mut a = Member::open(&broker, "a");
+    produce(&broker, &["job"; 500]);
+    assert_eq!(a.records(), [(0, 499, 1)]);
+    let every_other: Vec<_> = (1..500).step_by(2).map(|at| (at, at, ACCEPT)).collect();
+    assert_eq!(a.tell(0, &every_other), 0);
+    let topic = ReadStateData::default()
+        .with_topic_id(a.topic_id)
+        .with_partitions(vec![PartitionData::default(); 1000]);
+    let request = ReadShareGroupStateRequest::default()
+        .with_group_id(group().0)
+        .with_topics(vec![topic]);
+    let states = a.client.call(0, &request).results.remove(0).partitions;
+    assert_eq!(states[1].state_batches.len(), 250);
+    assert_eq!(states[999].error_code, ErrorCode::InvalidRequest.code());
+}
+
+/// Deleting each state for each name would take longer than the client waits.
+#[test]
+fn offsets_that_are_named_again_are_deleted_once() {
+    let broker = queue(300, &[]);
+    Member::open(&broker, "a").leave_group();
+    let topic = DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name("t"));
+    let request = DeleteShareGroupOffsetsRequest::default()
+        .with_group_id(group())
+        .with_topics(vec![topic; 200_000]);
+    let deleted = broker.client().call(0, &request).responses;
+    assert!(deleted.iter().all(|topic| topic.error_code == 0));
+    assert_eq!(offsets(&broker, 1).groups[0].topics, []);
 }

@@ -3,7 +3,7 @@
 //! - If the group reads one of them again, it begins where its configuration says.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::Arc,
 };
 
@@ -47,7 +47,8 @@ async fn delete(
     let states = StatesOf(Arc::clone(&group_id));
     let known = broker.groups().ask_group(&group_id, states).await?;
     let image = broker.image();
-    let mut forgotten = BTreeSet::new();
+    // A topic that is named again is not deleted again.
+    let mut outcomes = BTreeMap::new();
     let mut responses = Vec::with_capacity(req.topics.len());
     for topic in req.topics {
         let topic_id = image
@@ -55,30 +56,25 @@ async fn delete(
             .map_or(Uuid::nil(), |it| it.id);
         let partitions = known.initialized.get(&topic_id);
         let allowed = ctx.rights.topic(Operation::READ, &topic.topic_name);
-        let mut code = match (allowed, partitions) {
-            (Err(Forbidden(code)), _) => code.code(),
-            (Ok(()), Some(_)) => 0,
-            (Ok(()), None) => ErrorCode::UnknownTopicOrPartition.code(),
+        let outcome = match (allowed, partitions) {
+            (Err(Forbidden(code)), _) => Err(code),
+            (Ok(()), None) => Err(ErrorCode::UnknownTopicOrPartition),
+            (Ok(()), Some(indexes)) => match outcomes.entry(topic_id) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(new) => {
+                    *new.insert(delete_states(broker, &group_id, topic_id, indexes).await)
+                }
+            },
         };
-        for partition in partitions.into_iter().flatten().filter(|_| allowed.is_ok()) {
-            let key = Key {
-                group_id: Arc::clone(&group_id),
-                topic_id,
-                partition: *partition,
-            };
-            let deleted = share::coordinator::ask_patiently(broker, Request::Delete(key)).await;
-            code = deleted.err().map_or(code, |code| code.code());
-        }
-        if code == 0 {
-            forgotten.insert(topic_id);
-        }
         responses.push(
             DeleteShareGroupOffsetsResponseTopic::default()
                 .with_topic_name(topic.topic_name)
                 .with_topic_id(topic_id)
-                .with_error_code(code),
+                .with_error_code(outcome.err().map_or(0, |code| code.code())),
         );
     }
+    outcomes.retain(|_, outcome| outcome.is_ok());
+    let forgotten: BTreeSet<Uuid> = outcomes.into_keys().collect();
     if !forgotten.is_empty() {
         let changed = StatesChanged {
             group_id: Arc::clone(&group_id),
@@ -88,4 +84,21 @@ async fn delete(
         broker.groups().ask_group(&group_id, changed).await?;
     }
     Ok(responses)
+}
+
+async fn delete_states(
+    broker: &Arc<Broker>,
+    group_id: &Arc<str>,
+    topic_id: Uuid,
+    indexes: &BTreeSet<i32>,
+) -> Result<(), ErrorCode> {
+    for &partition in indexes {
+        let key = Key {
+            group_id: Arc::clone(group_id),
+            topic_id,
+            partition,
+        };
+        share::coordinator::ask_patiently(broker, Request::Delete(key)).await?;
+    }
+    Ok(())
 }

@@ -2,10 +2,15 @@
 //!
 //! - A group that is not there has no topics. That is no error.
 //! - What is not known is -1: the start offset before a member has asked for records, and a lag without it.
+//! - A partition that is named again is answered once. For a group that is named again see [`again`].
 //!
 //! Versions: v1 the lag (KIP-1226).
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use kafka_protocol::messages::{
     BrokerId, DescribeShareGroupOffsetsRequest, ListOffsetsRequest, TopicName,
@@ -20,7 +25,10 @@ use replication::cluster::Topic;
 use security::acl::Operation;
 use uuid::Uuid;
 
-use super::share_group_heartbeat::is_served;
+use super::{
+    again::{self, Room},
+    share_group_heartbeat::is_served,
+};
 use crate::{
     broker::Broker,
     coordinator::{
@@ -48,11 +56,17 @@ pub(crate) async fn handle(
 ) -> DescribeShareGroupOffsetsResponse {
     let is_served = is_served(broker);
     let mut groups = Vec::with_capacity(req.groups.len());
+    let (mut seen, mut room) = (HashSet::new(), Room::default());
     for group in req.groups {
+        let is_again = !seen.insert(group.group_id.clone());
         let described = match is_served {
+            true if is_again && !room.is_left() => Err(again::REFUSED),
             true => describe(broker, ctx, &group).await,
             false => Err(ErrorCode::UnsupportedVersion),
         };
+        if is_again {
+            room.take_bytes(size(described.as_deref().unwrap_or_default()));
+        }
         groups.push(OffsetsOfGroup {
             error_code: described.as_ref().err().map_or(0, ErrorCode::code),
             topics: described.unwrap_or_default(),
@@ -64,6 +78,13 @@ pub(crate) async fn handle(
         throttle_time_ms: 0,
         groups,
     }
+}
+
+/// The memory that the description of a group takes.
+fn size(topics: &[OffsetsOfTopic]) -> usize {
+    let of_topic =
+        |it: &OffsetsOfTopic| size_of_val(it) + it.topic_name.len() + size_of_val(&*it.partitions);
+    size_of::<OffsetsOfGroup>() + topics.iter().map(of_topic).sum::<usize>()
 }
 
 async fn describe(
@@ -82,14 +103,13 @@ async fn describe(
     };
     let image = broker.image();
     // By name, with the partitions that are asked for.
-    let mut asked: BTreeMap<String, (Uuid, Vec<i32>)> = BTreeMap::new();
+    let mut asked: BTreeMap<String, (Uuid, BTreeSet<i32>)> = BTreeMap::new();
     match &group.topics {
         None => {
             for (topic_id, indexes) in initialized {
                 if let Some(topic) = image.topic_by_id(topic_id)
                     && ctx.rights.sees_topic(&topic.name)
                 {
-                    let indexes = indexes.into_iter().collect();
                     asked.insert(topic.name.to_string(), (topic_id, indexes));
                 }
             }
@@ -99,7 +119,7 @@ async fn describe(
                 let topic_id = image
                     .topic(&topic.topic_name)
                     .map_or(Uuid::nil(), |it| it.id);
-                let indexes = topic.partitions.clone();
+                let indexes = topic.partitions.iter().copied().collect();
                 asked.insert(topic.topic_name.to_string(), (topic_id, indexes));
             }
         }
@@ -141,7 +161,7 @@ async fn describe(
 }
 
 /// The client may not know of the topic.
-fn forbidden(name: String, indexes: &[i32], code: ErrorCode) -> OffsetsOfTopic {
+fn forbidden(name: String, indexes: &BTreeSet<i32>, code: ErrorCode) -> OffsetsOfTopic {
     let partitions = indexes.iter().map(|index| OffsetOfPartition {
         partition_index: *index,
         error_code: code.code(),

@@ -2,13 +2,18 @@
 //!
 //! - Leaders of before can no longer write.
 
+use std::collections::HashSet;
+
 use kafka_protocol::messages::{
     ReadShareGroupStateRequest, ReadShareGroupStateResponse,
     read_share_group_state_response::{PartitionResult, ReadStateResult, StateBatch},
 };
 use protocol::error::ErrorCode;
 
-use super::share_state::States;
+use super::{
+    again::{self, Room},
+    share_state::States,
+};
 use crate::{
     broker::Broker,
     coordinator::share::request::{Request, Response},
@@ -22,16 +27,18 @@ pub(crate) async fn handle(
 ) -> ReadShareGroupStateResponse {
     let states = States::of(&req.group_id, broker, ctx);
     let mut results = Vec::with_capacity(req.topics.len());
+    let (mut seen, mut room) = (HashSet::new(), Room::default());
     for topic in req.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
-            let asked = states
-                .ask(topic.topic_id, partition.partition, |key| {
-                    Request::Read(key, partition.leader_epoch)
-                })
-                .await;
+            let is_again = !seen.insert((topic.topic_id, partition.partition));
+            let read = |key| Request::Read(key, partition.leader_epoch);
+            let asked = match is_again && !room.is_left() {
+                true => Err(again::REFUSED),
+                false => states.ask(topic.topic_id, partition.partition, read).await,
+            };
             let result = PartitionResult::default().with_partition(partition.partition);
-            partitions.push(match asked {
+            let result = match asked {
                 Ok(Response::State(state)) => {
                     let batches = state.batches.iter().map(|batch| {
                         StateBatch::default()
@@ -47,7 +54,11 @@ pub(crate) async fn handle(
                 }
                 Ok(_) => result.with_error_code(ErrorCode::UnknownServerError.code()),
                 Err(code) => result.with_error_code(code.code()),
-            });
+            };
+            if is_again {
+                room.take(&result, ctx.version);
+            }
+            partitions.push(result);
         }
         results.push(
             ReadStateResult::default()
