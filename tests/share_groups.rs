@@ -11,12 +11,13 @@ use std::{
 use common::{Client, TestBroker, batch, produce_request, topic_name};
 use kafka_protocol::{
     messages::{
-        AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest,
-        DescribeShareGroupOffsetsRequest, EndTxnRequest, FindCoordinatorRequest, GroupId,
-        IncrementalAlterConfigsRequest, InitProducerIdRequest, ListGroupsRequest, MetadataRequest,
-        ReadShareGroupStateRequest, ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
-        ShareGroupDescribeRequest, ShareGroupHeartbeatRequest, TransactionalId,
-        WriteShareGroupStateRequest, alter_share_group_offsets_request,
+        AlterClientQuotasRequest, AlterShareGroupOffsetsRequest, DeleteGroupsRequest,
+        DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, EndTxnRequest,
+        FindCoordinatorRequest, GroupId, IncrementalAlterConfigsRequest, InitProducerIdRequest,
+        ListGroupsRequest, MetadataRequest, ReadShareGroupStateRequest, ShareAcknowledgeRequest,
+        ShareFetchRequest, ShareFetchResponse, ShareGroupDescribeRequest,
+        ShareGroupHeartbeatRequest, TransactionalId, WriteShareGroupStateRequest,
+        alter_client_quotas_request, alter_share_group_offsets_request,
         delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
         incremental_alter_configs_request as alter_configs, read_share_group_state_request,
@@ -1105,4 +1106,25 @@ fn offsets_that_are_named_again_are_deleted_once() {
     let deleted = broker.client().call(0, &request).responses;
     assert!(deleted.iter().all(|topic| topic.error_code == 0));
     assert_eq!(offsets(&broker, 1).groups[0].topics, []);
+}
+
+#[test]
+fn acknowledgements_and_descriptions_count_for_the_quota_of_time() {
+    use alter_client_quotas_request::{EntityData, EntryData, OpData};
+    let broker = queue(1, &[]);
+    let mut a = Member::at_work(&broker, &[0]);
+    let everybody = EntityData::default()
+        .with_entity_type("user".into())
+        .with_entity_name(None);
+    let next_to_nothing = OpData::default()
+        .with_key("request_percentage".into())
+        .with_value(1e-9);
+    let entry = EntryData::default()
+        .with_entity(vec![everybody])
+        .with_ops(vec![next_to_nothing]);
+    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+    assert_eq!(broker.client().call(1, &request).entries[0].error_code, 0);
+    let acknowledged = a.tell_whole(0, &[(0, 0, ACCEPT)]).throttle_time_ms;
+    let described = offsets(&broker, 1).throttle_time_ms;
+    assert_eq!((0 < acknowledged, 0 < described), (true, true));
 }

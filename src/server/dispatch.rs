@@ -125,13 +125,11 @@ pub(crate) fn dispatch(broker: &Arc<Broker>, ctx: Context, request: Request) -> 
         Body::ShareAcknowledge(req) => {
             let broker = Arc::clone(broker);
             Answer::InOrder(Box::pin(async move {
-                let response = api::share_acknowledge::handle(&broker, &ctx, req).await;
-                own(
-                    &broker,
-                    &header,
-                    response.error_code,
-                    response.encode(&header),
-                )
+                let mut response = api::share_acknowledge::handle(&broker, &ctx, req).await;
+                let receipt = ctx.bill.as_ref().map(Bill::served);
+                response.throttle_time_ms = throttle_time_ms(receipt.as_ref());
+                let encoded = response.encode(&header);
+                own(&broker, &header, response.error_code, encoded).charged(receipt)
             }))
         }
         Body::StreamsGroupHeartbeat(req) => {
@@ -170,8 +168,11 @@ pub(crate) fn dispatch(broker: &Arc<Broker>, ctx: Context, request: Request) -> 
         Body::Codec(Req::DescribeShareGroupOffsets(req)) => {
             let broker = Arc::clone(broker);
             Answer::InOrder(Box::pin(async move {
-                let response = api::describe_share_group_offsets::handle(&broker, &ctx, req).await;
-                own(&broker, &header, 0, response.encode(&header))
+                let mut response =
+                    api::describe_share_group_offsets::handle(&broker, &ctx, req).await;
+                let receipt = ctx.bill.as_ref().map(Bill::served);
+                response.throttle_time_ms = throttle_time_ms(receipt.as_ref());
+                own(&broker, &header, 0, response.encode(&header)).charged(receipt)
             }))
         }
         Body::Codec(Req::ReadShareGroupStateSummary(req)) => {
