@@ -15,6 +15,7 @@ mod batches;
 pub(crate) mod coordinator;
 mod dead_letters;
 pub(crate) mod figures;
+pub(crate) mod lag;
 #[cfg(test)]
 mod model;
 pub(crate) mod partition;

@@ -12,12 +12,12 @@ use common::{Client, TestBroker, batch, produce_request, topic_name};
 use kafka_protocol::{
     messages::{
         AlterClientQuotasRequest, AlterShareGroupOffsetsRequest, DeleteGroupsRequest,
-        DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, EndTxnRequest,
-        FindCoordinatorRequest, GroupId, IncrementalAlterConfigsRequest, InitProducerIdRequest,
-        ListGroupsRequest, MetadataRequest, ReadShareGroupStateRequest, ShareAcknowledgeRequest,
-        ShareFetchRequest, ShareFetchResponse, ShareGroupDescribeRequest,
+        DeleteRecordsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
+        EndTxnRequest, FindCoordinatorRequest, GroupId, IncrementalAlterConfigsRequest,
+        InitProducerIdRequest, ListGroupsRequest, MetadataRequest, ReadShareGroupStateRequest,
+        ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse, ShareGroupDescribeRequest,
         ShareGroupHeartbeatRequest, TransactionalId, WriteShareGroupStateRequest,
-        alter_client_quotas_request, alter_share_group_offsets_request,
+        alter_client_quotas_request, alter_share_group_offsets_request, delete_records_request,
         delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
         incremental_alter_configs_request as alter_configs, read_share_group_state_request,
@@ -1127,4 +1127,57 @@ fn acknowledgements_and_descriptions_count_for_the_quota_of_time() {
     let acknowledged = a.tell_whole(0, &[(0, 0, ACCEPT)]).throttle_time_ms;
     let described = offsets(&broker, 1).throttle_time_ms;
     assert_eq!((0 < acknowledged, 0 < described), (true, true));
+}
+
+/// Writes five records at the leader, and deletes three of them. The coordinator has to know the length of the queue.
+fn check_lag(coordinator: &TestBroker, leader: &TestBroker) {
+    use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+    let lags = || {
+        let described = offsets(coordinator, 1).groups[0].topics[0].partitions[0].lag;
+        (described, coordinator.metric("sordini_sharegroup_lag"))
+    };
+    Member::open(coordinator, "a").leave_group();
+    move_group(coordinator, 0);
+    produce(leader, &["job"; 5]);
+    assert_eq!(lags(), (5, 5.0));
+    let topic = DeleteRecordsTopic::default()
+        .with_name(topic_name("t"))
+        .with_partitions(vec![DeleteRecordsPartition::default().with_offset(3)]);
+    let request = DeleteRecordsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(20_000);
+    let deleted = leader.client().call(2, &request);
+    assert_eq!(deleted.topics[0].partitions[0].error_code, 0);
+    assert_eq!(lags(), (2, 2.0));
+}
+
+#[test]
+fn deleted_records_do_not_count_for_the_length_of_a_queue() {
+    let broker = queue(1, &[]);
+    check_lag(&broker, &broker);
+}
+
+/// A broker with all coordinators, and a second broker that has the topic `t`.
+fn coordinator_and_leader() -> (TestBroker, TestBroker) {
+    let coordinator = TestBroker::start_with_controller(&[]);
+    for topic in ["__consumer_offsets", "__share_group_state"] {
+        coordinator.client().create_topic(topic, 1);
+    }
+    let leader = coordinator.join(&[]);
+    coordinator.client().create_topic_on("t", &[2]);
+    let deadline = Instant::now() + PATIENCE;
+    let (mut client, probe) = (
+        leader.client(),
+        common::fetch_request("t", 0, 0).with_max_wait_ms(0),
+    );
+    while client.call(12, &probe).responses[0].partitions[0].error_code != 0 {
+        assert!(Instant::now() < deadline, "the second broker does not lead");
+    }
+    (coordinator, leader)
+}
+
+#[test]
+fn partitions_of_other_brokers_count_for_the_length_of_a_queue() {
+    let (coordinator, leader) = coordinator_and_leader();
+    check_lag(&coordinator, &leader);
 }

@@ -9,19 +9,16 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
     sync::Arc,
-    time::Duration,
 };
 
 use kafka_protocol::messages::{
-    BrokerId, DescribeShareGroupOffsetsRequest, ListOffsetsRequest, TopicName,
+    DescribeShareGroupOffsetsRequest,
     describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
-    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
 use protocol::{
     error::ErrorCode,
     share::{DescribeShareGroupOffsetsResponse, OffsetOfPartition, OffsetsOfGroup, OffsetsOfTopic},
 };
-use replication::cluster::Topic;
 use security::acl::Operation;
 use uuid::Uuid;
 
@@ -40,14 +37,12 @@ use crate::{
     },
     rights::Forbidden,
     server::Context,
-    share,
+    share::{
+        self,
+        lag::{extents, lag},
+        session::Place,
+    },
 };
-
-/// How long another broker may take to say where a partition ends.
-const PATIENCE: Duration = Duration::from_secs(5);
-
-/// The timestamp that stands for the end of a partition.
-const LATEST: i64 = -1;
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
@@ -130,7 +125,8 @@ async fn describe(
             topics.push(forbidden(name, &indexes, code));
             continue;
         }
-        let topic = image.topic_by_id(topic_id);
+        let place = |index| Place { topic_id, index };
+        let extents = extents(broker, indexes.iter().copied().map(place).collect()).await;
         let mut partitions = Vec::with_capacity(indexes.len());
         for partition_index in indexes {
             let key = Key {
@@ -139,15 +135,12 @@ async fn describe(
                 partition: partition_index,
             };
             let summary = summary(broker, key).await;
-            let end = match topic {
-                Some(topic) => end_of(broker, topic, partition_index).await,
-                None => None,
-            };
+            let extent = extents.get(&place(partition_index));
             partitions.push(OffsetOfPartition {
                 partition_index,
                 start_offset: summary.start_offset,
                 leader_epoch: summary.leader_epoch,
-                lag: lag(summary, end).unwrap_or(-1),
+                lag: extent.and_then(|it| lag(summary, it)).unwrap_or(-1),
                 ..OffsetOfPartition::default()
             });
         }
@@ -180,34 +173,4 @@ async fn summary(broker: &Arc<Broker>, key: Key) -> Summary {
         Ok(Response::Summary(summary)) => summary,
         _ => Summary::default(),
     }
-}
-
-fn lag(summary: Summary, end: Option<i64>) -> Option<i64> {
-    let is_known = 0 <= summary.start_offset && 0 <= summary.delivery_complete_count;
-    let done = summary.start_offset + i64::from(summary.delivery_complete_count);
-    is_known.then_some((end? - done).max(0))
-}
-
-/// Where consumers find the end of the partition, as its leader says.
-async fn end_of(broker: &Broker, topic: &Topic, index: i32) -> Option<i64> {
-    let leader = topic.partitions.get(&index)?.leader;
-    if leader == broker.node_id() {
-        let partition = broker.partition(&topic.name, index).ok()?;
-        return Some(partition.high_watermark());
-    }
-    let partition = ListOffsetsPartition::default()
-        .with_partition_index(index)
-        .with_timestamp(LATEST);
-    let topic = ListOffsetsTopic::default()
-        .with_name(TopicName(topic.name.to_string().into()))
-        .with_partitions(vec![partition]);
-    let request = ListOffsetsRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_topics(vec![topic]);
-    let address = broker.address_of(leader)?;
-    let answer = broker.peers().call(&address, 9, &request, PATIENCE).await;
-    let answer = answer.ok()?;
-    let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-    let found = partitions.next().filter(|found| found.error_code == 0)?;
-    Some(found.offset)
 }

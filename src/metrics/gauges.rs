@@ -25,9 +25,11 @@ const STOPPING: f64 = 6.0;
 /// Has the broker's gauges read at every scrape, for as long as there is a broker.
 pub(crate) fn register(broker: &Arc<Broker>) {
     let weak = Arc::downgrade(broker);
+    let runtime = tokio::runtime::Handle::current();
     broker.metrics().on_scrape(move |to| {
         if let Some(broker) = weak.upgrade() {
             scrape(&broker, to);
+            shares::scrape(&broker, &runtime, to);
         }
     });
 }
@@ -62,7 +64,6 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
         }
     }
     groups::scrape(broker, to);
-    shares::scrape(broker, to);
     transactions::scrape(broker, to);
     quotas::scrape(broker, to);
 

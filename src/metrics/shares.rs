@@ -1,16 +1,29 @@
 //! Share groups as queues: how long they are, and what becomes of their records.
 //!
 //! - How many records wait is known without consumers too: it follows from what the share coordinator has stored, and from the
-//!   ends of partitions. As with other groups, these are known to the brokers that have the partitions.
+//!   ends of partitions. A scrape asks the leaders of partitions that this broker does not have.
 //! - The other metrics are of the broker that leads the partitions.
 
-use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, atomic::Ordering::Relaxed, mpsc},
+};
+
+use tokio::runtime::Handle;
 
 use super::{Scrape, list};
-use crate::{broker::Broker, share::figures::Place};
+use crate::{
+    broker::Broker,
+    coordinator::share::Key,
+    share::{
+        figures,
+        lag::{self, Extents},
+        session::Place,
+    },
+};
 
-pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
-    for ((group, topic), lag) in lags(broker) {
+pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {
+    for ((group, topic), lag) in lags(broker, runtime) {
         let labels = [("group", &*group), ("topic", &*topic)];
         to.gauge(&list::SHARE_LAG, &labels, lag as f64);
     }
@@ -39,20 +52,45 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
 }
 
 /// Records that are not finished, over all partitions of a topic.
-fn lags(broker: &Broker) -> BTreeMap<Place, i64> {
+fn lags(broker: &Arc<Broker>, runtime: &Handle) -> BTreeMap<figures::Place, i64> {
     let mut positions = Vec::new();
     let coordinator = broker.shares().coordinator();
     coordinator.each(|states| positions.extend(states.positions()));
+    let place = |key: &Key| Place {
+        topic_id: key.topic_id,
+        index: key.partition,
+    };
+    let extents = extents(broker, runtime, positions.iter().map(|(key, _)| place(key)));
+    let image = broker.image();
     let mut lags = BTreeMap::new();
     for (key, position) in positions {
-        let topic = broker.partitions().topic_by_id(key.topic_id);
-        let Some(Ok(partition)) = topic.map(|topic| topic.get(key.partition)) else {
-            continue;
-        };
-        let finished = position.start_offset + i64::from(position.delivery_complete_count);
-        let lag = partition.high_watermark() - finished;
-        let place = (key.group_id, partition.name().topic.clone());
-        *lags.entry(place).or_default() += lag.max(0);
+        if let Some(topic) = image.topic_by_id(key.topic_id)
+            && let Some(extent) = extents.get(&place(&key))
+            && let Some(lag) = lag::lag(position, extent)
+        {
+            let row = (key.group_id, Arc::clone(&topic.name));
+            *lags.entry(row).or_default() += lag;
+        }
     }
     lags
+}
+
+/// Blocks while other brokers are asked: a scrape has a thread of its own.
+fn extents(broker: &Arc<Broker>, runtime: &Handle, places: impl Iterator<Item = Place>) -> Extents {
+    let (mut extents, mut elsewhere) = (Extents::new(), BTreeSet::new());
+    for place in places {
+        let topic = broker.partitions().topic_by_id(place.topic_id);
+        if let Some(Ok(partition)) = topic.map(|topic| topic.get(place.index)) {
+            extents.insert(place, lag::extent(&partition));
+        } else {
+            elsewhere.insert(place);
+        }
+    }
+    if !elsewhere.is_empty() {
+        let (sender, answer) = mpsc::channel();
+        let broker = Arc::clone(broker);
+        runtime.spawn(async move { sender.send(lag::extents(&broker, elsewhere).await) });
+        extents.extend(answer.recv_timeout(2 * lag::PATIENCE).unwrap_or_default());
+    }
+    extents
 }

@@ -1,0 +1,114 @@
+//! How many records wait for a group. The share coordinator knows how far the group has come, and the leader of a partition knows
+//! which records there are.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    ops::Range,
+    sync::Arc,
+    time::Duration,
+};
+
+use kafka_protocol::messages::{
+    BrokerId, ListOffsetsRequest, TopicName,
+    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+};
+use replication::partition::Partition;
+use tokio::{task::JoinSet, time::timeout};
+
+use super::session::Place;
+use crate::{broker::Broker, coordinator::share::request::Summary};
+
+/// How long other brokers may take. A scrape of metrics waits for them.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The timestamps that stand for the ends of a partition.
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+
+/// The offsets that consumers can read, by partition.
+pub(crate) type Extents = HashMap<Place, Range<i64>>;
+
+/// How many of these records the group has not finished. `None` if the group has not begun.
+pub(crate) fn lag(position: Summary, extent: &Range<i64>) -> Option<i64> {
+    let count = i64::from(position.delivery_complete_count);
+    let finished = position.start_offset.saturating_add(count);
+    let is_known = 0 <= position.start_offset && 0 <= count;
+    // Retention may have passed the stored position.
+    is_known.then(|| (extent.end - finished.max(extent.start)).max(0))
+}
+
+/// What this broker's replica has.
+pub(crate) fn extent(partition: &Partition) -> Range<i64> {
+    partition.log().start_offset()..partition.high_watermark()
+}
+
+/// What the leaders have. A partition whose leader does not answer is left out.
+pub(crate) async fn extents(broker: &Arc<Broker>, places: BTreeSet<Place>) -> Extents {
+    let image = broker.image();
+    let mut extents = Extents::new();
+    let mut elsewhere: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
+    for place in places {
+        let Some(topic) = image.topic_by_id(place.topic_id) else {
+            continue;
+        };
+        match topic.partitions.get(&place.index).map(|it| it.leader) {
+            Some(leader) if leader == broker.node_id() => {
+                let partition = broker.partition(&topic.name, place.index).ok();
+                extents.extend(partition.map(|it| (place, extent(&it))));
+            }
+            Some(leader) => elsewhere.entry(leader).or_default().push(place),
+            None => (),
+        }
+    }
+    let mut asking = JoinSet::new();
+    for (leader, places) in elsewhere {
+        asking.spawn(timeout(PATIENCE, ask(Arc::clone(broker), leader, places)));
+    }
+    while let Some(answer) = asking.join_next().await {
+        if let Ok(Ok(Some(found))) = answer {
+            extents.extend(found);
+        }
+    }
+    extents
+}
+
+async fn ask(broker: Arc<Broker>, leader: i32, places: Vec<Place>) -> Option<Extents> {
+    let starts = list_offsets(&broker, leader, &places, EARLIEST).await?;
+    let ends = list_offsets(&broker, leader, &places, LATEST).await?;
+    let extent = |(place, start)| Some((place, start..*ends.get(&place)?));
+    Some(starts.into_iter().filter_map(extent).collect())
+}
+
+async fn list_offsets(
+    broker: &Broker,
+    leader: i32,
+    places: &[Place],
+    timestamp: i64,
+) -> Option<HashMap<Place, i64>> {
+    let image = broker.image();
+    let by_topic = places.chunk_by(|a, b| a.topic_id == b.topic_id);
+    let topics = by_topic.filter_map(|places| {
+        let name = &image.topic_by_id(places.first()?.topic_id)?.name;
+        let partitions = places.iter().map(|place| {
+            ListOffsetsPartition::default()
+                .with_partition_index(place.index)
+                .with_timestamp(timestamp)
+        });
+        let topic = ListOffsetsTopic::default().with_name(TopicName(name.to_string().into()));
+        Some(topic.with_partitions(partitions.collect()))
+    });
+    let request = ListOffsetsRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_topics(topics.collect());
+    let address = broker.address_of(leader)?;
+    let answer = broker.peers().call(&address, 9, &request, PATIENCE).await;
+    let mut offsets = HashMap::new();
+    for topic in answer.ok()?.topics {
+        let topic_id = image.topic(&topic.name)?.id;
+        for found in topic.partitions.iter().filter(|it| it.error_code == 0) {
+            let index = found.partition_index;
+            offsets.insert(Place { topic_id, index }, found.offset);
+        }
+    }
+    Some(offsets)
+}
