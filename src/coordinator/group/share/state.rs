@@ -176,6 +176,10 @@ impl GroupCoordinator {
             let Some(waiting) = states.initializing.get_mut(topic) else {
                 continue;
             };
+            // A topic's first partitions begin together. The rest would otherwise count as added later, and be read from offset 0.
+            if !states.initialized.contains_key(topic) && !waiting.is_subset(indexes) {
+                continue;
+            }
             let done: BTreeSet<i32> = waiting.intersection(indexes).copied().collect();
             waiting.retain(|index| !done.contains(index));
             states.initialized.entry(*topic).or_default().extend(done);

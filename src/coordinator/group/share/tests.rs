@@ -368,3 +368,22 @@ fn a_group_is_deleted_after_its_states() {
     world.carry_out(effects);
     assert!(world.group().is_none());
 }
+
+#[test]
+fn all_first_partitions_of_a_topic_begin_where_the_configuration_says() {
+    let mut world = World::new();
+    world.topic("t", 2);
+    world.is_deaf = true;
+    world.say("a 0 t");
+    let group_id: Arc<str> = Arc::from("g");
+    let partly = Initialized {
+        group_id: Arc::clone(&group_id),
+        partitions: [(id("t"), [0].into())].into(),
+    };
+    assert!(world.ask(Request::ShareInitialized(partly)).is_ok());
+    let again = world.with(|machine, env| machine.initialize_again(&group_id, env));
+    let [Task::Initialize(states)] = &again.tasks[..] else {
+        panic!("{:?}", again.tasks);
+    };
+    assert_eq!(states.topics, [(id("t"), [0, 1].into(), -1)]);
+}
