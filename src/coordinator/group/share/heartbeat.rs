@@ -188,10 +188,11 @@ impl ShareGroup {
             }
         }
 
-        // Nobody waits for the first partitions longer than it takes to have their states.
-        let is_first = || self.targets.values().all(Partitions::is_empty);
-        let rests_until = self.target_timestamp + i64::from(assignment_interval_ms);
-        if target_epoch < epoch && (rests_until <= env.now || is_first()) {
+        // What is in the log may be ahead of a clock that was set back.
+        let since_ms = env.now - self.target_timestamp;
+        let rests = (0..i64::from(assignment_interval_ms)).contains(&since_ms);
+        // A member without partitions does not wait: its next heartbeat may be seconds away.
+        if target_epoch < epoch && (!rests || target.is_empty()) {
             target_epoch = epoch;
             for (id, assigned) in self.assign(&abouts, env.image) {
                 if self.targets.get(id) != Some(&assigned) {

@@ -230,9 +230,7 @@ fn members_get_partitions_when_there_is_a_state_of_them_and_share_them() {
         "3 t[0, 1]",
         "the next heartbeat brings them"
     );
-    assert_eq!(world.say("b 0 t"), "3 ", "the group was assigned just now");
-    world.pass(1000);
-    assert_eq!(world.say("b 3"), "4 t[1]");
+    assert_eq!(world.say("b 0 t"), "4 t[1]", "a new member does not wait");
     assert_eq!(world.say("a 3"), "4 t[0]");
     assert_eq!(world.say("a 4"), "4", "there is nothing new");
     world.pass(1000);
@@ -386,4 +384,16 @@ fn all_first_partitions_of_a_topic_begin_where_the_configuration_says() {
         panic!("{:?}", again.tasks);
     };
     assert_eq!(states.topics, [(id("t"), [0, 1].into(), -1)]);
+}
+
+#[test]
+fn a_clock_that_is_set_back_does_not_hold_up_assignments() {
+    let mut world = World::new();
+    world.topic("t", 1);
+    world.topic("u", 1);
+    world.say("a 0 t,u");
+    assert_eq!(world.say("a 2"), "3 t[0] u[0]");
+    assert_eq!(world.say("a 3 t"), "3 t[0] u[0]", "the interval runs");
+    world.now -= 60_000;
+    assert_eq!(world.say("a 3"), "4 t[0]");
 }
