@@ -1181,3 +1181,16 @@ fn partitions_of_other_brokers_count_for_the_length_of_a_queue() {
     let (coordinator, leader) = coordinator_and_leader();
     check_lag(&coordinator, &leader);
 }
+
+#[test]
+fn a_fetch_that_adds_partitions_gets_the_records_of_one() {
+    let broker = queue(3, &[]);
+    let all = [0, 1, 2];
+    let _a = Member::at_work(&broker, &all);
+    for index in all {
+        produce_to(&broker, index, &["1"]);
+    }
+    let mut b = Member::open(&broker, "b");
+    assert_eq!(b.fetch_with(&all, |_| ()).len(), 1);
+    assert_eq!(b.fetch_with(&all, |_| ()).len(), 2);
+}

@@ -5,6 +5,8 @@
 //! - A member may fetch from any partition in its session: the leader knows nothing of assignments.
 //! - The answer has whole batches, in which there may be records that others have. Members use only `acquired_records`.
 //! - Only the first batch of an answer may exceed `max_bytes` and `fetch.max.bytes`.
+//! - A request that adds partitions to its session gets the records of one partition. This leaves some for members that start at
+//!   the same time. In Apache Kafka, too, the partition whose state is read first answers alone.
 //! - It waits until there is something to acquire. Records that come back end the wait as well as new ones.
 //! - Sessions: see `share::session`.
 //!
@@ -311,7 +313,7 @@ async fn fetch(
                 Ok(None) => (),
                 Ok(Some(given)) => {
                     let counts = given.acquired.iter().map(|it| it.range.count());
-                    left = match given.is_alone {
+                    left = match given.is_alone || !plan.added.is_empty() {
                         true => 0,
                         false => left - counts.sum::<i64>(),
                     };
