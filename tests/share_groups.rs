@@ -1194,3 +1194,14 @@ fn a_fetch_that_adds_partitions_gets_the_records_of_one() {
     assert_eq!(b.fetch_with(&all, |_| ()).len(), 1);
     assert_eq!(b.fetch_with(&all, |_| ()).len(), 2);
 }
+
+#[test]
+fn a_member_that_acknowledges_at_the_wrong_broker_is_told_the_leader() {
+    let (coordinator, leader) = coordinator_and_leader();
+    let answer = Member::join(&coordinator, "a").tell_whole(0, &[(0, 0, ACCEPT)]);
+    let partition = &answer.responses[0].partitions[0];
+    assert_eq!(partition.error_code, ErrorCode::NotLeaderOrFollower.code());
+    assert_eq!(partition.current_leader.leader_id, 2);
+    let port = i32::from(leader.address.port());
+    assert_eq!(answer.node_endpoints[0].port, port);
+}

@@ -80,7 +80,7 @@ pub(crate) enum Error {
     /// The client has created or deleted too many partitions lately.
     Throttled,
     Partition(partition::Error),
-    /// What a share group has of the partition is not known.
+    /// What a share group has of the partition is not known, or cannot be changed as asked.
     Share(ErrorCode),
     /// The controller will not do it.
     Refused(Refusal),
@@ -409,7 +409,7 @@ fn malformed(err: &BatchError) -> ErrorCode {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Share(code) => write!(f, "the share group's state cannot be read: {code:?}"),
+            Self::Share(code) => write!(f, "the share group's state cannot be used: {code:?}"),
             Self::InvalidRequiredAcks(acks) => write!(f, "acks must be 0, 1 or -1, not {acks}"),
             Self::UnknownTopicId => f.write_str("no topic has this id"),
             Self::InconsistentTopicId => f.write_str("the topic of this name has another id"),

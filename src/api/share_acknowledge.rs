@@ -15,7 +15,10 @@ use protocol::{
     },
 };
 
-use super::share_fetch::{acknowledge, code_of, member};
+use super::{
+    leader_hints,
+    share_fetch::{acknowledge, code_of, endpoint, leader, member},
+};
 use crate::{
     broker::Broker,
     server::Context,
@@ -54,10 +57,14 @@ pub(crate) async fn handle(
         has_renewals: req.is_renew_ack,
     };
     let mut responses: Vec<ShareAcknowledgeTopicResponse> = Vec::new();
+    let mut leaders = Vec::new();
     for (place, outcome) in acknowledge(broker, ctx, &member, &req.topics, allowed).await {
+        let leader = outcome.as_ref().err().and_then(leader);
+        leaders.extend(leader.as_ref().map(|it| it.leader_id));
         let partition = AcknowledgedPartition {
             partition_index: place.index,
-            error_code: outcome.err().map_or(0, |code| code.code()),
+            error_code: outcome.err().map_or(0, |err| err.code().code()),
+            current_leader: leader.unwrap_or_default(),
             ..AcknowledgedPartition::default()
         };
         match responses.last_mut() {
@@ -71,10 +78,12 @@ pub(crate) async fn handle(
     if leaves {
         broker.shares().leave(broker, &member, None);
     }
+    let leaders = leaders.into_iter();
     let config = group_config(broker, &member.group_id);
     ShareAcknowledgeResponse {
         acquisition_lock_timeout_ms: config.record_lock_duration_ms,
         responses,
+        node_endpoints: leader_hints::endpoints(broker, &ctx.listener, leaders, endpoint),
         ..ShareAcknowledgeResponse::default()
     }
 }

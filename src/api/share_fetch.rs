@@ -109,7 +109,7 @@ pub(crate) async fn handle(
     let mut answer = Answer::default();
     for (place, outcome) in acknowledged {
         let data = answer.partition(place);
-        data.acknowledge_error_code = outcome.err().map_or(0, |code| code.code());
+        data.acknowledge_error_code = outcome.err().map_or(0, |err| err.code().code());
     }
     let shares = broker.shares();
     shares
@@ -191,7 +191,7 @@ pub(super) async fn acknowledge(
     member: &Member,
     topics: &[FetchTopic],
     allowed: Allowed,
-) -> Vec<(Place, Result<(), ErrorCode>)> {
+) -> Vec<(Place, Result<(), Error>)> {
     let config = group_config(broker, &member.group_id);
     let mut storing = Vec::new();
     for topic in topics {
@@ -204,10 +204,10 @@ pub(super) async fn acknowledge(
                 index: partition.partition_index,
             };
             let answers = acknowledgement::read(&partition.acknowledgement_batches, allowed);
-            let answers = answers.map_err(|_| ErrorCode::InvalidRequest);
+            let answers = answers.map_err(|_| Error::Share(ErrorCode::InvalidRequest));
             let stored = answers.and_then(|answers| {
                 if allowed.has_renewals && !config.renew_acknowledge_enable {
-                    return Err(ErrorCode::InvalidRecordState);
+                    return Err(Error::Share(ErrorCode::InvalidRecordState));
                 }
                 let share = known(broker, ctx, member, place)?;
                 Ok(share.acknowledge(broker, &member.id, &answers))
@@ -219,8 +219,8 @@ pub(super) async fn acknowledge(
     let mut done = Vec::with_capacity(storing.len());
     for (place, stored) in storing {
         let outcome = match stored {
-            Ok(stored) => stored.await,
-            Err(code) => Err(code),
+            Ok(stored) => stored.await.map_err(Error::Share),
+            Err(err) => Err(err),
         };
         done.push((place, outcome));
     }
@@ -241,15 +241,13 @@ fn known(
     ctx: &Context,
     member: &Member,
     place: Place,
-) -> Result<Arc<Share>, ErrorCode> {
+) -> Result<Arc<Share>, Error> {
     allow(broker, ctx, place)?;
     let topic = broker.partitions().topic_by_id(place.topic_id);
-    let partition = topic.ok_or(ErrorCode::UnknownTopicId)?.get(place.index);
-    let partition = partition.map_err(|missing| Error::from(missing).code())?;
-    let leads = partition.check_epoch(-1);
-    leads.map_err(|err| Error::from(err).code())?;
+    let partition = topic.ok_or(Error::UnknownTopicId)?.get(place.index)?;
+    partition.check_epoch(-1)?;
     let share = broker.shares().known(&member.group_id, place);
-    share.ok_or(ErrorCode::UnknownTopicOrPartition)
+    share.ok_or(Error::UnknownTopicOrPartition)
 }
 
 /// Waits until there are records for the member, and acquires them.
@@ -350,7 +348,7 @@ async fn fetch(
 }
 
 /// Who leads instead, if that is why a partition is refused.
-fn leader(err: &Error) -> Option<LeaderIdAndEpoch> {
+pub(super) fn leader(err: &Error) -> Option<LeaderIdAndEpoch> {
     match err {
         Error::Partition(PartitionError::NotLeader { leader, epoch }) => Some(LeaderIdAndEpoch {
             leader_id: *leader,
