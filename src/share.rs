@@ -563,7 +563,9 @@ fn told(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
-        | ErrorCode::NotCoordinator => ErrorCode::CoordinatorNotAvailable,
+        | ErrorCode::NotCoordinator
+        | ErrorCode::NetworkException
+        | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
         ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition => code,
         ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => {
             ErrorCode::NotLeaderOrFollower
@@ -605,4 +607,20 @@ fn key(group_id: &Arc<str>, place: Place) -> Key {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // What is kept here is valid after every statement.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_may_ask_again_if_the_share_coordinator_does_not_answer() {
+        for code in [
+            ErrorCode::NetworkException,
+            ErrorCode::RequestTimedOut,
+            ErrorCode::NotCoordinator,
+        ] {
+            assert_eq!(told(code), ErrorCode::CoordinatorNotAvailable, "{code:?}");
+        }
+    }
 }
