@@ -554,8 +554,10 @@ fn what_comes_after_an_aborted_transaction_is_there_at_once() {
     assert_eq!(client.call(5, &abort).error_code, 0);
 
     produce(&broker, &["there"]);
-    // The end of the transaction has an offset, too. The member would wait for longer than its connection.
-    assert_eq!(acquired(&a.fetch(60_000, &[])), [(500, 501, 1)]);
+    // The member would wait for longer than its connection.
+    let after = acquired(&a.fetch(60_000, &[]));
+    // The transaction's marker has an offset, too. It may be written after the record.
+    assert!(matches!(after[..], [(500, 500 | 501, 1)]), "{after:?}");
 }
 
 #[test]
