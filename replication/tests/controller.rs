@@ -627,6 +627,7 @@ impl Node {
                 .map(|(name, level)| (name, (0, level)))
                 .collect(),
             features: features(),
+            accounts: Vec::new(),
             defaults: Defaults {
                 partition_count: 1,
                 replication_factor: 1,

@@ -452,7 +452,12 @@ mod tests {
         let partition = Arc::new(partition(dir.path()));
         let fetchers = fetchers();
         let (sender, mut commands) = unbounded_channel();
-        fetchers.lock().running.insert((2, 0), sender);
+        let id = FetcherId {
+            broker: 2,
+            share: 0,
+            lane: Lane::Current,
+        };
+        fetchers.lock().running.insert(id, sender);
         partition.lead(leadership(2, 4), 0);
         fetchers.follow([&partition]);
         assert!(matches!(commands.try_recv(), Ok(Command::Follow(_, 4, _))));
