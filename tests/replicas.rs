@@ -108,3 +108,23 @@ fn until(client: &mut Client, expected: (i32, &[i32])) {
         assert!(Instant::now() < deadline, "{state:?}, not {expected:?}");
     }
 }
+
+/// The leader holds a Fetch back for longer than the producer waits.
+#[test]
+fn partitions_that_come_one_after_the_other_are_all_fetched_at_once() {
+    let slow = [
+        ("replica.fetch.wait.max.ms", "600000"),
+        ("replica.lag.time.max.ms", "3600000"),
+    ];
+    let first = TestBroker::start_with_controller(&slow);
+    let _second = first.join(&slow);
+    let mut client = first.client();
+    for topic in ["a", "b", "c", "d"] {
+        client.create_topic_replicated(topic, &[1, 2], &[]);
+        let produced = client.produce(topic, 0, batch(&["one"]));
+        assert_eq!(
+            produced.responses[0].partition_responses[0].error_code, 0,
+            "{topic}"
+        );
+    }
+}

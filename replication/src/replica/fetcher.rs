@@ -58,6 +58,9 @@ const LASTING: u32 = 6;
 /// The pause after a request without an answer. Each further failure in a row doubles it.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 
+/// How long the leader may hold back a Fetch on the second connection. Partitions that are added meanwhile wait as long.
+const APART_WAIT_MS: i32 = 10;
+
 /// Runs until `commands` ends.
 pub(super) async fn run(
     shared: Arc<Shared>,
@@ -299,7 +302,8 @@ impl Fetcher {
         if changed.is_empty() {
             return None;
         }
-        let request = request(&self.shared.settings, changed.clone());
+        let request =
+            request(&self.shared.settings, changed.clone()).with_max_wait_ms(APART_WAIT_MS);
         let connection = self.second.take();
         Some((Box::pin(self.call(connection, request)), changed))
     }
