@@ -215,6 +215,8 @@ fn a_controller_alone_holds_no_partitions_and_serves_no_clients() {
         ("controller.quorum.voters", "1@127.0.0.1:9093"),
         ("controller.listener.names", "CONTROLLER"),
         ("listeners", "CONTROLLER://127.0.0.1:0"),
+        // Compose files give it to all their nodes.
+        ("inter.broker.listener.name", "PLAINTEXT"),
     ]);
     let broker = controller.join(&[]);
     let mut client = broker.client();

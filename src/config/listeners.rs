@@ -326,7 +326,8 @@ fn inter_broker_listener(read: &mut Reader<'_>, listeners: &[Listener]) -> Strin
             .or(listeners.first())
             .map_or(by_protocol, |listener| listener.name.clone());
     };
-    if !listeners.iter().any(|listener| listener.name == name) {
+    let is_broker = read.list("process.roles") != ["controller"];
+    if is_broker && !listeners.iter().any(|listener| listener.name == name) {
         let names: Vec<&str> = listeners
             .iter()
             .map(|listener| listener.name.as_str())
