@@ -22,8 +22,15 @@ impl Broker {
                 true => internal_topics::new_topic(&config, &image, &name),
                 false => config.auto_create_topics_enable.then(|| NewTopic {
                     name,
-                    partition_count: -1,
-                    replication_factor: -1,
+                    // -1 leaves it to the controller's configuration.
+                    partition_count: match config.is_set("num.partitions") {
+                        true => config.num_partitions,
+                        false => -1,
+                    },
+                    replication_factor: match config.is_set("default.replication.factor") {
+                        true => config.default_replication_factor,
+                        false => -1,
+                    },
                     assignments: Vec::new(),
                     configs: Vec::new(),
                 }),
