@@ -27,6 +27,10 @@ const TOPIC_RESOURCE: i8 = 2;
 /// Where a configuration's value comes from when nobody has set it.
 const DEFAULT_CONFIG: i8 = 5;
 
+/// How long a broker looks for a controller before it lists moves from its own metadata. Topics are described most urgently
+/// when there is none.
+const CONTROLLER_WAIT_MS: i32 = 5000;
+
 /// The configurations of a topic that somebody has set, on the topic or below it.
 type Configs = BTreeMap<String, String>;
 
@@ -269,7 +273,7 @@ async fn configs(
 async fn reassignments(client: &mut Client) -> Result<Moves, Failure> {
     let request = ListPartitionReassignmentsRequest::default()
         .with_topics(None)
-        .with_timeout_ms(client.timeout_ms());
+        .with_timeout_ms(CONTROLLER_WAIT_MS);
     let response = match client.any(0, &request).await {
         Ok(response) => response,
         Err(Error::Peer(replication::peer::Error::Unserved { .. })) => return Ok(Moves::new()),
