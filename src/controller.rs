@@ -199,6 +199,27 @@ impl ActiveController {
         })
     }
 
+    /// The node that is the whole quorum is about to stop. Returns when other brokers, if there are any, know that they lead its
+    /// partitions: nobody can tell them afterwards.
+    pub(crate) async fn relieve_own_broker(&self, epoch: i64) -> Result<(), Error> {
+        let (id, image) = (self.node_id, self.image());
+        if !image
+            .brokers
+            .values()
+            .any(|it| it.id != id && it.is_active())
+        {
+            return Ok(());
+        }
+        let left_at = self
+            .controller
+            .begin_controlled_shutdown(id, epoch)
+            .await??;
+        while !self.sessions()?.all_know(&self.image(), left_at) {
+            tokio::time::sleep(PROBE_PAUSE).await;
+        }
+        Ok(())
+    }
+
     /// The connection has ended by which a broker sends its heartbeats. If nothing listens any more where the broker did,
     /// its process is gone, and nobody needs to wait for the end of its session. No answer at all says nothing.
     pub(crate) async fn look_after(&self, id: i32, epoch: i64) {

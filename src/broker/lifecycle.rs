@@ -216,7 +216,19 @@ impl Broker {
 
     /// Others take over what this broker leads. It serves until they have.
     pub(super) async fn leave(&self) {
-        if self.link.is_alone() || !self.fixed_config.is_broker {
+        if !self.fixed_config.is_broker {
+            return;
+        }
+        if let Some(controller) = self.link.own().filter(|_| self.link.is_alone()) {
+            let relieved = controller.relieve_own_broker(self.epoch());
+            if !matches!(
+                tokio::time::timeout(SILENCE_MAX, relieved).await,
+                Ok(Ok(()))
+            ) {
+                warn!(
+                    "not all other brokers have heard that this one stops: it stops all the same"
+                );
+            }
             return;
         }
         let leaving = async {

@@ -160,6 +160,12 @@ impl Sessions {
         others.all(|(other, session)| !image.is_active(*other) || left_at <= Some(session.offset))
     }
 
+    /// Has every active broker that sends heartbeats applied the metadata up to `offset`?
+    pub fn all_know(&self, image: &ClusterImage, offset: i64) -> bool {
+        let mut sessions = self.brokers.iter();
+        sessions.all(|(id, it)| it.is_over || !image.is_active(*id) || offset <= it.offset)
+    }
+
     /// An active broker that was silent for too long. It is to be fenced, and then the next.
     pub fn expired(&self, image: &ClusterImage, now: i64) -> Option<(i32, i64)> {
         let silent = |session: &Session| self.timeout_ms <= now - session.heard_at;
