@@ -6,6 +6,7 @@
 //! Of several controllers one is active. Sessions begin anew whenever that changes, and the others refuse.
 
 mod balance;
+mod observers;
 
 use std::{
     io::ErrorKind,
@@ -27,6 +28,7 @@ use replication::{
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
+use self::observers::Observers;
 use crate::{api::error::Error, clock, complaints::Complaints, config::Config};
 
 /// How long a broker's address may take to answer before the end of its session is waited for.
@@ -48,6 +50,7 @@ pub(crate) struct ActiveController {
     /// The listener at which other brokers are looked after, and how connections to it are secured.
     brokers: (String, Security),
     sessions: Mutex<Sessions>,
+    observers: Mutex<Observers>,
     /// Why brokers were refused. They come again soon.
     complaints: Mutex<Complaints>,
 }
@@ -79,6 +82,7 @@ impl ActiveController {
             session_timeout,
             brokers,
             sessions: Mutex::new(Sessions::new(timeout_ms)),
+            observers: Mutex::default(),
             complaints: Mutex::default(),
         }
     }
@@ -90,6 +94,12 @@ impl ActiveController {
 
     pub(crate) fn image(&self) -> Arc<ClusterImage> {
         self.controller.image()
+    }
+
+    pub(crate) fn observers(&self) -> MutexGuard<'_, Observers> {
+        self.observers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Registers a broker and returns its epoch.

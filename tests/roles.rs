@@ -2,7 +2,10 @@
 
 mod common;
 
-use std::time::{Duration, Instant};
+use std::{
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use common::{Client, TestBroker, batch, fetch_request, produce_request, topic_name, values};
 use kafka_protocol::{
@@ -206,6 +209,54 @@ fn a_broker_serves_on_while_no_controller_is_there() {
     first.stop();
     let produced = second.client().produce("orders", 0, batch(&["one"]));
     assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
+
+    let mut tool = Command::new(env!("CARGO_BIN_EXE_sordini"));
+    tool.args(["topics", "--describe", "-b", &second.address.to_string()]);
+    let described = tool.output().expect("it runs");
+    let printed = String::from_utf8_lossy(&described.stdout);
+    assert!(printed.contains("Leader: 2"), "{described:?}");
+}
+
+#[test]
+fn the_node_with_the_only_controller_gives_its_partitions_away_before_it_stops() {
+    let mut first = TestBroker::start_with_controller(&[]);
+    let second = first.join(&[]);
+    first.client().create_topic_replicated("both", &[1, 2], &[]);
+    create(&mut second.client(), 1);
+    first.stop();
+    let produced = second.client().produce("both", 0, batch(&["one"]));
+    assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
+
+    // What only this node has is served again when it is back.
+    let first = first.restart(&[]);
+    let produced = first.client().produce("orders", 0, batch(&["one"]));
+    assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
+}
+
+#[test]
+fn a_topic_that_a_client_names_is_created_as_its_broker_is_configured() {
+    let first = TestBroker::start_with_controller(&[]);
+    let second = first.join(&[("num.partitions", "3"), ("default.replication.factor", "2")]);
+    let mut client = second.client();
+    let mut partitions = || metadata(&mut client, "named").topics.remove(0).partitions;
+    until(|| !partitions().is_empty());
+    let replicas = partitions().into_iter().map(|it| it.replica_nodes.len());
+    assert_eq!(replicas.collect::<Vec<_>>(), [2, 2, 2]);
+}
+
+#[test]
+fn brokers_are_shown_as_observers_of_the_quorum() {
+    let first = TestBroker::start_with_controller(&[]);
+    let _second = first.join(&[]);
+    let mut client = first.client();
+    until(|| {
+        let quorum = common::nodes::quorum(&mut client);
+        let [observer] = &quorum.observers[..] else {
+            panic!("{quorum:?}");
+        };
+        assert_eq!(observer.replica_id, BrokerId(2));
+        observer.log_end_offset == quorum.high_watermark && 0 < observer.last_caught_up_timestamp
+    });
 }
 
 #[test]

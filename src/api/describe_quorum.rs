@@ -73,7 +73,9 @@ pub(crate) async fn handle(
     let topics = req.topics.into_iter().map(|topic| {
         TopicData::default()
             .with_topic_name(topic.topic_name)
-            .with_partitions(vec![partition(ctx, &quorum, &voters)])
+            .with_partitions(vec![
+                partition(ctx, &quorum, &voters).with_observers(observers(broker, ctx, &voters)),
+            ])
     });
     let response = response.with_topics(topics.collect());
     if ctx.version < ADDRESSES {
@@ -100,6 +102,20 @@ fn partition(ctx: &Context, quorum: &Quorum, voters: &[VoterState]) -> Partition
         .with_leader_epoch(quorum.epoch)
         .with_high_watermark(quorum.high_watermark)
         .with_current_voters(voters.collect())
+}
+
+fn observers(broker: &Broker, ctx: &Context, voters: &[VoterState]) -> Vec<ReplicaState> {
+    let shown = broker.link().own().map(|it| it.observers().shown(ctx.now));
+    let mut shown = shown.unwrap_or_default();
+    shown.retain(|id, _| voters.iter().all(|voter| voter.id != *id));
+    let states = shown.into_iter().map(|(id, observer)| {
+        ReplicaState::default()
+            .with_replica_id(BrokerId(id))
+            .with_log_end_offset(observer.end_offset)
+            .with_last_fetch_timestamp(observer.fetched_at)
+            .with_last_caught_up_timestamp(observer.caught_up_at.unwrap_or(-1))
+    });
+    states.collect()
 }
 
 /// A controller registers when it becomes active for the first time. Before that its address is what is configured.

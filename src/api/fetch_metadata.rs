@@ -58,6 +58,12 @@ pub(crate) async fn handle(
     {
         return refused(ErrorCode::InvalidRequest);
     }
+    // The version says which of the two has the id. The other one is -1.
+    let id = req.replica_id.0.max(req.replica_state.replica_id.0);
+    let end = controller.decisions().quorum().high_watermark;
+    controller
+        .observers()
+        .fetched(id, asked.fetch_offset, end, ctx.now);
     let waited = Duration::from_millis(u64::try_from(req.max_wait_ms).unwrap_or(0));
     let deadline = ctx.received_at + waited;
     let size_max = usize::try_from(req.max_bytes).unwrap_or(0).min(SIZE_MAX);

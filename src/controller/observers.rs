@@ -1,0 +1,47 @@
+//! The nodes that follow the metadata log by Fetch, as DescribeQuorum shows them (pure).
+
+use std::collections::BTreeMap;
+
+/// How long a silent observer is still shown, as in Apache Kafka.
+const SHOWN_MS: i64 = 5 * 60_000;
+
+/// A node names its id itself. Observers beyond this number are served, and not shown.
+const COUNT_MAX: usize = 10_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Observers(BTreeMap<i32, Observer>);
+
+/// Times are in milliseconds since the epoch.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Observer {
+    pub(crate) end_offset: i64,
+    pub(crate) fetched_at: i64,
+    pub(crate) caught_up_at: Option<i64>,
+}
+
+impl Observers {
+    /// Node `id` has asked for what follows `end_offset`.
+    pub(crate) fn fetched(&mut self, id: i32, end_offset: i64, high_watermark: i64, now: i64) {
+        if !self.0.contains_key(&id) {
+            self.forget_silent(now);
+            if id < 0 || COUNT_MAX <= self.0.len() {
+                return;
+            }
+        }
+        let observer = self.0.entry(id).or_default();
+        (observer.end_offset, observer.fetched_at) = (end_offset, now);
+        if high_watermark <= end_offset {
+            observer.caught_up_at = Some(now);
+        }
+    }
+
+    /// By node id.
+    pub(crate) fn shown(&mut self, now: i64) -> BTreeMap<i32, Observer> {
+        self.forget_silent(now);
+        self.0.clone()
+    }
+
+    fn forget_silent(&mut self, now: i64) {
+        self.0.retain(|_, it| now - it.fetched_at < SHOWN_MS);
+    }
+}
