@@ -98,6 +98,18 @@ fn of_min_isr(config: &Config, image: &ClusterImage) -> Option<String> {
     })
 }
 
+/// A node was started with a higher `min.insync.replicas` than holds. The cluster's value is written down when it begins (KIP-966).
+pub(crate) fn of_overridden_min_isr(fixed: &Config, current: &Config) -> Option<String> {
+    let [wanted, holds] = [fixed, current].map(|it| it.topic(&BTreeMap::new()).min_insync_replicas);
+    (holds < wanted).then(|| {
+        format!(
+            "min.insync.replicas={wanted} ({}) has no effect, because the cluster's own value is {holds}. `sordini configs \
+             --broker-defaults --alter --add-config min.insync.replicas={wanted}` changes that",
+            origin(fixed, "min.insync.replicas")
+        )
+    })
+}
+
 fn origin(config: &Config, key: &str) -> String {
     match config.origin(key) {
         Some(origin) => origin.to_string(),
@@ -204,6 +216,17 @@ mod tests {
             matches!(&*warnings, [one] if one.starts_with("1 topics") && one.ends_with(": t")),
             "{warnings:?}"
         );
+    }
+
+    #[test]
+    fn a_minimum_that_the_cluster_lowers_is_warned_of() {
+        let fixed = Config::single_node(&[("min.insync.replicas", "2")]).expect("a configuration");
+        let is_told = ["1", "2", "3"].map(|value| {
+            let cluster = [("min.insync.replicas".to_owned(), value.to_owned())].into();
+            let (current, _) = fixed.following(&cluster, &BTreeMap::new());
+            of_overridden_min_isr(&fixed, &current).is_some()
+        });
+        assert_eq!(is_told, [true, false, false]);
     }
 
     #[test]

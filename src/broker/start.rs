@@ -472,6 +472,9 @@ fn warn_of_metadata(broker: &Broker) {
     for warning in warnings::of_replication(&broker.config(), &broker.image()) {
         warn!("{warning}");
     }
+    if let Some(warning) = warnings::of_overridden_min_isr(&broker.fixed_config, &broker.config()) {
+        warn!("{warning}");
+    }
     let image = broker.image();
     let severe = [
         warnings::of_tiered_topics(&image),
