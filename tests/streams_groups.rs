@@ -180,7 +180,14 @@ fn an_application_gets_its_topics_and_its_tasks_and_commits() {
     let fenced = commit.with_generation_id_or_member_epoch(epoch + 1);
     assert_eq!(code(&mut client, &fenced), 113);
 
-    let listed = client.call(5, &ListGroupsRequest::default());
+    // A list needs all partitions of the coordinator, and not only that of this group.
+    let listed = loop {
+        assert!(Instant::now() < deadline, "the coordinator is not loaded");
+        let listed = client.call(5, &ListGroupsRequest::default());
+        if listed.error_code == 0 {
+            break listed;
+        }
+    };
     assert_eq!(&*listed.groups[0].group_type, "streams");
     let broker = broker.restart(&[]);
     let mut client = broker.client();

@@ -172,6 +172,9 @@ fn nodes_that_ask_each_other_for_certificates_are_one_cluster() {
     });
     let mut client = cluster.client(1);
     client.create_topic_replicated("t", &[1, 2, 3], &[("min.insync.replicas", "3")]);
+    cluster.until("the leader has heard of the topic", 1, |client| {
+        client.fetch("t", 0, 0).responses[0].partitions[0].error_code == 0
+    });
     // All replicas have it when the answer comes.
     let produced = client.produce("t", 0, batch(&["a"]));
     assert_eq!(

@@ -729,7 +729,11 @@ impl Asked {
     /// Puts the last token into what is typed.
     fn with_token(&self, text: &str) -> String {
         match &*self.token.borrow() {
-            Some([id, hmac]) => text.replace("HMAC", hmac).replace("ID", id),
+            // In one pass: a random HMAC may have "ID" in it.
+            Some([id, hmac]) => {
+                let parts = text.split("HMAC").map(|part| part.replace("ID", id));
+                parts.collect::<Vec<_>>().join(hmac)
+            }
             None => text.to_owned(),
         }
     }
