@@ -63,7 +63,11 @@ fn the_first_metadata_after_the_end_of_a_leader_names_the_next_one() {
     nodes
         .client(1)
         .create_topic_replicated("t", &[1, 2, 3], &[]);
-    nodes.until("all replicas are in sync", 2, are_in_sync);
+    // A new partition is called in sync before its followers have connected. With a record they have.
+    Producer::new(&nodes.bootstrap(), "t").write();
+    nodes.until("node 2 knows the leader", 2, |client| {
+        leader(client, "t") == Some(1)
+    });
     let mut client = nodes.client(2);
     assert_eq!(leader(&mut client, "t"), Some(1));
     nodes.kill(1);
