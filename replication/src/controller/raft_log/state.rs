@@ -1,0 +1,177 @@
+//! A journal, and what its records amount to.
+
+use std::{collections::VecDeque, path::Path};
+
+use storage::{
+    disk::Disk,
+    error::Error as DiskError,
+    journal::{Journal, Place},
+};
+
+use super::{Base, damaged, record::Record};
+use crate::{
+    controller::raft::{Entry, LogId, Vote, log_id},
+    error::Error,
+};
+
+pub(super) struct State {
+    pub(super) journal: Journal,
+    pub(super) content: Content,
+}
+
+/// What the records of a journal amount to. Only [`Content::replay`] changes it.
+#[derive(Debug, Default)]
+pub(super) struct Content {
+    pub(super) owner: String,
+    pub(super) vote: Option<Vote>,
+    pub(super) base: Option<Base>,
+    pub(super) purged: Option<LogId>,
+    /// What an earlier journal of this node may have held, that was lost.
+    pub(super) lost: Option<LogId>,
+    /// The index of the first entry.
+    pub(super) first: u64,
+    entries: VecDeque<Stored>,
+}
+
+/// Where an entry is, and its term.
+#[derive(Debug, Clone, Copy)]
+struct Stored {
+    place: Place,
+    term: u64,
+}
+
+impl Content {
+    fn replay(&mut self, record: Record, place: Place) -> Result<(), Error> {
+        match record {
+            Record::Owner(owner) => self.owner = owner,
+            Record::Vote(vote) => self.vote = Some(vote),
+            Record::Base(base) => self.base = Some(base),
+            Record::Entry(entry) => {
+                if entry.log_id.index != self.end() {
+                    return Err(damaged("row of entries"));
+                }
+                let term = entry.log_id.leader_id.term;
+                self.entries.push_back(Stored { place, term });
+            }
+            Record::Truncate(index) => {
+                let kept = index.saturating_sub(self.first);
+                self.entries
+                    .truncate(usize::try_from(kept).unwrap_or(usize::MAX));
+            }
+            Record::Purge(last) => {
+                while !self.entries.is_empty() && self.first <= last.index {
+                    self.entries.pop_front();
+                    self.first += 1;
+                }
+                if self.entries.is_empty() {
+                    self.first = last.index + 1;
+                }
+                self.purged = Some(last);
+            }
+            Record::Return(lost) => self.lost = Some(lost),
+        }
+        Ok(())
+    }
+
+    /// The index after the last entry.
+    pub(super) fn end(&self) -> u64 {
+        self.first + self.entries.len() as u64
+    }
+
+    /// How many bytes each entry has, from an index on.
+    pub(super) fn sizes(&self, from: u64) -> impl Iterator<Item = usize> {
+        let skipped = usize::try_from(from.saturating_sub(self.first)).unwrap_or(usize::MAX);
+        let entries = self.entries.iter().skip(skipped);
+        entries.map(|stored| stored.place.size())
+    }
+
+    /// The last entry, be it purged.
+    pub(super) fn last(&self) -> Option<LogId> {
+        match self.entries.back() {
+            Some(stored) => Some(log_id(stored.term, self.end() - 1)),
+            None => self.purged,
+        }
+    }
+
+    /// The records that a journal of this content begins with; entries follow.
+    fn head(&self) -> Vec<Vec<u8>> {
+        let mut head = vec![Record::Owner(self.owner.clone())];
+        head.extend(self.vote.map(Record::Vote));
+        head.extend(self.base.clone().map(Record::Base));
+        head.extend(self.purged.map(Record::Purge));
+        head.extend(self.lost.map(Record::Return));
+        head.iter().map(Record::encode).collect()
+    }
+}
+
+impl State {
+    pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<Option<State>, Error> {
+        let mut content = Content::default();
+        let mut result = Ok(());
+        let journal = Journal::open(disk, path, |place, bytes| {
+            if result.is_ok() {
+                result = Record::decode(&bytes).and_then(|record| content.replay(record, place));
+            }
+        });
+        let journal = journal.map_err(|err| match err {
+            DiskError::Corrupt { .. } => Error::Corrupt(format!(
+                "{err}. If this node is the only controller, move the file away and start again: the \
+                 controller makes a new one from the metadata log beside it. If there are others, move its directory \
+                 away, and this controller gets the metadata from them"
+            )),
+            err => err.into(),
+        })?;
+        result?;
+        Ok(journal.map(|journal| State { journal, content }))
+    }
+
+    /// A new journal in the place of whatever is there.
+    pub(super) fn create(
+        disk: &dyn Disk,
+        path: &Path,
+        records: &[Vec<u8>],
+    ) -> Result<State, Error> {
+        let (journal, places) = Journal::create(disk, path, records)?;
+        let mut content = Content::default();
+        for (bytes, place) in records.iter().zip(places) {
+            content.replay(Record::decode(bytes)?, place)?;
+        }
+        Ok(State { journal, content })
+    }
+
+    pub(super) fn append(&mut self, records: Vec<Record>) -> Result<(), Error> {
+        let bytes: Vec<Vec<u8>> = records.iter().map(Record::encode).collect();
+        let places = self.journal.append(&bytes)?;
+        for (record, place) in records.into_iter().zip(places) {
+            self.content.replay(record, place)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn entry(&self, index: u64) -> Result<Option<Entry>, Error> {
+        let at = index.checked_sub(self.content.first);
+        let stored = at.and_then(|at| self.content.entries.get(usize::try_from(at).ok()?));
+        let Some(stored) = stored else {
+            return Ok(None);
+        };
+        match Record::decode(&self.journal.read(stored.place)?)? {
+            Record::Entry(entry) => Ok(Some(entry)),
+            _ => Err(damaged("entry")),
+        }
+    }
+
+    pub(super) fn waste(&self) -> u64 {
+        let entries = self.content.entries.iter();
+        let used: usize = entries.map(|stored| stored.place.size()).sum();
+        self.journal.size().saturating_sub(used as u64)
+    }
+
+    /// The same content, without what was purged or replaced.
+    pub(super) fn rewritten(&self, disk: &dyn Disk, path: &Path) -> Result<State, Error> {
+        let mut records = self.content.head();
+        for stored in &self.content.entries {
+            records.push(self.journal.read(stored.place)?);
+        }
+        State::create(disk, path, &records)
+    }
+}
