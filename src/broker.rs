@@ -26,7 +26,7 @@ use std::{
     net::IpAddr,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicI64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -120,6 +120,8 @@ pub struct Broker {
     refusals: Mutex<Refusals>,
     metrics: Arc<Metrics>,
     cleaner: Cleaner,
+    /// Its heartbeats ask for a controlled shutdown. It still serves.
+    wants_shutdown: AtomicBool,
     stopping: watch::Sender<bool>,
     failed: watch::Sender<Option<Failure>>,
 }

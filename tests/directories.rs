@@ -217,8 +217,7 @@ fn what_is_in_a_directory_that_cannot_be_opened_is_waited_for() {
     let bad = in_directory(&mut client, FAULTY);
     assert_eq!(bad.len(), 1);
     drop(client);
-    // The controller must know where the replicas are. A start waits for that, the creation of a topic does not.
-    let mut broker = machine.restart(broker, &[]);
+    let mut broker = broker;
     broker.stop();
     machine.faulty.fail_in(0, Fault::Die);
     let broker = machine.restart(broker, &[]);

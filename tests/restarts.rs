@@ -99,6 +99,24 @@ fn clients_do_not_notice_that_the_nodes_are_restarted_in_turn() {
     assert_eq!(copy.read, committed);
 }
 
+#[test]
+fn a_broker_that_stops_does_not_warn_of_missed_heartbeats() {
+    let mut nodes = Nodes::new();
+    for id in nodes.ids() {
+        nodes.start_but(id, &["broker.heartbeat.interval.ms=1"]);
+    }
+    nodes.until("three brokers serve", 1, |client| {
+        brokers(client) == [1, 2, 3]
+    });
+    let mut client = nodes.client(1);
+    client.create_topic_replicated(TOPIC, &[1, 2, 3], &[]);
+    drop(client);
+    nodes.stop(1);
+    let log = nodes.log(1);
+    let (_, since) = log.split_once("stopping").expect("it has stopped");
+    assert!(!since.contains("no heartbeat of this broker"), "{since}");
+}
+
 /// How far the clients are.
 #[derive(Default)]
 struct Load {

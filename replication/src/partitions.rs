@@ -272,6 +272,11 @@ impl Partitions {
             .extend(places.iter().map(|place| place.topic_id));
     }
 
+    /// Has [`Partitions::misplaced`] look at all replicas again, also at those whose report is still on its way.
+    pub fn none_told(&self) {
+        self.unplaced().extend(self.index.load().by_id.keys());
+    }
+
     fn unplaced(&self) -> MutexGuard<'_, HashSet<Uuid>> {
         self.unplaced.lock().unwrap_or_else(PoisonError::into_inner)
     }

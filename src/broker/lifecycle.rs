@@ -34,6 +34,9 @@ const EAGER: Duration = Duration::from_millis(50);
 /// How long a broker that is about to stop waits for a controller's answer. Containers are killed after 10 s.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 
+/// How long a broker that is about to stop tries to report the directories of its newest replicas.
+const TELLING_MAX: Duration = Duration::from_secs(2);
+
 /// How long a broker waits until others lead what it led, before it stops all the same.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(300);
 
@@ -164,7 +167,7 @@ impl Broker {
         let _ = self.link.watch().wait_for(is_so).await;
     }
 
-    /// Sends heartbeats for as long as it is polled.
+    /// Sends heartbeats until the controller lets this broker stop.
     pub(super) async fn keep_alive(&self, interval: Duration) {
         let mut served = false;
         let mut is_fenced = true;
@@ -174,7 +177,8 @@ impl Broker {
             let another_leaves =
                 |image: &ClusterImage| self.leaving(image).iter().any(|it| !leaving.contains(it));
             let sent = clock::steady_now();
-            match self.beat(false).await {
+            match self.beat().await {
+                Ok(answer) if answer.should_shut_down => return,
                 Ok(answer) if answer.error_code != 0 => warn!(
                     code = ?ErrorCode::try_from_code(answer.error_code),
                     "the controller does not know this broker any more: restart it"
@@ -219,6 +223,9 @@ impl Broker {
         if !self.fixed_config.is_broker {
             return;
         }
+        // If a directory fails before the next start, only the controller knows which logs were in it.
+        self.partitions.none_told();
+        let _ = tokio::time::timeout(TELLING_MAX, self.tell_places()).await;
         if let Some(controller) = self.link.own().filter(|_| self.link.is_alone()) {
             let relieved = controller.relieve_own_broker(self.epoch());
             if !matches!(
@@ -231,9 +238,10 @@ impl Broker {
             }
             return;
         }
+        self.wants_shutdown.store(true, Relaxed);
         let leaving = async {
             loop {
-                let answer = tokio::time::timeout(SILENCE_MAX, self.beat(true)).await;
+                let answer = tokio::time::timeout(SILENCE_MAX, self.beat()).await;
                 match answer {
                     Ok(Ok(answer)) if answer.should_shut_down || answer.error_code != 0 => return,
                     Ok(Ok(_)) => tokio::time::sleep(EAGER).await,
@@ -251,7 +259,7 @@ impl Broker {
         }
     }
 
-    async fn beat(&self, wants_shutdown: bool) -> Result<BrokerHeartbeatResponse, Error> {
+    async fn beat(&self) -> Result<BrokerHeartbeatResponse, Error> {
         let applied = self
             .partitions
             .applied_image()
@@ -262,7 +270,7 @@ impl Broker {
             .with_broker_id(BrokerId(self.node_id))
             .with_broker_epoch(self.epoch())
             .with_current_metadata_offset(applied)
-            .with_want_shut_down(wants_shutdown)
+            .with_want_shut_down(self.wants_shutdown.load(Relaxed))
             .with_offline_log_dirs(offline.map(|one| one.id()).collect());
         if let Some(cordoned) = self.newly_cordoned() {
             cordon_log_dirs(&mut request, &cordoned);

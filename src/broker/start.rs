@@ -254,6 +254,7 @@ async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError
         refusals: Mutex::default(),
         metrics: Arc::default(),
         cleaner: Cleaner::default(),
+        wants_shutdown: false.into(),
         stopping: watch::Sender::new(false),
         failed: watch::Sender::new(None),
     });

@@ -24,6 +24,8 @@ struct Session {
     heard_at: i64,
     /// The connection has ended by which the broker spoke, or it has said that it stops: another process may take its place.
     is_over: bool,
+    /// The broker has asked to stop. An earlier heartbeat that arrives late does not take this back.
+    wants_shutdown: bool,
     /// The newest metadata that the broker has applied.
     offset: i64,
     /// The broker has caught up when it has applied this: its own registration, and what was before.
@@ -88,6 +90,7 @@ impl Sessions {
             epoch: broker.epoch,
             heard_at: now,
             is_over: false,
+            wants_shutdown: false,
             offset: -1,
             registered_at,
             left_at: None,
@@ -108,6 +111,7 @@ impl Sessions {
         if let Some(session) = self.brokers.get_mut(&heartbeat.broker_id) {
             session.heard_at = now;
             session.is_over = false;
+            session.wants_shutdown |= heartbeat.wants_shutdown;
             session.offset = session.offset.max(heartbeat.offset);
         }
     }
@@ -132,8 +136,10 @@ impl Sessions {
             let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
             partitions.any(|partition| partition.leader == broker.id)
         };
+        let session = self.brokers.get(&broker.id);
+        let has_asked_to_stop = session.is_some_and(|it| it.wants_shutdown);
         match (broker.fenced, broker.in_controlled_shutdown) {
-            (true, _) if heartbeat.wants_shutdown => Step::Stop,
+            (true, _) if heartbeat.wants_shutdown || has_asked_to_stop => Step::Stop,
             (true, _) if !heartbeat.wants_fence && self.has_caught_up(broker.id) => Step::Unfence,
             (true, _) => Step::Stay,
             (false, true) if leads() || !self.others_know(image, broker.id) => Step::Stay,
@@ -298,6 +304,17 @@ mod tests {
         };
         sessions.hear(&other, 0);
         check(&image, &mut sessions, beat(20, false, true), Step::Stop);
+    }
+
+    #[test]
+    fn a_late_heartbeat_does_not_bring_back_a_broker_that_has_asked_to_stop() {
+        let image = cluster(2, |broker| broker.fenced = true);
+        let mut sessions = sessions(&image);
+        check(&image, &mut sessions, beat(10, false, true), Step::Stop);
+        check(&image, &mut sessions, beat(10, false, false), Step::Stop);
+        // Its next process is welcome.
+        sessions.begin(&image.brokers[&1], 10, 0);
+        check(&image, &mut sessions, beat(10, false, false), Step::Unfence);
     }
 
     #[test]
