@@ -316,14 +316,14 @@ impl Broker {
     /// and their stores of certificates. `None` takes a value back. Reads files.
     pub(crate) fn check_listeners<'a>(
         &self,
-        changes: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+        changes: impl Iterator<Item = (&'a str, Option<String>)>,
     ) -> Result<(), Refused> {
         let image = self.image();
         let Overrides { all, mut own } = Overrides::of(&image, self.node_id);
         let (_, known) = self.fixed_config.following(&all, &own);
         for (key, value) in changes {
             match value {
-                Some(value) => own.insert(key.to_owned(), value.to_owned()),
+                Some(value) => own.insert(key.to_owned(), value),
                 None => own.remove(key),
             };
         }

@@ -15,6 +15,8 @@ use kafka_protocol::messages::{
 };
 
 const BROKER: i8 = 4;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
 const INVALID_REQUEST: i16 = 42;
 
 const MAP: &str = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SIDE:PLAINTEXT";
@@ -38,10 +40,23 @@ fn alter(broker: &TestBroker, id: &str, configs: &[(&str, Option<&str>)]) -> Res
             .with_config_operation(i8::from(value.is_none()))
             .with_value(value.map(|value| value.to_owned().into()))
     };
+    ask(broker, id, configs.iter().map(config).collect())
+}
+
+/// Appends to the listeners of broker `id`, or subtracts from them.
+fn alter_list(broker: &TestBroker, id: &str, operation: i8, listener: &str) -> Result<(), String> {
+    let config = AlterableConfig::default()
+        .with_name("listeners".into())
+        .with_config_operation(operation)
+        .with_value(Some(listener.to_owned().into()));
+    ask(broker, id, vec![config])
+}
+
+fn ask(broker: &TestBroker, id: &str, configs: Vec<AlterableConfig>) -> Result<(), String> {
     let resource = AlterConfigsResource::default()
         .with_resource_type(BROKER)
         .with_resource_name(id.to_owned().into())
-        .with_configs(configs.iter().map(config).collect());
+        .with_configs(configs);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let answer = broker.client().call(1, &request).responses.remove(0);
     match answer.error_code {
@@ -275,4 +290,29 @@ fn clients_do_not_use_up_the_connections_of_controllers() {
     assert!(is_served(&mut first));
     assert!(!is_served(&mut broker.client()));
     assert!(is_served(&mut broker.controller_client()));
+}
+
+#[test]
+fn appending_and_subtracting_are_checked_as_the_whole_list_is() {
+    let broker = start();
+    let refused = alter_list(&broker, "1", SUBTRACT, "PLAINTEXT://127.0.0.1:0");
+    assert!(refused.is_err_and(|why| why.contains("advertised")));
+    let refused = alter_list(&broker, "1", APPEND, "NEW://127.0.0.1:0");
+    assert!(refused.is_err_and(|why| why.contains("No security protocol")));
+    alter_list(&broker, "1", SUBTRACT, "SIDE://127.0.0.1:0").expect("it is not advertised");
+    assert!(connect(&broker, "SIDE").is_none());
+    alter_list(&broker, "1", APPEND, "SIDE://127.0.0.1:0").expect("it is back");
+    assert!(connect(&broker, "SIDE").is_some());
+}
+
+#[test]
+fn a_broker_is_not_given_the_listeners_of_the_controller() {
+    let first = TestBroker::start_with_controller(&[]);
+    let second = first.join(&[("listener.security.protocol.map", MAP)]);
+    let refused = alter_list(&second, "2", APPEND, "SIDE://127.0.0.1:0");
+    assert!(refused.is_err_and(|why| why.contains("SET the whole list")));
+    alter(&second, "2", &[("listeners", Some(FIRST))]).expect("a whole list");
+    until(|| connect(&second, "SIDE").is_some());
+    alter_list(&second, "2", SUBTRACT, "SIDE://127.0.0.1:0").expect("the list is known");
+    until(|| connect(&second, "SIDE").is_none());
 }

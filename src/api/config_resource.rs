@@ -10,6 +10,7 @@ use std::{
 
 use replication::{
     cluster::{Resource, ResourceKind},
+    controller::config::{OperationKind, changed_list},
     error::{self as controller, Reason, Refusal},
 };
 use security::acl::Operation;
@@ -48,7 +49,7 @@ pub(crate) enum Value<'a> {
     /// A value is needed, and may have been forgotten.
     Given(Option<&'a str>),
     /// A list is extended or shortened by this.
-    Part(Option<&'a str>),
+    Part(OperationKind, Option<&'a str>),
     /// The config goes back to its default.
     None,
 }
@@ -171,7 +172,7 @@ impl<'a, T> Change<'a, T> {
         let nulls = self
             .configs
             .iter()
-            .filter(|(_, value)| matches!(value, Value::Given(None) | Value::Part(None)));
+            .filter(|(_, value)| matches!(value, Value::Given(None) | Value::Part(_, None)));
         let nulls: Vec<&str> = nulls.map(|(name, _)| *name).collect();
         if !nulls.is_empty() {
             return invalid(&format!(
@@ -208,13 +209,16 @@ impl<'a, T> Change<'a, T> {
             return Ok(());
         }
         let mut configs = Vec::new();
-        for (name, value) in &self.configs {
-            configs.push(match value {
-                Value::Given(value) => (*name, *value),
-                Value::None => (*name, None),
-                // What comes out is known only where it is decided.
-                Value::Part(_) => continue,
-            });
+        for config @ (name, value) in &self.configs {
+            let value = match *value {
+                Value::Given(value) => value.map(str::to_owned),
+                Value::None => None,
+                Value::Part(kind, Some(part)) if is_of_listener(config) => {
+                    Some(changed_list(&own_list(broker, name)?, kind, part))
+                }
+                Value::Part(..) => continue,
+            };
+            configs.push((*name, value));
         }
         // Reading files takes a while, and others are served meanwhile.
         let checked = tokio::task::block_in_place(|| broker.check_listeners(configs.into_iter()));
@@ -259,6 +263,24 @@ impl<'a, T> Change<'a, T> {
             kind,
             name: self.name.to_owned(),
         })
+    }
+}
+
+/// The list of this broker that the controller would append to. The controller of another node has not read this broker's file,
+/// and would begin with its own listeners.
+fn own_list(broker: &Broker, name: &str) -> Result<String, Refusal> {
+    let image = broker.image();
+    let own = image.config(ResourceKind::Broker, &broker.node_id().to_string());
+    match own.and_then(|own| own.get(name)) {
+        Some(list) => Ok(list.clone()),
+        None if broker.link().is_alone() => {
+            let mut entries = broker.config().describe_broker().into_iter();
+            let entry = entries.find(|entry| entry.name == name);
+            Ok(entry.and_then(|entry| entry.value).unwrap_or_default())
+        }
+        None => invalid(&format!(
+            "The controllers do not know {name} of this broker, and cannot change a part of it. SET the whole list instead."
+        )),
     }
 }
 

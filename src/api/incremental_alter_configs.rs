@@ -68,13 +68,19 @@ pub(crate) fn change(resource: &AlterConfigsResource) -> Change<'_, Vec<Operatio
         configs: resource
             .configs
             .iter()
-            .map(|config| match config.config_operation {
-                DELETE => (&*config.name, Value::None),
-                APPEND | SUBTRACT => (&*config.name, Value::Part(config.value.as_deref())),
-                _ => (&*config.name, Value::Given(config.value.as_deref())),
-            })
+            .map(|config| (&*config.name, value(config)))
             .collect(),
         wanted: resource.configs.iter().map(operation).collect(),
+    }
+}
+
+fn value(config: &AlterableConfig) -> Value<'_> {
+    let value = config.value.as_deref();
+    match config.config_operation {
+        DELETE => Value::None,
+        APPEND => Value::Part(OperationKind::Append, value),
+        SUBTRACT => Value::Part(OperationKind::Subtract, value),
+        _ => Value::Given(value),
     }
 }
 

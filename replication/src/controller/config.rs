@@ -210,8 +210,8 @@ fn operated(
     Ok(records)
 }
 
-/// How long the list of values is, is for the client to choose: none of them is compared with each.
-fn changed_list(base: &str, kind: OperationKind, values: &str) -> String {
+/// The list `base` after `values` are appended or subtracted. It takes linear time, because the client chooses how long both are.
+pub fn changed_list(base: &str, kind: OperationKind, values: &str) -> String {
     let mut items: Vec<&str> = base.split(',').filter(|item| !item.is_empty()).collect();
     if kind == OperationKind::Append {
         let mut known: HashSet<&str> = items.iter().copied().collect();
