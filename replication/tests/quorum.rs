@@ -140,6 +140,56 @@ async fn a_leader_that_is_cut_off_decides_nothing_and_follows_when_it_is_back() 
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_disk_hangs_is_replaced() {
+    let mut cluster = Cluster::new(3);
+    cluster.timeouts.fetch = Duration::from_secs(1);
+    cluster.start_all().await;
+    let old = cluster.active().await;
+    let stall = cluster.stall(old);
+    assert!(cluster.try_decide(old, "lost", "1").await.is_err());
+    let new = cluster.active_but(old).await;
+    cluster.decide(new, "more", "1").await;
+    drop(stall);
+    cluster.agree_on("more", "1").await;
+    cluster.stop().await;
+}
+
+/// The last follower is needed for a majority of the others.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_a_majority_lets_its_last_follower_go() {
+    let mut cluster = Cluster::new(5);
+    cluster.timeouts.fetch = Duration::from_secs(1);
+    cluster.start_all().await;
+    let old = cluster.active().await;
+    let others: Vec<i32> = cluster.ids().filter(|id| *id != old).collect();
+    cluster.kill(others[0]).await;
+    cluster.part(old, others[1]);
+    cluster.part(old, others[2]);
+    let new = cluster.active_but(old).await;
+    cluster.decide(new, "more", "1").await;
+    assert_eq!(cluster.decided(new, "more").as_deref(), Some("1"));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_writes_a_damaged_checkpoint_anew_for_a_voter_that_needs_it() {
+    let mut cluster = Cluster::new(3);
+    // The log of a controller that was alone begins behind a checkpoint.
+    cluster.start_alone(1).await;
+    cluster.decide(1, "orders", "1").await;
+    cluster.kill(1).await;
+    cluster.start_all().await;
+    let leader = cluster.active().await;
+    let [empty, _] = cluster.others(leader);
+    cluster.kill(empty).await;
+    cluster.lose_disk(empty);
+    assert!(0 < cluster.damage_checkpoints(leader));
+    cluster.start(empty).await;
+    cluster.agree_on("orders", "1").await;
+    cluster.stop().await;
+}
+
 /// The others do not wait for the end of an append to know that its sender lives.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_decision_may_take_longer_than_a_silent_leader_has() {

@@ -162,24 +162,32 @@ pub(super) type Metrics = watch::Receiver<RaftMetrics<NodeId, BasicNode>>;
 
 /// Completes when Raft has ended though nobody has told it to, and says why.
 pub(super) async fn failed(mut metrics: Metrics) -> Failed {
-    let is_over = |metrics: &RaftMetrics<NodeId, BasicNode>| {
-        let state = &metrics.running_state;
-        matches!(state, Err(fatal) if !matches!(fatal, Fatal::Stopped))
-    };
-    if let Ok(metrics) = metrics.wait_for(is_over).await
-        && let Err(fatal) = &metrics.running_state
-    {
-        let why = format!("the controller has failed: {fatal}");
-        return match fatal {
-            Fatal::StorageError(_) => Failed::Storage(why),
-            _ => Failed::Raft(why),
-        };
+    let end = metrics.wait_for(|it| it.running_state.is_err()).await;
+    let fatal = end.ok().and_then(|it| it.running_state.clone().err());
+    // Raft says why it ends, unless it panics.
+    let fatal = fatal.unwrap_or(Fatal::Panicked);
+    let why = format!("the controller has failed: {fatal}");
+    match fatal {
+        Fatal::Stopped => std::future::pending().await,
+        Fatal::StorageError(_) => Failed::Storage(why),
+        Fatal::Panicked => Failed::Raft(why),
     }
-    // Told to end.
-    std::future::pending().await
 }
 
 pub(super) fn fatal(err: &impl std::error::Error) -> Error {
     tracing::error!(error = %err, "the controller's Raft has failed");
     Error::Stopped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A panic drops the sender, and leaves the metrics as they were.
+    #[tokio::test]
+    async fn raft_has_failed_if_it_ends_without_a_word() {
+        let (_, metrics) = watch::channel(RaftMetrics::new_initial(1));
+        let failed = tokio::time::timeout(Duration::from_secs(1), failed(metrics));
+        assert!(matches!(failed.await, Ok(Failed::Raft(_))));
+    }
 }

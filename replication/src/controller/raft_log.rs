@@ -26,6 +26,7 @@ use std::{
     ops::{Bound, RangeBounds},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
 };
 
 use openraft::{
@@ -83,6 +84,8 @@ struct Shared {
     failed: watch::Sender<Option<String>>,
     /// The last entry that the metadata log has on disk.
     based: watch::Sender<Option<LogId>>,
+    /// When each sync began that has not returned yet.
+    syncing: Mutex<Vec<Instant>>,
     /// Dropped after the journal.
     _closed: oneshot::Sender<()>,
 }
@@ -222,6 +225,7 @@ impl RaftLog {
             state: Mutex::new(state),
             failed: watch::Sender::new(None),
             based: watch::Sender::new(based),
+            syncing: Mutex::default(),
             _closed: sender,
         });
         (RaftLog { shared }, closed)
@@ -326,11 +330,17 @@ impl RaftLog {
     /// The metadata log is on disk up to here: entries up to `applied` may go. A checkpoint of another voter may have gone
     /// further already.
     pub(super) fn set_base(&self, base: &Base) -> Result<(), Error> {
-        if base.applied < *self.shared.based.borrow() {
-            return Ok(());
-        }
-        self.write(vec![Record::Base(base.clone())])?;
-        self.shared.based.send_replace(base.applied);
+        let appended = {
+            let mut state = self.state();
+            if base.applied < state.content.base.as_ref().and_then(|it| it.applied) {
+                return Ok(());
+            }
+            self.done(state.append(vec![Record::Base(base.clone())]))?;
+            state.journal.appended()
+        };
+        self.sync(&appended)?;
+        let based = &self.shared.based;
+        based.send_modify(|based| *based = base.applied.max(*based));
         Ok(())
     }
 
@@ -345,9 +355,25 @@ impl RaftLog {
     }
 
     fn sync(&self, appended: &Appended) -> Result<(), Error> {
-        self.done(appended.sync().map_err(Error::from))?;
+        let began = Instant::now();
+        self.syncing().push(began);
+        let synced = appended.sync();
+        self.syncing().retain(|it| *it != began);
+        self.done(synced.map_err(Error::from))?;
         self.state().journal.note_synced(appended);
         Ok(())
+    }
+
+    /// For how long the journal has been waiting for its disk; zero if it is not.
+    pub(super) fn waited(&self) -> Duration {
+        self.syncing()
+            .first()
+            .map_or(Duration::ZERO, Instant::elapsed)
+    }
+
+    fn syncing(&self) -> MutexGuard<'_, Vec<Instant>> {
+        let syncing = self.shared.syncing.lock();
+        syncing.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The result of what must not fail.

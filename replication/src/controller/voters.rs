@@ -485,7 +485,7 @@ impl Voters {
         let vote = member.vote();
         let leader = vote.leader_id.voted_for.filter(|_| vote.committed)?;
         let is_heard = match leader == self.shared.node_id {
-            true => self.is_heard(),
+            true => self.is_heard() && !self.is_stalled(member),
             false => self.hearing().lost < vote.leader_id.term,
         };
         is_heard.then_some(leader)
@@ -495,17 +495,6 @@ impl Voters {
     fn has_been_elected(&self, member: &Member) -> bool {
         let vote = member.vote();
         vote.committed && vote.leader_id.voted_for == Some(self.shared.node_id)
-    }
-
-    /// Has a majority answered this node lately, with votes or as its followers?
-    fn is_heard(&self) -> bool {
-        let limit = self.shared.timeouts.fetch.mul_f32(1.5);
-        let others = self.shared.lanes.values();
-        let recent = others.filter(|lane| {
-            let answered = lane.progress().answered;
-            answered.is_some_and(|at| at.elapsed() < limit)
-        });
-        self.is_majority(1 + recent.count())
     }
 
     /// How far each voter is. This node leads, and its metadata log ends at `end_offset`.

@@ -1,13 +1,18 @@
 //! Controllers of several nodes in one process. Each has a directory, and an address on loopback that is refused while it
 //! does not run. Connections can be cut.
 
+#[path = "../../../storage/tests/common/watched.rs"]
+mod watched;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs,
     net::{Ipv4Addr, SocketAddr},
     path::Path,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU8, Ordering::Relaxed},
+        mpsc,
     },
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -25,7 +30,7 @@ use sordini_replication::{
     error::{Error, Refusal},
     stream::Security,
 };
-use storage::{directory::Directory, disk, properties::Identity};
+use storage::{directory::Directory, disk::Disk, properties::Identity};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -33,6 +38,8 @@ use tokio::{
     sync::watch,
     task::{JoinHandle, JoinSet},
 };
+
+use self::watched::{Call, watched};
 
 pub(crate) const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
 
@@ -58,6 +65,10 @@ pub(crate) struct Cluster {
     addresses: BTreeMap<i32, SocketAddr>,
     nodes: BTreeMap<i32, Node>,
     cut: watch::Sender<BTreeSet<i32>>,
+    /// Senders and receivers between which nothing arrives.
+    parted: watch::Sender<BTreeSet<(i32, i32)>>,
+    /// A sync of a node's disk waits until the sender of its channel is dropped.
+    stalls: BTreeMap<i32, Arc<Mutex<Option<mpsc::Receiver<()>>>>>,
     /// Large requests take longer than anybody is silent.
     is_slow: Arc<AtomicBool>,
     /// Nodes that no entries or checkpoints come to.
@@ -95,6 +106,8 @@ impl Cluster {
             addresses: (1..=count).map(address).collect(),
             nodes: BTreeMap::new(),
             cut: watch::Sender::default(),
+            parted: watch::Sender::default(),
+            stalls: (1..=count).map(|id| (id, Arc::default())).collect(),
             is_slow: Arc::default(),
             starved: watch::Sender::default(),
             starts: 0,
@@ -171,18 +184,28 @@ impl Cluster {
         let dir = self.dirs[&id].path().to_owned();
         let network = Network {
             cut: self.cut.subscribe(),
+            parted: self.parted.subscribe(),
             is_slow: self.is_slow.clone(),
             starved: self.starved.subscribe(),
             answered: watch::Sender::default(),
         };
         let snapshot_bytes = self.snapshot_bytes;
+        let stall = self.stalls[&id].clone();
+        let disk = watched(move |call, _| {
+            if call == Call::Sync
+                && let Some(end) = &*stall.lock().unwrap()
+            {
+                let _ = end.recv();
+            }
+            Ok(())
+        });
         tokio::spawn(async move {
             let voters = voters?;
             let listener = TcpListener::bind(own)
                 .await
                 .expect("the port is free again");
             let server = tokio::spawn(serve(listener, id, voters.clone(), network));
-            let (config, directory) = config(id, &dir, voters, snapshot_bytes);
+            let (config, directory) = config(id, disk, &dir, voters, snapshot_bytes);
             match Controller::start(config).await {
                 Ok(controller) => Ok((controller, directory, server)),
                 Err(err) => {
@@ -247,6 +270,34 @@ impl Cluster {
         self.cut.send_modify(|cut| {
             cut.insert(id);
         });
+    }
+
+    /// Two nodes do not hear each other any more. Both still hear all others.
+    pub(crate) fn part(&self, one: i32, other: i32) {
+        self.parted
+            .send_modify(|parted| parted.extend([(one, other), (other, one)]));
+    }
+
+    /// The node's disk finishes no sync until the result is dropped.
+    pub(crate) fn stall(&self, id: i32) -> mpsc::Sender<()> {
+        let (stall, end) = mpsc::channel();
+        *self.stalls[&id].lock().unwrap() = Some(end);
+        stall
+    }
+
+    /// Changes a bit in each checkpoint of a node. Returns how many there are.
+    pub(crate) fn damage_checkpoints(&self, id: i32) -> usize {
+        let dir = self.dirs[&id].path().join("__cluster_metadata-0");
+        let paths = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
+        let paths: Vec<_> = paths
+            .filter(|it| it.extension() == Some("checkpoint".as_ref()))
+            .collect();
+        for path in &paths {
+            let mut bytes = fs::read(path).unwrap();
+            *bytes.last_mut().unwrap() ^= 1;
+            fs::write(path, bytes).unwrap();
+        }
+        paths.len()
     }
 
     /// Keeps entries and checkpoints from a node. It hears who leads.
@@ -421,6 +472,7 @@ async fn within<T>(work: impl Future<Output = T>, what: &str) -> T {
 #[derive(Clone)]
 struct Network {
     cut: watch::Receiver<BTreeSet<i32>>,
+    parted: watch::Receiver<BTreeSet<(i32, i32)>>,
     is_slow: Arc<AtomicBool>,
     starved: watch::Receiver<BTreeSet<i32>>,
     /// How many requests the node has answered.
@@ -430,6 +482,9 @@ struct Network {
 impl Network {
     /// Returns when all of a request has arrived. `false` if it was lost.
     async fn carry(&self, id: i32, request: &[u8]) -> bool {
+        if self.parted.borrow().contains(&(sender(request), id)) {
+            std::future::pending::<()>().await;
+        }
         let key = i16::from_be_bytes([request[0], request[1]]);
         let is_starved = |starved: &BTreeSet<i32>| starved.contains(&id);
         // A request without entries ends with their count.
@@ -504,11 +559,11 @@ fn sender(request: &[u8]) -> i32 {
 
 fn config(
     id: i32,
+    disk: Arc<dyn Disk>,
     dir: &Path,
     voters: Voters,
     snapshot_bytes: u64,
 ) -> (ControllerConfig, Arc<Directory>) {
-    let disk = disk::real();
     let identity = Identity {
         cluster_id: CLUSTER.to_owned(),
         node_id: id,

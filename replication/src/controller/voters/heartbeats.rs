@@ -3,6 +3,8 @@
 //! Raft sends a voter one request at a time, and none while it waits for its own disk. A large decision can take longer on a
 //! slow link or disk than voters wait for a silent leader. So a voter that has not answered lately hears of the leader on
 //! another connection, and answers without asking Raft, which may wait for the disk as well.
+//!
+//! A leader that cannot decide anything falls silent, so that the others elect another one. Raft itself would have it go on.
 
 use std::{
     io,
@@ -14,6 +16,7 @@ use openraft::{
     raft::{AppendEntriesRequest, AppendEntriesResponse},
 };
 use tokio::task::JoinSet;
+use tracing::error;
 
 use super::{
     Member, Voters,
@@ -34,9 +37,20 @@ pub(super) async fn run(voters: Voters, member: Member) {
     for id in voters.shared.lanes.keys() {
         tasks.spawn(reassure(voters.clone(), member.clone(), *id));
     }
-    // Raft's own heartbeats also tell what is agreed on, and find out what a voter has lost.
-    while voters.elected(&member).await.is_some() && member.raft.trigger().heartbeat().await.is_ok()
-    {
+    let mut was_stalled = false;
+    while voters.elected(&member).await.is_some() {
+        let is_stalled = voters.is_stalled(&member);
+        if is_stalled && !was_stalled {
+            error!(
+                waited_ms = member.log.waited().as_millis(),
+                "the disk of the metadata log does not answer: this controller leaves the lead to another one"
+            );
+        }
+        was_stalled = is_stalled;
+        // Raft's own heartbeats also tell what is agreed on, and find out what a voter has lost.
+        if !is_stalled && member.raft.trigger().heartbeat().await.is_err() {
+            return;
+        }
         tokio::time::sleep(voters.heartbeat_interval()).await;
     }
 }
@@ -45,7 +59,9 @@ pub(super) async fn run(voters: Voters, member: Member) {
 async fn reassure(voters: Voters, member: Member, id: NodeId) {
     let mut line = None;
     while let Some(vote) = voters.elected(&member).await {
-        line = voters.tell_of_leader(line.take(), id, vote).await.ok();
+        if voters.may_lead(&member, id) {
+            line = voters.tell_of_leader(line.take(), id, vote).await.ok();
+        }
         tokio::time::sleep(voters.heartbeat_interval()).await;
     }
 }
@@ -53,6 +69,29 @@ async fn reassure(voters: Voters, member: Member, id: NodeId) {
 impl Voters {
     fn heartbeat_interval(&self) -> Duration {
         self.timeouts().fetch / 5
+    }
+
+    /// Has this node waited for its disk for longer than a leader may?
+    pub(super) fn is_stalled(&self, member: &Member) -> bool {
+        self.timeouts().fetch * STALL <= member.log.waited()
+    }
+
+    /// May this node speak to a voter as its leader now? Without a majority it only tries those who have not answered lately.
+    /// Its last followers then hear of it so seldom that they vote for others.
+    pub(super) fn may_lead(&self, member: &Member, id: NodeId) -> bool {
+        !self.is_stalled(member) && (self.is_heard() || !self.has_answered(id))
+    }
+
+    /// Has a majority answered this node lately, with votes or as its followers?
+    pub(super) fn is_heard(&self) -> bool {
+        let others = self.shared.lanes.keys();
+        self.is_majority(1 + others.filter(|id| self.has_answered(**id)).count())
+    }
+
+    /// "Lately" is longer than a voter waits for a silent leader.
+    fn has_answered(&self, id: NodeId) -> bool {
+        let answered = self.shared.lanes[&id].progress().answered;
+        answered.is_some_and(|at| at.elapsed() < self.timeouts().fetch.mul_f32(1.5))
     }
 
     /// Waits until this node has been elected, and returns by which vote. `None` if Raft has ended.

@@ -306,6 +306,11 @@ fn invalid(why: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
+/// The voter has answered, and will not do what it was asked.
+fn is_refusal(err: &io::Error) -> bool {
+    err.kind() == io::ErrorKind::Other
+}
+
 /// Nobody listens at the voter's address, or somebody else does.
 fn is_of_another(err: &io::Error) -> bool {
     matches!(
@@ -357,11 +362,20 @@ impl RaftNetwork<TypeConfig> for Caller {
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, Failed> {
+        let member = self.voters.member();
+        if member
+            .as_ref()
+            .is_some_and(|it| !self.voters.may_lead(it, self.target))
+        {
+            return Err(unreachable(Err(io::Error::other(
+                "this node cannot lead now",
+            ))));
+        }
         let sent = Instant::now();
         let patience = self.voters.patience_for(&request);
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-        let has_all = self.voters.member().is_some_and(|it| it.log.last() <= last);
+        let has_all = member.is_some_and(|it| it.log.last() <= last);
         let answer = tokio::select! {
             answer = self.call(Request::Append(request), patience) => answer,
             () = self.voters.silence_of(self.target) => Err(io::ErrorKind::TimedOut.into()),
@@ -381,7 +395,11 @@ impl RaftNetwork<TypeConfig> for Caller {
                             },
                         };
                     }
-                    _ => progress.answered = progress.answered.max(Some(sent)),
+                    // It may have lost what it had.
+                    _ => {
+                        (progress.answered, progress.last) =
+                            (progress.answered.max(Some(sent)), None)
+                    }
                 }
                 drop(progress);
                 Ok(response)
@@ -430,7 +448,11 @@ impl RaftNetwork<TypeConfig> for Caller {
                 let (size, end) = (piece.size, piece.position + piece.bytes.len() as u64);
                 // The last one is answered when all of it is in place.
                 let patience = self.voters.shared.timeouts.fetch * 10;
-                match self.call(Request::Snapshot(piece), patience).await? {
+                let answer = self.call(Request::Snapshot(piece), patience).await;
+                if answer.as_ref().is_err_and(is_refusal) && size <= end {
+                    member.reception.mend(&member.raft, &snapshot).await;
+                }
+                match answer? {
                     Answer::Snapshot(theirs) if theirs == vote && end < size => position = end,
                     Answer::Snapshot(theirs) => return Ok(SnapshotResponse::new(theirs)),
                     _ => return Err(io::ErrorKind::InvalidData.into()),

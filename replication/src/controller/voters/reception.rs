@@ -12,7 +12,7 @@ use bytes::Bytes;
 use openraft::{Snapshot, SnapshotMeta, StoredMembership};
 use storage::disk::{File, write_all};
 use tokio::sync::Mutex;
-use tracing::info;
+use tracing::{error, info};
 
 use super::message::{Answer, Piece};
 use crate::{
@@ -87,7 +87,7 @@ impl Reception {
         }
     }
 
-    async fn add(&self, so_far: Option<Incoming>, piece: Piece) -> Result<Received, Error> {
+    async fn add(&self, mut so_far: Option<Incoming>, piece: Piece) -> Result<Received, Error> {
         let metadata = self.metadata.clone();
         blocking(move || {
             let id = SnapshotId {
@@ -95,9 +95,12 @@ impl Reception {
                 epoch: piece.epoch,
             };
             let disk = metadata.disk();
-            let continued = so_far.filter(|it| {
+            let continued = so_far.take_if(|it| {
                 it.checkpoint.id() == id && it.size == piece.position && 0 < piece.position
             });
+            if let Some(abandoned) = so_far {
+                let _ = abandoned.checkpoint.remove(disk);
+            }
             let mut incoming = match continued {
                 Some(incoming) => incoming,
                 None if piece.position == 0 => {
@@ -118,11 +121,24 @@ impl Reception {
             incoming.file.sync().map_err(|err| incoming.failed(err))?;
             // Raft cannot go on without one that it has begun to install.
             if !incoming.checkpoint.is_whole(disk)? {
+                let _ = incoming.checkpoint.remove(disk);
                 return Err(Error::Corrupt("it is damaged".to_owned()));
             }
             Ok(Received::All(incoming.checkpoint))
         })
         .await
+    }
+
+    /// A voter has refused this node's checkpoint. If the file is damaged, a new one is written from the image in memory.
+    pub(super) async fn mend(&self, raft: &Raft, snapshot: &Snapshot<TypeConfig>) {
+        let (metadata, checkpoint) = (self.metadata.clone(), snapshot.snapshot.clone());
+        if let Ok(false) = blocking(move || checkpoint.is_whole(metadata.disk())).await {
+            error!(
+                "the checkpoint that another controller needs is damaged here: writing a new one"
+            );
+            // If Raft has ended, that is told elsewhere.
+            let _ = raft.trigger().snapshot().await;
+        }
     }
 
     /// A piece of what this node sends.
@@ -175,6 +191,31 @@ mod tests {
         raft::{self, log_id, membership_of},
         stage::Stage,
     };
+
+    #[tokio::test]
+    async fn a_transfer_that_has_broken_off_leaves_no_file() {
+        let stage = Stage::set();
+        let metadata = stage.state.metadata_log();
+        let files = || metadata.disk().list(metadata.dir()).unwrap().len();
+        let reception = Reception::new(metadata.clone(), membership_of([1, 2]));
+        let (before, mut so_far) = (files(), None);
+        for end_offset in [70, 80] {
+            let piece = Piece {
+                vote: Vote::new_committed(3, 2),
+                last: log_id(3, 40),
+                end_offset,
+                epoch: 3,
+                size: 100,
+                position: 0,
+                bytes: Bytes::from_static(b"beginning"),
+            };
+            let Ok(Received::Part(part)) = reception.add(so_far, piece).await else {
+                panic!("a part of a checkpoint is taken");
+            };
+            so_far = Some(part);
+            assert_eq!(files(), before + 1);
+        }
+    }
 
     #[tokio::test]
     async fn a_damaged_checkpoint_is_refused_before_raft_hears_of_it() {
