@@ -19,6 +19,8 @@ fn every_store_gives_the_key_and_its_certificates() {
         ("server-all.pem", "", ""),
         ("pkcs1-all.pem", "", ""),
         ("sealed-all.pem", "", "keypass"),
+        ("sealed-v1-all.pem", "", "keypass"),
+        ("sealed-des3-all.pem", "", "keypass"),
     ];
     for (file, password, key_password) in stores {
         let server = [
@@ -66,6 +68,60 @@ fn a_key_may_stand_in_the_settings() {
     ];
     let server = Server::open(settings(&inline).unwrap()).unwrap();
     assert!(shake(&server, &client("ca.pem", "", "localhost")).is_ok());
+}
+
+/// A properties file joins lines that end with a backslash.
+#[test]
+fn pem_may_be_on_one_line() {
+    for between in [" ", "", "\r\n"] {
+        let joined = |file| text(file).replace('\n', between);
+        let inline = [
+            ("ssl.keystore.key", joined("server.key")),
+            ("ssl.keystore.certificate.chain", joined("server.pem")),
+            ("ssl.truststore.certificates", joined("trust.pem")),
+            ("ssl.client.auth", "required".to_owned()),
+        ];
+        let server = Server::open(settings(&inline).unwrap()).unwrap();
+        for name in ["client", "self-signed"] {
+            shake(&server, &client("ca.pem", name, "localhost")).unwrap();
+        }
+    }
+}
+
+#[test]
+fn no_part_of_a_damaged_key_is_in_the_error() {
+    let key = text("server.key").replace('\n', " ");
+    for damaged in [
+        key[..500].to_owned(),
+        key.replacen("KEY-----", "KEY", 1),
+        key.replacen("MII", "?", 1),
+    ] {
+        let mut own = of_server("server", "");
+        own[0].1 = damaged;
+        let refused = Server::open(settings(&own).unwrap()).unwrap_err();
+        assert_eq!(
+            refused.to_string(),
+            "ssl.keystore.key: its PEM section number 1 is incomplete, or is not base64"
+        );
+    }
+}
+
+/// As in Java. The authority behind the key may be one that issues certificates to everybody.
+#[test]
+fn a_key_store_that_is_used_as_trust_store_vouches_only_for_its_own_certificate() {
+    for file in [
+        "keytool.p12",
+        "openssl.p12",
+        "keytool.jks",
+        "keytool-keypass.jks",
+    ] {
+        let mut own = of_server("server", "required");
+        own.insert(0, ("ssl.truststore.location", path(file)));
+        own.push(("ssl.truststore.password", "changeit".to_owned()));
+        let server = Server::open(settings(&own).unwrap()).unwrap();
+        let accepts = |name| shake(&server, &client("ca.pem", name, "localhost")).is_ok();
+        assert_eq!(["server", "client"].map(accepts), [true, false], "{file}");
+    }
 }
 
 /// What Apache Kafka answers to each of them, with the same stores.
@@ -250,6 +306,11 @@ fn what_cannot_be_used_is_said_with_key_and_file_but_not_with_its_password() {
         ),
         (
             keystore("sealed-all.pem", "", secret),
+            "ssl.key.password: ",
+            "is wrong",
+        ),
+        (
+            keystore("sealed-v1-all.pem", "", secret),
             "ssl.key.password: ",
             "is wrong",
         ),

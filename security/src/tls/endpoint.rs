@@ -376,9 +376,15 @@ fn keys_of(settings: &Settings) -> Result<Vec<KeyAndChain>, Error> {
                 key.as_ref().map_or("", Secret::reveal),
                 certificates.reveal(),
             );
-            Ok(vec![
-                store::pem_key(key, chain, key_password).map_err(flaw)?,
-            ])
+            let of_key = Keywords {
+                inline: "ssl.keystore.key",
+                ..KEYSTORE
+            };
+            let key = store::pem::key(key, key_password);
+            Ok(vec![KeyAndChain {
+                key: key.map_err(|flaw| flawed(&settings.keystore, of_key, flaw))?,
+                chain: store::pem::certificates(chain).map_err(flaw)?,
+            }])
         }
     }
 }

@@ -2,7 +2,8 @@
 //! `ssl.keystore.type` are: Java opens both of its formats under either name, and people rely on it.
 
 mod jks;
-mod pem;
+pub(super) mod pem;
+mod sealed;
 
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -15,7 +16,7 @@ pub(super) struct KeyAndChain {
 
 /// Why a store cannot be used.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Flaw {
+pub(crate) enum Flaw {
     /// The password of the store is wrong.
     Password,
     NoPassword,
@@ -65,11 +66,14 @@ pub(super) fn keys(
     let entries = match Format::of(bytes) {
         Format::Pem => {
             let text = text(bytes)?;
-            return Ok(vec![pem_key(text, text, key_password)?]);
+            return Ok(vec![KeyAndChain {
+                key: pem::key(text, key_password)?,
+                chain: pem::certificates(text)?,
+            }]);
         }
         Format::Jks => {
             let password = password.ok_or(Flaw::NoPassword)?;
-            jks::read(bytes, Some(password), key_password)?.keys
+            jks::read(bytes, Some(password), key_password.or(Some(password)))?.keys
         }
         Format::Pkcs12 => {
             let password = password.ok_or(Flaw::NoPassword)?;
@@ -104,22 +108,14 @@ pub(super) fn keys(
     }
 }
 
-/// A key and its certificates from texts, which may be the same.
-pub(super) fn pem_key(key: &str, chain: &str, password: Option<&str>) -> Result<KeyAndChain, Flaw> {
-    let chain = pem::certificates(chain)?.into_iter();
-    Ok(KeyAndChain {
-        key: pem::key(key, password)?,
-        chain: chain.map(CertificateDer::from).collect(),
-    })
-}
-
-/// The certificates that a store says are to be trusted.
+/// The certificates that a store says are to be trusted. Of a key's chain Java trusts the first certificate, and not its
+/// authorities.
 pub(super) fn trusted(
     bytes: &[u8],
     password: Option<&str>,
 ) -> Result<Vec<CertificateDer<'static>>, Flaw> {
     let certificates = match Format::of(bytes) {
-        Format::Pem => pem::certificates(text(bytes)?)?,
+        Format::Pem => return pem::certificates(text(bytes)?),
         Format::Jks => jks::read(bytes, password, None)?.trusted,
         Format::Pkcs12 => {
             // Java finds such a store empty if it has no password, or if openssl has made it.
@@ -128,7 +124,10 @@ pub(super) fn trusted(
                 (Flaw::Password, None) => Flaw::NoPassword,
                 (flaw, _) => flaw,
             })?;
-            let certificates = archive.certs.iter().filter(|it| it.local_key_id.is_none());
+            let certificates = archive
+                .certs
+                .iter()
+                .filter(|it| it.trusted || it.local_key_id.is_some() || archive.keys.is_empty());
             certificates.map(|it| it.cert.as_der().to_vec()).collect()
         }
     };

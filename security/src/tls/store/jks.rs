@@ -16,6 +16,7 @@ const KEY: u32 = 1;
 const CERTIFICATE: u32 = 2;
 
 /// Reads a store. Its certificates lie there in clear, so that a store that is only read for these needs no password.
+/// Without `key_password` its keys are left out.
 pub(super) fn read(
     bytes: &[u8],
     password: Option<&str>,
@@ -45,8 +46,8 @@ pub(super) fn read(
                 for _ in 0..length {
                     chain.push(certificate(&mut input, version)?);
                 }
-                let password = key_password.or(password);
-                let key = password
+                opened.trusted.extend(chain.first().cloned());
+                let key = key_password
                     .map(|password| open(sealed, password))
                     .transpose()?;
                 opened.keys.extend(key.map(|key| Entry { key, chain }));

@@ -1,22 +1,16 @@
 //! PEM: keys and certificates as text, in files or in the settings themselves.
+//!
+//! Libraries expect lines, and quote them in their errors. In a setting the whole key is one line, so the sections are found here.
 
-use pkcs8::{EncryptedPrivateKeyInfoRef, der::Decode};
+use base64::{Engine, engine::general_purpose::STANDARD};
 use rustls::pki_types::{
-    PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
-    pem::{self, SectionKind},
+    CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
 };
 
-use super::Flaw;
+use super::{Flaw, sealed};
 
 /// The private key in a text. Apache Kafka takes only PKCS#8; what older commands of openssl write is taken here, too.
-pub(super) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, Flaw> {
-    if let Some(sealed) = section(text, "ENCRYPTED PRIVATE KEY")? {
-        let sealed = EncryptedPrivateKeyInfoRef::from_der(&sealed)
-            .map_err(|err| Flaw::Damaged(format!("its encrypted key cannot be read: {err}")))?;
-        let password = password.ok_or(Flaw::NoKeyPassword)?;
-        let key = sealed.decrypt(password).map_err(|_| Flaw::KeyPassword)?;
-        return Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into());
-    }
+pub(crate) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, Flaw> {
     if text.contains("Proc-Type: 4,ENCRYPTED") {
         return Err(Flaw::Damaged(
             "its key is encrypted in the old way of openssl; `openssl pkcs8 -topk8` writes it anew"
@@ -24,11 +18,14 @@ pub(super) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'s
         ));
     }
     let mut keys = Vec::new();
-    for (kind, der) in sections(text)? {
-        keys.push(match kind {
-            SectionKind::PrivateKey => PrivatePkcs8KeyDer::from(der).into(),
-            SectionKind::RsaPrivateKey => PrivatePkcs1KeyDer::from(der).into(),
-            SectionKind::EcPrivateKey => PrivateSec1KeyDer::from(der).into(),
+    for (label, der) in sections(text)? {
+        keys.push(match label {
+            "PRIVATE KEY" => PrivatePkcs8KeyDer::from(der).into(),
+            "RSA PRIVATE KEY" => PrivatePkcs1KeyDer::from(der).into(),
+            "EC PRIVATE KEY" => PrivateSec1KeyDer::from(der).into(),
+            "ENCRYPTED PRIVATE KEY" => {
+                sealed::open(&der, password.ok_or(Flaw::NoKeyPassword)?)?.into()
+            }
             _ => continue,
         });
     }
@@ -41,11 +38,12 @@ pub(super) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'s
     }
 }
 
-pub(super) fn certificates(text: &str) -> Result<Vec<Vec<u8>>, Flaw> {
+/// The certificates in a text. There is at least one.
+pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, Flaw> {
     let sections = sections(text)?.into_iter();
     let certificates: Vec<_> = sections
-        .filter(|(kind, _)| *kind == SectionKind::Certificate)
-        .map(|(_, der)| der)
+        .filter(|(label, _)| *label == "CERTIFICATE")
+        .map(|(_, der)| der.into())
         .collect();
     match certificates.is_empty() {
         true => Err(Flaw::Damaged("there is no certificate in it".to_owned())),
@@ -53,34 +51,20 @@ pub(super) fn certificates(text: &str) -> Result<Vec<Vec<u8>>, Flaw> {
     }
 }
 
-fn sections(text: &str) -> Result<Vec<(SectionKind, Vec<u8>)>, Flaw> {
-    let mut rest = text.as_bytes();
-    let mut sections = Vec::new();
-    while let Some(section) =
-        pem::from_buf(&mut rest).map_err(|err| Flaw::Damaged(err.to_string()))?
-    {
-        sections.push(section);
-    }
-    Ok(sections)
+/// The label and the bytes of each section. Text between sections is passed over.
+fn sections(text: &str) -> Result<Vec<(&str, Vec<u8>)>, Flaw> {
+    let begun = text.split("-----BEGIN ").enumerate().skip(1);
+    begun
+        .map(|(number, text)| {
+            let why = || format!("its PEM section number {number} is incomplete, or is not base64");
+            section(text).ok_or_else(|| Flaw::Damaged(why()))
+        })
+        .collect()
 }
 
-/// The bytes between the lines that begin and end this. For names that the library passes over.
-fn section(text: &str, name: &str) -> Result<Option<Vec<u8>>, Flaw> {
-    use base64::{Engine, engine::general_purpose::STANDARD};
-    let (begin, end) = (
-        format!("-----BEGIN {name}-----"),
-        format!("-----END {name}-----"),
-    );
-    let Some((_, rest)) = text.split_once(&begin) else {
-        return Ok(None);
-    };
-    let body = rest.split_once(&end).map(|(body, _)| body);
-    let body: Option<String> = body.map(|body| body.split_whitespace().collect());
-    let der = body.and_then(|body| STANDARD.decode(body).ok());
-    match der {
-        Some(der) => Ok(Some(der)),
-        None => Err(Flaw::Damaged(
-            "its encrypted key is not complete".to_owned(),
-        )),
-    }
+fn section(text: &str) -> Option<(&str, Vec<u8>)> {
+    let (label, rest) = text.split_once("-----")?;
+    let (body, _) = rest.split_once(&format!("-----END {label}-----"))?;
+    let body: String = body.split_whitespace().collect();
+    Some((label, STANDARD.decode(body).ok()?))
 }
