@@ -1,4 +1,4 @@
-//! One partition on two brokers of this process: its replicas, and transactions whose coordinator is either broker.
+//! One partition on several brokers of this process: its replicas, and transactions whose coordinator is any broker.
 
 mod common;
 
@@ -9,7 +9,11 @@ use common::{
     roaming::{Reader, Transactions},
     topic_name, values,
 };
-use kafka_protocol::messages::{MetadataRequest, metadata_request::MetadataRequestTopic};
+use kafka_protocol::messages::{
+    IncrementalAlterConfigsRequest, MetadataRequest,
+    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    metadata_request::MetadataRequestTopic,
+};
 
 /// How long a test waits for what must happen.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -37,16 +41,73 @@ fn the_follower_has_the_same_log_and_leads_when_its_leader_stops() {
     assert_eq!(written.responses[0].partition_responses[0].error_code, 0);
     assert!(!visible(&mut client).contains(&"d".to_owned()));
 
-    let properties = first.properties_of_second();
-    let properties: Vec<(&str, &str)> = properties
-        .iter()
-        .map(|(key, value)| (*key, &**value))
-        .collect();
-    let second = second.restart(&properties);
+    let second = rejoin(&first, second, "2");
     until(&mut client, (1, &[1, 2]));
     assert_eq!(produce(&first, "e"), 0);
     assert_eq!(visible(&mut client), ["a", "b", "c", "d", "e"]);
     assert_eq!(log(&second), log(&first));
+}
+
+#[test]
+fn a_replica_that_lacks_records_leads_if_the_topic_allows_it() {
+    let first = TestBroker::start_with_controller(&[]);
+    let (mut second, mut third) = (first.join(&[]), first.join(&[("node.id", "3")]));
+    let unclean = [("unclean.leader.election.enable", "true")];
+    first
+        .client()
+        .create_topic_replicated("t", &[2, 3], &unclean);
+    until(&mut second.client(), (2, &[2, 3]));
+    assert_eq!(produce(&second, "a"), 0);
+    third.stop();
+    until(&mut second.client(), (2, &[2]));
+    assert_eq!(produce(&second, "lost"), 0);
+    second.stop();
+
+    let third = rejoin(&first, third, "3");
+    until(&mut third.client(), (3, &[3]));
+    assert_eq!(produce(&third, "b"), 0);
+    let second = rejoin(&first, second, "2");
+    until(&mut third.client(), (3, &[2, 3]));
+    assert_eq!(visible(&mut third.client()), ["a", "b"]);
+    assert_eq!(log(&second), log(&third));
+}
+
+#[test]
+fn metrics_show_how_far_a_follower_is_behind_and_which_node_is_the_controller() {
+    let first = TestBroker::start_with_controller(&[]);
+    let mut second = first.join(&[]);
+    let mut client = first.client();
+    let throttled = [("follower.replication.throttled.replicas", "*")];
+    client.create_topic_replicated("t", &[1, 2], &throttled);
+    second.stop();
+    until(&mut client, (1, &[1]));
+    // One of them fits into a fetch, and the next fetch is days later.
+    for _ in 0..3 {
+        assert_eq!(produce(&first, &"x".repeat(900_000)), 0);
+    }
+    let rate = AlterableConfig::default()
+        .with_name("follower.replication.throttled.rate".into())
+        .with_value(Some("1".into()));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(4)
+        .with_configs(vec![rate]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    assert_eq!(client.call(1, &request).responses[0].error_code, 0);
+
+    let second = rejoin(&first, second, "2");
+    let deadline = Instant::now() + PATIENCE;
+    while second.metric("kafka_server_replicafetchermanager_maxlag") < 1.0 {
+        assert!(Instant::now() < deadline, "the follower shows no lag");
+    }
+    let active = "kafka_controller_kafkacontroller_activecontrollercount";
+    assert_eq!([first.metric(active), second.metric(active)], [1.0, 0.0]);
+}
+
+/// Starts a broker again that had joined `first`.
+fn rejoin(first: &TestBroker, stopped: TestBroker, id: &str) -> TestBroker {
+    let properties = first.properties_of_second();
+    let properties = properties.iter().map(|(key, value)| (*key, &**value));
+    stopped.restart(&properties.chain([("node.id", id)]).collect::<Vec<_>>())
 }
 
 /// The next one begins while the markers of the last one are on their way.
