@@ -21,15 +21,18 @@ RUN apt-get update \
  && apt-get install --yes --no-install-recommends ca-certificates netcat-openbsd libgssapi-krb5-2 \
  && rm -rf /var/lib/apt/lists/*
 
-# The user has the id 1000 as in the apache/kafka image, so each image can read the other's volumes.
+# The user has the id 1000 as in the apache/kafka image, so each image can read the other's volumes. /bitnami and /kafka are
+# where other images have their data: a new volume belongs to root unless the image has its directory.
 RUN groupadd --gid 1000 appuser \
  && useradd --uid 1000 --gid 1000 --create-home --shell /bin/bash appuser \
  && install -d -o appuser -g root -m 775 \
-        /etc/kafka/docker /etc/kafka/secrets /mnt/shared/config /opt/kafka /var/lib/kafka /var/lib/kafka/data
+        /etc/kafka/docker /etc/kafka/secrets /mnt/shared/config /opt/kafka /var/lib/kafka /var/lib/kafka/data \
+        /bitnami /bitnami/kafka /bitnami/kafka/data /kafka
 
 COPY docker/run /etc/kafka/docker/run
 # Health checks and scripts look for Kafka's tools here.
 COPY docker/bin /opt/kafka/bin
+ENV PATH=$PATH:/opt/kafka/bin
 COPY --from=build /usr/local/bin/sordini /usr/local/bin/sordini
 # Fail now if the binary cannot run on this image.
 RUN sordini --version
