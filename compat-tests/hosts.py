@@ -1,0 +1,169 @@
+"""Hosts for the tests `pages` and `image`, made of Linux namespaces.
+
+Each test runs in a network of its own, which has no way out. It can therefore use fixed ports and names. A host sees the machine's
+programs read-only and writes only to temporary directories. All processes of a test end with the test.
+"""
+
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent
+TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", "~/.cache/sordini/target")).expanduser()
+SORDINI = pathlib.Path(os.environ.get("SORDINI", TARGET / "release/sordini")).resolve()
+PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+PATIENCE_S = 60
+
+UNSHARE = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"]
+BWRAP = ["bwrap", "--unshare-user", "--uid", "1000", "--gid", "1000", "--cap-drop", "ALL", "--unshare-uts", "--unshare-pid", "--as-pid-1"]
+
+
+class Failure(Exception):
+    """What a person has to look at."""
+
+
+def main(tests, programs):
+    """Runs the tests that the command line names, or all. Each starts in an empty directory, whose logs are shown if it fails."""
+    if sys.argv[1:2] == ["--inside"]:
+        try:
+            tests[sys.argv[2]]()
+        except (Failure, subprocess.TimeoutExpired) as failure:
+            sys.exit(str(failure))
+        return
+    names = sys.argv[1:] or list(tests)
+    if not set(names) <= set(tests):
+        sys.exit(f"the tests are: {' '.join(tests)}")
+    os.environ["PATH"] = PATH
+    if missing := [name for name in (str(SORDINI), "bwrap", "ip", *programs) if not shutil.which(name)]:
+        sys.exit(f"missing: {' '.join(missing)}. See compat-tests/README.md")
+    if why := why_no_namespaces():
+        print(f"skipped, because this machine does not allow the namespaces: {why}")
+        return
+    failed = [name for name in names if not passes(name)]
+    sys.exit(1 if failed else 0)
+
+
+def why_no_namespaces():
+    script = 'ip link add name switch type bridge && ip link add name port type veth && "$@" --ro-bind / / --proc /proc --dev /dev true'
+    tried = attempt(*UNSHARE, "sh", "-c", script, "sh", *BWRAP)
+    return tried.returncode and (tried.stderr.strip() or "no reason is given")
+
+
+def passes(name):
+    began = time.monotonic()
+    with tempfile.TemporaryDirectory(prefix="compat-") as directory:
+        command = [*UNSHARE, sys.executable, os.path.abspath(sys.argv[0]), "--inside", name]
+        failed = subprocess.call(command, cwd=directory, env={"PATH": PATH, "SORDINI": SORDINI})
+        if failed:
+            for log in sorted(pathlib.Path(directory).glob("*.log")):
+                print(f"# {log.name}", *log.read_text().splitlines()[-20:], sep="\n")
+    print(f"{name} {'FAIL' if failed else 'PASS'} {time.monotonic() - began:.1f}s", flush=True)
+    return not failed
+
+
+def network(names):
+    """Hosts that know each other by name. The test reaches them by address."""
+    # `ip netns` keeps its files in /run.
+    run("mount", "--no-mtab", "-t", "tmpfs", "tmpfs", "/run")
+    ip("link set lo up", "link add name switch up type bridge", "address add 192.0.2.1/24 dev switch")
+    hosts = [Host(name, number) for number, name in enumerate(names, 2)]
+    pathlib.Path("hosts").write_text("127.0.0.1 localhost\n" + "".join(f"{host.address} {host.name}\n" for host in hosts))
+    return hosts
+
+
+def ip(*commands, within=()):
+    run(*within, "ip", "-batch", "-", input="\n".join(commands) + "\n")
+
+
+class Host:
+    """A name, an address and a file system. Its programs run as user 1000, and each of them as process 1."""
+
+    def __init__(self, name, number):
+        self.name, self.address = name, f"192.0.2.{number}"
+        self.environment = {"PATH": PATH, "HOSTNAME": name}
+        self.log = pathlib.Path(f"{name}.log")
+        self.mounts = {}
+        self.enter = ["nsenter", f"--net=/run/netns/{name}"]
+        ip(f"netns add {name}", f"link add name port{number} up master switch type veth peer name eth0 netns {name}")
+        ip("link set lo up", "link set eth0 up", f"address add {self.address}/24 dev eth0", within=self.enter)
+        for path in ("/usr", "/bin", "/lib", "/lib64", "/etc/alternatives", "/etc/ssl"):
+            if os.path.exists(path):
+                self.mount(path, path)
+        self.mount("hosts", "/etc/hosts")
+        for path in ("/tmp", "/var/tmp", "/usr/local"):
+            self.directory(path)
+
+    def mount(self, source, path, how="--ro-bind"):
+        self.mounts[path] = [how, os.path.abspath(source), path]
+
+    def directory(self, path):
+        """Gives the host an empty directory to write to. Returns where the test finds it."""
+        source = pathlib.Path(tempfile.mkdtemp(dir="."))
+        self.mount(source, path, "--bind")
+        return source
+
+    def command(self, *command, options=()):
+        mounts = [word for path in sorted(self.mounts) for word in self.mounts[path]]
+        variables = [word for pair in self.environment.items() for word in ("--setenv", *pair)]
+        return [*self.enter, *BWRAP, "--hostname", self.name, *mounts, "--proc", "/proc", "--dev", "/dev", "--chdir", "/",
+                "--clearenv", *variables, *options, *command]
+
+    def run(self, *command, input=""):
+        return output(command, attempt(*self.command(*command), input=input))
+
+    def start(self, *command):
+        """Starts the host's main program."""
+        reading, writing = os.pipe()
+        with self.log.open("a") as log:
+            self.process = subprocess.Popen(self.command(*command, options=["--info-fd", str(writing)]), pass_fds=[writing],
+                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        os.close(writing)
+        with open(reading) as info:
+            self.pid = json.load(info)["child-pid"]
+
+    def wait_for(self, step):
+        """Repeats the step until it succeeds, as long as the main program runs."""
+        deadline = time.monotonic() + PATIENCE_S
+        while self.process.poll() is None:
+            try:
+                return step()
+            except Failure:
+                if deadline < time.monotonic():
+                    raise
+                time.sleep(0.1)
+        raise Failure(f"the program of {self.name} has ended with {self.process.returncode}")
+
+    def end(self, how):
+        """Sends the main program a signal, and returns its exit code."""
+        os.kill(self.pid, how)
+        return self.process.wait(PATIENCE_S)
+
+
+def run(*command, input=""):
+    """The output of a command that must succeed."""
+    return output(command, attempt(*command, input=input))
+
+
+def attempt(*command, input=""):
+    return subprocess.run(command, input=input, text=True, capture_output=True, timeout=PATIENCE_S, check=False)
+
+
+def output(command, done):
+    if done.returncode:
+        raise Failure(f"{' '.join(map(str, command))}\nended with {done.returncode}:\n{done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def same(got, wanted):
+    if got != wanted:
+        raise Failure(f"got {got!r}, wanted {wanted!r}")
+
+
+def holds(text, part):
+    if part not in text:
+        raise Failure(f"no {part!r} in {text!r}")
