@@ -2,14 +2,20 @@ package main
 
 import (
 	"context"
+	"encoding/base64"
 	"os"
 	"strings"
 	"time"
 
 	. "compat/talk"
 
+	krbclient "github.com/jcmturner/gokrb5/v8/client"
+	krbconfig "github.com/jcmturner/gokrb5/v8/config"
+	"github.com/jcmturner/gokrb5/v8/keytab"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/kerberos"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
@@ -23,8 +29,10 @@ var loginScenarios = map[string]Scenario{
 		func(user, word string) sasl.Mechanism { return scram.Auth{User: user, Pass: word}.AsSha256Mechanism() }),
 	"login-scram-512": password("adminscram512", "admin-secret-512", "invalid credentials with SASL mechanism SCRAM-SHA-512",
 		func(user, word string) sasl.Mechanism { return scram.Auth{User: user, Pass: word}.AsSha512Mechanism() }),
-	"login-oauthbearer": loginToken,
-	"login-certificate": loginCertificate,
+	"login-oauthbearer":      loginToken,
+	"login-delegation-token": loginDelegationToken,
+	"login-gssapi":           loginKerberos,
+	"login-certificate":      loginCertificate,
 }
 
 func password(user, word, refusal string, mechanism func(user, word string) sasl.Mechanism) Scenario {
@@ -51,6 +59,37 @@ func loginToken(topic string) string {
 		worksWith(topic, login(listener, oauth.Auth{Token: UnsignedToken(time.Minute)}.AsMechanism())...)
 		keptOut(login(listener, oauth.Auth{Token: UnsignedToken(-time.Minute)}.AsMechanism())...)
 	}
+	return ""
+}
+
+func loginDelegationToken(topic string) string {
+	const refusal = "invalid credentials with SASL mechanism SCRAM-SHA-512"
+	for _, listener := range LoginTo {
+		owner := kadm.NewClient(client(login(listener, plain.Auth{User: "adminplain", Pass: "admin-secret"}.AsMechanism())...))
+		defer owner.Close()
+		token := Must(owner.CreateDelegationToken(always, kadm.CreateDelegationToken{MaxLifetime: time.Hour}))
+		Same(token.Owner.Name, "adminplain")
+		with := func(word string) []kgo.Opt {
+			return login(listener, scram.Auth{User: token.TokenID, Pass: word, IsToken: true}.AsSha512Mechanism())
+		}
+		right := with(base64.StdEncoding.EncodeToString(token.HMAC))
+		Eventually(func() { worksWith(topic, right...) })
+		Same(strings.Contains(keptOut(with("wrong")...), refusal), true)
+		Must(owner.ExpireDelegationToken(always, token.HMAC, -time.Millisecond))
+		Eventually(func() { Same(strings.Contains(keptOut(right...), refusal), true) })
+	}
+	return ""
+}
+
+func loginKerberos(topic string) string {
+	keys := Must(keytab.Load(os.Getenv("REALM") + "/alice.keytab"))
+	alice := krbclient.NewWithKeytab("alice", "EXAMPLE.COM", keys, Must(krbconfig.Load(os.Getenv("KRB5_CONFIG"))))
+	defer alice.Destroy()
+	ticketFor := func(service string) []kgo.Opt {
+		return login("KERBEROS", kerberos.Auth{Client: alice, Service: service, PersistAfterAuth: true}.AsMechanism())
+	}
+	worksWith(topic, ticketFor("kafka")...)
+	keptOut(ticketFor("other")...)
 	return ""
 }
 

@@ -19,6 +19,8 @@ final class Logins {
         entry("login-scram-512", topic -> password(topic, "SCRAM-SHA-512", "scram.Scram", "adminscram512", "admin-secret-512",
             "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-512")),
         entry("login-oauthbearer", Logins::token),
+        entry("login-delegation-token", Logins::delegationToken),
+        entry("login-gssapi", Logins::kerberos),
         entry("login-certificate", Logins::certificate));
 
     private static final String CERTIFICATES = System.getenv("CERTIFICATES");
@@ -39,6 +41,38 @@ final class Logins {
         for (String listener : List.of("SASL_PLAINTEXT", "SASL_SSL")) {
             worksWith(topic, login(listener, "OAUTHBEARER", "oauthbearer.OAuthBearer", "unsecuredLoginStringClaim_sub=\"alice\""));
         }
+    }
+
+    private static void delegationToken(String topic) throws Exception {
+        String refusal = "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-256";
+        for (String listener : List.of("SASL_PLAINTEXT", "SASL_SSL")) {
+            try (var owner = Admin.create(login(listener, "PLAIN", "plain.Plain", "username=\"adminplain\" password=\"admin-secret\""))) {
+                var token = owner.createDelegationToken().delegationToken().get();
+                Talk.same(token.tokenInfo().ownerAsString(), "User:adminplain");
+                String options = "tokenauth=\"true\" username=\"" + token.tokenInfo().tokenId() + "\" password=\"%s\"";
+                var right = login(listener, "SCRAM-SHA-256", "scram.Scram", options.formatted(token.hmacAsBase64String()));
+                var wrong = login(listener, "SCRAM-SHA-256", "scram.Scram", options.formatted("wrong"));
+                Talk.eventually(() -> {
+                    worksWith(topic, right);
+                    return null;
+                });
+                Talk.same(refused(wrong, SaslAuthenticationException.class), refusal);
+                owner.expireDelegationToken(token.hmac()).expiryTimestamp().get();
+                Talk.same(Talk.eventually(() -> refused(right, SaslAuthenticationException.class)), refusal);
+            }
+        }
+    }
+
+    private static void kerberos(String topic) throws Exception {
+        worksWith(topic, ticketFor("kafka"));
+        Talk.same(refused(ticketFor("other"), SaslAuthenticationException.class),
+            "Authentication failed during authentication due to invalid credentials with SASL mechanism GSSAPI");
+    }
+
+    private static Map<String, Object> ticketFor(String service) {
+        return Map.of("bootstrap.servers", System.getenv("KERBEROS"), "security.protocol", "SASL_PLAINTEXT", "sasl.mechanism", "GSSAPI",
+            "sasl.jaas.config", "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true principal=\"alice\" keyTab=\""
+                + System.getenv("REALM") + "/alice.keytab\" serviceName=\"" + service + "\";");
     }
 
     private static void certificate(String topic) throws Exception {

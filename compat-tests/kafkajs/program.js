@@ -80,7 +80,7 @@ async function main() {
   for await (const name of readline.createInterface({ input: process.stdin })) {
     try {
       if (scenarios[name]) await scenarios[name](name)
-      console.log(scenarios[name] ? 'PASS' : 'NONE only logins are tested')
+      console.log(scenarios[name] ? 'PASS' : 'NONE not a thing this client does')
     } catch (failure) {
       console.error(failure)
       console.log('FAIL', String(failure).replace(/\s+/g, ' '))

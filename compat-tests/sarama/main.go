@@ -22,8 +22,9 @@ func main() {
 		"login-scram-512": password(sarama.SASLTypeSCRAMSHA512, "adminscram512", "admin-secret-512",
 			"invalid credentials with SASL mechanism SCRAM-SHA-512"),
 		"login-oauthbearer": loginToken,
+		"login-gssapi":      loginKerberos,
 		"login-certificate": loginCertificate,
-	}, nil)
+	}, map[string]string{"login-delegation-token": "it has no requests for tokens, and leaves SCRAM to the application"})
 }
 
 func config(listener string) *sarama.Config {
@@ -69,6 +70,18 @@ func loginToken(topic string) string {
 		config.Net.SASL.TokenProvider = token(-time.Minute)
 		keptOut(listener, config, "")
 	}
+	return ""
+}
+
+func loginKerberos(topic string) string {
+	config := login("KERBEROS", sarama.SASLTypeGSSAPI, "", "")
+	config.Net.SASL.GSSAPI = sarama.GSSAPIConfig{
+		AuthType: sarama.KRB5_KEYTAB_AUTH, KeyTabPath: os.Getenv("REALM") + "/alice.keytab", KerberosConfigPath: os.Getenv("KRB5_CONFIG"),
+		ServiceName: "kafka", Username: "alice", Realm: "EXAMPLE.COM",
+	}
+	worksWith(topic, "KERBEROS", config)
+	config.Net.SASL.GSSAPI.ServiceName = "other"
+	keptOut("KERBEROS", config, "")
 	return ""
 }
 

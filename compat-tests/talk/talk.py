@@ -60,10 +60,13 @@ def shorten(value):
     return text if len(text) < 200 else f"{text[:200]}... ({len(value)})"
 
 
-def answer_scenarios(cannot):
-    """Serve the runner. `cannot`: scenario -> why this client has no such thing."""
+def answer_scenarios(cannot, skipped):
+    """Serve the runner. `cannot`: scenario -> why this client has no such thing. `skipped`: scenario -> why it is not run."""
     for line in sys.stdin:
         name = line.strip()
+        if name in skipped:
+            print("SKIP", skipped[name], file=_answers, flush=True)
+            continue
         if name not in _scenarios:
             print("NONE", cannot.get(name, "not a thing this client does"), file=_answers, flush=True)
             continue
