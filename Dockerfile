@@ -33,6 +33,10 @@ COPY docker/run /etc/kafka/docker/run
 # Health checks and scripts look for Kafka's tools here.
 COPY docker/bin /opt/kafka/bin
 ENV PATH=$PATH:/opt/kafka/bin
+# Confluent's image has them without their ending, and Bitnami's in a directory of its own.
+RUN for tool in /opt/kafka/bin/*.sh; do ln -s "$tool" "/usr/bin/$(basename "$tool" .sh)"; done \
+ && mkdir -p /opt/bitnami/kafka \
+ && ln -s /opt/kafka/bin /opt/bitnami/kafka/bin
 COPY --from=build /usr/local/bin/sordini /usr/local/bin/sordini
 # Fail now if the binary cannot run on this image.
 RUN sordini --version

@@ -583,3 +583,27 @@ fn the_page_on_compatibility_lists_the_apis_that_are_served() {
     });
     assert_eq!(listed, served.collect::<Vec<_>>());
 }
+
+/// Cargo refuses a workspace that lacks a member, or a test that the manifest names.
+#[test]
+fn the_image_is_built_from_everything_that_the_manifest_names() {
+    let (manifest, ignored) = (
+        read(&root().join("Cargo.toml")),
+        read(&root().join(".dockerignore")),
+    );
+    let members = manifest.lines().find(|line| line.starts_with("members"));
+    let members = members.expect("a workspace").split('"').skip(1).step_by(2);
+    let tests = manifest
+        .split("[[test]]")
+        .skip(1)
+        .filter_map(|it| it.split('"').nth(1));
+    for path in members
+        .map(str::to_owned)
+        .chain(tests.map(|it| format!("tests/{it}.rs")))
+    {
+        assert!(
+            ignored.contains(&format!("!{path}\n")),
+            ".dockerignore leaves out {path}"
+        );
+    }
+}
