@@ -20,8 +20,8 @@ services:
         org.apache.kafka.common.security.plain.PlainLoginModule required
         username="admin" password="admin-secret" user_admin="admin-secret";
       KAFKA_LISTENER_NAME_EXTERNAL_PLAIN_SASL_JAAS_CONFIG: |
-        org.apache.kafka.common.security.plain.PlainLoginModule required
-        user_admin="admin-secret"
+        org.apache.kafka.common.security.plain.PlainLoginModule required \
+        user_admin="admin-secret" \
         user_alice="alice-secret";
       KAFKA_SSL_KEYSTORE_LOCATION: /etc/kafka/secrets/kafka.keystore.jks
       KAFKA_SSL_KEYSTORE_PASSWORD: store-secret

@@ -105,7 +105,7 @@ impl Environment {
         let mut all = Self::default();
         for (variable, value) in variables {
             if let Some(key) = property(variable) {
-                all.set(&key, value, variable);
+                all.set(&key, &unescaped(value), variable);
             }
         }
         let variables = variables.iter();
@@ -139,6 +139,21 @@ impl Environment {
 
     fn get(&self, key: &str) -> Option<&str> {
         self.properties.get(key).map(|(value, _)| value.as_str())
+    }
+}
+
+/// The images write values into a properties file, so people continue lines with a backslash, and write `\n` in PEM texts. Other
+/// backslashes stay: they may be part of a password.
+fn unescaped(value: &str) -> String {
+    let mut lines = value.split("\\\n");
+    let first = lines.next();
+    let joined: String = first
+        .into_iter()
+        .chain(lines.map(str::trim_start))
+        .collect();
+    match joined.contains("-----BEGIN ") {
+        true => joined.replace("\\n", "\n"),
+        false => joined,
     }
 }
 
@@ -182,6 +197,17 @@ mod tests {
     use super::*;
 
     /// The answers are those of `kafka.docker.KafkaDockerWrapper` of Kafka 4.4.0, but for `KAFKA_CFG_`.
+    #[test]
+    fn lines_are_continued_as_in_a_properties_file() {
+        for (written, meant) in [
+            ("required \\\n   a=b;", "required a=b;"),
+            (r"-----BEGIN X-----\nAA==\n", "-----BEGIN X-----\nAA==\n"),
+            (r" pass\nword", r" pass\nword"),
+        ] {
+            assert_eq!(unescaped(written), meant);
+        }
+    }
+
     #[test]
     fn variables_map_as_in_the_images() {
         for (variable, want) in [
