@@ -11,6 +11,7 @@
 
 mod authorizer;
 mod check;
+mod cluster;
 mod describe;
 mod directories;
 mod dynamic;
@@ -18,6 +19,7 @@ mod environment;
 mod error;
 mod fetching;
 mod group;
+mod jaas_file;
 mod java_options;
 mod key;
 mod listener_limits;
@@ -51,6 +53,7 @@ pub use environment::FirstTopic;
 pub use error::{Error, Problem};
 pub use fetching::{Fetching, is_throttled};
 pub use group::{ConsumerGroupConfig, Groups, MigrationPolicy};
+pub(crate) use jaas_file::JaasFile;
 pub use java_options::java_property;
 pub use key::{Key, Kind, Update, Value};
 pub use listeners::{Listener, Protocol, Voter};
@@ -60,6 +63,7 @@ pub use settings::Origin;
 pub use share::{OffsetReset, ShareGroupConfig, ShareGroups};
 pub use sockets::Sockets;
 pub use sources::Sources;
+pub(crate) use sources::client_properties;
 pub use streams::{StreamsGroupConfig, StreamsGroups};
 pub use tokens::DelegationTokens;
 pub use topic::{Compression, TopicConfig};
@@ -395,6 +399,7 @@ impl Config {
             idle: Vec::new(),
         };
         unsupported::refuse(&mut read, &config);
+        cluster::refuse(&mut read, &config);
         providers::refuse_dynamic(&mut read);
         topic::check_broker(&mut read);
         let (used, problems) = read.finish();
@@ -404,6 +409,8 @@ impl Config {
         let mut warnings = settings.warnings(&used);
         warnings.extend(authorizer::warnings(&settings, &config));
         warnings.extend(oauthbearer::warnings(&config));
+        warnings.extend(tls::warnings(&settings, &config));
+        warnings.extend(cluster::warning(&config));
         let idle = settings.idle_dynamic(&used);
         Ok(Config {
             settings,

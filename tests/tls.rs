@@ -117,18 +117,7 @@ fn a_certificate_is_exchanged_while_the_broker_runs() {
     let new = new.map(|part| part.expect("it is there")).concat();
     fs::write(&file, new).expect("it is written");
     // The same value again: the file is what has changed.
-    let config = AlterableConfig::default()
-        .with_name(location.into())
-        .with_value(Some(file.clone().into()));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_resource_name("1".into())
-        .with_configs(vec![config]);
-    let altered = broker.client().call(
-        1,
-        &AlterConfigsRequest::default().with_resources(vec![resource]),
-    );
-    assert_eq!(altered.responses[0].error_code, 0, "{altered:?}");
+    assert_eq!(alter(&broker, location, &file), Ok(()));
     // It has another authority, and is for other hosts.
     let careless = [
         ("ssl.truststore.location", store("ec.pem")),
@@ -142,6 +131,32 @@ fn a_certificate_is_exchanged_while_the_broker_runs() {
     let end =
         broker.metric("sordini_server_certificate_expiry_timestamp_seconds{listener=\"SSL\"}");
     assert!(4.9e9 < end, "{end}");
+}
+
+#[test]
+fn a_new_certificate_that_is_refused_leaves_the_old_one_in_use() {
+    let broker = serve(&[]);
+    let location = "listener.name.ssl.ssl.keystore.location";
+    let why = alter(&broker, location, &store("trust.p12")).expect_err("it has no key");
+    assert!(why.contains("there is no private key"), "{why}");
+    connect(&broker, "SSL", &[]).expect("the old certificate");
+}
+
+/// Sets a key of the broker. Returns the text of the error.
+fn alter(broker: &TestBroker, key: &'static str, value: &str) -> Result<(), String> {
+    let config = AlterableConfig::default()
+        .with_name(key.into())
+        .with_value(Some(value.to_owned().into()));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_resource_name("1".into())
+        .with_configs(vec![config]);
+    let request = AlterConfigsRequest::default().with_resources(vec![resource]);
+    let answer = broker.client().call(1, &request).responses.remove(0);
+    match answer.error_code {
+        0 => Ok(()),
+        _ => Err(answer.error_message.unwrap_or_default().to_string()),
+    }
 }
 
 #[test]
@@ -344,4 +359,44 @@ fn until(mut is_so: impl FnMut() -> bool) {
         assert!(Instant::now() < deadline, "it is not so");
         std::thread::park_timeout(Duration::from_millis(10));
     }
+}
+
+#[test]
+fn tools_log_in_with_the_files_of_java_clients() {
+    const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let broker = TestBroker::start_with(&[
+        (
+            "listeners",
+            "PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0",
+        ),
+        ("ssl.keystore.location", &store("server-all.pem")),
+        ("sasl.enabled.mechanisms", "PLAIN"),
+        (
+            "listener.name.sasl_ssl.plain.sasl.jaas.config",
+            &format!("{PLAIN} user_a=geheim;"),
+        ),
+    ]);
+    broker.client().create_topic("orders", 1);
+    let dir = tempfile::tempdir().expect("a directory");
+    let jaas = format!("KafkaClient {{ {PLAIN} username=a password=geheim; }};");
+    fs::write(dir.path().join("jaas"), jaas).expect("written");
+    let properties = format!(
+        "security.protocol=SASL_SSL
+         sasl.mechanism=PLAIN
+         config.providers=env
+         config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
+         ssl.truststore.location={}
+         ssl.truststore.password=${{env:OF_STORE}}",
+        store("trust.p12")
+    );
+    fs::write(dir.path().join("client"), properties).expect("written");
+    let listed = std::process::Command::new(env!("CARGO_BIN_EXE_sordini"))
+        .current_dir(&dir)
+        .env("OF_STORE", "changeit")
+        .env("KAFKA_OPTS", "-Djava.security.auth.login.config=jaas")
+        .args(["topics", "--list", "--command-config", "client", "-b"])
+        .arg(address(&broker, "SASL_SSL").to_string())
+        .output()
+        .expect("the tool runs");
+    assert_eq!(listed.stdout, b"orders\n", "{listed:?}");
 }

@@ -12,6 +12,7 @@ fn every_store_gives_the_key_and_its_certificates() {
     let stores = [
         ("openssl.p12", "changeit", ""),
         ("openssl-legacy.p12", "changeit", ""),
+        ("openssl-open.p12", "", ""),
         ("keytool.p12", "changeit", ""),
         ("keytool-legacy.p12", "changeit", ""),
         ("keytool.jks", "changeit", ""),

@@ -9,7 +9,10 @@ use security::{
 };
 
 use super::Error;
-use crate::{config::properties, text_file};
+use crate::{
+    config::{self, JaasFile, properties},
+    text_file,
+};
 
 /// What Kafka's tools wait for a whole operation (`default.api.timeout.ms`).
 const API_TIMEOUT: Duration = Duration::from_secs(60);
@@ -65,7 +68,7 @@ impl Settings {
     /// Takes what a file of client configuration says. Keys that change nothing here are passed over, except those
     /// that ask for a safety that would be missing.
     pub(crate) fn read(&mut self, file: &Path) -> Result<(), Error> {
-        for (key, value) in pairs(file)? {
+        for (key, value) in client_pairs(file)? {
             self.set(&key, &value)?;
         }
         Ok(())
@@ -106,7 +109,7 @@ impl Settings {
                 };
             }
             _ if key.starts_with("ssl.") => {
-                self.tls.insert(key.to_owned(), value.to_owned());
+                self.tls.insert(key.to_owned(), value.trim().to_owned());
             }
             "sasl.mechanism" | "sasl.mechanisms" => {
                 self.login.mechanism = Some(value.trim().to_owned());
@@ -139,6 +142,21 @@ impl Settings {
 }
 
 impl LoginSettings {
+    /// The login module in `sasl.jaas.config`. If the settings have no login at all, that of the JAAS file.
+    fn entry(&self, mechanism: Mechanism) -> Result<Option<jaas::Entry>, String> {
+        let Some(text) = &self.jaas else {
+            let file = JaasFile::of_process().filter(|_| self.user.is_none());
+            return file.map(|file| file.of_client(mechanism)).transpose();
+        };
+        match jaas::parse(text.reveal()) {
+            Ok(entry) if entry.module.serves(mechanism) => Ok(Some(entry)),
+            Ok(_) => Err(format!(
+                "sasl.jaas.config has a login module that is not that of {mechanism}"
+            )),
+            Err(err) => Err(format!("sasl.jaas.config cannot be read: {err}")),
+        }
+    }
+
     /// Whom the tool says that it is: as Java's clients are told it, or as librdkafka's.
     fn login(&self) -> Result<Option<Login>, Error> {
         let wrong = |why: String| Err(Error::Setting(why));
@@ -153,23 +171,17 @@ impl LoginSettings {
                 "sasl.mechanism is {name}, and these tools know {all}"
             ));
         };
-        if let Some(text) = &self.jaas {
-            return match jaas::parse(text.reveal()) {
-                Ok(entry) if entry.module.serves(mechanism) && mechanism == Mechanism::Gssapi => {
-                    match gssapi::Login::new(&entry, self.service.as_deref()) {
-                        Ok(login) => Ok(Some(Login::Kerberos(login))),
-                        Err(why) => wrong(format!("sasl.jaas.config {why}")),
-                    }
-                }
-                Ok(entry) if entry.module.serves(mechanism) => match Login::of(&entry, mechanism) {
-                    Some(login) => Ok(Some(login)),
-                    None => wrong("sasl.jaas.config must have username and password".to_owned()),
-                },
-                Ok(_) => wrong(format!(
-                    "sasl.jaas.config has a login module that is not that of {name}"
-                )),
-                Err(err) => wrong(format!("sasl.jaas.config cannot be read: {err}")),
+        if let Some(entry) = self.entry(mechanism).map_err(Error::Setting)? {
+            let login = match mechanism {
+                Mechanism::Gssapi => gssapi::Login::new(&entry, self.service.as_deref()).map(Login::Kerberos),
+                Mechanism::OAuthBearer => Login::of(&entry, mechanism).ok_or_else(|| {
+                    "must have unsecuredLoginStringClaim_sub: these tools get no tokens from an issuer".to_owned()
+                }),
+                _ => Login::of(&entry, mechanism).ok_or_else(|| "must have username and password".to_owned()),
             };
+            return login
+                .map(Some)
+                .or_else(|why| wrong(format!("sasl.jaas.config {why}")));
         }
         if mechanism == Mechanism::Gssapi {
             // That of librdkafka.
@@ -184,6 +196,11 @@ impl LoginSettings {
             )),
         }
     }
+}
+
+/// The lines of a client's configuration, with what its config providers say.
+pub(crate) fn client_pairs(file: &Path) -> Result<Vec<(String, String)>, Error> {
+    config::client_properties(file).map_err(|err| Error::Setting(err.to_string()))
 }
 
 /// The `key=value` lines of a file, as Java reads them.
@@ -273,7 +290,7 @@ mod tests {
     fn a_store_that_cannot_be_read_is_named() {
         let mut settings = Settings::new("test");
         let location = "ssl.truststore.location";
-        settings.set(location, "/nowhere").expect("a file");
+        settings.set(location, "/nowhere ").expect("a file");
         assert!(settings.security().is_ok_and(|it| it.tls.is_none()));
         settings.set("security.protocol", "SSL").expect("spoken");
         let refused = settings.security().unwrap_err().to_string();

@@ -61,7 +61,7 @@ pub(super) fn warnings(settings: &Settings, config: &Config) -> Vec<String> {
         }
         return warnings;
     };
-    let class = settings.set_value(CLASS).unwrap_or_default();
+    let class = settings.set_value(CLASS).unwrap_or_default().trim();
     if class != STANDARD {
         warnings.push(format!(
             "{CLASS} ({}) is {class}, which Apache Kafka has no more: taken for {STANDARD}",
@@ -74,6 +74,16 @@ pub(super) fn warnings(settings: &Settings, config: &Config) -> Vec<String> {
         let name = user.split_once(':').map_or(&**user, |(_, name)| name);
         format!(
             "{SUPER_USERS} ({}) names {user}, and no client is of that type: write User:{name}",
+            origin(SUPER_USERS)
+        )
+    }));
+    let joined = authorizer
+        .super_users
+        .iter()
+        .filter(|user| user.replace(' ', "").contains(",User:"));
+    warnings.extend(joined.map(|user| {
+        format!(
+            "{SUPER_USERS} ({}) names the one user `{user}`: between users are semicolons",
             origin(SUPER_USERS)
         )
     }));

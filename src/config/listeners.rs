@@ -112,11 +112,11 @@ fn bare(host: &str) -> Option<&str> {
 /// `listener.security.protocol.map`: `NAME:PROTOCOL,...`
 pub(super) fn protocols(text: &str) -> Result<BTreeMap<String, Protocol>, String> {
     let mut map = BTreeMap::new();
-    for entry in super::key::split(text) {
+    for entry in text.split(',').map(str::trim).filter(|it| !it.is_empty()) {
         let (name, protocol) = entry
             .rsplit_once(':')
             .ok_or_else(|| format!("`{entry}` is not of the form NAME:PROTOCOL"))?;
-        let protocol = Protocol::parse(protocol).ok_or_else(|| {
+        let protocol = Protocol::parse(protocol.trim()).ok_or_else(|| {
             format!(
                 "`{protocol}` is no security protocol (PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL)"
             )
@@ -322,7 +322,10 @@ fn inter_broker_listener(read: &mut Reader<'_>, listeners: &[Listener]) -> Strin
         let named = listeners
             .iter()
             .find(|listener| listener.name == by_protocol);
+        let is_asked_for = read.settings().is_set("security.inter.broker.protocol");
+        let speaks_it = |it: &&Listener| is_asked_for && it.protocol.to_string() == by_protocol;
         return named
+            .or(listeners.iter().find(speaks_it))
             .or(listeners.first())
             .map_or(by_protocol, |listener| listener.name.clone());
     };

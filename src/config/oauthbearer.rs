@@ -139,6 +139,10 @@ fn issuer(read: &mut Reader<'_>, entry: &Entry) -> Option<Issuer> {
     let url = read.text(URL);
     match source(read, url.trim(), entry) {
         Ok(source) => Some(Issuer::new(rules, source, times)),
+        Err(_) if url.contains('@') => {
+            read.refuse_secret(URL, "cannot be used: it must not have a user or a password");
+            None
+        }
         Err(why) => {
             read.refuse(URL, &why);
             None

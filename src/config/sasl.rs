@@ -3,12 +3,7 @@
 //! A mechanism's login is written as JAAS text: in `listener.name.LISTENER.MECHANISM.sasl.jaas.config`, or else in the file
 //! that `-Djava.security.auth.login.config` names in `KAFKA_OPTS`.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use security::sasl::{
     Mechanism,
@@ -26,12 +21,13 @@ use super::{
     oauthbearer,
     settings::{Reader, Settings},
 };
-use crate::{jwks::Issuer, text_file};
-
-/// The JAAS file, for Java.
-pub(super) const JAAS_FILE: &str = "java.security.auth.login.config";
+use crate::jwks::Issuer;
 
 const JAAS: &str = "sasl.jaas.config";
+
+/// What Apache Kafka uses if no class is named.
+const PLAIN_HANDLER: &str =
+    "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler";
 
 const SERVICE: &str = "sasl.kerberos.service.name";
 
@@ -67,33 +63,6 @@ pub enum Users {
     Signed(Arc<Issuer>),
     /// Whoever has a ticket.
     Kerberos(gssapi::Service),
-}
-
-/// The contexts of a JAAS file.
-#[derive(Debug, Clone)]
-pub(super) struct JaasFile {
-    path: PathBuf,
-    /// Or why it cannot be read, which matters only if a listener needs it.
-    contexts: Result<BTreeMap<String, Vec<Entry>>, String>,
-}
-
-impl JaasFile {
-    pub(super) fn read(path: &str) -> Self {
-        let path = Path::new(path.trim_start_matches("file:")).to_owned();
-        let text = text_file::read(&path).map_err(|err| err.to_string());
-        let contexts = text.and_then(|text| jaas::parse_file(&text).map_err(|err| err.to_string()));
-        Self { path, contexts }
-    }
-
-    /// A listener's own context goes before that of all.
-    fn entry(&self, listener: &str, mechanism: Mechanism) -> Option<&Entry> {
-        let own = format!("{}.{}", listener.to_lowercase(), jaas::SERVER);
-        let contexts = [own.as_str(), jaas::SERVER];
-        let known = self.contexts.as_ref().ok()?;
-        let mut contexts = contexts.iter().filter_map(|name| known.get(*name));
-        let mut entries = contexts.next()?.iter();
-        entries.find(|entry| entry.module.serves(mechanism))
-    }
 }
 
 /// By the listeners' names. Those that ask for no login are not among them.
@@ -165,7 +134,7 @@ fn offer(
             read.own_text("sasl.server.callback.handler.class"),
         )
     });
-    if handler.is_some() && mechanism != Mechanism::OAuthBearer {
+    if handler.is_some_and(|class| class != PLAIN_HANDLER) && mechanism != Mechanism::OAuthBearer {
         let why = "is not all: sasl.server.callback.handler.class names a Java class, which cannot be loaded, so others could \
                    log in than it would let in";
         read.refuse_login(listener, mechanism, why);
@@ -248,7 +217,8 @@ pub(super) fn login(
             Mechanism::Gssapi => "the keys of this node",
             _ => "username and password",
         };
-        let why = format!("must have {what}: this node logs in at others with that");
+        let file = lack_of_file(settings, listener, mechanism);
+        let why = format!("must have {what}: this node logs in at others with that{file}");
         read.refuse_login(listener, mechanism, &why);
     }
     login
@@ -263,7 +233,7 @@ fn entry(
     let name = mechanism.name();
     let Some(text) = read.of_mechanism(listener, name, |read| read.own_text(JAAS)) else {
         let file = settings.jaas_file.as_deref()?;
-        return file.entry(listener, mechanism).cloned();
+        return file.of_listener(listener, mechanism).ok();
     };
     let problem = match jaas::parse(&text) {
         Ok(entry) if entry.module.serves(mechanism) => return Some(entry),
@@ -282,24 +252,16 @@ fn wanted<'a>(
     mechanism: Mechanism,
 ) -> Option<&'a Entry> {
     if entry.is_none() && !read.has_refused_login(listener, mechanism) {
-        let file = match read.settings().jaas_file.as_deref() {
-            None => String::new(),
-            Some(JaasFile {
-                path,
-                contexts: Err(why),
-            }) => {
-                format!(". The JAAS file {} cannot be used: {why}", path.display())
-            }
-            Some(JaasFile { path, .. }) => {
-                let context = jaas::SERVER;
-                format!(
-                    ". The JAAS file {} has no login module of it in {context}",
-                    path.display()
-                )
-            }
-        };
+        let file = lack_of_file(read.settings(), listener, mechanism);
         let why = format!("must say who may log in by {mechanism}{file}");
         read.refuse_login(listener, mechanism, &why);
     }
     entry.as_ref()
+}
+
+/// Why the JAAS file does not help, as a further sentence. Empty if there is no such file.
+fn lack_of_file(settings: &Settings, listener: &str, mechanism: Mechanism) -> String {
+    let file = settings.jaas_file.as_deref();
+    let why = file.and_then(|file| file.of_listener(listener, mechanism).err());
+    why.map_or_else(String::new, |why| format!(". {why}"))
 }

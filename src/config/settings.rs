@@ -13,9 +13,9 @@ use security::sasl::Mechanism;
 
 use super::{
     Problem, group,
+    jaas_file::JaasFile,
     key::{Key, Value},
     providers::PROVIDERS,
-    sasl::JaasFile,
     share, streams, table,
 };
 
@@ -344,7 +344,7 @@ impl<'a> Reader<'a> {
     /// A key that counts only where it is set for exactly what is being read, and not for more.
     pub(super) fn own_text(&mut self, name: &str) -> Option<String> {
         let own = format!("{}{name}", self.prefixes.first()?);
-        let text = self.settings.set_value(&own)?.to_owned();
+        let text = self.settings.set_value(&own)?.trim().to_owned();
         self.used.insert(Cow::Owned(own));
         Some(text)
     }

@@ -9,10 +9,10 @@ use std::{
 };
 
 use super::{
-    Config, Error,
+    Config, Error, Problem,
     environment::{self, Environment},
+    jaas_file::{JAAS_FILE, JaasFile},
     java_options, properties, providers,
-    sasl::{JAAS_FILE, JaasFile},
     settings::{ALLOWED_URLS, Origin, Setting, Settings},
     table,
 };
@@ -77,6 +77,7 @@ impl Config {
         environment: &[(String, String)],
         overrides: &[(String, String)],
     ) -> Result<Config, Error> {
+        refuse_swallowed(&file)?;
         let mut fixed: BTreeMap<String, Setting> = file.into_iter().collect();
         let from_file = !fixed.is_empty();
         let mut from_environment = false;
@@ -114,7 +115,7 @@ impl Config {
         settings.jaas_file = java
             .remove(JAAS_FILE)
             .or(told.jaas_file)
-            .map(|path| Arc::new(JaasFile::read(&path)));
+            .map(|path| Arc::new(JaasFile::read(&path, |name| java.get(name).cloned())));
         settings.allowed_urls = java.remove(ALLOWED_URLS);
         let mut config = Config::build(settings)?;
         config.cluster_id = told.cluster_id;
@@ -123,6 +124,42 @@ impl Config {
         config.warnings.extend(told.warnings);
         Ok(config)
     }
+}
+
+/// The lines of a client's file, with what its config providers say.
+pub(crate) fn client_properties(path: &Path) -> Result<Vec<(String, String)>, Error> {
+    let mut lines = read(path)?.into_iter().collect();
+    providers::resolve(
+        &mut lines,
+        &Sources::of_process(None, Vec::new()).environment,
+    )?;
+    Ok(lines.into_iter().map(|(key, it)| (key, it.value)).collect())
+}
+
+/// A stray backslash makes the next line a part of the value. If that line has a secret, any complaint about the value would
+/// show it.
+fn refuse_swallowed(file: &[(String, Setting)]) -> Result<(), Error> {
+    let secrets = table::BROKER
+        .iter()
+        .chain(table::SORDINI)
+        .filter(|key| key.is_sensitive());
+    let swallowed = |(name, setting): &(String, Setting)| {
+        let (before, _) = setting.value.split_once('=')?;
+        let secret = secrets
+            .clone()
+            .find(|key| before.trim_end().ends_with(key.name))?;
+        Some(Problem {
+            reason: format!(
+                "the value of {name} goes on with {}: a backslash is too many, or a line break is missing",
+                secret.name
+            ),
+            origin: Some(setting.origin.clone()),
+            allowed: None,
+        })
+    };
+    file.iter()
+        .find_map(swallowed)
+        .map_or(Ok(()), |problem| Err(Error::Invalid(vec![problem])))
 }
 
 /// Says what goes without saying: a node's number under both of its names, and its roles.

@@ -4,7 +4,12 @@ use std::collections::BTreeMap;
 
 use security::tls;
 
-use super::{listeners::Protocol, settings::Reader};
+use super::{
+    Config,
+    listeners::Protocol,
+    settings::{Reader, Settings},
+    table,
+};
 
 /// What holds for each of these listeners, whether this node serves it or only connects to it.
 pub(super) fn read<'a>(
@@ -42,6 +47,28 @@ fn refuse_broken_pem(read: &mut Reader<'_>) {
         if setting.value.contains("-----BEGIN") && !setting.value.contains("-----END") {
             let why = "has a PEM text without its end: in a file, each of its lines but the last must end with a backslash";
             read.refuse_secret(name, why);
+        } else if name == "-----BEGIN" {
+            let why = "is no key: the line before a PEM text, and each of its lines but the last, must end with a backslash";
+            read.refuse_secret(name, why);
         }
     }
+}
+
+/// Listeners that let clients in without a certificate, though `ssl.client.auth` seems to ask for one.
+pub(super) fn warnings(settings: &Settings, config: &Config) -> Vec<String> {
+    const KEY: &str = "ssl.client.auth";
+    if settings.set_value(KEY).map(str::trim) != Some("required") {
+        return Vec::new();
+    }
+    let listeners = config.listeners.iter().chain(&config.controller_listeners);
+    listeners
+        .filter(|it| it.protocol == Protocol::SaslSsl)
+        .map(|it| format!("{}{KEY}", table::prefix_of(&it.name)))
+        .filter(|own| !settings.is_set(own))
+        .map(|own| {
+            format!(
+                "{KEY} does not hold for listeners with SASL_SSL, as in Apache Kafka: set {own}"
+            )
+        })
+        .collect()
 }

@@ -30,7 +30,7 @@ use protocol::error::ErrorCode;
 use tokio::time::Instant;
 
 use super::{Connection, Failure, console::Console, required, topic_filter::TopicFilter};
-use crate::client::{self, Committed, Partition, Settings, pairs, refused, topic_name};
+use crate::client::{self, Committed, Partition, Settings, client_pairs, refused, topic_name};
 
 /// How long a fetch waits for records: also how soon an interrupt is noticed.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
@@ -221,7 +221,7 @@ fn reading(options: &Options, settings: &mut Settings) -> Result<Reading, Failur
         .into_iter()
         .flatten()
     {
-        properties.extend(pairs(file)?);
+        properties.extend(client_pairs(file)?);
     }
     for property in &options.command_property {
         let (key, value) = property.split_once('=').unwrap_or((property, ""));

@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use writer::{Acks, Writer};
 
 use super::{Connection, Failure, console::Console, required};
-use crate::client::{Settings, pairs};
+use crate::client::{Settings, client_pairs, pairs};
 
 /// Lines that have been read and not been taken yet.
 const LINES_WAITING: usize = 1024;
@@ -228,7 +228,7 @@ fn sending(options: &Options, settings: &mut Settings) -> Result<Sending, Failur
         .into_iter()
         .flatten()
     {
-        properties.extend(pairs(file)?);
+        properties.extend(client_pairs(file)?);
     }
     for property in &options.command_property {
         let (key, value) = property.split_once('=').unwrap_or((property, ""));

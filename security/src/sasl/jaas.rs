@@ -88,6 +88,31 @@ impl Entry {
             .map(|(name, value)| (name.as_str(), value))
     }
 
+    /// Two entries of the same module as one. Kafka takes each option from the first that has it.
+    pub fn followed_by(self, mut later: Entry) -> Entry {
+        later.options.extend(self.options);
+        later
+    }
+
+    /// Puts Java's properties in the place of each `${name}`, as Java does in files. Fails if one is not set: the reference
+    /// itself would be the password.
+    pub fn expand(&mut self, property: impl Fn(&str) -> Option<String>) -> Result<(), String> {
+        for (option, value) in &mut self.options {
+            let (mut expanded, mut rest) = (String::new(), value.reveal());
+            while let Some((before, reference)) = rest.split_once("${")
+                && let Some((name, after)) = reference.split_once('}')
+            {
+                let unset =
+                    || format!("{option} refers to a property that no -D in KAFKA_OPTS sets");
+                expanded.extend([before, &property(name).ok_or_else(unset)?]);
+                rest = after;
+            }
+            expanded.push_str(rest);
+            *value = Secret::new(&expanded);
+        }
+        Ok(())
+    }
+
     /// What this side says of itself where it connects.
     pub fn credentials(&self) -> Option<(&str, &Secret)> {
         Some((self.option("username")?.reveal(), self.option("password")?))

@@ -108,7 +108,7 @@ fn replacing(text: &str) -> Result<(Rule, &str), String> {
         Some(b'U') => (Case::Upper, &rest[1..]),
         _ => (Case::Kept, rest),
     };
-    let pattern = Regex::new(&format!("^(?:{pattern})$"))
+    let pattern = Regex::new(&format!("^(?:{})$", with_plain_hyphens(pattern)))
         .map_err(|err| format!("Invalid rule: the pattern `{pattern}` cannot be used: {err}"))?;
     Ok((
         Rule::Replace {
@@ -118,6 +118,21 @@ fn replacing(text: &str) -> Result<(Rule, &str), String> {
         },
         rest,
     ))
+}
+
+/// Java reads the hyphen of `[\w-.]` as itself. The library would refuse it as a range.
+fn with_plain_hyphens(pattern: &str) -> String {
+    let escape = |part: &str| {
+        let classes = [r"\w", r"\d", r"\s"].into_iter();
+        classes.fold(part.to_owned(), |part, class| {
+            part.replace(&format!("{class}-"), &format!(r"{class}\-"))
+        })
+    };
+    pattern
+        .split(r"\\")
+        .map(escape)
+        .collect::<Vec<_>>()
+        .join(r"\\")
 }
 
 /// What stands before the next slash that has no backslash before it, and what after it.
@@ -161,6 +176,12 @@ mod tests {
         assert_eq!(mapping.apply("CN=a").as_deref(), Some("a$3$"));
         let slash = Mapping::parse(r"RULE:^(.*)\/(.*)$/$2\/$1/").expect("a rule");
         assert_eq!(slash.apply("a/b").as_deref(), Some("b/a"));
+    }
+
+    #[test]
+    fn a_hyphen_after_a_class_is_a_hyphen_as_in_java() {
+        let mapping = Mapping::parse(r"RULE:^CN=([\w-.]+),O=\d-.*$/$1/").expect("a rule");
+        assert_eq!(mapping.apply("CN=a-b.c,O=1-x").as_deref(), Some("a-b.c"));
     }
 
     #[test]

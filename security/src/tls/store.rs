@@ -76,9 +76,12 @@ pub(super) fn keys(
             jks::read(bytes, Some(password), key_password.or(Some(password)))?.keys
         }
         Format::Pkcs12 => {
-            let password = password.ok_or(Flaw::NoPassword)?;
-            let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict);
-            let store = store.map_err(|err| pkcs12_flaw(&err))?;
+            let store = KeyStore::from_pkcs12(
+                bytes,
+                password.unwrap_or_default(),
+                Pkcs12ImportPolicy::Strict,
+            );
+            let store = store.map_err(|err| pkcs12_flaw(&err, password))?;
             let entry = |entry: &KeyStoreEntry| match entry {
                 KeyStoreEntry::PrivateKeyChain(chain) => Some(Entry {
                     key: chain.key().as_der().to_vec(),
@@ -120,10 +123,7 @@ pub(super) fn trusted(
         Format::Pkcs12 => {
             // Java finds such a store empty if it has no password, or if openssl has made it.
             let archive = Pkcs12Archive::from_pkcs12(bytes, password.unwrap_or_default());
-            let archive = archive.map_err(|err| match (pkcs12_flaw(&err), password) {
-                (Flaw::Password, None) => Flaw::NoPassword,
-                (flaw, _) => flaw,
-            })?;
+            let archive = archive.map_err(|err| pkcs12_flaw(&err, password))?;
             let certificates = archive
                 .certs
                 .iter()
@@ -148,8 +148,9 @@ fn text(bytes: &[u8]) -> Result<&str, Flaw> {
     })
 }
 
-fn pkcs12_flaw(err: &p12_keystore::error::Error) -> Flaw {
+fn pkcs12_flaw(err: &p12_keystore::error::Error, password: Option<&str>) -> Flaw {
     match err {
+        p12_keystore::error::Error::MacError(_) if password.is_none() => Flaw::NoPassword,
         p12_keystore::error::Error::MacError(_) => Flaw::Password,
         err => Flaw::Damaged(format!("it cannot be read as a PKCS12 store: {err}")),
     }

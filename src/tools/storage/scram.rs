@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 
 use protocol::records::metadata::UserScramCredentialRecord;
 use replication::controller::scram::credential_record;
-use security::sasl::{
-    Mechanism, Secret,
-    scram::{Credential, ITERATIONS, new_salt},
+use security::{
+    sasl::{
+        Mechanism, Secret,
+        scram::{Credential, ITERATIONS, new_salt},
+    },
+    token::from_text,
 };
 
 /// Reads `SCRAM-SHA-256=[name=alice,password=secret,iterations=4096]`. Quotes around a value are left out. Fails with what is
@@ -44,17 +47,56 @@ pub(super) fn user(text: &str) -> Result<UserScramCredentialRecord, String> {
     let name = values.remove("name").filter(|name| !name.is_empty());
     let name = name.ok_or("--add-scram needs a name")?;
     let password = values.remove("password").filter(|it| !it.is_empty());
-    let password = password.ok_or("--add-scram needs a password")?;
-    if let Some(unknown) = values.keys().next() {
-        return Err(format!("--add-scram has no field {unknown}"));
+    let mut bytes = |field| {
+        let decoded = values
+            .remove(field)
+            .map(|text| from_text(text).ok_or(format!("{field} of --add-scram is not base64")));
+        decoded.transpose()
+    };
+    let credential = match (password, bytes("saltedpassword")?, bytes("salt")?) {
+        (Some(password), None, salt) => Credential::new(
+            hash,
+            &Secret::new(password),
+            salt.unwrap_or_else(new_salt),
+            iterations,
+        ),
+        (None, Some(salted), Some(salt)) => {
+            Credential::of_salted_password(hash, &salted, salt, iterations)
+        }
+        _ => {
+            return Err(
+                "--add-scram needs a password, or a saltedpassword with its salt".to_owned(),
+            );
+        }
+    };
+    // What looks like another field may be the rest of a password.
+    if !values.is_empty() {
+        return Err(
+            "--add-scram has only the fields name, password, saltedpassword, salt and iterations"
+                .to_owned(),
+        );
     }
-    let credential = Credential::new(hash, &Secret::new(password), new_salt(), iterations);
     Ok(credential_record(name, hash, credential))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The salt and the password are those of RFC 7677.
+    #[test]
+    fn a_password_may_be_salted_already() {
+        let with = |field| {
+            user(&format!(
+                "SCRAM-SHA-256=[name=user,salt=W22ZaJ0SNY7soEsUEjb6gQ==,{field}]"
+            ))
+        };
+        let salted = with("saltedpassword=xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0=");
+        assert_eq!(
+            salted.expect("a user"),
+            with("password=pencil").expect("a user")
+        );
+    }
 
     #[test]
     fn a_user_has_a_name_and_a_password() {
@@ -74,7 +116,11 @@ mod tests {
                 "SCRAM-SHA-256=[name=a,password=geheim,iterations=1]",
                 "4096",
             ),
-            ("SCRAM-SHA-256=[name=a,password=geheim,x=y]", "no field x"),
+            (
+                "SCRAM-SHA-256=[name=a,password=geheim,geheim=y]",
+                "only the fields",
+            ),
+            ("SCRAM-SHA-256=[name=a,saltedpassword=geheim==]", "salt"),
         ] {
             let refused = user(text).expect_err(text);
             assert!(
