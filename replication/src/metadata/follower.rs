@@ -86,6 +86,7 @@ pub async fn cluster_id(setup: &Setup, patience: Duration) -> Result<String, Err
     const CONTROLLERS: i8 = 2;
     let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
     let mut refusals = BTreeMap::new();
+    let mut silence = Silence::default();
     let asking = async {
         loop {
             let mut pause = BACKOFF;
@@ -113,7 +114,7 @@ pub async fn cluster_id(setup: &Setup, patience: Duration) -> Result<String, Err
                     }
                     Err(err) => err.to_string(),
                 };
-                tracing::debug!(refusal, "another controller is asked");
+                silence.note(&refusal);
                 refusals.insert(address, refusal);
             }
             tokio::time::sleep(pause).await;

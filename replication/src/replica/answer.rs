@@ -92,6 +92,9 @@ impl Answer {
             {
                 Err(Trouble::Fenced)
             }
+            Some(code @ ErrorCode::TopicAuthorizationFailed) => Err(Trouble::Later(format!(
+                "{code:?}: this broker's principal has no CLUSTER_ACTION on the cluster. Add it to super.users of all nodes"
+            ))),
             Some(code) => Err(Trouble::Later(format!("{code:?}"))),
         }
     }
