@@ -18,8 +18,9 @@ use tempfile::TempDir;
 use crate::{
     check::Place,
     machine::{self, Machine},
-    network::Network,
-    processes, wait,
+    processes,
+    proxy::Network,
+    wait,
 };
 
 pub(crate) const IDS: [i32; 3] = [1, 2, 3];
