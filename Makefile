@@ -17,7 +17,8 @@ help: ## Show this list
 run: prerequisites ## Build and start a broker on port 9092 with its data in ./data (ARGS="--override key=value")
 	cargo run --release --locked --bin sordini -- $(ARGS)
 
-test: prerequisites ## Run the tests of the product, which takes minutes once everything is built
+test: ## Run the tests of the product, which takes minutes once everything is built
+	@scripts/prerequisites tests
 	cargo test --release --locked --workspace --exclude sordini-bench
 
 kerberos: ## Test logins by Kerberos, with a key distribution center of the tests' own
@@ -33,7 +34,8 @@ lint: prerequisites ## Check formatting, clippy and licences
 fmt: ## Format the code
 	cargo fmt --all
 
-soak: prerequisites ## Run the tests for longer: CASES of each property (20000), KILLS of the broker and faults of a cluster (200)
+soak: ## Run the tests for longer: CASES of each property (20000), KILLS of the broker and faults of a cluster (200)
+	@scripts/prerequisites tests
 	PROPTEST_CASES=$(CASES) KILLS=$(KILLS) cargo test --release --locked --workspace --exclude sordini-bench
 
 compat: prerequisites ## Test with real clients, see compat-tests/README.md (ARGS="--broker both")

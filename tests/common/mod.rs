@@ -206,7 +206,7 @@ impl Client {
         Self::of(TcpStream::connect(address)?)
     }
 
-    fn of(socket: TcpStream) -> io::Result<Client> {
+    pub(crate) fn of(socket: TcpStream) -> io::Result<Client> {
         socket.set_read_timeout(Some(Duration::from_secs(20)))?;
         socket.set_nodelay(true)?;
         Ok(Client {

@@ -324,13 +324,16 @@ pub(crate) fn store(name: &str) -> String {
 }
 
 pub(crate) fn quorum(client: &mut Client) -> describe_quorum_response::PartitionData {
+    let mut described = client.call(2, &quorum_request());
+    assert_eq!(described.error_code, 0, "{described:?}");
+    described.topics.remove(0).partitions.remove(0)
+}
+
+pub(crate) fn quorum_request() -> DescribeQuorumRequest {
     let topic = TopicData::default()
         .with_topic_name(topic_name("__cluster_metadata"))
         .with_partitions(vec![PartitionData::default()]);
-    let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let mut described = client.call(2, &request);
-    assert_eq!(described.error_code, 0, "{described:?}");
-    described.topics.remove(0).partitions.remove(0)
+    DescribeQuorumRequest::default().with_topics(vec![topic])
 }
 
 /// The brokers that clients are told of.

@@ -15,13 +15,15 @@ use crate::{
     check::{Place, World},
     clients::Generation,
     common::{
-        nodes::{brokers, quorum},
+        nodes::{brokers, quorum_request},
         requests::Random,
     },
+    kernel,
     link::{Link, Shared, StopAtEnd, Wanted},
+    network::{CLIENTS, Network, Way},
     nodes::{IDS, Nodes},
     plain,
-    proxy::{CLIENTS, Way},
+    proxy::Proxy,
     reading,
     replicas::{self, Shown},
     wait,
@@ -47,6 +49,10 @@ enum Fault {
     Slow(Victim),
     /// All its connections end, and what was on its way is lost.
     Reset(Victim),
+    /// Its machine loses power, so no connection is closed. The machine returns when the others have replaced the node.
+    Vanish(Victim),
+    /// Its machine loses power and returns at once. The others still have connections that it has forgotten.
+    Reboot(Victim),
     /// It has no space left to write anything.
     Fill(Victim),
     /// Its clock jumps, and jumps back when the fault is over.
@@ -89,6 +95,23 @@ const FAULTS: [Fault; 20] = {
     ]
 };
 
+/// The faults that are different when the kernel's network loses the packets.
+const PACKET_FAULTS: [Fault; 10] = {
+    use Victim::{ActiveController, Leader};
+    [
+        Fault::Isolate(Leader),
+        Fault::Isolate(ActiveController),
+        Fault::Mute(Leader),
+        Fault::Deafen(ActiveController),
+        Fault::Part(Leader),
+        Fault::Slow(Leader),
+        Fault::Vanish(Leader),
+        Fault::Vanish(ActiveController),
+        Fault::Reboot(Leader),
+        Fault::Reboot(ActiveController),
+    ]
+};
+
 /// After that a client asks again, perhaps another broker.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
@@ -100,9 +123,20 @@ const PROGRESS: usize = 3;
 
 #[test]
 fn nothing_is_lost_whatever_happens_to_three_nodes() {
-    let run = Run::new(FAULTS.len());
+    check(Network::Proxy(Proxy::new()), &FAULTS);
+}
+
+#[test]
+fn nothing_is_lost_when_packets_are() {
+    kernel::with_network("cluster::nothing_is_lost_when_packets_are", |kernel| {
+        check(Network::Kernel(kernel), &PACKET_FAULTS);
+    });
+}
+
+fn check(network: Network, faults: &[Fault]) {
+    let run = Run::new(faults.len());
     let mut random = Random::new(run.seed);
-    let mut nodes = Nodes::new();
+    let mut nodes = Nodes::new(network);
     for id in IDS {
         nodes.start(id, &SETTINGS);
     }
@@ -154,7 +188,7 @@ fn nothing_is_lost_whatever_happens_to_three_nodes() {
         let mut left = Vec::new();
         for _ in 0..run.kills {
             if left.is_empty() {
-                left = FAULTS.to_vec();
+                left = faults.to_vec();
             }
             let next = cluster.random.below(left.len());
             cluster.suffer(left.swap_remove(next));
@@ -222,6 +256,8 @@ impl Cluster<'_> {
             | Fault::Part(victim)
             | Fault::Slow(victim)
             | Fault::Reset(victim)
+            | Fault::Vanish(victim)
+            | Fault::Reboot(victim)
             | Fault::Fill(victim)
             | Fault::Jump(victim) => self.find(victim),
             Fault::KillTwo | Fault::KillAll => IDS[self.random.below(IDS.len())],
@@ -258,7 +294,11 @@ impl Cluster<'_> {
                 network.set(victim, other, Way::Slow);
                 network.set(other, victim, Way::Slow);
             }),
-            Fault::Reset(_) => network.reset(victim),
+            Fault::Reset(_) => network.proxy().reset(victim),
+            Fault::Vanish(_) | Fault::Reboot(_) => {
+                network.kernel().remove(victim);
+                down.push(victim);
+            }
             Fault::Fill(_) => self.nodes.fill_disk(victim),
             Fault::Jump(_) => {
                 let ahead_ms = JUMPS_MS[self.random.below(JUMPS_MS.len())];
@@ -273,6 +313,7 @@ impl Cluster<'_> {
         } else {
             match fault {
                 Fault::KillTwo | Fault::KillAll => self.pause(),
+                Fault::Reboot(_) => (),
                 Fault::Slow(_) | Fault::Reset(_) | Fault::Jump(_) => self.until_clients_go_on(),
                 Fault::Part(_) => {
                     wait("a replica is not in sync", || {
@@ -300,6 +341,9 @@ impl Cluster<'_> {
                 self.nodes.start(victim, &SETTINGS);
             }
             Fault::Jump(_) => self.nodes.set_clock(victim, 0),
+            Fault::Vanish(_) | Fault::Reboot(_) => {
+                self.nodes.network.add(victim);
+            }
             _ => self.nodes.network.heal(),
         }
         for id in down {
@@ -345,17 +389,20 @@ impl Cluster<'_> {
                     let leader = Wanted::Leader((crate::clients::INPUT.to_owned(), 0));
                     link.locate(&leader)
                 }
-                Victim::ActiveController => {
-                    let client = self.shared.try_client(IDS[0]);
-                    client
-                        .map(|mut client| quorum(&mut client).leader_id.0)
-                        .filter(|id| 0 < *id)
-                }
+                Victim::ActiveController => active_controller(self.shared),
             };
             found.is_some()
         });
         found.expect("somebody")
     }
+}
+
+/// The node that is asked may not answer in time: its connections may still back off after a cut.
+fn active_controller(shared: &Shared) -> Option<i32> {
+    let mut client = shared.try_client(IDS[0])?;
+    let described = client.try_call(2, &quorum_request()).ok()?;
+    let id = described.topics.first()?.partitions.first()?.leader_id.0;
+    (0 < id).then_some(id)
 }
 
 fn is_in_sync(partition: &MetadataResponsePartition) -> bool {

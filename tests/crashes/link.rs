@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    net::SocketAddr,
+    net::{SocketAddr, TcpStream},
     sync::{
         Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -66,7 +66,9 @@ impl Shared {
 
     /// A connection to a broker that may be gone.
     pub(crate) fn try_client(&self, id: i32) -> Option<Client> {
-        let mut client = Client::try_connect(*self.addresses.get(&id)?).ok()?;
+        // Where packets are lost, the kernel would try to connect for minutes.
+        let socket = TcpStream::connect_timeout(self.addresses.get(&id)?, self.patience);
+        let mut client = socket.and_then(Client::of).ok()?;
         client.set_patience(self.patience);
         Some(client)
     }

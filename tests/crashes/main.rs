@@ -10,8 +10,10 @@ mod clients;
 mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
+mod kernel;
 mod link;
 mod machine;
+mod network;
 mod nodes;
 mod one_node;
 mod plain;

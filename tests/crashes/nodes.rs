@@ -1,13 +1,6 @@
 //! Three processes, each a broker and a controller, that reach each other and their clients through a [`Network`].
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    net::{Ipv4Addr, SocketAddr, TcpListener},
-    path::PathBuf,
-    process::Child,
-    thread,
-};
+use std::{collections::BTreeMap, fs, net::SocketAddr, path::PathBuf, process::Child, thread};
 
 use nix::{
     sys::signal::{self, Signal},
@@ -18,9 +11,8 @@ use tempfile::TempDir;
 use crate::{
     check::Place,
     machine::{self, Machine},
-    processes,
-    proxy::Network,
-    wait,
+    network::{Addresses, Network},
+    processes, wait,
 };
 
 pub(crate) const IDS: [i32; 3] = [1, 2, 3];
@@ -46,32 +38,9 @@ pub(crate) struct Nodes {
     processes: BTreeMap<i32, Child>,
 }
 
-/// For clients and brokers, and for controllers.
-struct Addresses {
-    own: [SocketAddr; 2],
-    advertised: [SocketAddr; 2],
-}
-
 impl Nodes {
-    pub(crate) fn new() -> Self {
-        let network = Network::new();
-        // The system gives free ports. They stay free while a node is down, because nobody else uses these hosts.
-        let [.., process] = std::process::id().to_be_bytes();
-        let free = |part: u8, id: i32| {
-            let id = u8::try_from(id).expect("few nodes");
-            let host = Ipv4Addr::new(127, process | 1, part, id);
-            let bound = [(); 2].map(|()| TcpListener::bind((host, 0)).expect("a free port"));
-            bound.map(|it| it.local_addr().expect("its address"))
-        };
-        let addresses = IDS.map(|id| {
-            let [own, advertised] = [200, 201].map(|part| free(part, id));
-            (id, Addresses { own, advertised })
-        });
-        for (id, addresses) in &addresses {
-            for (advertised, own) in addresses.advertised.iter().zip(addresses.own) {
-                network.add(*id, *advertised, own);
-            }
-        }
+    pub(crate) fn new(network: Network) -> Self {
+        let addresses = IDS.map(|id| (id, network.add(id)));
         let dir = tempfile::tempdir().expect("a directory");
         let library = machine::library(dir.path());
         let machine = |id: i32| Machine::new(&library, dir.path().join(format!("machine-{id}")));
@@ -114,7 +83,8 @@ impl Nodes {
             .chain(SETTINGS.iter().copied())
             .chain(settings.iter().copied());
         let environment = self.machines[&id].environment();
-        let child = processes::run_in(&environment, &dir.join("log"), settings);
+        let command = self.network.command(id, processes::PROGRAM);
+        let child = processes::run_in(command, &environment, &dir.join("log"), settings);
         self.processes.insert(id, child);
     }
 

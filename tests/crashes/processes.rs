@@ -6,20 +6,22 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
+pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_sordini");
+
 /// What it says is appended to the log.
 pub(crate) fn run<'a>(log: &Path, settings: impl IntoIterator<Item = &'a str>) -> Child {
-    run_in(&[], log, settings)
+    run_in(Command::new(PROGRAM), &[], log, settings)
 }
 
-/// The same with environment variables.
+/// Runs a command that starts the program, with environment variables.
 pub(crate) fn run_in<'a>(
+    mut command: Command,
     environment: &[(&str, &Path)],
     log: &Path,
     settings: impl IntoIterator<Item = &'a str>,
 ) -> Child {
     let log = File::options().create(true).append(true).open(log);
     let log = log.expect("a file");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_sordini"));
     command.env_clear().envs(environment.iter().copied());
     for setting in settings {
         command.args(["--override", setting]);

@@ -1,5 +1,4 @@
-//! The network between the nodes of a cluster, and between them and their clients, with faults. It needs no privileges,
-//! so that it works wherever the tests do.
+//! A network that is this process. It needs nothing of the machine, so that it works wherever the tests do.
 //!
 //! Every node advertises an address at which this test listens. What arrives there is passed on to the node, or held back.
 //!
@@ -7,7 +6,12 @@
 //! - An address refuses connections while its node does. Others learn from this that a process is gone.
 //! - The first request on a connection says who has made it.
 
-use std::{collections::BTreeMap, io, net::SocketAddr, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -19,8 +23,7 @@ use tokio::{
     sync::watch,
 };
 
-/// All clients are one party. Nodes have their ids.
-pub(crate) const CLIENTS: i32 = 0;
+use crate::network::{Addresses, CLIENTS, Way};
 
 /// How much is passed on at once.
 const CHUNK_SIZE: usize = 16 << 10;
@@ -34,15 +37,6 @@ const NAME_AT: usize = 4 + 2 + 2 + 4 + 2;
 /// Between two looks at what will be so soon.
 const REST: Duration = Duration::from_millis(2);
 
-/// How it is to get from one party to another.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Way {
-    #[default]
-    Open,
-    Slow,
-    Cut,
-}
-
 #[derive(Debug, Clone, Default)]
 struct Ways {
     /// From whom to whom. Those that are not named are open.
@@ -51,12 +45,12 @@ struct Ways {
     resets: BTreeMap<i32, usize>,
 }
 
-pub(crate) struct Network {
+pub(crate) struct Proxy {
     runtime: Runtime,
     ways: watch::Sender<Ways>,
 }
 
-impl Network {
+impl Proxy {
     pub(crate) fn new() -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -68,8 +62,24 @@ impl Network {
         }
     }
 
+    pub(crate) fn add(&self, node: i32) -> Addresses {
+        // The system gives free ports. They stay free while a node is down, because nobody else uses these hosts.
+        let [.., process] = std::process::id().to_be_bytes();
+        let [own, advertised] = [200, 201].map(|part| {
+            let id = u8::try_from(node).expect("few nodes");
+            let host = Ipv4Addr::new(127, process | 1, part, id);
+            let bound =
+                [(); 2].map(|()| std::net::TcpListener::bind((host, 0)).expect("a free port"));
+            bound.map(|it| it.local_addr().expect("its address"))
+        });
+        for (advertised, own) in advertised.into_iter().zip(own) {
+            self.forward(node, advertised, own);
+        }
+        Addresses { own, advertised }
+    }
+
     /// From now on whoever connects to `advertised` reaches the node, which listens at `own`.
-    pub(crate) fn add(&self, node: i32, advertised: SocketAddr, own: SocketAddr) {
+    fn forward(&self, node: i32, advertised: SocketAddr, own: SocketAddr) {
         let ways = self.ways.subscribe();
         self.runtime.spawn(async move {
             loop {
@@ -89,7 +99,6 @@ impl Network {
         });
     }
 
-    /// In one direction only.
     pub(crate) fn set(&self, from: i32, to: i32, way: Way) {
         self.ways.send_modify(|ways| {
             ways.unusual.insert((from, to), way);
