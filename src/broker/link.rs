@@ -21,7 +21,7 @@ use kafka_protocol::messages::{
     create_topics_request::{CreatableTopic, CreatableTopicConfig},
     create_topics_response::CreatableTopicResult,
 };
-use protocol::{error::ErrorCode, principal};
+use protocol::{ApiKey, error::ErrorCode, principal};
 use replication::{
     cluster::ClusterImage,
     controller::{
@@ -29,6 +29,7 @@ use replication::{
     },
     error::{Error, Reason, Refusal},
     metadata::{Active, Images, Way},
+    peer::key,
     stream::Security,
 };
 use tokio::sync::watch;
@@ -43,6 +44,10 @@ pub(crate) const BACKOFF: Duration = Duration::from_millis(50);
 
 /// How long a request is tried for (`controller.socket.timeout.ms`).
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+
+/// How long a heartbeat waits for its answer before it is sent on another connection: half of the default session. After a
+/// cut TCP repeats a lost packet ever more rarely, and a new connection does not wait for that.
+const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(4500);
 
 pub(crate) struct Link {
     images: Arc<Images>,
@@ -272,8 +277,12 @@ impl Others {
         let Way::To(address) = way else {
             return None;
         };
+        let patience = match key::<R>() {
+            ApiKey::BrokerHeartbeat => HEARTBEAT_PATIENCE,
+            _ => PATIENCE,
+        };
         let answer = tokio::select! {
-            answer = self.peers.call(address, R::NEWEST, request, PATIENCE) => answer,
+            answer = self.peers.call(address, R::NEWEST, request, patience) => answer,
             // It may leave without an answer.
             () = self.active.left(way) => return None,
         };

@@ -133,6 +133,39 @@ fn nothing_is_lost_when_packets_are() {
     });
 }
 
+/// A broker waited 30 s for the answer to one heartbeat, and stayed fenced although the controller could be reached.
+#[test]
+fn a_lost_heartbeat_is_repeated_on_a_new_connection() {
+    let name = "cluster::a_lost_heartbeat_is_repeated_on_a_new_connection";
+    kernel::with_network(name, |kernel| {
+        let mut nodes = Nodes::new(Network::Kernel(kernel));
+        // An election would end the wait too.
+        let settings = [
+            &SETTINGS[..],
+            &["controller.quorum.fetch.timeout.ms=3600000"],
+        ]
+        .concat();
+        for id in IDS {
+            nodes.start(id, &settings);
+        }
+        let shared = Shared::new(nodes.addresses(), PATIENCE);
+        let serving = |id| shared.try_client(id).map(|mut client| brokers(&mut client));
+        for id in IDS {
+            wait("three brokers serve", || serving(id) == Some(IDS.into()));
+        }
+        let active = active_controller(&shared).expect("it has let the brokers serve");
+        let victim = 1 + active % 3;
+        let serves = || serving(active).expect("it runs").contains(&victim);
+
+        nodes.network.kernel().cut_old_connections(victim, active);
+        wait("the broker is fenced", || !serves());
+        let fenced = Instant::now();
+        wait("the broker serves again", serves);
+        let waited = fenced.elapsed();
+        assert!(waited < Duration::from_secs(20), "{waited:?}");
+    });
+}
+
 fn check(network: Network, faults: &[Fault]) {
     let run = Run::new(faults.len());
     let mut random = Random::new(run.seed);

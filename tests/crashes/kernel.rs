@@ -116,16 +116,27 @@ impl Kernel {
 
     /// Changes a way that is open. A slow way also loses some packets.
     pub(crate) fn set(&self, from: i32, to: i32, way: Way) {
-        let from = host(from);
-        let filter = format!(
-            "tc filter add dev to{to} parent 1: protocol ip prio 1 u32 match ip src {from}"
-        );
+        let filter = filter(from, to);
         let script = match way {
             Way::Open => return,
             Way::Slow => format!("{filter} {SOME_PACKETS} flowid {LOST}\n{filter} flowid {SLOW}"),
             Way::Cut => format!("{filter} flowid {LOST}"),
         };
         self.run(ROUTER, &script);
+    }
+
+    /// Cuts the connections that one party has made to another so far, as a firewall that has forgotten them. Works once.
+    pub(crate) fn cut_old_connections(&self, from: i32, to: i32) {
+        // The ports of the old connections are 32768 and above.
+        self.run(
+            from,
+            "echo 24100 24999 > /proc/sys/net/ipv4/ip_local_port_range",
+        );
+        let filter = filter(from, to);
+        self.run(
+            ROUTER,
+            &format!("{filter} match ip sport 32768 0x8000 flowid {LOST}"),
+        );
     }
 
     pub(crate) fn heal(&self) {
@@ -170,6 +181,12 @@ impl Kernel {
             panic!("{script}: {why}");
         }
     }
+}
+
+/// The beginning of a command that picks the packets of one way.
+fn filter(from: i32, to: i32) -> String {
+    let from = host(from);
+    format!("tc filter add dev to{to} parent 1: protocol ip prio 1 u32 match ip src {from}")
 }
 
 fn host(party: i32) -> Ipv4Addr {
