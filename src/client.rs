@@ -214,9 +214,10 @@ impl Client {
         newest: i16,
         request: &R,
     ) -> Result<(), Error> {
+        let patience = self.settings.request_timeout;
         let peer = self.peer(node).await?;
         let version = peer.version::<R>(newest)?;
-        let sent = peer.send(version, request).await;
+        let sent = peer.send(version, request, patience).await;
         if sent.is_err() {
             self.peers.remove(&node);
         }

@@ -117,7 +117,7 @@ impl Peer {
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let mut version = API_VERSIONS;
         loop {
-            self.send(version, &request).await?;
+            self.send(version, &request, patience).await?;
             let body = self
                 .receive::<ApiVersionsRequest>(version, patience)
                 .await?;
@@ -182,7 +182,7 @@ impl Peer {
         })
     }
 
-    /// Sends a request in `version` and waits for its response, no longer than `patience`.
+    /// Sends a request in `version` and waits for its response. Each of the two may take `patience`.
     ///
     /// After an error the connection is of no more use: an answer may still be on its way.
     pub async fn call<R: Request>(
@@ -191,7 +191,7 @@ impl Peer {
         request: &R,
         patience: Duration,
     ) -> Result<R::Response, Error> {
-        self.send(version, request).await?;
+        self.send(version, request, patience).await?;
         let body = self.receive::<R>(version, patience).await?;
         let known = versions::in_codec(key::<R>(), version);
         self.decode(body, key::<R>(), |body| R::Response::decode(body, known))
@@ -209,6 +209,7 @@ impl Peer {
             request,
             version,
             request.request_header_version(version),
+            patience,
             |frame| {
                 frame.put_slice(body);
                 Ok(())
@@ -220,9 +221,14 @@ impl Peer {
     }
 
     /// Sends a request that has no response: a Produce with `acks=0`.
-    pub async fn send<R: Request>(&mut self, version: i16, request: &R) -> Result<(), Error> {
+    pub async fn send<R: Request>(
+        &mut self,
+        version: i16,
+        request: &R,
+        patience: Duration,
+    ) -> Result<(), Error> {
         let header_version = R::header_version(version);
-        self.write(key::<R>(), version, header_version, |frame| {
+        self.write(key::<R>(), version, header_version, patience, |frame| {
             let encoded = request.encode(frame, versions::in_codec(key::<R>(), version));
             encoded.map_err(|err| err.to_string())
         })
@@ -234,6 +240,7 @@ impl Peer {
         request: ApiKey,
         version: i16,
         header_version: i16,
+        patience: Duration,
         body: impl FnOnce(&mut BytesMut) -> Result<(), String>,
     ) -> Result<(), Error> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
@@ -253,7 +260,9 @@ impl Peer {
         let size = i32::try_from(frame.len() - 4)
             .map_err(|_| unsendable("it is larger than 2 GiB".to_owned()))?;
         frame[..4].copy_from_slice(&size.to_be_bytes());
-        let sent = self.stream.send(&frame).await;
+        // A request that is larger than the socket's buffer waits for the other side, which may be cut off.
+        let sent = tokio::time::timeout(patience, self.stream.send(&frame)).await;
+        let sent = sent.map_err(|_| silent(&self.address, patience))?;
         sent.map_err(|err| self.broken(err))
     }
 
@@ -475,6 +484,25 @@ mod tests {
         let short = Duration::from_millis(20);
         let silent = Peer::connect(&address, &CALLER, short).await.unwrap_err();
         assert!(matches!(silent, Error::Silent { .. }), "{silent}");
+    }
+
+    /// A machine that is cut off acknowledges nothing, and TCP tries for a quarter of an hour.
+    #[tokio::test]
+    async fn a_peer_that_takes_no_more_bytes_is_given_up() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = listener.local_addr().expect("its address").to_string();
+        let server = async {
+            let (mut socket, _) = listener.accept().await.expect("a client");
+            answer(&mut socket, API_VERSIONS, 0, None).await;
+            socket
+        };
+        let (peer, _unread) = tokio::join!(Peer::connect(&address, &CALLER, PATIENCE), server);
+        let mut peer = peer.expect("it is connected");
+        // More than the buffers of both sockets hold.
+        let body = vec![0; 64 << 20];
+        let call = peer.call_written(ApiKey::Produce, 9, &body, Duration::from_millis(20));
+        let ended = tokio::time::timeout(PATIENCE, call).await;
+        assert!(matches!(ended, Ok(Err(Error::Silent { .. }))), "{ended:?}");
     }
 
     #[tokio::test]
