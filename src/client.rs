@@ -8,6 +8,7 @@
 //! A connection that failed, or that the broker has closed, is opened anew by the next call. Whether there is a next call
 //! is the caller's decision: most tools ask once, those that run for long go on ([`Error::is_away`]).
 
+mod controllers;
 mod error;
 mod groups;
 mod settings;
@@ -58,6 +59,8 @@ pub(crate) struct Client {
     peers: BTreeMap<i32, Peer>,
     /// Brokers that have been where they say they are.
     reached: BTreeSet<i32>,
+    /// The nodes are controllers, which serve no Metadata.
+    asks_controllers: bool,
     deadline: Instant,
 }
 
@@ -86,6 +89,7 @@ impl Client {
             addresses: BTreeMap::new(),
             peers: BTreeMap::new(),
             reached: BTreeSet::new(),
+            asks_controllers: false,
             deadline,
         };
         let mut told = false;
@@ -243,7 +247,7 @@ impl Client {
             return Ok(peer);
         }
         // Not asked for yet, or it has moved. If it is only down, so may be all others, and this is what fails.
-        self.metadata(Some(&[])).await?;
+        self.brokers().await?;
         let address = self.addresses.get(&node).ok_or(Error::NoBroker(node))?;
         match self.connect_to(address).await {
             Ok(peer) => {
@@ -255,10 +259,22 @@ impl Client {
         }
     }
 
-    /// The brokers, by number, and where they say they are.
+    /// The brokers, by number, and where they say they are. A client of controllers gets the controllers.
     pub(crate) async fn brokers(&mut self) -> Result<BTreeMap<i32, String>, Error> {
-        self.metadata(Some(&[])).await?;
+        if self.asks_controllers {
+            self.describe_controllers().await?;
+        } else {
+            self.metadata(Some(&[])).await?;
+        }
         Ok(self.addresses.clone())
+    }
+
+    /// Very old brokers know no id.
+    pub(crate) async fn cluster_id(&mut self) -> Result<Option<StrBytes>, Error> {
+        Ok(match self.asks_controllers {
+            true => Some(self.describe_controllers().await?.cluster_id),
+            false => self.metadata(Some(&[])).await?.cluster_id,
+        })
     }
 
     /// What any broker knows of these topics, or of all. Never creates one.
@@ -275,10 +291,6 @@ impl Client {
             .with_topics(topics)
             .with_allow_auto_topic_creation(false);
         let response = self.any(METADATA, &request).await?;
-        let address = |host: &StrBytes, port: i32| match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
-        };
         let brokers = response.brokers.iter();
         self.addresses = brokers
             .map(|broker| (broker.node_id.0, address(&broker.host, broker.port)))
@@ -328,6 +340,13 @@ pub(crate) fn refused(code: i16, message: Option<&StrBytes>) -> Result<(), Refus
 
 pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(name.to_owned().into())
+}
+
+fn address(host: &str, port: i32) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    }
 }
 
 fn check_address(address: &str) -> Result<(), Error> {

@@ -101,6 +101,16 @@ struct Connection {
     wait: bool,
 }
 
+/// The connection of a tool that can ask controllers in place of brokers.
+#[derive(Debug, Args)]
+struct EitherConnection {
+    #[command(flatten)]
+    common: Connection,
+    /// The controllers to connect to first, in place of brokers
+    #[arg(short = 'C', long, value_name = "host:port,...")]
+    bootstrap_controller: Option<String>,
+}
+
 /// Why a tool did not do what it was asked.
 #[derive(Debug)]
 enum Failure {
@@ -299,6 +309,25 @@ impl Connection {
         }
         settings.waits = self.wait;
         Ok(settings)
+    }
+}
+
+impl EitherConnection {
+    async fn open(&self, client_id: &str, console: &mut Console) -> Result<Client, Failure> {
+        let Some(controllers) = &self.bootstrap_controller else {
+            return self.common.open(client_id, console).await;
+        };
+        not_together(
+            ("bootstrap-server", self.common.bootstrap_server.is_some()),
+            ("bootstrap-controller", true),
+        )?;
+        let mut client = connect(controllers, self.common.settings(client_id)?, console).await?;
+        client.turn_to_active_controller().await?;
+        Ok(client)
+    }
+
+    fn has_address(&self) -> bool {
+        self.common.bootstrap_server.is_some() || self.bootstrap_controller.is_some()
     }
 }
 

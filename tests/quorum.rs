@@ -3,7 +3,10 @@
 
 mod common;
 
-use std::time::{Duration, Instant};
+use std::{
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use common::{
     Client, batch,
@@ -50,6 +53,93 @@ fn another_controller_takes_over_when_the_active_one_is_killed() {
     cluster.until("it is back", active, |client| brokers(client) == [1, 2, 3]);
     assert_eq!(cluster.active(), next, "who comes back takes nothing over");
     assert!(has_topic(&mut cluster.client(active), "second"));
+}
+
+#[test]
+fn tools_find_the_active_controller_by_any_other() {
+    let mut cluster = Nodes::new();
+    let authorizer = [
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
+    ];
+    for id in cluster.ids() {
+        cluster.start_but(id, &authorizer);
+    }
+    cluster.create("first", 1);
+    let active = cluster.active();
+    let other = cluster.ids().find(|id| *id != active).expect("three nodes");
+    cluster.until("three brokers serve", other, |client| {
+        brokers(client) == [1, 2, 3]
+    });
+    let [broker, controller] = cluster.addresses(other);
+    let check = |command: &str, code: i32, wanted: &str| {
+        let command = command.replace('@', &format!("--bootstrap-controller {controller}"));
+        let mut tool = Command::new(env!("CARGO_BIN_EXE_sordini"));
+        let ended = tool.args(command.split(' ')).output().expect("it runs");
+        let said = String::from_utf8([ended.stdout, ended.stderr].concat()).expect("text");
+        let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(said.contains(wanted), "{command}: {said}");
+        assert_eq!(ended.status.code(), Some(code), "{command}: {said}");
+    };
+    let leader = format!("LeaderId: {active}");
+    check("metadata-quorum @ describe --status", 0, &leader);
+    check("cluster cluster-id @", 0, "Cluster ID: ");
+    let row = format!(
+        "{other} {} {} null controller",
+        controller.ip(),
+        controller.port()
+    );
+    check("cluster list-endpoints @", 0, &row);
+    check("features @ describe", 0, "Feature: metadata.version");
+    check(
+        "features @ upgrade --feature group.version=1",
+        0,
+        "was upgraded",
+    );
+    check(
+        "configs @ --alter --topic first --add-config retention.ms=7",
+        0,
+        "Completed",
+    );
+    check("configs @ --describe --topic first", 0, "retention.ms=7");
+    check(
+        &format!("configs @ --describe --all --broker {other}"),
+        0,
+        &format!("node.id={other}"),
+    );
+    check(
+        &format!("configs @ --alter --broker {other} --add-config log.retention.ms=70000"),
+        0,
+        "Completed",
+    );
+    check(
+        &format!("configs @ --alter --broker-logger {other} --add-config root=WARN"),
+        0,
+        "Completed",
+    );
+    check(
+        "acls @ --add --allow-principal User:a --topic first",
+        0,
+        "Adding",
+    );
+    check("acls @ --list", 0, "User:a");
+    check("reassign-partitions @ --list", 0, "No partition");
+
+    check(
+        "configs @ --describe --entity-type topics",
+        1,
+        "does not serve Metadata",
+    );
+    check(
+        &format!("acls @ --list -b {broker}"),
+        1,
+        "can't be used with",
+    );
+    check(
+        &format!("cluster cluster-id -C {broker}"),
+        1,
+        "an endpoint of type BROKER",
+    );
 }
 
 /// The next controller has had no reason to hear of that broker yet, and nobody waits for the end of its session.

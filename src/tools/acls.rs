@@ -18,13 +18,13 @@ use security::{
     principal::Principal,
 };
 
-use super::{Connection, Failure, console::Console};
+use super::{EitherConnection, Failure, console::Console};
 use crate::client::{Client, refused};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
-    connection: Connection,
+    connection: EitherConnection,
 
     /// List the entries of the named resources, or all
     #[arg(long)]

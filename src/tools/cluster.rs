@@ -4,11 +4,12 @@ use clap::{Args, Subcommand};
 use kafka_protocol::messages::{DescribeClusterRequest, UnregisterBrokerRequest};
 
 use super::{
-    Connection, Failure, api_versions,
+    EitherConnection, Failure, api_versions,
     console::Console,
+    not_together,
     table::{self, fixed, growing},
 };
-use crate::client::refused;
+use crate::client::{Client, refused};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -21,12 +22,12 @@ enum Action {
     /// Print the cluster's id
     ClusterId {
         #[command(flatten)]
-        connection: Connection,
+        connection: EitherConnection,
     },
-    /// List the brokers and where they listen
+    /// List the brokers, or the controllers, and where they listen
     ListEndpoints {
         #[command(flatten)]
-        connection: Connection,
+        connection: EitherConnection,
         /// Also list brokers that are registered but not alive
         #[arg(long)]
         include_fenced_brokers: bool,
@@ -34,7 +35,7 @@ enum Action {
     /// Forget a broker that will not come back
     Unregister {
         #[command(flatten)]
-        connection: Connection,
+        connection: EitherConnection,
         /// The broker's id
         #[arg(short, long, value_name = "broker")]
         id: i32,
@@ -47,8 +48,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     match options.action {
         Action::ClusterId { connection } => {
             let mut client = connection.open("sordini-cluster", console).await?;
-            let cluster = client.metadata(Some(&[])).await?;
-            match cluster.cluster_id {
+            match client.cluster_id().await? {
                 Some(id) => console.line(&format!("Cluster ID: {}", &*id)),
                 None => console.line("No cluster ID found. The Kafka version is probably too old."),
             }
@@ -71,11 +71,21 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 }
 
 async fn list_endpoints(
-    connection: &Connection,
+    connection: &EitherConnection,
     fenced: bool,
     console: &mut Console,
 ) -> Result<(), Failure> {
+    not_together(
+        (
+            "bootstrap-controller",
+            connection.bootstrap_controller.is_some(),
+        ),
+        ("include-fenced-brokers", fenced),
+    )?;
     let mut client = connection.open("sordini-cluster", console).await?;
+    if client.asks_controllers() {
+        return list_controllers(&mut client, console).await;
+    }
     if fenced && client.version::<DescribeClusterRequest>(2).await? < 2 {
         return Err(Failure::Refused(
             "The broker is too old to list brokers that are fenced".to_owned(),
@@ -113,6 +123,32 @@ async fn list_endpoints(
         fixed("PORT", 10),
         fixed("RACK", 10),
         fixed("STATE", 10),
+        fixed("ENDPOINT_TYPE", 15),
+    ];
+    for line in table::lines(&columns, &rows) {
+        console.line(&line)?;
+    }
+    Ok(())
+}
+
+async fn list_controllers(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
+    let mut controllers = client.describe_controllers().await?.brokers;
+    controllers.sort_by_key(|it| it.broker_id.0);
+    let rows = controllers.iter().map(|it| {
+        vec![
+            it.broker_id.0.to_string(),
+            it.host.to_string(),
+            it.port.to_string(),
+            it.rack.as_deref().unwrap_or("null").to_owned(),
+            "controller".to_owned(),
+        ]
+    });
+    let rows: Vec<Vec<String>> = rows.collect();
+    let columns = [
+        fixed("ID", 10),
+        growing("HOST", 4),
+        fixed("PORT", 10),
+        fixed("RACK", 10),
         fixed("ENDPOINT_TYPE", 15),
     ];
     for line in table::lines(&columns, &rows) {

@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 };
 
 use self::names::EntityNames;
-use super::{Connection, Failure, console::Console};
+use super::{EitherConnection, Failure, console::Console};
 use crate::{
     client::{Client, pairs, refused},
     topic_name,
@@ -33,10 +33,7 @@ const DYNAMIC_DEFAULT_BROKER: i8 = 3;
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
-    connection: Connection,
-    /// A controller to ask: not spoken to by this tool
-    #[arg(long, value_name = "host:port", hide = true)]
-    bootstrap_controller: Option<String>,
+    connection: EitherConnection,
     /// Show configurations
     #[arg(long)]
     describe: bool,
@@ -209,17 +206,11 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             "Command must include exactly one action: --describe, --alter".to_owned(),
         ));
     }
-    if options.bootstrap_controller.is_some() {
-        return Err(Failure::Refused(
-            "--bootstrap-controller is not supported. Use --bootstrap-server: the broker forwards changes to the controller"
-                .to_owned(),
-        ));
-    }
     let target = match quotas::subject(&options)? {
         Some(subject) => Target::Quotas(subject),
         None => Target::Configs(entity(&options)?),
     };
-    if options.connection.bootstrap_server.is_none() {
+    if !options.connection.has_address() {
         return Err(Failure::Refused(
             "Exactly one of --bootstrap-server or --bootstrap-controller must be specified"
                 .to_owned(),
@@ -407,6 +398,10 @@ async fn alter(
         .with_configs(changes);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let response = match broker_of(entity) {
+        // Only the active controller stores a change. Levels of loggers are not stored.
+        Some(_) if client.asks_controllers() && entity.kind == Kind::Broker => {
+            client.any(1, &request).await?
+        }
         Some(broker) => client.at(broker, 1, &request).await?,
         None => client.any(1, &request).await?,
     };
@@ -460,7 +455,11 @@ async fn describe(
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let known = known(entity.kind, client).await?;
+    let known = match &entity.name {
+        // A controller lists neither topics nor groups, but describes one that is named.
+        Some(name) if client.asks_controllers() => vec![name.clone()],
+        _ => known(entity.kind, client).await?,
+    };
     let names = match &entity.name {
         Some(name) if name.is_empty() || known.contains(name) => vec![name.clone()],
         Some(name) => {

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     ApiVersionsResponse, UpdateFeaturesRequest, update_features_request::FeatureUpdateKey,
 };
 
-use super::{Connection, Failure, console::Console};
+use super::{EitherConnection, Failure, console::Console};
 use crate::client::refused;
 
 const UPGRADE: i8 = 1;
@@ -26,7 +26,7 @@ const FIRST_METADATA_VERSION: i16 = 7;
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
-    connection: Connection,
+    connection: EitherConnection,
     #[command(subcommand)]
     action: Action,
 }
@@ -196,7 +196,7 @@ impl Change {
     async fn run(
         &self,
         levels: &[(String, i16)],
-        connection: &Connection,
+        connection: &EitherConnection,
         console: &mut Console,
     ) -> Result<(), Failure> {
         let mut client = connection.open("sordini-features", console).await?;

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
-use super::{Connection, Failure, console::Console};
+use super::{EitherConnection, Failure, console::Console};
 use crate::{
     client::{refused, topic_name},
     clock,
@@ -18,7 +18,7 @@ use crate::{
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
-    connection: Connection,
+    connection: EitherConnection,
     #[command(subcommand)]
     action: Action,
 }
@@ -55,7 +55,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         .connection
         .open("sordini-metadata-quorum", console)
         .await?;
-    let cluster_id = client.metadata(Some(&[])).await?.cluster_id;
+    let cluster_id = client.cluster_id().await?;
     let partition = PartitionData::default().with_partition_index(0);
     let topic = TopicData::default()
         .with_topic_name(topic_name("__cluster_metadata"))

@@ -19,7 +19,7 @@ use self::{
     cluster::{Home, Underway},
     plan::{Plan, Replica},
 };
-use super::{Connection, Failure, console::Console, required};
+use super::{EitherConnection, Failure, console::Console, required};
 use crate::{
     client::{Client, Partition, Refusal},
     text_file,
@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
-    connection: Connection,
+    connection: EitherConnection,
     /// Propose where the partitions of topics go; move nothing
     #[arg(long)]
     generate: bool,
@@ -90,7 +90,7 @@ enum Action {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let action = options.action()?;
-    if options.connection.bootstrap_server.is_none() {
+    if !options.connection.has_address() {
         return Err(Failure::Usage(
             "Please specify either --bootstrap-server or --bootstrap-controller".to_owned(),
         ));
@@ -151,8 +151,13 @@ impl Options {
             }
             List => (),
         }
-        let uses: [(&str, bool, &[Action]); 10] = [
+        let uses: [(&str, bool, &[Action]); 11] = [
             ("additional", self.additional, &[Execute]),
+            (
+                "bootstrap-controller",
+                self.connection.bootstrap_controller.is_some(),
+                &[List],
+            ),
             ("broker-list", self.broker_list.is_some(), &[Generate]),
             ("disable-rack-aware", self.disable_rack_aware, &[Generate]),
             (

@@ -1,0 +1,45 @@
+//! A client that asks the controllers themselves (`--bootstrap-controller`, KIP-919). It needs no broker.
+//!
+//! A controller passes nothing on, so the client goes to the active one. If it cannot, it stays with the controller that
+//! has answered. That controller still describes the cluster, and refuses changes.
+
+use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+
+use super::{Client, Error, address};
+
+/// The endpoint type of controllers' listeners.
+const CONTROLLERS: i8 = 2;
+
+impl Client {
+    /// Sends all further requests to the active controller. Fails if the client is connected to a broker's listener.
+    pub(crate) async fn turn_to_active_controller(&mut self) -> Result<(), Error> {
+        self.asks_controllers = true;
+        loop {
+            let active = self.describe_controllers().await?.controller_id.0;
+            if let Some(address) = self.addresses.get(&active)
+                && let Ok(peer) = self.connect_to(address).await
+            {
+                self.first = Some(peer);
+                return Ok(());
+            }
+            if !(self.settings.waits && self.pause().await) {
+                return Ok(());
+            }
+        }
+    }
+
+    pub(crate) fn asks_controllers(&self) -> bool {
+        self.asks_controllers
+    }
+
+    /// The answer has the controllers in place of the brokers.
+    pub(crate) async fn describe_controllers(&mut self) -> Result<DescribeClusterResponse, Error> {
+        let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
+        let response = self.describe_cluster(&request).await?;
+        let controllers = response.brokers.iter();
+        self.addresses = controllers
+            .map(|it| (it.broker_id.0, address(&it.host, it.port)))
+            .collect();
+        Ok(response)
+    }
+}
