@@ -10,6 +10,7 @@ mod clients;
 mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
+mod kernel;
 mod link;
 mod machine;
 mod network;
@@ -17,6 +18,7 @@ mod nodes;
 mod one_node;
 mod plain;
 mod processes;
+mod proxy;
 mod reading;
 mod replicas;
 mod workload;
