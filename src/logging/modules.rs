@@ -60,6 +60,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini_replication::controller::raft_state",
     "sordini_replication::controller::repair",
     "sordini_replication::controller::voters::campaign",
+    "sordini_replication::controller::voters::heartbeats",
     "sordini_replication::controller::voters::joining",
     "sordini_replication::controller::voters::lanes",
     "sordini_replication::controller::voters::reception",
