@@ -73,6 +73,33 @@ fn a_replica_that_lacks_records_leads_if_the_topic_allows_it() {
 }
 
 #[test]
+fn a_replica_whose_log_cannot_be_opened_leaves_the_lead_to_another_one() {
+    let first = TestBroker::start_with_controller(&[]);
+    let (mut second, mut third) = (first.join(&[]), first.join(&[("node.id", "3")]));
+    first
+        .client()
+        .create_topic_replicated("t", &[2, 3], &[("min.insync.replicas", "2")]);
+    until(&mut second.client(), (2, &[2, 3]));
+    assert_eq!(produce(&second, "a"), 0);
+    third.stop();
+    second.stop();
+    let damaged = second.dir.path().join("data/t-0");
+    std::fs::write(damaged.join("partition.metadata"), "damaged").expect("written");
+
+    let mut second = rejoin(&first, second, "2");
+    let third = rejoin(&first, third, "3");
+    until(&mut third.client(), (3, &[3]));
+    // An operator removes the log, and it is copied anew.
+    second.stop();
+    std::fs::remove_dir_all(damaged).expect("removed");
+    let second = rejoin(&first, second, "2");
+    until(&mut third.client(), (3, &[2, 3]));
+    assert_eq!(produce(&third, "b"), 0);
+    assert_eq!(visible(&mut third.client()), ["a", "b"]);
+    assert_eq!(log(&second), log(&third));
+}
+
+#[test]
 fn metrics_show_how_far_a_follower_is_behind_and_which_node_is_the_controller() {
     let first = TestBroker::start_with_controller(&[]);
     let mut second = first.join(&[]);

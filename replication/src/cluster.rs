@@ -30,7 +30,10 @@ pub use self::{
     broker::{Broker, Endpoint},
     replay::ReplayError,
     resource::{Resource, ResourceKind},
-    topic::{NO_LEADER, PartitionInfo, Topic, UNASSIGNED_DIRECTORY, is_assigned, may_be_online},
+    topic::{
+        LOST_DIRECTORY, NO_LEADER, PartitionInfo, Topic, UNASSIGNED_DIRECTORY, is_assigned,
+        may_be_online,
+    },
 };
 use self::{replay::Transaction, shards::Shards};
 

@@ -250,17 +250,13 @@ impl Partitions {
             .iter()
             .filter_map(|id| Some((image.topic_by_id(*id)?, index.by_id.get(id)?)))
         {
-            for partition in here.iter() {
-                let at = partition.name().index;
-                let directory = partition.home().directory.id();
-                let info = topic.partitions.get(&at);
-                if info.is_some_and(|info| info.directory_of(self.node_id) != Some(directory)) {
-                    places.push(Place {
-                        topic_id: topic.id,
-                        index: at,
-                        directory,
-                    });
-                }
+            for (at, info) in &topic.partitions {
+                let directory = self.unknown_place(here.get(*at), info);
+                places.extend(directory.map(|directory| Place {
+                    topic_id: topic.id,
+                    index: *at,
+                    directory,
+                }));
             }
         }
         places

@@ -11,8 +11,10 @@ pub const NO_LEADER: i32 = -1;
 /// A replica in this directory has not said yet where it is.
 pub const UNASSIGNED_DIRECTORY: Uuid = Uuid::from_u128(1);
 
-/// A replica whose place was never noted, because there were no directory ids when it was made. Another
-/// reserved id, 2, is a directory that is lost.
+/// A replica in this directory is offline: its broker cannot open its log.
+pub const LOST_DIRECTORY: Uuid = Uuid::from_u128(2);
+
+/// A replica whose place was never noted, because there were no directory ids when it was made.
 const MIGRATING_DIRECTORY: Uuid = Uuid::from_u128(0);
 
 /// In a change record: the leader stays who it is.

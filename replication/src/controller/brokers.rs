@@ -129,7 +129,7 @@ fn registered(
     let epoch = amended.map_or(scene.next_offset(), |broker| broker.epoch);
 
     let mut records = Vec::new();
-    let killed = before.is_some_and(|broker| broker.epoch != registration.previous_epoch);
+    let killed = before.is_none_or(|broker| broker.epoch != registration.previous_epoch);
     if amended.is_none() && killed {
         records.extend(leaders::after_kill(scene, id));
     }
@@ -264,7 +264,7 @@ pub fn unregister(scene: &Scene<'_>, id: i32) -> Decision<Result<(), Refusal>> {
             format!("Broker {id} is running. Only a stopped broker can be unregistered"),
         )));
     }
-    let mut records = leaders::after_departure(scene, id);
+    let mut records = leaders::after_removal(scene, id);
     records.push(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {
         broker_id: id,
         broker_epoch: broker.epoch,
@@ -330,8 +330,23 @@ mod tests {
              show orders-0 => leader 1 epoch 0 isr [1]
              fence 1
              unregister 1
-             show orders-0 => leader -1 epoch 1 isr [] eligible [1] last [1]
+             show orders-0 => leader -1 epoch 1 isr [] last [1]
              fence 1 => StaleBrokerEpoch: No broker registration found for broker id 1",
+        );
+    }
+
+    #[test]
+    fn a_new_broker_is_not_eligible_in_the_place_of_an_unregistered_one() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders min.insync.replicas=2
+             fence 2
+             fence 1
+             unregister 2
+             broker 2
+             show orders-0 => leader -1 epoch 1 isr [] eligible [1] last [1]",
         );
     }
 

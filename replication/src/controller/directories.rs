@@ -165,6 +165,62 @@ mod tests {
         );
     }
 
+    /// The other replica would delete all its records to follow it.
+    #[test]
+    fn a_replica_on_a_new_disk_is_not_eligible() {
+        check(
+            "broker 1 dirs=210,211
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders min.insync.replicas=2
+             place 1 orders-0 210
+             stop 2
+             stop 1
+             restart 1 dirs=211
+             place 1 orders-0 211
+             show orders-0 => leader -1 epoch 1 isr [] eligible [2] in [211, 1002]
+             restart 2
+             show orders-0 => leader 2 epoch 2 isr [2] in [211, 1002]",
+        );
+    }
+
+    #[test]
+    fn an_operator_chooses_if_the_last_leader_has_lost_its_disk() {
+        check(
+            "broker 1 dirs=210,211
+             broker 2
+             create orders 0:1,2 => 1x2
+             place 1 orders-0 210
+             stop 2
+             stop 1
+             restart 1 dirs=211
+             place 1 orders-0 211
+             restart 2
+             show orders-0 => leader -1 epoch 1 isr [] in [211, 1002]
+             stop 1
+             elect unclean orders-0
+             show orders-0 => leader 2 epoch 2 isr [2] recovering in [211, 1002]",
+        );
+    }
+
+    /// Directory 2 is that of logs which cannot be opened.
+    #[test]
+    fn replicas_that_cannot_be_opened_are_out_and_the_last_leader_returns() {
+        check(
+            "broker 1 dirs=210,211
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders min.insync.replicas=2
+             place 1 orders-0 2
+             show orders-0 => leader 2 epoch 1 isr [2] eligible [1] in [2, 1002]
+             place 2 orders-0 2
+             place 1 orders-0 210
+             show orders-0 => leader -1 epoch 2 isr [] eligible [2] last [2] in [210, 2]
+             place 2 orders-0 1002
+             show orders-0 => leader 2 epoch 3 isr [2] recovering in [210, 1002]",
+        );
+    }
+
     #[test]
     fn a_directory_that_is_missing_at_a_start_has_failed() {
         check(

@@ -14,7 +14,7 @@ use super::{
     change::{Change, unchanged},
 };
 use crate::{
-    cluster::{PartitionInfo, Topic, UNASSIGNED_DIRECTORY, may_be_online},
+    cluster::{LOST_DIRECTORY, PartitionInfo, Topic, UNASSIGNED_DIRECTORY, may_be_online},
     error::{Reason, Refusal},
 };
 
@@ -132,30 +132,40 @@ pub(super) fn after_departure(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRec
 
 /// `broker` was killed and has come back: what it had not written to disk may be gone.
 ///
-/// Where others are in sync it is out, and must catch up with them. Where it is the only one, nobody
+/// Where others are in sync or eligible it is out, and must catch up with them. Where it is the only one, nobody
 /// has more: it leads on, under a new leader epoch, by which consumers see what was lost.
 pub(super) fn after_kill(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRecord> {
     changes(scene, |topic, index, partition| {
-        if partition.isr == [broker] {
+        if partition.isr == [broker] && partition.eligible_leader_replicas.is_empty() {
             return Some(PartitionChangeRecord {
                 leader: partition.leader,
                 ..unchanged(topic.id, index)
             });
         }
-        let eligible = &partition.eligible_leader_replicas;
-        if !partition.isr.contains(&broker) && !eligible.contains(&broker) {
-            return None;
-        }
-        Change {
-            leaving: Some(broker),
-            killed: Some(broker),
-            isr: without(&partition.isr, broker),
-            eligible: without(eligible, broker),
-            ..Change::of(scene, topic, index, partition)
-        }
-        .unclean_if_configured()
-        .record()
+        distrust(Change::of(scene, topic, index, partition), broker)
     })
+}
+
+/// `broker` is unregistered. The next broker with this id has none of its records.
+pub(super) fn after_removal(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRecord> {
+    changes(scene, |topic, index, partition| {
+        distrust(Change::of(scene, topic, index, partition), broker)
+    })
+}
+
+/// `broker` is neither in sync nor eligible any more.
+fn distrust(change: Change<'_>, broker: i32) -> Option<PartitionChangeRecord> {
+    if !change.isr.contains(&broker) && !change.eligible.contains(&broker) {
+        return None;
+    }
+    Change {
+        leaving: Some(broker),
+        killed: Some(broker),
+        isr: without(&change.isr, broker),
+        ..change
+    }
+    .unclean_if_configured()
+    .record()
 }
 
 /// Takes `broker` off every partition it keeps in a directory that is none of `online`.
@@ -224,10 +234,29 @@ pub(super) fn after_placement(
                 directories: Some(directories),
                 ..Change::of(scene, topic, *index, partition)
             };
-            records.extend(change.record().map(MetadataRecord::PartitionChange));
+            records.extend(placed(change, broker, *directory).map(MetadataRecord::PartitionChange));
         }
     }
     records
+}
+
+/// What it means for a partition that its replica on `broker` is in `directory` now.
+fn placed(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<PartitionChangeRecord> {
+    let online = &change.scene.image.brokers.get(&broker)?.log_dirs;
+    if !may_be_online(directory, online) {
+        change.isr = without(&change.isr, broker);
+        return change.unclean_if_configured().record();
+    }
+    let before = change.partition.directory_of(broker);
+    if before.is_some_and(|it| !may_be_online(it, online)) && 1 < change.replicas.len() {
+        // The broker may have begun an empty log. If that led, all other replicas would delete their records.
+        change.killed = Some(broker);
+        // A log that could not be opened has rather been mended. On another disk it is new.
+        if before != Some(LOST_DIRECTORY) {
+            change.last_known = without(&change.last_known, broker);
+        }
+    }
+    change.record()
 }
 
 fn changes(
@@ -317,6 +346,21 @@ mod tests {
              crash 1
              show orders-0 => leader 2 epoch 1 isr [2]
              show alone-0 => leader 1 epoch 1 isr [1]",
+        );
+    }
+
+    #[test]
+    fn the_last_in_sync_replica_does_not_lead_after_a_crash_if_another_one_is_eligible() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders min.insync.replicas=2
+             stop 2
+             crash 1
+             show orders-0 => leader -1 epoch 1 isr [] eligible [2] last [1]
+             restart 2
+             show orders-0 => leader 2 epoch 2 isr [2]",
         );
     }
 

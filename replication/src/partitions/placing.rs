@@ -3,9 +3,14 @@
 use std::sync::Arc;
 
 use storage::directory::Directory;
+use tracing::error;
+use uuid::Uuid;
 
-use super::{Partitions, index::Index};
-use crate::cluster::{ClusterImage, PartitionInfo, is_assigned};
+use super::{Missing, Partitions, index::Index};
+use crate::{
+    cluster::{ClusterImage, LOST_DIRECTORY, PartitionInfo, is_assigned},
+    partition::Partition,
+};
 
 impl Partitions {
     /// The directory that the image says, if it works.
@@ -17,6 +22,35 @@ impl Partitions {
             .iter()
             .find(|directory| directory.id() == *wanted && !directory.is_offline());
         named.cloned()
+    }
+
+    /// Where a replica is, if the controller does not know that yet.
+    pub(super) fn unknown_place(
+        &self,
+        replica: Result<Arc<Partition>, Missing>,
+        info: &PartitionInfo,
+    ) -> Option<Uuid> {
+        let noted = info.directory_of(self.node_id);
+        let is_known_offline = noted.is_some_and(is_assigned) && self.named(info).is_none();
+        let has_others = 1 < info.replicas.len();
+        let partition = match replica {
+            Ok(partition) => partition,
+            // Its directory works, so only this report lets another replica lead.
+            Err(Missing::Offline) if has_others && !is_known_offline => {
+                return Some(LOST_DIRECTORY);
+            }
+            Err(_) => return None,
+        };
+        let directory = Some(partition.home().directory.id()).filter(|it| noted != Some(*it))?;
+        let led_last = info.last_known_eligible_leader_replicas == [self.node_id];
+        if led_last && has_others && is_known_offline && noted != Some(LOST_DIRECTORY) {
+            error!(
+                partition = %partition.name(),
+                "this broker was the partition's last leader, and its log directory is gone. If no other replica takes over, stop \
+                 this broker and run `sordini leader-election --election-type unclean`"
+            );
+        }
+        Some(directory)
     }
 
     /// Is the log perhaps in a directory that has failed? An empty one in its place would be taken for it.
