@@ -41,7 +41,7 @@ fn the_follower_has_the_same_log_and_leads_when_its_leader_stops() {
     assert_eq!(written.responses[0].partition_responses[0].error_code, 0);
     assert!(!visible(&mut client).contains(&"d".to_owned()));
 
-    let second = rejoin(&first, second, "2");
+    let second = first.rejoin(second, 2);
     until(&mut client, (1, &[1, 2]));
     assert_eq!(produce(&first, "e"), 0);
     assert_eq!(visible(&mut client), ["a", "b", "c", "d", "e"]);
@@ -63,38 +63,11 @@ fn a_replica_that_lacks_records_leads_if_the_topic_allows_it() {
     assert_eq!(produce(&second, "lost"), 0);
     second.stop();
 
-    let third = rejoin(&first, third, "3");
+    let third = first.rejoin(third, 3);
     until(&mut third.client(), (3, &[3]));
     assert_eq!(produce(&third, "b"), 0);
-    let second = rejoin(&first, second, "2");
+    let second = first.rejoin(second, 2);
     until(&mut third.client(), (3, &[2, 3]));
-    assert_eq!(visible(&mut third.client()), ["a", "b"]);
-    assert_eq!(log(&second), log(&third));
-}
-
-#[test]
-fn a_replica_whose_log_cannot_be_opened_leaves_the_lead_to_another_one() {
-    let first = TestBroker::start_with_controller(&[]);
-    let (mut second, mut third) = (first.join(&[]), first.join(&[("node.id", "3")]));
-    first
-        .client()
-        .create_topic_replicated("t", &[2, 3], &[("min.insync.replicas", "2")]);
-    until(&mut second.client(), (2, &[2, 3]));
-    assert_eq!(produce(&second, "a"), 0);
-    third.stop();
-    second.stop();
-    let damaged = second.dir.path().join("data/t-0");
-    std::fs::write(damaged.join("partition.metadata"), "damaged").expect("written");
-
-    let mut second = rejoin(&first, second, "2");
-    let third = rejoin(&first, third, "3");
-    until(&mut third.client(), (3, &[3]));
-    // An operator removes the log, and it is copied anew.
-    second.stop();
-    std::fs::remove_dir_all(damaged).expect("removed");
-    let second = rejoin(&first, second, "2");
-    until(&mut third.client(), (3, &[2, 3]));
-    assert_eq!(produce(&third, "b"), 0);
     assert_eq!(visible(&mut third.client()), ["a", "b"]);
     assert_eq!(log(&second), log(&third));
 }
@@ -121,20 +94,13 @@ fn metrics_show_how_far_a_follower_is_behind_and_which_node_is_the_controller() 
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     assert_eq!(client.call(1, &request).responses[0].error_code, 0);
 
-    let second = rejoin(&first, second, "2");
+    let second = first.rejoin(second, 2);
     let deadline = Instant::now() + PATIENCE;
     while second.metric("kafka_server_replicafetchermanager_maxlag") < 1.0 {
         assert!(Instant::now() < deadline, "the follower shows no lag");
     }
     let active = "kafka_controller_kafkacontroller_activecontrollercount";
     assert_eq!([first.metric(active), second.metric(active)], [1.0, 0.0]);
-}
-
-/// Starts a broker again that had joined `first`.
-fn rejoin(first: &TestBroker, stopped: TestBroker, id: &str) -> TestBroker {
-    let properties = first.properties_of_second();
-    let properties = properties.iter().map(|(key, value)| (*key, &**value));
-    stopped.restart(&properties.chain([("node.id", id)]).collect::<Vec<_>>())
 }
 
 /// The next one begins while the markers of the last one are on their way.

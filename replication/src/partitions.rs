@@ -74,6 +74,8 @@ struct Applied {
     /// Logs that were there at the start and that no image has named yet: name to directory, and to
     /// two when a stop came between the two renames of a [move](relocation).
     unclaimed: HashMap<String, Vec<Arc<Directory>>>,
+    /// Logs that were missing at the start and that no empty one may replace yet: their indexes, by topic.
+    lost: HashMap<Uuid, HashSet<i32>>,
     /// Renamed logs whose files may go at a time (ms).
     doomed: Vec<Doomed>,
 }

@@ -70,7 +70,6 @@ pub(super) const MODULES: &[&str] = &[
     "sordini_replication::partitions",
     "sordini_replication::partitions::applying",
     "sordini_replication::partitions::opening",
-    "sordini_replication::partitions::placing",
     "sordini_replication::partitions::relocation",
     "sordini_replication::replica::fetcher",
     "sordini_replication::replica::fetchers",

@@ -87,6 +87,14 @@ impl TestBroker {
         ]
     }
 
+    /// Starts a broker again that had joined this one.
+    pub(crate) fn rejoin(&self, stopped: TestBroker, id: i32) -> TestBroker {
+        let mut properties = self.properties_of_second();
+        properties.push(("node.id", id.to_string()));
+        let properties = properties.iter().map(|(key, value)| (*key, &**value));
+        stopped.restart(&properties.collect::<Vec<_>>())
+    }
+
     pub(crate) fn start_in(dir: TempDir, properties: &[(&str, &str)]) -> TestBroker {
         Self::start_on(disk::real(), dir, properties)
     }

@@ -36,7 +36,6 @@ pub(super) struct Change<'a> {
     pub(super) arriving: Option<i32>,
     /// Counts as dead though the image still has it alive.
     pub(super) leaving: Option<i32>,
-    /// May have lost records, and so is not eligible.
     pub(super) killed: Option<i32>,
     /// The leader has made its log whole after an unclean election.
     pub(super) recovered: bool,
@@ -44,8 +43,6 @@ pub(super) struct Change<'a> {
     pub(super) isr: Vec<i32>,
     /// The eligible leaders to start from.
     pub(super) eligible: Vec<i32>,
-    /// The last leader, which leads again if no replica is in sync or eligible.
-    pub(super) last_known: Vec<i32>,
     /// The replicas wanted, those that are still to be removed included.
     pub(super) replicas: Vec<i32>,
     pub(super) adding: Vec<i32>,
@@ -73,7 +70,6 @@ impl<'a> Change<'a> {
             recovered: false,
             isr: partition.isr.clone(),
             eligible: partition.eligible_leader_replicas.clone(),
-            last_known: partition.last_known_eligible_leader_replicas.clone(),
             replicas: partition.replicas.clone(),
             adding: partition.adding_replicas.clone(),
             removing: partition.removing_replicas.clone(),
@@ -189,7 +185,7 @@ impl<'a> Change<'a> {
         if tracks_eligible
             && self.isr.is_empty()
             && self.eligible.is_empty()
-            && let [last] = self.last_known[..]
+            && let [last] = partition.last_known_eligible_leader_replicas[..]
             && self.is_alive(last)
         {
             return (last, true);
@@ -277,7 +273,7 @@ impl<'a> Change<'a> {
         if (0 <= record.leader || leads_on) && !known.is_empty() {
             return Some(Vec::new());
         }
-        (self.last_known != *known).then(|| self.last_known.clone())
+        None
     }
 
     fn min_isr(&self) -> usize {

@@ -178,28 +178,9 @@ mod tests {
              stop 1
              restart 1 dirs=211
              place 1 orders-0 211
-             show orders-0 => leader -1 epoch 1 isr [] eligible [2] in [211, 1002]
+             show orders-0 => leader -1 epoch 1 isr [] eligible [2] last [1] in [211, 1002]
              restart 2
              show orders-0 => leader 2 epoch 2 isr [2] in [211, 1002]",
-        );
-    }
-
-    #[test]
-    fn an_operator_chooses_if_the_last_leader_has_lost_its_disk() {
-        check(
-            "broker 1 dirs=210,211
-             broker 2
-             create orders 0:1,2 => 1x2
-             place 1 orders-0 210
-             stop 2
-             stop 1
-             restart 1 dirs=211
-             place 1 orders-0 211
-             restart 2
-             show orders-0 => leader -1 epoch 1 isr [] in [211, 1002]
-             stop 1
-             elect unclean orders-0
-             show orders-0 => leader 2 epoch 2 isr [2] recovering in [211, 1002]",
         );
     }
 

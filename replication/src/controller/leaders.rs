@@ -14,7 +14,7 @@ use super::{
     change::{Change, unchanged},
 };
 use crate::{
-    cluster::{LOST_DIRECTORY, PartitionInfo, Topic, UNASSIGNED_DIRECTORY, may_be_online},
+    cluster::{PartitionInfo, Topic, UNASSIGNED_DIRECTORY, may_be_online},
     error::{Reason, Refusal},
 };
 
@@ -251,10 +251,6 @@ fn placed(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<Partit
     if before.is_some_and(|it| !may_be_online(it, online)) && 1 < change.replicas.len() {
         // The broker may have begun an empty log. If that led, all other replicas would delete their records.
         change.killed = Some(broker);
-        // A log that could not be opened has rather been mended. On another disk it is new.
-        if before != Some(LOST_DIRECTORY) {
-            change.last_known = without(&change.last_known, broker);
-        }
     }
     change.record()
 }

@@ -40,9 +40,14 @@ impl Partitions {
         }
         let mut index = Index::clone(&self.index.load());
         let mut gone = self.remove_deleted(&mut state, &mut index, image, now);
+        state
+            .lost
+            .retain(|id, lost| !lost.is_empty() && image.topic_by_id(*id).is_some());
         let changed: Vec<&Arc<Topic>> = image
             .topics()
-            .filter(|topic| has_changed(previous.as_deref(), image, topic))
+            .filter(|topic| {
+                has_changed(previous.as_deref(), image, topic) || state.lost.contains_key(&topic.id)
+            })
             .collect();
         // Who leads is not to wait for logs that are opened.
         for topic in &changed {
@@ -52,9 +57,12 @@ impl Partitions {
         if let Some(previous) = previous.as_deref() {
             self.lose_followers(previous, image);
         }
+        let is_first = previous.is_none();
+        if is_first {
+            self.note_lost(&mut state, &mut index, image);
+        }
         let todo = self.to_open(&mut state, &index, image, &changed);
         let opened = self.open(todo, now);
-        let is_first = previous.is_none();
 
         if gone || !changed.is_empty() {
             let here = |slot: &Slot| match slot {
@@ -191,6 +199,26 @@ impl Partitions {
         true
     }
 
+    /// Keeps replicas offline whose logs are gone, and may not be replaced yet.
+    fn note_lost(&self, state: &mut Applied, index: &mut Index, image: &ClusterImage) {
+        for topic in image.topics() {
+            let mut slots = Vec::new();
+            for (&at, info) in &topic.partitions {
+                let name = format!("{}-{at}", topic.name);
+                if state.unclaimed.contains_key(&name)
+                    || !self.has_lost(&name, info)
+                    || self.may_replace(image, info)
+                {
+                    continue;
+                }
+                error!(partition = %name, "the partition's log is missing: this replica is offline until another one leads");
+                state.lost.entry(topic.id).or_default().insert(at);
+                slots.push((at, Slot::Offline));
+            }
+            index.extend(topic, slots);
+        }
+    }
+
     /// The partitions of `changed` topics that should be here and are not.
     fn to_open(
         &self,
@@ -205,8 +233,14 @@ impl Partitions {
             let known = index.by_id.get(&topic.id);
             let config = self.config(image, &topic.name);
             for (&partition, info) in &topic.partitions {
+                if !info.replicas.contains(&self.node_id) {
+                    continue;
+                }
                 let is_here = known.is_some_and(|known| known.slots.contains_key(&partition));
-                if is_here || !info.replicas.contains(&self.node_id) {
+                let lost = state.lost.get_mut(&topic.id);
+                let is_replaced = lost
+                    .is_some_and(|lost| self.may_replace(image, info) && lost.remove(&partition));
+                if is_here && !is_replaced {
                     continue;
                 }
                 let name = Name {

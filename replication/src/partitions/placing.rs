@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use storage::directory::Directory;
-use tracing::error;
 use uuid::Uuid;
 
 use super::{Missing, Partitions, index::Index};
 use crate::{
-    cluster::{ClusterImage, LOST_DIRECTORY, PartitionInfo, is_assigned},
+    cluster::{ClusterImage, LOST_DIRECTORY, PartitionInfo, is_assigned, may_be_online},
     partition::Partition,
 };
 
@@ -30,36 +29,48 @@ impl Partitions {
         replica: Result<Arc<Partition>, Missing>,
         info: &PartitionInfo,
     ) -> Option<Uuid> {
-        let noted = info.directory_of(self.node_id);
-        let is_known_offline = noted.is_some_and(is_assigned) && self.named(info).is_none();
-        let has_others = 1 < info.replicas.len();
-        let partition = match replica {
-            Ok(partition) => partition,
+        let directory = match replica {
+            Ok(partition) => partition.home().directory.id(),
             // Its directory works, so only this report lets another replica lead.
-            Err(Missing::Offline) if has_others && !is_known_offline => {
-                return Some(LOST_DIRECTORY);
+            Err(Missing::Offline) if 1 < info.replicas.len() && !self.is_noted_offline(info) => {
+                LOST_DIRECTORY
             }
             Err(_) => return None,
         };
-        let directory = Some(partition.home().directory.id()).filter(|it| noted != Some(*it))?;
-        let led_last = info.last_known_eligible_leader_replicas == [self.node_id];
-        if led_last && has_others && is_known_offline && noted != Some(LOST_DIRECTORY) {
-            error!(
-                partition = %partition.name(),
-                "this broker was the partition's last leader, and its log directory is gone. If no other replica takes over, stop \
-                 this broker and run `sordini leader-election --election-type unclean`"
-            );
-        }
-        Some(directory)
+        Some(directory).filter(|it| info.directory_of(self.node_id) != Some(*it))
+    }
+
+    /// Does the image have this broker's replica in a directory that has failed or is gone? Then it is not elected.
+    fn is_noted_offline(&self, info: &PartitionInfo) -> bool {
+        info.directory_of(self.node_id).is_some_and(is_assigned) && self.named(info).is_none()
+    }
+
+    /// Did this broker have a log that it does not find at its start?
+    pub(super) fn has_lost(&self, name: &str, info: &PartitionInfo) -> bool {
+        let committed = self.named(info).and_then(|it| it.committed_offset(name));
+        self.is_noted_offline(info) || committed.is_some()
+    }
+
+    /// May an empty log take the place of a lost one? Not while it could be elected: the other replicas would delete their records
+    /// to follow it.
+    pub(super) fn may_replace(&self, image: &ClusterImage, info: &PartitionInfo) -> bool {
+        let own = &self.node_id;
+        let mut others = info.replicas.iter().filter(|id| *id != own);
+        let has_none = |id: &i32| match (image.brokers.get(id), info.directory_of(*id)) {
+            (Some(broker), Some(noted)) => !may_be_online(noted, &broker.log_dirs),
+            (broker, _) => broker.is_none(),
+        };
+        let is_trusted =
+            info.isr.contains(own) || info.last_known_eligible_leader_replicas.contains(own);
+        // If all replicas are lost, an unclean election needs an empty one to go on with.
+        let is_needed = info.has_leader() || others.all(has_none);
+        info.replicas.len() == 1 || (self.is_noted_offline(info) && !is_trusted && is_needed)
     }
 
     /// Is the log perhaps in a directory that has failed? An empty one in its place would be taken for it.
     pub(super) fn may_be_out_of_reach(&self, info: &PartitionInfo) -> bool {
         let any_offline = || self.directories.iter().any(|one| one.is_offline());
-        let noted = info.directory_of(self.node_id);
-        noted.is_some_and(is_assigned)
-            && self.named(info).is_none()
-            && (!self.unusable.is_empty() || any_offline())
+        self.is_noted_offline(info) && (!self.unusable.is_empty() || any_offline())
     }
 
     /// Where a new log goes: where the image says, else where the fewest are of those that are not
