@@ -339,7 +339,7 @@ impl ActiveController {
             warn!(
                 broker = id,
                 epoch,
-                "a broker was silent for {} ms (broker.session.timeout.ms); other brokers lead its partitions",
+                "a broker was silent for {} ms (broker.session.timeout.ms); other brokers lead its partitions where they are in sync",
                 self.session_timeout.as_millis()
             );
             if let Err(err) = self.controller.fence_broker(id, epoch).await {

@@ -2,7 +2,7 @@
 
 use std::{future::Future, time::Duration};
 
-use replication::error::Error;
+use replication::{controller::balance, error::Error};
 use tracing::warn;
 
 use super::ActiveController;
@@ -11,6 +11,8 @@ use crate::config::Config;
 /// Between looks for partitions without a leader whose topic allows one that lacks records
 /// (`unclean.leader.election.interval.ms` of Apache Kafka).
 const UNCLEAN_INTERVAL: Duration = Duration::from_secs(300);
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl ActiveController {
     /// Elects leaders that are due, for as long as it is polled.
@@ -24,8 +26,24 @@ impl ActiveController {
         };
         tokio::join!(
             prefer,
-            repeatedly(UNCLEAN_INTERVAL, || decisions.find_leaders())
+            repeatedly(UNCLEAN_INTERVAL, || decisions.find_leaders()),
+            self.warn_of_offline()
         );
+    }
+
+    /// Says again and again which partitions no election can help.
+    async fn warn_of_offline(&self) {
+        loop {
+            tokio::time::sleep(WARNING_INTERVAL).await;
+            if self.decisions().active().borrow().is_some()
+                && let Some(offline) = balance::offline(&self.image())
+            {
+                warn!(
+                    "{offline}. If these brokers or their disks will not come back, `sordini leader-election --election-type unclean` \
+                     elects a replica that may lack records"
+                );
+            }
+        }
     }
 }
 

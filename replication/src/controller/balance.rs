@@ -6,6 +6,7 @@
 use protocol::records::metadata::MetadataRecord;
 
 use super::{Decision, Scene, change::Change, leaders::Election};
+use crate::cluster::ClusterImage;
 
 /// The most elections of one decision, so that other decisions need not wait long.
 const ELECTIONS_MAX: usize = 1000;
@@ -30,6 +31,27 @@ pub fn find_leaders(scene: &Scene<'_>) -> Decision<bool> {
     })
 }
 
+/// A sentence on the partitions without a leader, and on the brokers for which the first of them wait. `None` if there are none.
+pub fn offline(image: &ClusterImage) -> Option<String> {
+    const NAMED_MAX: usize = 5;
+    let topics = image.topics();
+    let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+    let mut offline = partitions.filter(|(_, (_, it))| !it.has_leader());
+    let named = offline
+        .by_ref()
+        .take(NAMED_MAX)
+        .map(|(topic, (index, it))| {
+            let trusted = [&it.isr, &it.eligible_leader_replicas]
+                .into_iter()
+                .find(|ids| !ids.is_empty());
+            let awaited = trusted.unwrap_or(&it.last_known_eligible_leader_replicas);
+            format!("{}-{index} waits for a broker of {awaited:?}", topic.name)
+        });
+    let named: Vec<String> = named.collect();
+    let count = named.len() + offline.count();
+    (0 < count).then(|| format!("partitions without a leader: {count}. {}", named.join(", ")))
+}
+
 fn elect(
     scene: &Scene<'_>,
     due: impl for<'a> Fn(Change<'a>) -> Option<Change<'a>>,
@@ -52,6 +74,19 @@ fn elect(
 #[cfg(test)]
 mod tests {
     use crate::controller::script::check;
+
+    #[test]
+    fn a_partition_without_a_leader_is_named_with_the_broker_that_it_needs() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             fence 1
+             offline => none
+             fence 2
+             offline => partitions without a leader: 1. orders-0 waits for a broker of [2]",
+        );
+    }
 
     #[test]
     fn preferred_leaders_that_are_back_lead_again() {

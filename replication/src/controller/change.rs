@@ -36,6 +36,7 @@ pub(super) struct Change<'a> {
     pub(super) arriving: Option<i32>,
     /// Counts as dead though the image still has it alive.
     pub(super) leaving: Option<i32>,
+    /// May have lost records, and so is not eligible.
     pub(super) killed: Option<i32>,
     /// The leader has made its log whole after an unclean election.
     pub(super) recovered: bool,
@@ -121,7 +122,8 @@ impl<'a> Change<'a> {
         if self.recovered && partition.leader_recovering && leader == partition.leader {
             record.leader_recovery_state = RECOVERED;
         }
-        if unclean || !tracks_eligible {
+        // With enough replicas in sync, the others miss what is committed from now on.
+        if unclean || !tracks_eligible || self.min_isr() <= self.isr.len() {
             self.eligible.clear();
         }
         if self.eligible != partition.eligible_leader_replicas {

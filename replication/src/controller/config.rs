@@ -8,11 +8,13 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
+use protocol::records::metadata::{
+    ClearElrRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord,
+};
 
-use super::{Decision, features::ELIGIBLE_LEADER_REPLICAS};
+use super::{Decision, change::unchanged, features::ELIGIBLE_LEADER_REPLICAS};
 use crate::{
-    cluster::{ClusterImage, Resource, ResourceKind},
+    cluster::{ClusterImage, Resource, ResourceKind, Topic},
     error::{Reason, Refusal},
 };
 
@@ -121,11 +123,33 @@ fn written(image: &ClusterImage, configs: Vec<ConfigRecord>) -> Vec<MetadataReco
                 Some(ResourceKind::Topic) => record.resource_name.clone(),
                 _ => String::new(),
             };
+            let kept: Vec<_> = match topic_name.as_str() {
+                "" => image.topics().flat_map(|it| still_eligible(it)).collect(),
+                name => image
+                    .topic(name)
+                    .into_iter()
+                    .flat_map(|it| still_eligible(it))
+                    .collect(),
+            };
             cleared.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name }));
+            cleared.extend(kept);
         }
     }
     let configs = configs.into_iter().map(MetadataRecord::Config);
     configs.chain(cleared).collect()
+}
+
+/// A partition without a leader commits nothing, so its eligible replicas still have everything. If they were forgotten, only an
+/// unclean election could give it a leader.
+fn still_eligible(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
+    let offline = topic.partitions.iter().filter(|(_, it)| it.isr.is_empty());
+    offline.map(|(index, it)| {
+        MetadataRecord::PartitionChange(PartitionChangeRecord {
+            eligible_leader_replicas: Some(it.eligible_leader_replicas.clone()),
+            last_known_elr: Some(it.last_known_eligible_leader_replicas.clone()),
+            ..unchanged(topic.id, *index)
+        })
+    })
 }
 
 fn tracks_eligible_leaders(image: &ClusterImage) -> bool {
@@ -354,6 +378,23 @@ mod tests {
              append topic:orders retention.ms=5 => InvalidConfig: Can't APPEND to key retention.ms because its type is not LIST.
              unset topic:orders cleanup.policy
              show topic:orders =>",
+        );
+    }
+
+    #[test]
+    fn a_partition_without_a_leader_keeps_its_eligible_replicas_whatever_the_minimum_becomes() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders min.insync.replicas=2
+             stop 2
+             stop 1
+             set topic:orders min.insync.replicas=1
+             set broker: min.insync.replicas=2
+             show orders-0 => leader -1 epoch 1 isr [] eligible [2, 1] last [1]
+             restart 1
+             show orders-0 => leader 1 epoch 2 isr [1]",
         );
     }
 

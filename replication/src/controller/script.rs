@@ -12,6 +12,7 @@
 //! fence|unfence|stop|kill|unregister ID
 //! elect preferred|unclean NAME-INDEX
 //! balance                                  what the controller elects without being asked
+//! offline                                  what it logs of partitions without a leader
 //! isr LEADER NAME-INDEX 1,2 [leader=N] [partition=N] [recovering]
 //!                                          the leader wants this in-sync set; epochs are told off by N
 //! move NAME-INDEX 1,3 [fixed]              replicas go to other brokers; fixed: their number may not change
@@ -123,6 +124,7 @@ impl Cluster {
                 let registration = self.registration(id, epoch, more.first().copied());
                 self.decide(|scene| shown(brokers::register(scene, &registration), |_| ok()))
             }
+            ["offline"] => balance::offline(&self.image).unwrap_or_else(|| "none".to_owned()),
             ["crash", id] => {
                 // Back before anyone noticed.
                 let registration = self.registration(number(id), -1, None);
