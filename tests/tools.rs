@@ -135,6 +135,28 @@ fn reassignments() {
     check_with("reassignments.txt", Asked::two());
 }
 
+#[test]
+fn a_partition_is_moved_away_from_a_broker_that_is_down() {
+    let first = TestBroker::start_with_controller(&[]);
+    let mut second = first.join(&[]);
+    first.client().create_topic_replicated("t", &[1, 2], &[]);
+    second.stop();
+    let file = first.dir.path().join("move.json");
+    let json = r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1]}]}"#;
+    std::fs::write(&file, json).expect("a file written");
+    let line = format!(
+        "reassign-partitions -b {} --execute --throttle 1000 --reassignment-json-file {}",
+        first.address,
+        file.display()
+    );
+    let (out, err, code) = run(&line.split(' ').collect::<Vec<_>>(), "");
+    assert!(
+        code == 0 && out.contains("Successfully started"),
+        "{out}{err}"
+    );
+    assert!(err.contains("throttles of broker 2 are unchanged"), "{err}");
+}
+
 /// Broker 3 is registered, and takes nothing over.
 #[test]
 fn moves_that_are_under_way_are_listed_and_cancelled() {

@@ -127,7 +127,7 @@ pub(super) async fn racks(
         .collect())
 }
 
-/// In which directories replicas are. Those that their brokers do not have are left out.
+/// In which directories replicas are. Those whose brokers are down, or do not have them, are left out.
 pub(super) async fn homes(
     replicas: impl IntoIterator<Item = Replica>,
     client: &mut Client,
@@ -146,7 +146,11 @@ pub(super) async fn homes(
         });
         let request = DescribeLogDirsRequest::default().with_topics(Some(topics.collect()));
         let mut futures = Vec::new();
-        for dir in client.at(broker, 4, &request).await?.results {
+        let answer = match client.at(broker, 4, &request).await {
+            Err(err) if is_down(&err) => continue,
+            answer => answer?,
+        };
+        for dir in answer.results {
             for topic in dir.topics {
                 for partition in topic.partitions {
                     let replica = (topic.name.to_string(), partition.partition_index, broker);
@@ -328,7 +332,13 @@ async fn alter<const N: usize>(
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let answer = match name.parse() {
         // A broker's own are its own business.
-        Ok(broker) if kind == BROKER => client.at(broker, 1, &request).await?,
+        Ok(broker) if kind == BROKER => match client.at(broker, 1, &request).await {
+            Err(err) if is_down(&err) => {
+                eprintln!("Warning: the throttles of broker {broker} are unchanged: {err}");
+                return Ok(());
+            }
+            answer => answer?,
+        },
         _ => client.any(1, &request).await?,
     };
     for result in &answer.responses {
@@ -338,4 +348,12 @@ async fn alter<const N: usize>(
         }
     }
     Ok(())
+}
+
+/// A broker that is down is a common reason to move its partitions.
+fn is_down(err: &Error) -> bool {
+    matches!(
+        err,
+        Error::NoBroker(_) | Error::Advertised { .. } | Error::Unreachable { .. }
+    )
 }
