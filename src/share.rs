@@ -38,7 +38,7 @@ use replication::{
 };
 use storage::log::Log;
 use tokio::sync::{Mutex as AsyncMutex, Notify};
-use tracing::{debug, error};
+use tracing::{debug, error, warn};
 
 pub(crate) use self::{
     batches::Content,
@@ -533,6 +533,15 @@ async fn begin(broker: &Arc<Broker>, share: &Arc<Share>, state: State) -> Result
         let request = Request::Write(share.key.clone(), write);
         let stored = coordinator::ask_patiently(broker, request).await;
         stored.map_err(told)?;
+    }
+    if log.end_offset() < start {
+        warn!(
+            partition = %share.partition.name(),
+            group_id = &*share.key.group_id,
+            start,
+            end = log.end_offset(),
+            "a share group is beyond the end of the log, and skips new records until there: reset its offsets"
+        );
     }
     let batches = state.batches.iter().filter_map(coordinator::stored);
     let batches: Vec<Stored> = batches.collect();
