@@ -90,6 +90,8 @@ struct Writer {
     changed: bool,
     /// When the oldest record that is not flushed was appended.
     unflushed_since: Option<i64>,
+    /// Names of snapshots that newer ones have replaced. Removing a file can wait for the disk, so appends only rename it.
+    stale_snapshots: Vec<String>,
     /// Segments called `.deleted`, and when they may be removed.
     deleted: VecDeque<(i64, Arc<Segment>)>,
     /// How often the end was cut off: a compacted copy from before is of what is gone.
@@ -229,6 +231,7 @@ impl Log {
             epoch_begins: false,
             changed,
             unflushed_since: (flushed_offset < end_offset).then_some(now),
+            stale_snapshots: Vec::new(),
             deleted: VecDeque::new(),
             truncations: 0,
         };

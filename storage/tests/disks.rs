@@ -17,6 +17,7 @@ use std::{
 };
 
 use common::{NOW, batch, directory, identity, offsets, small};
+use protocol::batch::Builder;
 use storage::{
     config::Config,
     directory::Directory,
@@ -178,4 +179,39 @@ fn a_write_that_failed_on_an_old_kernel_makes_a_stop_unclean() {
     failing.close(1).unwrap_err();
     drop((log, failing));
     assert_eq!(directory(root.path()).shutdown(), Shutdown::PowerLost);
+}
+
+/// A file system that discards freed blocks waits for the disk then.
+#[test]
+fn appends_leave_the_removal_of_old_snapshots_to_the_upkeep() {
+    let root = tempfile::tempdir().unwrap();
+    let is_appending = Arc::new(AtomicBool::new(false));
+    let watching = is_appending.clone();
+    let disk = watched(move |call, path| {
+        assert!(
+            call != Call::Remove || !watching.load(Ordering::Relaxed),
+            "{path:?}"
+        );
+        Ok(())
+    });
+    let directory = open(disk, root.path());
+    let log = directory.open_log(NAME, Config::default(), NOW).unwrap();
+    let mut builder = Builder::new();
+    builder.push(NOW, None, Some(&vec![0; 1 << 20]), &[]);
+    let batch = builder.build().unwrap();
+    is_appending.store(true, Ordering::Relaxed);
+    for _ in 0..16 {
+        log.append(&batch, 0, NOW).unwrap();
+    }
+    is_appending.store(false, Ordering::Relaxed);
+    log.remove_deleted(NOW).unwrap();
+    let names = std::fs::read_dir(log.dir())
+        .unwrap()
+        .map(|it| it.unwrap().file_name());
+    assert_eq!(
+        names
+            .filter(|it| it.to_string_lossy().contains(".snapshot"))
+            .count(),
+        1
+    );
 }

@@ -102,6 +102,7 @@ impl Log {
             let end = writer.next_offset;
             self.write_snapshot_at(&mut writer, end)?;
         }
+        self.remove_stale_snapshots(writer)?;
         Ok(true)
     }
 

@@ -1,6 +1,9 @@
 //! What is known of producers and their transactions, and its snapshots.
 
-use std::{io::IoSlice, sync::Arc};
+use std::{
+    io::IoSlice,
+    sync::{Arc, MutexGuard},
+};
 
 use protocol::batch::Header;
 
@@ -9,7 +12,7 @@ use crate::{
     aborted::Aborted,
     disk::{Mode, write_all},
     error::Error,
-    files::file_name,
+    files::{DELETED, file_name},
     producers::{Ongoing, Producer, Producers, Standing},
     recovery::{self, SNAPSHOT},
     segment::Segment,
@@ -181,11 +184,24 @@ impl Log {
             .copied()
             .collect();
         for offset in stale {
-            self.place.remove(&file_name(offset, SNAPSHOT))?;
+            let name = file_name(offset, SNAPSHOT);
+            let deleted = format!("{name}{DELETED}");
+            self.place.rename_file(&name, &deleted)?;
+            writer.stale_snapshots.push(deleted);
             writer.snapshots.remove(&offset);
         }
         writer.snapshots.insert(offset);
         Ok(())
+    }
+
+    /// Lets go of the writer first: the whole partition waits for it.
+    pub(super) fn remove_stale_snapshots(
+        &self,
+        mut writer: MutexGuard<'_, Writer>,
+    ) -> Result<(), Error> {
+        let stale = std::mem::take(&mut writer.stale_snapshots);
+        drop(writer);
+        stale.iter().try_for_each(|name| self.place.remove(name))
     }
 
     /// What is known of producers goes back to before the truncation when next asked for.

@@ -55,10 +55,12 @@ impl Log {
         })
     }
 
-    /// Removes the files of segments that retention or compaction has deleted, when
+    /// Removes stale snapshots, and the files of segments that retention or compaction has deleted, when
     /// `file.delete.delay.ms` is over. To be called once in a while: it costs nothing if there are none.
     pub fn remove_deleted(&self, now: i64) -> Result<(), Error> {
-        let first = self.writer()?.deleted.front().map(|(at, _)| *at);
+        let writer = self.writer()?;
+        let first = writer.deleted.front().map(|(at, _)| *at);
+        self.remove_stale_snapshots(writer)?;
         if first.is_none_or(|at| now < at) {
             return Ok(());
         }
@@ -69,7 +71,9 @@ impl Log {
     /// The caller holds `flushing`: a flush or a compaction that has just looked at a segment must find
     /// its files.
     fn remove_due(&self, now: i64) -> Result<(), Error> {
-        let due = take_due(&mut *self.writer()?, now);
+        let mut writer = self.writer()?;
+        let due = take_due(&mut writer, now);
+        self.remove_stale_snapshots(writer)?;
         due.iter().try_for_each(|segment| segment.remove())
     }
 
