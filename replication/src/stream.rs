@@ -21,6 +21,10 @@ use tokio_rustls::{TlsConnector, TlsStream};
 
 use self::ahead::Ahead;
 
+/// How many bytes an accepted connection encrypts for one system call. Eleven records of TLS fit into three packets of 64 KiB,
+/// the most that the kernel passes on in one piece. Twelve would need a fourth.
+pub const TLS_WRITE_MAX: usize = 11 * (16 << 10);
+
 /// Reading and writing cost on a plain connection what they cost on its socket.
 #[derive(Debug)]
 pub enum Stream {

@@ -4,13 +4,10 @@ use std::{io, os::fd::AsFd};
 
 use nix::libc::{MSG_MORE, MSG_NOSIGNAL};
 use protocol::response::Encoded;
-use replication::stream::Stream;
+use replication::stream::{Stream, TLS_WRITE_MAX};
 use socket2::SockRef;
 use storage::log::Slice;
 use tokio::{io::Interest, net::TcpStream};
-
-/// How much is read from files before it is encrypted and written: four records of TLS.
-const BLOCK: usize = 64 << 10;
 
 /// Writes an answer whose holes are filled from files. What is not encrypted goes from the page cache to the socket.
 pub(super) async fn send(
@@ -27,7 +24,8 @@ pub(super) async fn send(
 
 async fn copy_files(stream: &mut Stream, encoded: &Encoded, slices: &[Slice]) -> io::Result<()> {
     let mut block = Block {
-        bytes: Vec::with_capacity(encoded.size().min(BLOCK)),
+        bytes: vec![0; encoded.size().min(TLS_WRITE_MAX)],
+        filled: 0,
     };
     let mut written = 0;
     for hole in &encoded.holes {
@@ -36,42 +34,45 @@ async fn copy_files(stream: &mut Stream, encoded: &Encoded, slices: &[Slice]) ->
         let slice = &slices[hole.index];
         let mut sent = 0;
         while sent < hole.size {
-            let begin = block.bytes.len();
-            let want = (BLOCK - begin).min(hole.size - sent);
-            block.bytes.resize(begin + want, 0);
-            let count = slice.copy(sent, &mut block.bytes[begin..])?;
+            let count = slice.copy(sent, block.room(hole.size - sent))?;
             if count == 0 {
                 return Err(truncated());
             }
-            block.bytes.truncate(begin + count);
             sent += count;
-            block.send_if_full(stream).await?;
+            block.advance(stream, count).await?;
         }
     }
     block.push(stream, &encoded.head[written..]).await?;
-    stream.send(&block.bytes).await
+    stream.send(&block.bytes[..block.filled]).await
 }
 
-/// What is sent next, never more than [`BLOCK`].
+/// What is encrypted and sent next.
 struct Block {
     bytes: Vec<u8>,
+    filled: usize,
 }
 
 impl Block {
-    async fn push(&mut self, stream: &mut Stream, mut bytes: &[u8]) -> io::Result<()> {
-        while !bytes.is_empty() {
-            let (now, later) = bytes.split_at(bytes.len().min(BLOCK - self.bytes.len()));
-            self.bytes.extend_from_slice(now);
-            bytes = later;
-            self.send_if_full(stream).await?;
+    /// Where the next bytes go, at most `size` of them.
+    fn room(&mut self, size: usize) -> &mut [u8] {
+        let end = self.bytes.len().min(self.filled + size);
+        &mut self.bytes[self.filled..end]
+    }
+
+    /// Notes that `count` bytes were put into the room, and sends the block if it is full.
+    async fn advance(&mut self, stream: &mut Stream, count: usize) -> io::Result<()> {
+        self.filled += count;
+        if self.filled == self.bytes.len() {
+            self.filled = 0;
+            stream.send(&self.bytes).await?;
         }
         Ok(())
     }
 
-    async fn send_if_full(&mut self, stream: &mut Stream) -> io::Result<()> {
-        if self.bytes.len() == BLOCK {
-            stream.send(&self.bytes).await?;
-            self.bytes.clear();
+    async fn push(&mut self, stream: &mut Stream, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let count = io::Read::read(&mut bytes, self.room(TLS_WRITE_MAX))?;
+            self.advance(stream, count).await?;
         }
         Ok(())
     }

@@ -1,17 +1,18 @@
 //! A client's handshake.
 
-use std::{future::poll_fn, io, pin::Pin, sync::LazyLock, task::Poll, time::Duration};
+use std::{io, sync::LazyLock, time::Duration};
 
 use security::tls;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    sync::Semaphore,
+    runtime::{Builder, Runtime},
+    task::JoinSet,
     time::{Instant, error::Elapsed, timeout, timeout_at},
 };
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
-use super::{Failure, Stream, ahead::Ahead};
+use super::{Failure, Stream, TLS_WRITE_MAX, ahead::Ahead};
 
 /// How long a client may take. After a restart thousands come at once, and the last of them wait for the others.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(30);
@@ -23,10 +24,15 @@ const HANDSHAKE: u8 = 22;
 const FAREWELL_MAX: Duration = Duration::from_secs(1);
 const UNREAD_MAX: usize = 64 << 10;
 
-/// Handshakes that compute at a time. The other half of the processors is left to those who are connected.
-static TURNS: LazyLock<Semaphore> = LazyLock::new(|| {
+/// The threads on which handshakes compute: half as many as there are processors. A signature takes a millisecond, in which
+/// a worker of the broker would look at no socket. `None` if they cannot be started.
+static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    Semaphore::new(processors.div_ceil(2))
+    Builder::new_multi_thread()
+        .worker_threads(processors.div_ceil(2))
+        .thread_name("tls-handshake")
+        .build()
+        .ok()
 });
 
 pub(super) async fn accept(socket: TcpStream, tls: &tls::Server) -> Result<Stream, Failure> {
@@ -38,9 +44,12 @@ pub(super) async fn accept(socket: TcpStream, tls: &tls::Server) -> Result<Strea
         let _ = timeout(FAREWELL_MAX, farewell(socket)).await;
         return Err(Failure::Handshake(tls::NO_TLS.to_owned()));
     }
-    let accepting = TlsAcceptor::from(tls.config()).accept(Ahead::new(socket));
-    let accepting = in_turn(accepting.into_fallible());
-    match timeout_at(deadline, accepting).await.map_err(too_late)? {
+    let accepting = TlsAcceptor::from(tls.config()).accept_with(Ahead::new(socket), |session| {
+        session.set_buffer_limit(Some(TLS_WRITE_MAX));
+    });
+    let accepting = aside(accepting.into_fallible());
+    let accepted = timeout_at(deadline, accepting).await.map_err(too_late)?;
+    match accepted.map_err(Failure::Io)? {
         Ok(stream) => Ok(Stream::Tls(Box::new(TlsStream::Server(stream)))),
         Err((err, socket)) => {
             let Some(reason) = tls::reason(&err) else {
@@ -78,21 +87,12 @@ async fn farewell(mut socket: TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// Does each step of the work when it is its turn. Whoever waits for a client holds no turn.
-async fn in_turn<F: Future + Unpin>(mut work: F) -> F::Output {
-    loop {
-        let turn = TURNS.acquire().await;
-        let step = poll_fn(|cx| Poll::Ready(Pin::new(&mut work).poll(cx))).await;
-        drop(turn);
-        if let Poll::Ready(done) = step {
-            return done;
-        }
-        // The work has said what is to wake this task.
-        let mut is_awake = false;
-        poll_fn(|_| match std::mem::replace(&mut is_awake, true) {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
-        })
-        .await;
-    }
+/// Does the work on [`THREADS`]. It ends when the caller stops waiting for it.
+async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> io::Result<T> {
+    let mut task = JoinSet::new();
+    match &*THREADS {
+        Some(threads) => task.spawn_on(work, threads.handle()),
+        None => task.spawn(work),
+    };
+    Ok(task.join_next().await.ok_or(io::ErrorKind::Interrupted)??)
 }

@@ -1,30 +1,27 @@
 //! A socket that is read in larger pieces than rustls asks for: 4 KiB at a time, while a record has up to 16.
 
 use std::{
-    cell::RefCell,
     io::{self, IoSlice},
-    pin::Pin,
+    pin::{Pin, pin},
     task::{Context, Poll, ready},
 };
 
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
     net::TcpStream,
 };
 
-const READ_SIZE: usize = 64 << 10;
-
-thread_local! {
-    /// Where each thread reads. Connections keep only what was not asked for yet.
-    static READ: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_SIZE]);
-}
+/// How much is read at a time, in bytes. It grows while reads fill their buffer, so small requests need only a small one.
+const READ_MIN: usize = 4 << 10;
+const READ_MAX: usize = 128 << 10;
 
 #[derive(Debug)]
 pub struct Ahead {
     socket: TcpStream,
-    /// What was read and not asked for yet, from `at` on.
+    /// What was read and not asked for yet, from `at` on. A silent connection has no buffer.
     kept: Vec<u8>,
     at: usize,
+    read_size: usize,
 }
 
 impl Ahead {
@@ -33,6 +30,7 @@ impl Ahead {
             socket,
             kept: Vec::new(),
             at: 0,
+            read_size: READ_MIN,
         }
     }
 
@@ -57,27 +55,20 @@ impl AsyncRead for Ahead {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if this.has_more() {
-            let kept = &this.kept[this.at..];
-            let size = kept.len().min(buf.remaining());
-            buf.put_slice(&kept[..size]);
-            this.at += size;
-            if !this.has_more() {
-                (this.kept, this.at) = (Vec::new(), 0);
-            }
-            return Poll::Ready(Ok(()));
+        if !this.has_more() {
+            let mut room = Vec::with_capacity(this.read_size);
+            let size = ready!(pin!(this.socket.read_buf(&mut room)).poll(cx))?;
+            this.read_size = (size * 4).next_power_of_two().clamp(READ_MIN, READ_MAX);
+            this.kept = room;
         }
-        READ.with_borrow_mut(|room| {
-            let mut read = ReadBuf::new(room);
-            ready!(Pin::new(&mut this.socket).poll_read(cx, &mut read))?;
-            let read = read.filled();
-            let (asked, ahead) = read.split_at(read.len().min(buf.remaining()));
-            buf.put_slice(asked);
-            if !ahead.is_empty() {
-                this.kept = ahead.to_vec();
-            }
-            Poll::Ready(Ok(()))
-        })
+        let kept = &this.kept[this.at..];
+        let size = kept.len().min(buf.remaining());
+        buf.put_slice(&kept[..size]);
+        this.at += size;
+        if !this.has_more() {
+            (this.kept, this.at) = (Vec::new(), 0);
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
