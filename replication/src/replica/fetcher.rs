@@ -467,7 +467,9 @@ impl Fetcher {
             };
             blocking(partition, load).await?;
         }
-        let position = match answer.is_slow() {
+        // A backlog is written as fast as the disk takes it, so the kernel lets these writes wait.
+        let is_slow = answer.is_slow() || (has_records && self.lane == Lane::Backlog);
+        let position = match is_slow {
             true => blocking(partition, move |it| answer.apply(it, &asked, now)).await?,
             false => answer.apply(partition, &asked, now)?,
         };
