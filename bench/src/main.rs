@@ -21,6 +21,7 @@ mod bench;
 mod broker;
 mod client;
 mod cluster;
+mod crowd;
 mod kafka;
 mod machine;
 mod probe;
@@ -68,6 +69,9 @@ struct Options {
     /// Be the reader of the tail's row
     #[arg(long = reader::OPTION, hide = true, num_args = 3)]
     reader: Vec<String>,
+    /// Be the clients of the logins' row
+    #[arg(long = crowd::OPTION, hide = true, num_args = 2)]
+    crowd: Vec<u16>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,10 +105,10 @@ enum Size {
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    let outcome = if options.reader.is_empty() {
-        run(&options)
-    } else {
-        reader::run(&options.reader)
+    let outcome = match (&options.reader[..], &options.crowd[..]) {
+        ([], &[port, clients]) => crowd::run(port, clients),
+        ([], _) => run(&options),
+        (arguments, _) => reader::run(arguments),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -31,7 +31,7 @@ pub(crate) enum Listener {
 }
 
 impl Listener {
-    fn port(self, plain: u16) -> u16 {
+    pub(crate) fn port(self, plain: u16) -> u16 {
         plain + self as u16
     }
 
@@ -46,7 +46,8 @@ pub(crate) fn store(name: &str) -> PathBuf {
     stores.join(name)
 }
 
-/// Starts a broker in `dir` that has these listeners beside its own.
+/// Starts a broker in `dir` that has these listeners beside its own. With Apache Kafka's backlog of 50, a crowd of clients would
+/// measure how long TCP waits before it tries again.
 pub(crate) fn start(bench: &Bench, side: Side, dir: &Path) -> Result<Broker> {
     let plain = side.port();
     let properties = format!(
@@ -54,6 +55,7 @@ pub(crate) fn start(bench: &Bench, side: Side, dir: &Path) -> Result<Broker> {
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL
 ssl.keystore.type=PEM
 ssl.keystore.location={}
+socket.listen.backlog.size=1024
 sasl.enabled.mechanisms=SCRAM-SHA-256
 listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
 ",
@@ -82,8 +84,8 @@ impl Tls {
     }
 
     /// The handshake comes with the first request.
-    pub(crate) fn connect(&self, broker: &Broker, listener: Listener) -> Result<Encrypted> {
-        let socket = probe::open(listener.port(broker.port()))?;
+    pub(crate) fn connect(&self, port: u16) -> Result<Encrypted> {
+        let socket = probe::open(port)?;
         socket.set_nodelay(true)?;
         let client = ClientConnection::new(Arc::clone(&self.0), Ipv4Addr::LOCALHOST.into())?;
         Ok(StreamOwned::new(client, socket))

@@ -44,7 +44,7 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
                 Ok(probe::connect(broker.port())?)
             })?,
             encrypted_kib: per_connection(bench, side, |broker| {
-                let mut connection = tls.connect(broker, Listener::Ssl)?;
+                let mut connection = tls.connect(Listener::Ssl.port(broker.port()))?;
                 probe::ask(&mut connection)?;
                 Ok(connection)
             })?,

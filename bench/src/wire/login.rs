@@ -11,10 +11,8 @@ use futures_executor::block_on;
 
 use super::{Body, Wire};
 use crate::{
-    Result,
-    broker::Broker,
-    probe,
-    secured::{Encrypted, Listener, Tls},
+    Result, probe,
+    secured::{Encrypted, Tls},
 };
 
 const SASL_HANDSHAKE: (i16, i16) = (17, 1);
@@ -22,8 +20,8 @@ const SASL_AUTHENTICATE: (i16, i16) = (36, 1);
 
 /// Whom clients log in as.
 pub(crate) struct Account {
-    pub(crate) user: &'static str,
-    pub(crate) password: &'static str,
+    user: &'static str,
+    password: &'static str,
     client_key: OnceLock<Vec<u8>>,
 }
 
@@ -75,8 +73,8 @@ fn sign(key: &[u8], text: &str) -> hmac::Tag {
 
 impl Wire<Encrypted> {
     /// Connects, logs in, and waits for the answer to a first request.
-    pub(crate) fn log_in(broker: &Broker, tls: &Tls, account: &Account) -> Result<Self> {
-        let mut wire = Wire(tls.connect(broker, Listener::SaslSsl)?);
+    pub(crate) fn log_in(port: u16, tls: &Tls, account: &Account) -> Result<Self> {
+        let mut wire = Wire(tls.connect(port)?);
         let mut mechanism = Body::default();
         mechanism.text("SCRAM-SHA-256")?;
         block_on(wire.ask_for(SASL_HANDSHAKE, &mechanism))?.succeeds("SaslHandshake")?;
