@@ -54,6 +54,27 @@ fn records_are_the_same_with_and_without_encryption() {
     assert!(records.is_some_and(|records| 3 * large.len() < records.len()));
 }
 
+/// The broker lets the bytes of a large request gather. It must not wait for more than will come.
+#[test]
+fn requests_of_every_size_are_read_to_their_end() {
+    for buffer in ["-1", "32768"] {
+        let broker = serve(&[("socket.receive.buffer.bytes", buffer)]);
+        broker.client().create_topic("t", 1);
+        let mut peer = connect(&broker, "SSL", &[]).expect("a connection");
+        for size in (60_000..1_000_000)
+            .step_by(37_001)
+            .flat_map(|large| [large, 1])
+        {
+            let request = common::produce_request("t", 0, batch(&[&"x".repeat(size)]));
+            let produced = broker.runtime.block_on(peer.call(9, &request, PATIENCE));
+            assert_eq!(
+                produced.expect("an answer").responses[0].partition_responses[0].error_code,
+                0
+            );
+        }
+    }
+}
+
 #[test]
 fn a_client_without_a_certificate_is_refused_where_one_is_required_and_hears_why() {
     let broker = serve(&[]);

@@ -160,6 +160,16 @@ impl Stream {
         }
     }
 
+    /// Says that the other side will send at least `missing` more bytes without being asked. It must be said anew after each read.
+    ///
+    /// Clients write TLS in records of 16 KiB or less. Waking up for each costs more than decrypting it.
+    pub fn anticipate(&mut self, missing: usize) -> io::Result<()> {
+        match self {
+            Self::Plain(_) => Ok(()),
+            Self::Tls(stream) => stream.get_mut().0.anticipate(missing),
+        }
+    }
+
     /// Writes everything, and keeps nothing back.
     pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {

@@ -313,6 +313,7 @@ impl Connection {
                 active_at = Instant::now();
                 continue;
             }
+            self.stream.anticipate(frame::wanted(&self.inbox))?;
             tokio::select! {
                 biased;
                 (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,

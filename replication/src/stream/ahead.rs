@@ -2,10 +2,12 @@
 
 use std::{
     io::{self, IoSlice},
+    os::fd::AsRawFd,
     pin::{Pin, pin},
     task::{Context, Poll, ready},
 };
 
+use nix::{errno::Errno, libc};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -15,6 +17,12 @@ use tokio::{
 const READ_MIN: usize = 4 << 10;
 const READ_MAX: usize = 128 << 10;
 
+/// How many bytes of a large request gather in the socket before it wakes the reader.
+const GATHERED: u32 = 96 << 10;
+
+/// More than rustls holds of a record that is not whole yet.
+const UNFINISHED_MAX: u32 = 32 << 10;
+
 #[derive(Debug)]
 pub struct Ahead {
     socket: TcpStream,
@@ -22,6 +30,7 @@ pub struct Ahead {
     kept: Vec<u8>,
     at: usize,
     read_size: usize,
+    gathers: bool,
 }
 
 impl Ahead {
@@ -31,6 +40,7 @@ impl Ahead {
             kept: Vec::new(),
             at: 0,
             read_size: READ_MIN,
+            gathers: false,
         }
     }
 
@@ -40,6 +50,21 @@ impl Ahead {
 
     pub(super) fn into_socket(self) -> TcpStream {
         self.socket
+    }
+
+    /// See [`super::Stream::anticipate`].
+    pub(super) fn anticipate(&mut self, missing: usize) -> io::Result<()> {
+        let gathers = (GATHERED + UNFINISHED_MAX) as usize <= missing;
+        if gathers == std::mem::replace(&mut self.gathers, gathers) {
+            return Ok(());
+        }
+        let least: u32 = if gathers { GATHERED } else { 1 };
+        let (socket, value) = (self.socket.as_raw_fd(), (&raw const least).cast());
+        // SAFETY: the socket is open, and the kernel reads the four bytes of `least` during the call.
+        let done =
+            unsafe { libc::setsockopt(socket, libc::SOL_SOCKET, libc::SO_RCVLOWAT, value, 4) };
+        Errno::result(done)?;
+        Ok(())
     }
 
     /// Is there something that the socket does not have any more?
