@@ -12,7 +12,7 @@ use std::{
 use common::{
     Client, TestBroker, batch, fetch_request, produce_request,
     requests::{self, Random, Schema},
-    topic_name,
+    resident_bytes, topic_name,
 };
 use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, ApiVersionsRequest, ApiVersionsResponse,
@@ -621,15 +621,4 @@ fn a_lower_limit_on_connections_holds_for_those_who_come_next() {
     let _: ApiVersionsResponse = second.call(0, &ApiVersionsRequest::default());
     assert_eq!(limit_to("3"), 0);
     assert_serves(&broker);
-}
-
-/// Memory of this process (the brokers run in it) as the kernel counts it.
-fn resident_bytes() -> u64 {
-    let statm = std::fs::read_to_string("/proc/self/statm").expect("Linux tells");
-    let pages: u64 = statm
-        .split(' ')
-        .nth(1)
-        .and_then(|n| n.parse().ok())
-        .expect("a number");
-    pages * 4096
 }

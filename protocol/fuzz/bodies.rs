@@ -1,14 +1,14 @@
 //! What must hold for any bytes whatever. Run by cargo-fuzz (`targets/`) and, bounded, by
 //! `tests/fuzz.rs`.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::RequestKind;
 use sordini_protocol::{
     ApiKey,
     batch::{Batch, HEADER_SIZE, Header},
     compression::Compression,
     fetch::FetchResponse,
-    frame,
+    frame::Inbox,
     records::{
         control::ControlRecord, group::GroupRecord, metadata::MetadataRecord,
         transaction::TransactionRecord,
@@ -18,25 +18,24 @@ use sordini_protocol::{
     versions,
 };
 
-/// Frames are the same however the stream is cut, none is larger than allowed, and what is still
-/// wanted is never nothing.
+/// Frames are the same however the stream is cut, and none is larger than allowed.
 pub(crate) fn frame(data: &[u8]) {
     let Some((&piece, stream)) = data.split_first() else {
         return;
     };
     let max = 1000;
-    let whole = frames(&mut [stream].into_iter(), max);
+    let whole = frames(&mut stream.chunks(16 << 10), max);
     let cut = frames(&mut stream.chunks(usize::from(piece) + 1), max);
     assert_eq!(whole, cut);
 }
 
 fn frames(pieces: &mut dyn Iterator<Item = &[u8]>, max: usize) -> (Vec<Bytes>, bool) {
-    let mut buffer = BytesMut::new();
+    let mut inbox = Inbox::default();
     let mut frames = Vec::new();
     for piece in pieces {
-        buffer.extend_from_slice(piece);
+        inbox.room().put_slice(piece);
         loop {
-            match frame::next(&mut buffer, max) {
+            match inbox.next(max) {
                 Ok(Some(frame)) => {
                     assert!(frame.len() <= max);
                     frames.push(frame);
@@ -48,7 +47,6 @@ fn frames(pieces: &mut dyn Iterator<Item = &[u8]>, max: usize) -> (Vec<Bytes>, b
                 }
             }
         }
-        assert!(frame::wanted(&buffer) > 0);
     }
     (frames, true)
 }

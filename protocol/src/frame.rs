@@ -2,9 +2,21 @@
 
 use std::fmt;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 const PREFIX_SIZE: usize = 4;
+
+/// Room for a frame that is written, in bytes. Most of them never grow beyond it.
+pub const USUAL_SIZE: usize = 256;
+
+/// How many bytes are read beyond the frame that is under way. They may have to be moved, and fewer would cost small frames a
+/// system call each.
+const AHEAD_MIN: usize = 16 << 10;
+const AHEAD_MAX: usize = 64 << 10;
+
+/// A frame that is larger than any before gets room for so many times what has arrived of it, and for so many bytes at most.
+const GROWTH: usize = 3;
+const GROWTH_MAX: usize = 1 << 20;
 
 /// A frame announces more bytes than are allowed (`socket.request.max.bytes`). There is no way to
 /// skip it, so the connection is closed.
@@ -45,69 +57,125 @@ impl TooLarge {
 
 impl std::error::Error for TooLarge {}
 
-/// The next whole frame without its prefix, or `None` until more bytes have come.
+/// What has been read from a connection, and not been taken as a frame yet.
 ///
-/// Nothing is reserved for a frame that has only been announced: four bytes from a stranger must
-/// not cost us `max` bytes of memory.
-pub fn next(buffer: &mut BytesMut, max: usize) -> Result<Option<Bytes>, TooLarge> {
-    let Some(size) = announced(buffer) else {
-        return Ok(None);
-    };
-    if size > max {
-        return Err(TooLarge { size, max });
-    }
-    if buffer.len() - PREFIX_SIZE < size {
-        return Ok(None);
-    }
-    buffer.advance(PREFIX_SIZE);
-    Ok(Some(buffer.split_to(size).freeze()))
+/// Frames share its memory. It is used again if nothing refers to them at the next read, so whatever outlives a request
+/// must be copied out of it.
+#[derive(Debug, Default)]
+pub struct Inbox {
+    bytes: BytesMut,
+    /// The size of the largest frame that has arrived whole.
+    largest: usize,
 }
 
-/// How many bytes are missing until [`next`] has a frame; 0 if it has one. At least what is missing
-/// of the prefix while that is incomplete.
-///
-/// For sizing the next read, not for reserving: the length is a claim.
-pub fn wanted(buffer: &BytesMut) -> usize {
-    match announced(buffer) {
-        None => PREFIX_SIZE - buffer.len(),
-        Some(size) => size.saturating_sub(buffer.len() - PREFIX_SIZE),
+impl Inbox {
+    /// The next whole frame without its prefix, or `None` until more bytes have come.
+    pub fn next(&mut self, max: usize) -> Result<Option<Bytes>, TooLarge> {
+        let Some(size) = self.announced() else {
+            return Ok(None);
+        };
+        if size > max {
+            return Err(TooLarge { size, max });
+        }
+        if 0 < self.missing() {
+            return Ok(None);
+        }
+        self.largest = self.largest.max(size);
+        self.bytes.advance(PREFIX_SIZE);
+        Ok(Some(self.bytes.split_to(size).freeze()))
     }
-}
 
-fn announced(buffer: &BytesMut) -> Option<usize> {
-    let prefix = buffer.first_chunk::<PREFIX_SIZE>()?;
-    Some(u32::from_be_bytes(*prefix) as usize)
+    /// Where the next read goes. It is never full.
+    ///
+    /// A prefix is only a claim: four bytes from a stranger must not cost megabytes. It is believed as far as the peer has sent
+    /// such a frame before. That frame then arrives in its place, and is not copied while it grows.
+    pub fn room(&mut self) -> impl BufMut {
+        let growth = (self.bytes.len() * GROWTH).min(GROWTH_MAX);
+        let believed = self.missing().min(self.largest.max(growth));
+        let size = believed + (2 * self.largest).clamp(AHEAD_MIN, AHEAD_MAX);
+        self.bytes.reserve(size);
+        (&mut self.bytes).limit(size)
+    }
+
+    /// How many bytes the next frame lacks, by its prefix. 0 until that has arrived.
+    pub fn missing(&self) -> usize {
+        let lacks = |size: usize| size.saturating_sub(self.bytes.len() - PREFIX_SIZE);
+        self.announced().map_or(0, lacks)
+    }
+
+    /// What has arrived, from the prefix of the next frame on.
+    pub fn arrived(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
+    fn announced(&self) -> Option<usize> {
+        let prefix = self.bytes.first_chunk::<PREFIX_SIZE>()?;
+        Some(u32::from_be_bytes(*prefix) as usize)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn inbox_with(bytes: &[u8]) -> Inbox {
+        let mut inbox = Inbox::default();
+        inbox.room().put_slice(bytes);
+        inbox
+    }
+
     #[test]
     fn frames_are_the_same_wherever_the_stream_is_cut() {
         let stream = b"\0\0\0\x03abc\0\0\0\0\0\0\0\x01x";
         for cut in 0..=stream.len() {
-            let mut buffer = BytesMut::new();
+            let mut inbox = Inbox::default();
             let mut frames = Vec::new();
             for piece in [&stream[..cut], &stream[cut..]] {
-                buffer.extend_from_slice(piece);
-                while let Some(frame) = next(&mut buffer, 3).unwrap() {
+                inbox.room().put_slice(piece);
+                while let Some(frame) = inbox.next(3).unwrap() {
                     frames.push(frame);
                 }
             }
             assert_eq!(frames, ["abc", "", "x"], "cut at {cut}");
-            assert_eq!(wanted(&buffer), 4);
+            assert!(inbox.is_empty());
         }
     }
 
     #[test]
     fn what_is_missing_is_known_from_the_prefix_on() {
-        let mut buffer = BytesMut::from(&b"\0\0"[..]);
-        assert_eq!(wanted(&buffer), 2);
-        buffer.extend_from_slice(b"\0\x05ab");
-        assert_eq!(wanted(&buffer), 3);
-        buffer.extend_from_slice(b"cde and more");
-        assert_eq!(wanted(&buffer), 0);
+        let mut inbox = inbox_with(b"\0\0");
+        assert_eq!(inbox.missing(), 0);
+        inbox.room().put_slice(b"\0\x05ab");
+        assert_eq!(inbox.missing(), 3);
+        inbox.room().put_slice(b"cde and more");
+        assert_eq!(inbox.missing(), 0);
+    }
+
+    #[test]
+    fn a_prefix_alone_gets_little_room() {
+        let mut inbox = inbox_with(&(100u32 << 20).to_be_bytes());
+        assert!(inbox.room().has_remaining_mut());
+        assert!(inbox.bytes.capacity() <= AHEAD_MAX);
+    }
+
+    #[test]
+    fn large_frames_after_the_first_are_not_moved_while_they_arrive() {
+        let frame = [&1_000_000u32.to_be_bytes()[..], &vec![7; 1_000_000]].concat();
+        let mut inbox = Inbox::default();
+        // They keep the inbox from using its memory again.
+        let mut frames = Vec::new();
+        for piece in frame.repeat(4).chunks(10_000) {
+            let before = (inbox.arrived().as_ptr(), inbox.arrived().len());
+            inbox.room().put_slice(piece);
+            let is_moved = inbox.arrived().as_ptr() != before.0;
+            assert!(!is_moved || frames.is_empty() || before.1 <= AHEAD_MAX);
+            frames.extend(inbox.next(1 << 20).unwrap());
+        }
+        assert_eq!(frames.len(), 4);
     }
 
     #[test]
@@ -118,10 +186,10 @@ mod tests {
             (*b"GET ", "HTTP"),
             (*b"POST", "HTTP"),
         ] {
-            let refused = next(&mut BytesMut::from(&prefix[..]), 100 << 20).unwrap_err();
+            let refused = inbox_with(&prefix).next(100 << 20).unwrap_err();
             assert!(refused.to_string().contains(word), "{refused}");
         }
-        let refused = next(&mut BytesMut::from(&[0xff; 4][..]), 3).unwrap_err();
+        let refused = inbox_with(&[0xff; 4]).next(3).unwrap_err();
         assert_eq!(
             refused.to_string(),
             "the client announced a request of 4294967295 bytes, and 3 are allowed"
@@ -129,15 +197,13 @@ mod tests {
     }
 
     #[test]
-    fn too_long_and_negative_lengths_are_refused_before_anything_is_reserved() {
+    fn too_long_and_negative_lengths_are_refused() {
         for (prefix, size) in [
             ([0, 0, 0, 4], 4),
             ([0xff; 4], u32::MAX as usize),
             (*b"GET ", 0x4745_5420),
         ] {
-            let mut buffer = BytesMut::from(&prefix[..]);
-            assert_eq!(next(&mut buffer, 3), Err(TooLarge { size, max: 3 }));
-            assert!(buffer.capacity() <= 64);
+            assert_eq!(inbox_with(&prefix).next(3), Err(TooLarge { size, max: 3 }));
         }
     }
 }

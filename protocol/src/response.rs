@@ -11,6 +11,7 @@ use kafka_protocol::messages::ResponseKind;
 use crate::{
     ApiKey,
     fetch::FetchResponse,
+    frame,
     messages::{DeleteGroupsResponse, DescribeLogDirsResponse, TxnOffsetCommitResponse},
     request::Header,
     schema::{EncodeError, Field, Form, Hole, Output},
@@ -43,7 +44,7 @@ pub fn encode(header: &Header, body: &ResponseKind) -> Result<Bytes, EncodeError
         return finish(out).map(|encoded| encoded.head);
     }
     // What the codec writes into.
-    let mut bytes = BytesMut::new();
+    let mut bytes = BytesMut::with_capacity(frame::USUAL_SIZE);
     put_header(&mut bytes, header);
     body.encode(&mut bytes, body_version(header))
         .map_err(|err| {
@@ -98,6 +99,7 @@ const PREFIX_SIZE: usize = 4;
 
 fn start(header: &Header) -> Output {
     let mut out = Output::default();
+    out.bytes.reserve(frame::USUAL_SIZE);
     put_header(&mut out.bytes, header);
     out
 }

@@ -19,7 +19,7 @@ use kafka_protocol::{
 use protocol::{
     ApiKey,
     error::ErrorCode,
-    frame::{self, TooLarge},
+    frame::{Inbox, TooLarge, USUAL_SIZE},
     versions,
 };
 use tokio::io::AsyncReadExt;
@@ -28,9 +28,6 @@ use crate::stream::{Caller, Failure, Stream};
 
 /// The largest response that is read. What a peer may claim is bounded; what it sends is kept as it arrives.
 const RESPONSE_MAX: usize = 256 << 20;
-
-/// The room that is made before each read.
-const READ_SIZE: usize = 16 << 10;
 
 /// The version in which a peer is first asked for its versions. From 4 on it says all of its features; up to 3 it leaves out
 /// those that may be at level 0.
@@ -44,7 +41,7 @@ pub struct Peer {
     stream: Stream,
     /// When the login has ended so far that another connection should be used.
     ends_at: Option<Instant>,
-    inbox: BytesMut,
+    inbox: Inbox,
     correlation_id: i32,
     versions: ApiVersionsResponse,
 }
@@ -101,7 +98,7 @@ impl Peer {
             client_id: caller.client_id.to_string().into(),
             stream,
             ends_at,
-            inbox: BytesMut::new(),
+            inbox: Inbox::default(),
             correlation_id: 0,
             versions: ApiVersionsResponse::default(),
         };
@@ -250,7 +247,7 @@ impl Peer {
             .with_correlation_id(self.correlation_id)
             .with_client_id(Some(self.client_id.clone()));
         let unsendable = |reason: String| Error::Unsendable { request, reason };
-        let mut frame = BytesMut::new();
+        let mut frame = BytesMut::with_capacity(USUAL_SIZE);
         frame.put_u32(0);
         let encoded = header.encode(&mut frame, header_version);
         encoded
@@ -299,13 +296,15 @@ impl Peer {
 
     async fn frame(&mut self, request: ApiKey) -> Result<Bytes, Error> {
         loop {
-            let next = frame::next(&mut self.inbox, RESPONSE_MAX)
+            let next = self
+                .inbox
+                .next(RESPONSE_MAX)
                 .map_err(|err: TooLarge| self.not_kafka(err.to_string()))?;
             if let Some(frame) = next {
                 return Ok(frame);
             }
-            self.inbox.reserve(READ_SIZE);
-            match self.stream.read_buf(&mut self.inbox).await {
+            let read = self.stream.read_buf(&mut self.inbox.room()).await;
+            match read {
                 Ok(0) => {
                     return Err(Error::Closed {
                         address: self.address.clone(),

@@ -381,7 +381,7 @@ impl Request {
                 None => Outcome::Silence,
             });
         }
-        let waiting = Waiting {
+        let mut waiting = Waiting {
             topics,
             acks,
             deadline: self.deadline,
@@ -390,6 +390,10 @@ impl Request {
         };
         if waiting.writes().all(|write| write.is_committed(acks)) {
             return Produced::Done(Outcome::Answer(waiting.response(broker)));
+        }
+        // Names are parts of the request's frame, and would keep its records in memory.
+        for topic in &mut waiting.topics {
+            topic.name = TopicName(topic.name.to_string().into());
         }
         Produced::Waiting(waiting)
     }

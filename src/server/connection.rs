@@ -22,10 +22,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::BytesMut;
 use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
 use protocol::{
-    ApiKey, frame,
+    ApiKey,
+    frame::Inbox,
     request::{self, Body, Header, Request},
     response,
 };
@@ -57,15 +57,6 @@ use crate::{
 /// Requests of one connection that may wait for replicas at the same time. Clients keep five in
 /// flight by default; the rest of this number is for those that were configured otherwise.
 const WAITING_MAX: usize = 64;
-
-/// The first read of a frame; a frame that turns out larger makes the buffer grow as it arrives.
-const READ_MIN: usize = 16 << 10;
-
-/// The largest single read. Larger ones save no system calls that matter and cost memory.
-const READ_MAX: usize = 1 << 20;
-
-/// How much more room is made than has come already.
-const GROWTH: usize = 3;
 
 /// How long an empty buffer outlives the request it was made for.
 const BUFFER_KEPT: Duration = Duration::from_secs(2);
@@ -107,7 +98,7 @@ pub(super) struct Connection {
     /// As its last request said.
     client_id: Option<StrBytes>,
     software: Software,
-    inbox: BytesMut,
+    inbox: Inbox,
     outbox: Outbox,
     idle_max: Duration,
     frame_max: usize,
@@ -140,7 +131,7 @@ impl Connection {
             session: None,
             client_id: None,
             software: Software::default(),
-            inbox: BytesMut::new(),
+            inbox: Inbox::default(),
             outbox: Outbox::default(),
             heartbeats_of: None,
             has_share_sessions: false,
@@ -154,7 +145,7 @@ impl Connection {
     }
 
     /// The connection itself, and what has been read from it.
-    pub(super) fn into_parts(self) -> (Stream, BytesMut) {
+    pub(super) fn into_parts(self) -> (Stream, Inbox) {
         (self.stream, self.inbox)
     }
 
@@ -313,7 +304,7 @@ impl Connection {
                 active_at = Instant::now();
                 continue;
             }
-            self.stream.anticipate(frame::wanted(&self.inbox))?;
+            self.stream.anticipate(self.inbox.missing())?;
             tokio::select! {
                 biased;
                 (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,
@@ -337,7 +328,7 @@ impl Connection {
                         return Err(Fault::Idle);
                     }
                     if BUFFER_KEPT <= silent && self.inbox.is_empty() {
-                        self.inbox = BytesMut::new();
+                        self.inbox = Inbox::default();
                     }
                     idle.as_mut().reset(next_ring(active_at, silent, self.idle_max).into());
                     continue;
@@ -353,15 +344,10 @@ impl Connection {
 
     /// Reads what has arrived, up to the buffer's room. `false` when the client has closed.
     async fn read(&mut self) -> Result<bool, Fault> {
-        let missing = frame::wanted(&self.inbox);
-        // A length prefix is a claim, not a reservation: the buffer grows with what has come.
-        let room = missing
-            .min(self.inbox.len() * GROWTH)
-            .clamp(READ_MIN, READ_MAX);
-        self.inbox.reserve(room);
+        let mut room = self.inbox.room();
         // Once: who waits here answers nobody. And not by `try_read_buf`, which does not know by a short read that nothing is
         // left, as this does: each request would cost a call more that only says so.
-        let mut read = pin!(self.stream.read_buf(&mut self.inbox));
+        let mut read = pin!(self.stream.read_buf(&mut room));
         match poll_fn(|cx| Poll::Ready(read.as_mut().poll(cx))).await {
             Poll::Ready(Ok(size)) => Ok(size > 0),
             Poll::Ready(Err(err)) => Err(err.into()),
@@ -372,7 +358,9 @@ impl Connection {
     /// Serves every whole request in the buffer.
     async fn serve_buffered(&mut self) -> Result<(), Fault> {
         while self.outbox.len() < WAITING_MAX && self.muted_until.is_none() {
-            let next = frame::next(&mut self.inbox, self.frame_max)
+            let next = self
+                .inbox
+                .next(self.frame_max)
                 .map_err(|err| Fault::Protocol(err.to_string()))?;
             let Some(frame) = next else { break };
             self.serve_frame(frame).await?;
@@ -399,17 +387,25 @@ impl Connection {
         }
     }
 
+    /// Gives the header the connection's own copy of the client id. A part of the frame would keep all of it in memory.
+    fn note_client_id(&mut self, header: &mut Header) {
+        if self.client_id != header.client_id {
+            self.client_id = header.client_id.as_deref().map(|id| id.to_owned().into());
+        }
+        header.client_id.clone_from(&self.client_id);
+    }
+
     async fn serve_frame(&mut self, frame: bytes::Bytes) -> Result<(), Fault> {
         let size = frame.len();
         // Controllers of other processes may get it, as it came.
         let may_be_passed_on = self.role == Role::Broker && !self.broker.link().is_alone();
         let passed_on = may_be_passed_on.then(|| frame.clone());
-        let request = request::decode(frame).map_err(|err| Fault::Protocol(err.to_string()))?;
+        let mut request = request::decode(frame).map_err(|err| Fault::Protocol(err.to_string()))?;
         if let Some(met) = self.meet(&request) {
             return self.log_in_again(&request.header, met).await;
         }
         let api_key = request.header.api_key;
-        self.client_id.clone_from(&request.header.client_id);
+        self.note_client_id(&mut request.header);
         if let Body::ApiVersions(said) = &request.body {
             self.software = Software::of(said);
         }

@@ -13,8 +13,7 @@ use std::{
     time::Duration,
 };
 
-use bytes::BytesMut;
-use protocol::frame;
+use protocol::frame::Inbox;
 use replication::{
     controller::voters::{KEYS, Voters},
     stream::Stream,
@@ -46,31 +45,28 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The largest request of another controller: a decision of 8 MiB can join an entry of almost 4 MiB.
 const FRAME_MAX: usize = 16 << 20;
 
-const READ_SIZE: usize = 16 << 10;
-
 /// How many connections there can be before this node is a broker.
 const EARLY_MAX: usize = 1000;
 
 /// Is it another controller that has connected? Its first request says so, which is left in `inbox`.
-pub(super) async fn is_voter(stream: &mut Stream, inbox: &mut BytesMut) -> bool {
+pub(super) async fn is_voter(stream: &mut Stream, inbox: &mut Inbox) -> bool {
     let reading = async {
-        while inbox.len() < HEAD_SIZE {
-            inbox.reserve(READ_SIZE);
-            if stream.read_buf(inbox).await? == 0 {
+        while inbox.arrived().len() < HEAD_SIZE {
+            if stream.read_buf(&mut inbox.room()).await? == 0 {
                 break;
             }
         }
         io::Result::Ok(())
     };
     let _ = tokio::time::timeout(SILENCE_MAX, reading).await;
-    match inbox[..] {
+    match *inbox.arrived() {
         [_, _, _, _, high, low, ..] => KEYS.contains(&i16::from_be_bytes([high, low])),
         _ => false,
     }
 }
 
 /// Answers another controller until it has gone, or this one has left the quorum.
-pub(super) async fn serve(mut stream: Stream, inbox: BytesMut, voters: &Voters) {
+pub(super) async fn serve(mut stream: Stream, inbox: Inbox, voters: &Voters) {
     let answered = tokio::select! {
         answered = answer(&mut stream, inbox, voters) => answered,
         () = voters.left() => return,
@@ -84,21 +80,21 @@ pub(super) async fn serve(mut stream: Stream, inbox: BytesMut, voters: &Voters) 
     }
 }
 
-async fn answer(stream: &mut Stream, mut inbox: BytesMut, voters: &Voters) -> io::Result<()> {
+async fn answer(stream: &mut Stream, mut inbox: Inbox, voters: &Voters) -> io::Result<()> {
     let invalid = |err: String| io::Error::new(io::ErrorKind::InvalidData, err);
     loop {
-        while let Some(request) =
-            frame::next(&mut inbox, FRAME_MAX).map_err(|err| invalid(err.to_string()))?
+        while let Some(request) = inbox
+            .next(FRAME_MAX)
+            .map_err(|err| invalid(err.to_string()))?
         {
             let answer = voters.answer(request).await;
             let answer = answer.map_err(|err| invalid(err.to_string()))?;
             stream.send(&answer).await?;
         }
         if !inbox.is_empty() {
-            voters.receive_part(&inbox);
+            voters.receive_part(inbox.arrived());
         }
-        inbox.reserve(READ_SIZE);
-        if stream.read_buf(&mut inbox).await? == 0 {
+        if stream.read_buf(&mut inbox.room()).await? == 0 {
             return Ok(());
         }
     }
@@ -221,7 +217,7 @@ async fn accept(
             let Ok(mut guest) = entered else {
                 return;
             };
-            let mut inbox = BytesMut::new();
+            let mut inbox = Inbox::default();
             if door.lets_in(&mut guest).await && is_voter(&mut guest.stream, &mut inbox).await {
                 serve(guest.stream, inbox, &voters).await;
             }

@@ -553,3 +553,14 @@ pub(crate) fn read_committed(partition: &PartitionData) -> (Vec<(i64, String)>, 
     }
     (shown, next_offset)
 }
+
+/// Memory of this process (the brokers run in it) as the kernel counts it.
+pub(crate) fn resident_bytes() -> u64 {
+    let statm = std::fs::read_to_string("/proc/self/statm").expect("Linux tells");
+    let pages: u64 = statm
+        .split(' ')
+        .nth(1)
+        .and_then(|n| n.parse().ok())
+        .expect("a number");
+    pages * 4096
+}

@@ -5,7 +5,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use protocol::frame;
+use protocol::frame::Inbox;
 use tokio::io::AsyncReadExt;
 
 use crate::stream::{Caller, Stream};
@@ -43,13 +43,13 @@ impl Wire {
         // In one piece, which wakes the other side once.
         frame.put_slice(body);
         self.stream.send(&frame).await?;
-        let mut inbox = BytesMut::new();
+        let mut inbox = Inbox::default();
         let mut answer = loop {
-            let next = frame::next(&mut inbox, ANSWER_MAX).map_err(|err| invalid(&err))?;
+            let next = inbox.next(ANSWER_MAX).map_err(|err| invalid(&err))?;
             if let Some(frame) = next {
                 break frame;
             }
-            if self.stream.read_buf(&mut inbox).await? == 0 {
+            if self.stream.read_buf(&mut inbox.room()).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         };

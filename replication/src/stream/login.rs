@@ -10,7 +10,7 @@ use kafka_protocol::{
     messages::{RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest},
     protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
 };
-use protocol::{error::ErrorCode, frame};
+use protocol::{error::ErrorCode, frame::Inbox};
 use security::sasl::client::{Login, Step};
 use tokio::io::AsyncReadExt;
 
@@ -24,8 +24,6 @@ const AUTHENTICATE: i16 = 1;
 
 /// The largest answer to a login.
 const ANSWER_MAX: usize = 1 << 20;
-
-const READ_SIZE: usize = 4 << 10;
 
 /// Of a login that ends, this share is used. Then the next request goes by a new connection.
 const USED: f64 = 0.85;
@@ -125,14 +123,13 @@ impl Conversation<'_> {
         frame[..4].copy_from_slice(&size.to_be_bytes());
         self.stream.send(&frame).await.map_err(Failure::Io)?;
 
-        let mut inbox = BytesMut::new();
+        let mut inbox = Inbox::default();
         let mut answer = loop {
-            let next = frame::next(&mut inbox, ANSWER_MAX).map_err(|err| malformed(&err))?;
+            let next = inbox.next(ANSWER_MAX).map_err(|err| malformed(&err))?;
             if let Some(answer) = next {
                 break answer;
             }
-            inbox.reserve(READ_SIZE);
-            let read = self.stream.read_buf(&mut inbox).await;
+            let read = self.stream.read_buf(&mut inbox.room()).await;
             if read.map_err(Failure::Io)? == 0 {
                 let why = "the other side closed the connection instead of answering";
                 return Err(Failure::Login(why.to_owned()));

@@ -18,7 +18,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use protocol::frame;
+use protocol::frame::Inbox;
 use sordini_replication::{
     cluster::{ClusterImage, Endpoint, Resource, ResourceKind},
     controller::{
@@ -446,7 +446,9 @@ impl Cluster {
         request.extend(body);
         let mut socket = TcpStream::connect(self.addresses[&id]).await.unwrap();
         socket.write_all(&request).await.unwrap();
-        let answer = next_frame(&mut socket, &mut BytesMut::new()).await.unwrap();
+        let answer = next_frame(&mut socket, &mut Inbox::default())
+            .await
+            .unwrap();
         String::from_utf8_lossy(&answer[4..]).into_owned()
     }
 }
@@ -514,7 +516,7 @@ async fn serve(listener: TcpListener, id: i32, voters: Voters, network: Network)
 
 async fn connection(mut socket: TcpStream, id: i32, voters: Voters, network: Network) {
     let mut cut = network.cut.clone();
-    let mut inbox = BytesMut::new();
+    let mut inbox = Inbox::default();
     while let Some(request) = next_frame(&mut socket, &mut inbox).await {
         let sender = sender(&request);
         let is_there = |cut: &BTreeSet<i32>| !cut.contains(&id) && !cut.contains(&sender);
@@ -537,12 +539,12 @@ async fn connection(mut socket: TcpStream, id: i32, voters: Voters, network: Net
     }
 }
 
-async fn next_frame(socket: &mut TcpStream, inbox: &mut BytesMut) -> Option<Bytes> {
+async fn next_frame(socket: &mut TcpStream, inbox: &mut Inbox) -> Option<Bytes> {
     loop {
-        if let Some(frame) = frame::next(inbox, 100 << 20).expect("a frame") {
+        if let Some(frame) = inbox.next(100 << 20).expect("a frame") {
             return Some(frame);
         }
-        if socket.read_buf(inbox).await.ok()? == 0 {
+        if socket.read_buf(&mut inbox.room()).await.ok()? == 0 {
             return None;
         }
     }

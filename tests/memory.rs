@@ -1,0 +1,69 @@
+//! Large requests are not kept in memory when the broker has no more use for them.
+//!
+//! The broker runs in this process, so the tests take turns.
+
+mod common;
+
+use std::{
+    sync::Mutex,
+    time::{Duration, Instant},
+};
+
+use common::{
+    TestBroker, batch,
+    peers::{heartbeat, register},
+    produce_request, resident_bytes,
+};
+use kafka_protocol::messages::ProduceRequest;
+
+/// The allocator gives so large a block back to the system at once.
+const REQUEST_SIZE: usize = 16 << 20;
+const REQUESTS: usize = 12;
+/// Half of all requests.
+const GROWTH_MAX: u64 = (REQUESTS * REQUEST_SIZE / 2) as u64;
+const LARGE_BATCHES: (&str, &str) = ("message.max.bytes", "20000000");
+const PATIENCE: Duration = Duration::from_secs(30);
+
+static TURN: Mutex<()> = Mutex::new(());
+
+fn large_request() -> ProduceRequest {
+    produce_request("t", 0, batch(&[&"x".repeat(REQUEST_SIZE)]))
+}
+
+#[test]
+fn silent_producers_keep_no_buffers() {
+    let _turn = TURN.lock();
+    let broker = TestBroker::start_with(&[LARGE_BATCHES]);
+    broker.client().create_topic("t", 1);
+    let request = large_request();
+    let before = resident_bytes();
+    let mut producers: Vec<_> = (0..REQUESTS).map(|_| broker.client()).collect();
+    for producer in &mut producers {
+        let answer = producer.call(9, &request);
+        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    }
+    let deadline = Instant::now() + PATIENCE;
+    while let grown @ GROWTH_MAX.. = resident_bytes().saturating_sub(before) {
+        assert!(Instant::now() < deadline, "they keep {grown} bytes");
+    }
+}
+
+#[test]
+fn requests_that_wait_for_a_follower_do_not_keep_their_records() {
+    let _turn = TURN.lock();
+    let never = ("broker.session.timeout.ms", "3600000");
+    let broker = TestBroker::start_with_controller(&[LARGE_BATCHES, never]);
+    let mut follower = broker.controller_client();
+    let epoch = register(&mut follower, &broker, 2, 1).broker_epoch;
+    heartbeat(&mut follower, 2, epoch, 1000, |it| it);
+    let mut producer = broker.client();
+    producer.create_topic_replicated("t", &[1, 2], &[]);
+    let request = large_request().with_acks(-1).with_timeout_ms(60_000);
+    let before = resident_bytes();
+    // A socket holds less than one of them, so the broker has read the others.
+    for _ in 0..REQUESTS {
+        producer.send(9, &request);
+    }
+    let grown = resident_bytes().saturating_sub(before);
+    assert!(grown < GROWTH_MAX, "they keep {grown} bytes");
+}
