@@ -4,7 +4,7 @@ use std::{
     path::Path,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicI16, AtomicI64, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicI16, AtomicI64, Ordering::SeqCst},
     },
     time::Duration,
 };
@@ -228,6 +228,19 @@ async fn a_fenced_partition_waits_for_the_next_epoch() {
     assert!(!cluster.fetchers.followed()[0].has_failed);
 }
 
+/// The leader's machine has vanished. Its connection must not be waited for when it leads again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_is_given_up_when_its_broker_leads_nothing_any_more() {
+    let cluster = Cluster::new("1@0 6", "").await;
+    cluster.leader.is_silent.store(true, SeqCst);
+    cluster.lead(LEADER, 1);
+    until(|| cluster.leader.unanswered.load(SeqCst) == 1).await;
+    cluster.lead(NO_LEADER, 2);
+    until(|| cluster.leader.unanswered.load(SeqCst) == 0).await;
+    cluster.leader.is_silent.store(false, SeqCst);
+    cluster.follow(3, 6).await;
+}
+
 struct Cluster {
     leader: Arc<Leader>,
     follower: Arc<Partition>,
@@ -247,6 +260,8 @@ impl Cluster {
             log: home.log,
             damage: AtomicI64::new(0),
             refusal: AtomicI16::new(0),
+            is_silent: AtomicBool::new(false),
+            unanswered: AtomicI64::new(0),
             last_client: Mutex::default(),
             news: Notify::new(),
             _directory: home.directory,
@@ -275,7 +290,7 @@ impl Cluster {
             response_max_bytes: 1 << 20,
             partition_max_bytes: 300,
             backoff_max: Duration::from_millis(50),
-            patience: PATIENCE,
+            patience: 2 * PATIENCE,
             quota_window: (Duration::from_millis(10), 11),
         };
         let fetchers = Fetchers::new(settings, limits(1, None));
@@ -402,6 +417,9 @@ struct Leader {
     damage: AtomicI64,
     /// What a partition is answered with the next time, if not 0.
     refusal: AtomicI16,
+    is_silent: AtomicBool,
+    /// Open connections with a request that came while it was silent.
+    unanswered: AtomicI64,
     /// The client id of the latest request.
     last_client: Mutex<String>,
     news: Notify,
@@ -432,6 +450,12 @@ impl Leader {
             socket.read_exact(&mut frame).await.expect("a request");
             let mut frame = Bytes::from(frame);
             let (key, version) = (frame.slice(0..2).get_i16(), frame.slice(2..4).get_i16());
+            if key == FetchRequest::KEY && self.is_silent.load(SeqCst) {
+                self.unanswered.fetch_add(1, SeqCst);
+                socket.read_u8().await.expect_err("one request at a time");
+                self.unanswered.fetch_sub(1, SeqCst);
+                return;
+            }
             let mut body = BytesMut::new();
             let correlation_id = frame.slice(4..8).get_i32();
             body.put_i32(correlation_id);

@@ -88,9 +88,8 @@ pub(super) async fn run(
         fetcher.source.wake(fetcher.shared.now());
         if !fetcher.source.is_fetching() {
             if fetcher.source.is_empty() {
-                (fetcher.connection, fetcher.second) = (None, None);
+                fetcher.disconnect();
                 fetcher.pause = Duration::ZERO;
-                fetcher.source.lost();
             }
             tokio::select! {
                 command = commands.recv() => match command {
@@ -104,8 +103,7 @@ pub(super) async fn run(
         let outcome = fetcher.fetch(&mut commands).await;
         let Err(end) = outcome else { continue };
         let End::Failed(err) = end else { return };
-        fetcher.second = None;
-        fetcher.source.lost();
+        fetcher.disconnect();
         if fetcher.pause.is_zero() {
             fetcher.shared.lost(broker);
             warn!(broker, err = %with_cause(&err), "cannot fetch from the leader of partitions: trying again");
@@ -222,6 +220,12 @@ impl Fetcher {
         self.partitions.remove(&key);
     }
 
+    /// The next request begins a new session, on a new connection.
+    fn disconnect(&mut self) {
+        (self.connection, self.second) = (None, None);
+        self.source.lost();
+    }
+
     /// Returns when the next waiting partition may be fetched again; never if none waits.
     fn due(&self) -> impl Future<Output = ()> + use<> {
         let due = self.source.next_due();
@@ -248,6 +252,11 @@ impl Fetcher {
         let mut apart: Option<(Apart, Vec<(Key, Wanted)>)> = None;
         let mut may_ask_apart = true;
         let (mut peer, response) = loop {
+            // The broker's machine may have vanished. When it leads again, nothing must wait for its old connections.
+            if self.source.is_empty() {
+                self.disconnect();
+                return Ok(());
+            }
             if apart.is_none() && may_ask_apart {
                 apart = self.ask_apart();
             }
