@@ -75,8 +75,7 @@ struct Writer {
     producers: Option<Producers>,
     /// Offsets for which there is a `.snapshot` file.
     snapshots: BTreeSet<i64>,
-    bytes_since_snapshot: u64,
-    snapshot_size: u64,
+    since_snapshot: producers::SinceSnapshot,
     /// Sealed segments that are not on the disk yet.
     unsynced: Vec<Arc<Segment>>,
     /// Files were created or renamed since the directory was synced.
@@ -222,8 +221,7 @@ impl Log {
             next_offset: end_offset,
             producers: begins.then(Producers::default),
             snapshots,
-            bytes_since_snapshot: 0,
-            snapshot_size: 0,
+            since_snapshot: producers::SinceSnapshot::default(),
             unsynced: rewritten,
             dir_changed: changed,
             created: changed,

@@ -7,7 +7,7 @@ use std::{
 
 use protocol::batch::{Batch, HEADER_SIZE, Header};
 
-use super::{Log, Recent, Tail, Writer, producers::SNAPSHOT_INTERVAL};
+use super::{Log, Recent, Tail, Writer};
 use crate::{
     aborted::Aborted,
     config::Config,
@@ -226,8 +226,8 @@ impl Log {
         }
         self.unflushed.fetch_add(appended, Ordering::Relaxed);
         self.place.volume.add_unflushed(appended);
-        writer.bytes_since_snapshot += appended;
-        if writer.bytes_since_snapshot > SNAPSHOT_INTERVAL.max(64 * writer.snapshot_size) {
+        writer.since_snapshot.add(appended, batches.len());
+        if writer.since_snapshot.is_due() {
             // Of a log without producers too: what says so is the snapshot.
             self.producers_of(writer, now)?;
             self.write_snapshot(writer)?;

@@ -18,9 +18,29 @@ use crate::{
     segment::Segment,
 };
 
-/// Unless producers are very many, this much log at most lies between the last snapshot of producer
-/// state and a crash.
-pub(super) const SNAPSHOT_INTERVAL: u64 = 4 << 20;
+/// A snapshot is written after so many bytes, if they are so many batches too. Without it each batch costs one small read.
+const SNAPSHOT_BYTES: u64 = 4 << 20;
+const SNAPSHOT_BATCHES: usize = 32;
+
+/// What was appended since the last snapshot, and would be looked at after a crash.
+#[derive(Debug, Default)]
+pub(super) struct SinceSnapshot {
+    bytes: u64,
+    batches: usize,
+    snapshot_size: u64,
+}
+
+impl SinceSnapshot {
+    pub(super) fn add(&mut self, bytes: u64, batches: usize) {
+        self.bytes += bytes;
+        self.batches += batches;
+    }
+
+    /// Snapshots of very many producers are rarer: they stay a small share of all that is written.
+    pub(super) fn is_due(&self) -> bool {
+        SNAPSHOT_BYTES.max(64 * self.snapshot_size) < self.bytes && SNAPSHOT_BATCHES <= self.batches
+    }
+}
 
 impl Log {
     /// What is known of each producer, by id.
@@ -164,12 +184,12 @@ impl Log {
     }
 
     pub(super) fn write_snapshot_at(&self, writer: &mut Writer, offset: i64) -> Result<(), Error> {
-        writer.bytes_since_snapshot = 0;
+        writer.since_snapshot = SinceSnapshot::default();
         let Some(producers) = &writer.producers else {
             return Ok(());
         };
         let bytes = producers.encode();
-        writer.snapshot_size = bytes.len() as u64;
+        writer.since_snapshot.snapshot_size = bytes.len() as u64;
         // Not synced: it has a CRC, and without it the batches are read.
         self.place
             .at("write", &file_name(offset, SNAPSHOT), |path| {
