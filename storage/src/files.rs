@@ -6,7 +6,7 @@
 
 use std::{
     collections::VecDeque,
-    fmt,
+    fmt, io,
     ops::Deref,
     path::{Path, PathBuf},
     sync::{
@@ -156,7 +156,7 @@ impl Place {
         &self,
         op: &'static str,
         name: &str,
-        call: impl FnOnce(&Path) -> std::io::Result<T>,
+        call: impl FnOnce(&Path) -> io::Result<T>,
     ) -> Result<T, Error> {
         let dir = self.dir.read().unwrap_or_else(PoisonError::into_inner);
         let path = dir.join(name);
@@ -185,8 +185,8 @@ impl Place {
     }
 }
 
-fn is_missing(err: &std::io::Error) -> bool {
-    err.kind() == std::io::ErrorKind::NotFound
+fn is_missing(err: &io::Error) -> bool {
+    err.kind() == io::ErrorKind::NotFound
 }
 
 /// Which of a segment's files.
@@ -295,6 +295,16 @@ impl Handle {
         place.path(&self.name())
     }
 
+    /// As [`Volume::done`], of a call on this file. Its path is put together only if the call has failed.
+    pub(crate) fn done<T>(
+        &self,
+        place: &Place,
+        op: &'static str,
+        result: io::Result<T>,
+    ) -> Result<T, Error> {
+        result.or_else(|err| place.volume.done(op, &self.path(place), Err(err)))
+    }
+
     /// The open file; opened now if it is not.
     pub(crate) fn get(&self, place: &Place) -> Result<Arc<Open>, Error> {
         self.open_as(place, Mode::Open)
@@ -330,7 +340,7 @@ impl Handle {
         &self,
         op: &'static str,
         place: &Place,
-        call: impl Fn(&Path) -> std::io::Result<T>,
+        call: impl Fn(&Path) -> io::Result<T>,
     ) -> Result<T, Error> {
         loop {
             let name = self.name();
@@ -393,10 +403,10 @@ pub(crate) const CLEANED: &str = ".cleaned";
 pub(crate) const SWAP: &str = ".swap";
 
 /// Reads a small file whole; `None` when it does not exist.
-pub(crate) fn read_small(disk: &dyn Disk, path: &Path) -> std::io::Result<Option<Vec<u8>>> {
+pub(crate) fn read_small(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
     let file = match disk.open(path, Mode::Open) {
         Ok(file) => file,
-        Err(err) if err.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(err) => return Err(err),
     };
     let size = usize::try_from(file.size()?).unwrap_or(usize::MAX);

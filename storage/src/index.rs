@@ -214,7 +214,7 @@ impl<E: Entry> Index<E> {
         let file = self.handle.create(place)?;
         let position = (written * E::SIZE) as u64;
         let done = write_all(&**file, &mut [IoSlice::new(&bytes)], position);
-        place.volume.done("write", &self.handle.path(place), done)?;
+        self.handle.done(place, "write", done)?;
         let mut state = self.state();
         state.written = Some(written + count);
         state.recent.drain(..count);
@@ -235,9 +235,7 @@ impl<E: Entry> Index<E> {
                 file.set_size(size).and_then(|()| file.sync())
             }
         });
-        place
-            .volume
-            .done("truncate", &self.handle.path(place), done)?;
+        self.handle.done(place, "truncate", done)?;
         let mut state = self.state();
         state.written = Some(kept.len());
         state.recent = Vec::new();
@@ -349,7 +347,7 @@ impl<E: Entry> Index<E> {
     ) -> Result<Vec<E>, Error> {
         let mut bytes = vec![0; count * E::SIZE];
         let done = file.read_at(&mut bytes, (at * E::SIZE) as u64);
-        let read = place.volume.done("read", &self.handle.path(place), done)?;
+        let read = self.handle.done(place, "read", done)?;
         Ok(bytes[..read]
             .chunks_exact(E::SIZE)
             .filter_map(E::decode)

@@ -296,9 +296,7 @@ impl<'a> Walk<'a> {
     }
 
     fn done<T>(&self, read: std::io::Result<T>) -> Result<T, Error> {
-        self.place
-            .volume
-            .done("read", &self.handle.path(self.place), read)
+        self.handle.done(self.place, "read", read)
     }
 
     fn corrupt(&self, position: u64, reason: &'static str) -> Error {

@@ -103,9 +103,7 @@ impl<'a> Source<'a> {
             .file
             .read_at(&mut memory[have..want], self.position + have as u64);
         let place = &self.segment.place;
-        let count = place
-            .volume
-            .done("read", &self.segment.log.path(place), done)?;
+        let count = self.segment.log.done(place, "read", done)?;
         self.read += count;
         self.filled = have + count;
         self.memory = memory.into();

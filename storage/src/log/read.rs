@@ -360,13 +360,8 @@ impl Slice {
         Ok(size)
     }
 
-    /// The name of the file is needed only if it could not be read.
     fn done<T>(&self, read: std::io::Result<T>) -> Result<T, Error> {
-        read.or_else(|err| {
-            let place = &self.segment.place;
-            let path = self.segment.log.path(place);
-            place.volume.done("read", &path, Err(err))
-        })
+        self.segment.log.done(&self.segment.place, "read", read)
     }
 
     /// Whether reading now would not wait for the disk.

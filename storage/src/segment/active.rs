@@ -48,9 +48,7 @@ impl Active {
             0 => Ok(()),
             _ => file.set_size(0),
         });
-        place
-            .volume
-            .done("create", &segment.log.path(place), done)?;
+        segment.log.done(place, "create", done)?;
         // The indexes come with their first entries: most partitions are idle.
         for kind in [Kind::OffsetIndex, Kind::TimeIndex] {
             place.remove(&file_name(base_offset, kind.suffix()))?;
@@ -156,9 +154,7 @@ impl Active {
             // with a whole batch whoever reads it next. If that fails too, recovery will do it.
             let _ = file.set_size(self.size);
         }
-        place
-            .volume
-            .done("write", &self.segment.log.path(place), done)?;
+        self.segment.log.done(place, "write", done)?;
         drop(file);
         for header in headers {
             self.index(&header, config)?;
@@ -237,7 +233,7 @@ impl Active {
             let log = &self.segment.log;
             let place = &self.segment.place;
             let done = log.get(place)?.set_size(self.size);
-            place.volume.done("truncate", &log.path(place), done)?;
+            log.done(place, "truncate", done)?;
         }
         // The last entry of a time index is the segment's largest timestamp.
         self.index_newest(self.segment.newest()?)?;
