@@ -5,6 +5,7 @@ use std::{
         Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
+    thread,
     time::{Duration, Instant},
 };
 
@@ -25,7 +26,7 @@ use rdkafka::{
 use crate::{Result, broker::Subject};
 
 const PATIENCE: Duration = Duration::from_secs(120);
-const KEY_SIZE: usize = 8;
+pub(crate) const KEY_SIZE: usize = 8;
 /// `default.replication.factor` of the broker.
 const AS_CONFIGURED: TopicReplication<'static> = TopicReplication::Fixed(-1);
 
@@ -204,7 +205,7 @@ pub(crate) fn produce_with_keys(
                 return Err(err.into());
             }
             record = refused;
-            producer.poll(Duration::from_millis(10));
+            wait_for_answers(&producer);
         }
         if number % 256 == 0 {
             producer.poll(Duration::ZERO);
@@ -214,7 +215,7 @@ pub(crate) fn produce_with_keys(
     let mut in_flight = producer.in_flight_count();
     let mut progress_at = Instant::now();
     while in_flight > 0 {
-        producer.poll(Duration::from_millis(1));
+        wait_for_answers(&producer);
         let left = producer.in_flight_count();
         if left < in_flight {
             progress_at = Instant::now();
@@ -233,6 +234,15 @@ pub(crate) fn produce_with_keys(
             refusals.last.lock()
         )
         .into()),
+    }
+}
+
+/// Not by `poll` with a timeout: that spins through its last millisecond, on a processor that the broker needs.
+fn wait_for_answers(producer: &BaseProducer<Refusals>) {
+    let in_flight = producer.in_flight_count();
+    producer.poll(Duration::ZERO);
+    if in_flight <= producer.in_flight_count() {
+        thread::sleep(Duration::from_millis(1));
     }
 }
 

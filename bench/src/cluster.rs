@@ -97,6 +97,15 @@ transaction.state.log.min.isr=2
         node.ok_or_else(|| format!("node {id} does not run").into())
     }
 
+    /// The node that leads the first partition of a topic.
+    pub(crate) fn leader(&self, topic: &str) -> Result<&Broker> {
+        let partitions = client::partitions(self, Some(topic))?;
+        let leader = partitions
+            .first()
+            .and_then(|it| self.running.get(&it.leader));
+        leader.ok_or_else(|| format!("{topic} has no leader").into())
+    }
+
     /// The controller that decides now.
     pub(crate) fn active_controller(&self, bench: &Bench) -> Result<i32> {
         let mut describe = Command::new(&bench.sordini);

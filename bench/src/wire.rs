@@ -20,8 +20,13 @@ use std::{
 use futures_executor::block_on;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-pub(crate) use self::{login::Account, share::ShareMember, streams::StreamsMember};
-use crate::{Result, broker::Broker, probe, secured::Encrypted};
+pub(crate) use self::{login::Account, produce::Acks, share::ShareMember, streams::StreamsMember};
+use crate::{
+    Result,
+    broker::Broker,
+    probe,
+    secured::{Encrypted, Tls},
+};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(2);
@@ -70,6 +75,10 @@ impl Exchange for Encrypted {
 
 fn exchange_blocking(stream: &mut (impl Read + Write), frame: &[u8]) -> io::Result<Vec<u8>> {
     stream.write_all(frame)?;
+    receive(stream)
+}
+
+fn receive(stream: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut size = [0; 4];
     stream.read_exact(&mut size)?;
     let mut answer = vec![0; u32::from_be_bytes(size) as usize];
@@ -313,6 +322,12 @@ impl Wire {
     }
 }
 
+impl Wire<Encrypted> {
+    pub(crate) fn encrypted(port: u16, tls: &Tls) -> Result<Self> {
+        Ok(Wire(tls.connect(port)?))
+    }
+}
+
 impl Wire<tokio::net::TcpStream> {
     /// For the runtime that the caller is in.
     pub(crate) fn into_waiting(wire: Wire) -> Result<Self> {
@@ -456,24 +471,30 @@ impl<S: Exchange> Wire<S> {
         answer.read_assignment("ConsumerGroupHeartbeat", member)
     }
 
-    async fn ask_for(&mut self, (key, version): (i16, i16), body: &Body) -> Result<Answer> {
-        let mut request = Body::default();
-        request.int16(key).int16(version).int32(0).text("bench")?;
-        let is_flexible = CONSUMER_GROUP_HEARTBEAT.0 <= key;
-        if is_flexible {
-            request.no_tags();
-        }
-        request.0.extend_from_slice(&body.0);
-        let size = u32::try_from(request.0.len())?;
-        let frame = [&size.to_be_bytes()[..], &request.0].concat();
-        let bytes = self.0.exchange(&frame).await?;
+    async fn ask_for(&mut self, api: (i16, i16), body: &Body) -> Result<Answer> {
+        let bytes = self.0.exchange(&frame(api, body)?).await?;
         let mut answer = Answer { bytes, at: 0 };
         answer.int32()?;
-        if is_flexible {
+        if is_flexible(api) {
             answer.skip_tags()?;
         }
         Ok(answer)
     }
+}
+
+fn frame(api @ (key, version): (i16, i16), body: &Body) -> Result<Vec<u8>> {
+    let mut request = Body::default();
+    request.int16(key).int16(version).int32(0).text("bench")?;
+    if is_flexible(api) {
+        request.no_tags();
+    }
+    request.0.extend_from_slice(&body.0);
+    let size = u32::try_from(request.0.len())?;
+    Ok([&size.to_be_bytes()[..], &request.0].concat())
+}
+
+fn is_flexible((key, _): (i16, i16)) -> bool {
+    CONSUMER_GROUP_HEARTBEAT.0 <= key
 }
 
 /// Asks again while the answer is that the coordinator is not there.
@@ -524,9 +545,13 @@ impl Body {
         Ok(self)
     }
 
-    /// Of a flexible version's text or array: one more than it is, seven bits a byte, the lowest first.
+    /// Of a flexible version's text or array: one more than it is.
     fn size(&mut self, size: usize) -> Result<&mut Self> {
-        let mut left = u32::try_from(size)? + 1;
+        self.varint(size + 1)
+    }
+
+    /// Seven bits a byte, the lowest first.
+    fn varint(&mut self, mut left: usize) -> Result<&mut Self> {
         while left > 0x7f {
             self.byte(u8::try_from(left & 0x7f)? | 0x80);
             left >>= 7;

@@ -8,6 +8,7 @@ use crate::{
     broker::{Side, Subject},
     client::{self, Load},
     cluster::Cluster,
+    quiet::with_lateness,
     report::{Measured, Wanted},
     stats::quantile,
     turns::kafka_once,
@@ -24,6 +25,7 @@ struct Run {
     mb_per_second: f64,
     p99_alone_ms: f64,
     p99_meanwhile_ms: f64,
+    late_ms: f64,
 }
 
 pub(super) fn measure(bench: &Bench) -> Result<Measured> {
@@ -52,6 +54,12 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
             "times",
             |run| run.p99_meanwhile_ms / run.p99_alone_ms,
             Wanted::AtMost(1.3),
+        ),
+        runs.row(
+            "for comparison: how late the machine wakes a thread meanwhile, p99",
+            "ms",
+            |run| run.late_ms,
+            Wanted::Nothing,
         ),
     ];
     let note = format!(
@@ -96,17 +104,20 @@ fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
     nix::unistd::sync();
 
     let mut elapsed = Duration::ZERO;
-    let meanwhile = write_during(&address, BESIDE, beside, || {
-        cluster.start_again(bench, away)?;
-        let begin = Instant::now();
-        cluster.until("it has caught up", |it| it.isr.contains(&away))?;
-        elapsed = begin.elapsed();
-        Ok(())
+    let (meanwhile, late) = with_lateness(|| {
+        write_during(&address, BESIDE, beside, || {
+            cluster.start_again(bench, away)?;
+            let begin = Instant::now();
+            cluster.until("it has caught up", |it| it.isr.contains(&away))?;
+            elapsed = begin.elapsed();
+            Ok(())
+        })
     })?;
     Ok(Run {
         mb_per_second: load.bytes() as f64 / 1e6 / elapsed.as_secs_f64(),
         p99_alone_ms: p99_ms(alone.micros),
         p99_meanwhile_ms: p99_ms(meanwhile.micros),
+        late_ms: late.p99,
     })
 }
 

@@ -11,7 +11,7 @@ use crate::{
     client,
     crowd::{self, PASSWORD, USER},
     kafka,
-    quiet::awake,
+    quiet::{awake, with_lateness},
     report::{Measured, Wanted},
     secured,
     stats::quantile,
@@ -27,6 +27,7 @@ struct Run {
     until_served: Duration,
     alone_ms: f64,
     meanwhile_ms: f64,
+    late_ms: f64,
 }
 
 pub(super) fn measure(bench: &Bench) -> Result<Measured> {
@@ -75,6 +76,12 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
             |run| run.meanwhile_ms / run.alone_ms,
             Wanted::AtMost(1.5),
         ),
+        runs.row(
+            "for comparison: how late the machine wakes a thread meanwhile, p99",
+            "ms",
+            |run| run.late_ms,
+            Wanted::Nothing,
+        ),
     ];
     let note = "TLS 1.3 with an RSA key of 2048 bits, SCRAM-SHA-256, and one request. All connect at the same time, from the same \
                 machine, at the lowest priority. Both brokers have socket.listen.backlog.size=1024. \
@@ -105,14 +112,17 @@ fn measure_once(bench: &Bench, broker: &Broker) -> Result<Run> {
         })
     })?;
     let mut until_served = Duration::ZERO;
-    let meanwhile = write_during(&mut || {
-        until_served = crowd::log_in(broker, bench.sizes.logins)?;
-        Ok(())
+    let (meanwhile, late) = with_lateness(|| {
+        write_during(&mut || {
+            until_served = crowd::log_in(broker, bench.sizes.logins)?;
+            Ok(())
+        })
     })?;
     Ok(Run {
         until_served,
         alone_ms: p99_ms(alone),
         meanwhile_ms: p99_ms(meanwhile),
+        late_ms: late.p99,
     })
 }
 

@@ -15,6 +15,7 @@ use crate::{
     report::{Measured, Row, Wanted},
     stats::Samples,
     turns::{BySide, in_turns},
+    wire::{Acks, Wire},
 };
 
 const TOPIC: &str = "load";
@@ -32,14 +33,32 @@ const IDEMPOTENT: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence", "t
 const ONE_NODE: [Wanted; 2] = [Wanted::RatioAtMost(0.4), Wanted::RatioAtLeast(1.5)];
 const THREE_NODES: [Wanted; 2] = [Wanted::RatioAtMost(0.35), Wanted::RatioAtLeast(2.0)];
 
+/// The end of a row's name if [`Wire::produce_all`] has made its load.
+pub(super) const BARE: &str = ", bare connection";
+
 /// What one run of a load took.
-struct Run {
+pub(super) struct Run {
     elapsed: Duration,
     cpu_time: Duration,
     load: Load<'static>,
 }
 
 impl Run {
+    /// Does the work twice, and measures the second time. The work says how long it took.
+    pub(super) fn after_warm_up(
+        subject: &impl Subject,
+        load: Load<'static>,
+        work: impl Fn() -> Result<Duration>,
+    ) -> Result<Run> {
+        work()?;
+        let (elapsed, cpu_time) = subject.cpu_time_of(work)?;
+        Ok(Run {
+            elapsed,
+            cpu_time,
+            load,
+        })
+    }
+
     fn mb_per_second(&self) -> f64 {
         bytes(self.load) / 1e6 / self.elapsed.as_secs_f64()
     }
@@ -69,17 +88,21 @@ fn records(load: Load<'_>) -> f64 {
 }
 
 pub(super) fn one_kib(bench: &Bench) -> Result<Measured> {
-    let runs = in_turns(
-        &mut with_topic(bench, "produce", &[])?,
-        bench.runs,
-        |_, broker| measure(broker, kib_records(bench.sizes.load_bytes, ACKS_ONE)),
-    )?;
-    let bare = bare_loop(bench)?;
-    let mut rows = throughput_rows(&runs, ONE_NODE);
+    let mut brokers = with_topic(bench, "produce", &[])?;
+    let load = kib_records(bench.sizes.load_bytes, ACKS_ONE);
+    let runs = in_turns(&mut brokers, bench.runs, |_, broker| measure(broker, load))?;
+    let mut rows = throughput_rows(&runs, ONE_NODE, "");
+    let runs = in_turns(&mut brokers, bench.runs, |_, broker| {
+        Run::after_warm_up(broker, load, || {
+            Wire::connect(broker)?.produce_all(load, Acks::Leader)
+        })
+    })?;
+    rows.extend(throughput_rows(&runs, ONE_NODE, BARE));
+    drop(brokers);
     rows.push(Row {
         work: "for comparison: a bare loop that receives, checks the CRC and writes".into(),
         unit: "CPU-s/GB",
-        sordini: bare,
+        sordini: bare_loop(bench)?,
         kafka: None,
         wanted: Wanted::Nothing,
     });
@@ -97,7 +120,7 @@ pub(super) fn idempotent(bench: &Bench) -> Result<Measured> {
         |_, broker| measure(broker, kib_records(bench.sizes.load_bytes, IDEMPOTENT)),
     )?;
     Ok(Measured {
-        rows: throughput_rows(&runs, ONE_NODE),
+        rows: throughput_rows(&runs, ONE_NODE, ""),
         runs: bench.runs,
         notes: Vec::new(),
     })
@@ -114,11 +137,16 @@ pub(super) fn replicated(bench: &Bench) -> Result<Measured> {
         let runs = in_turns(&mut clusters, bench.runs, |_, cluster| {
             measure(cluster, kib_records(bench.sizes.load_bytes, settings))
         })?;
-        for mut row in throughput_rows(&runs, THREE_NODES) {
-            row.work += suffix;
-            rows.push(row);
-        }
+        rows.extend(throughput_rows(&runs, THREE_NODES, suffix));
     }
+    let load = kib_records(bench.sizes.load_bytes, ACKS_ALL);
+    let runs = in_turns(&mut clusters, bench.runs, |_, cluster| {
+        let leader = cluster.leader(TOPIC)?;
+        Run::after_warm_up(cluster, load, || {
+            Wire::connect(leader)?.produce_all(load, Acks::All)
+        })
+    })?;
+    rows.extend(throughput_rows(&runs, THREE_NODES, BARE));
     Ok(Measured {
         rows,
         runs: bench.runs,
@@ -232,19 +260,28 @@ fn kib_records(bytes: u64, settings: &'static [(&'static str, &'static str)]) ->
 }
 
 fn measure(broker: &impl Subject, load: Load<'static>) -> Result<Run> {
-    client::produce(broker, load)?;
-    let (elapsed, cpu_time) = broker.cpu_time_of(|| client::produce(broker, load))?;
-    Ok(Run {
-        elapsed,
-        cpu_time,
-        load,
-    })
+    Run::after_warm_up(broker, load, || client::produce(broker, load))
 }
 
-fn throughput_rows(runs: &BySide<Vec<Run>>, [cpu, throughput]: [Wanted; 2]) -> Vec<Row> {
+/// The names of the rows end with `suffix`.
+pub(super) fn throughput_rows(
+    runs: &BySide<Vec<Run>>,
+    [cpu, throughput]: [Wanted; 2],
+    suffix: &str,
+) -> Vec<Row> {
     vec![
-        runs.row("broker CPU", "CPU-s/GB", Run::cpu_seconds_per_gb, cpu),
-        runs.row("throughput", "MB/s", Run::mb_per_second, throughput),
+        runs.row(
+            format!("broker CPU{suffix}"),
+            "CPU-s/GB",
+            Run::cpu_seconds_per_gb,
+            cpu,
+        ),
+        runs.row(
+            format!("throughput{suffix}"),
+            "MB/s",
+            Run::mb_per_second,
+            throughput,
+        ),
     ]
 }
 

@@ -1,32 +1,22 @@
-//! Producing and consuming over TLS, by librdkafka.
+//! Producing and consuming over TLS.
 
-use std::time::Duration;
-
-use super::produce::KEEP_ONE_GIB;
+use super::produce::{BARE, KEEP_ONE_GIB, Run, throughput_rows};
 use crate::{
     Result,
     bench::Bench,
-    broker::Subject,
     client::{self, Load},
     report::{Measured, Wanted},
-    secured::{self, Listener},
+    secured::{self, Listener, Tls},
     turns::{BySide, in_turns},
+    wire::{Acks, Wire},
 };
 
 const WRITTEN: &str = "written";
 const READ: &str = "read";
 const RECORD_SIZE: usize = 1024;
-const RUNS_MAX: u32 = 3;
 
-/// How long it took, and the broker's processor time.
-type Cost = (Duration, Duration);
-
-type Figure = fn(&Run) -> Cost;
-
-struct Run {
-    produce: Cost,
-    consume: Cost,
-}
+/// Of processor time and throughput.
+const WANTED: [Wanted; 2] = [Wanted::RatioAtMost(0.35), Wanted::RatioAtLeast(2.0)];
 
 pub(super) fn measure(bench: &Bench) -> Result<Measured> {
     let records = bench.sizes.load_bytes / RECORD_SIZE as u64;
@@ -45,55 +35,37 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
         Ok(broker)
     })?;
     let ca = secured::store("ca.pem").display().to_string();
-    let runs_each = bench.runs.min(RUNS_MAX);
-    let runs = in_turns(&mut brokers, runs_each, |_, broker| {
+    let secured = [("security.protocol", "ssl"), ("ssl.ca.location", &*ca)];
+    let tls = Tls::new()?;
+    let load = Load {
+        topic: WRITTEN,
+        ..load
+    };
+    let produced = in_turns(&mut brokers, bench.runs, |_, broker| {
         let address = Listener::Ssl.address(broker);
-        let settings = [
-            ("bootstrap.servers", &*address),
-            ("security.protocol", "ssl"),
-            ("ssl.ca.location", &*ca),
-            ("acks", "1"),
-        ];
-        let written = Load {
-            topic: WRITTEN,
-            settings: &settings,
-            ..load
-        };
-        let produce = || client::produce(broker, written);
-        let consume = || client::consume_with(&address, READ, records, &settings[..3]);
-        produce()?;
-        let produce = broker.cpu_time_of(produce)?;
-        consume()?;
-        let consume = broker.cpu_time_of(consume)?;
-        Ok(Run { produce, consume })
+        let settings = &[load.settings, &secured, &[("bootstrap.servers", &address)]].concat();
+        Run::after_warm_up(broker, load, || {
+            client::produce(broker, Load { settings, ..load })
+        })
     })?;
-
-    // Far below 2^53.
-    #[allow(clippy::cast_precision_loss)]
-    let gb = load.bytes() as f64 / 1e9;
-    let figures: [(&str, Figure); 2] = [
-        ("produce", |run| run.produce),
-        ("consume", |run| run.consume),
-    ];
-    let rows = figures.into_iter().flat_map(|(what, cost)| {
-        [
-            runs.row(
-                format!("{what}: broker CPU"),
-                "CPU-s/GB",
-                |run| cost(run).1.as_secs_f64() / gb,
-                Wanted::RatioAtMost(0.35),
-            ),
-            runs.row(
-                format!("{what}: throughput"),
-                "MB/s",
-                |run| gb * 1e3 / cost(run).0.as_secs_f64(),
-                Wanted::RatioAtLeast(2.0),
-            ),
-        ]
-    });
+    let bare = in_turns(&mut brokers, bench.runs, |_, broker| {
+        let port = Listener::Ssl.port(broker.port());
+        Run::after_warm_up(broker, load, || {
+            Wire::encrypted(port, &tls)?.produce_all(load, Acks::Leader)
+        })
+    })?;
+    let consumed = in_turns(&mut brokers, bench.runs, |_, broker| {
+        let address = Listener::Ssl.address(broker);
+        Run::after_warm_up(broker, load, || {
+            client::consume_with(&address, READ, records, &secured)
+        })
+    })?;
+    let mut rows = throughput_rows(&produced, WANTED, ", produce");
+    rows.extend(throughput_rows(&bare, WANTED, &format!(", produce{BARE}")));
+    rows.extend(throughput_rows(&consumed, WANTED, ", consume"));
     Ok(Measured {
-        rows: rows.collect(),
-        runs: runs_each,
+        rows,
+        runs: bench.runs,
         notes: vec!["acks=1. The certificate has an RSA key of 2048 bits.".into()],
     })
 }

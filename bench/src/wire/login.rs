@@ -74,7 +74,7 @@ fn sign(key: &[u8], text: &str) -> hmac::Tag {
 impl Wire<Encrypted> {
     /// Connects, logs in, and waits for the answer to a first request.
     pub(crate) fn log_in(port: u16, tls: &Tls, account: &Account) -> Result<Self> {
-        let mut wire = Wire(tls.connect(port)?);
+        let mut wire = Wire::encrypted(port, tls)?;
         let mut mechanism = Body::default();
         mechanism.text("SCRAM-SHA-256")?;
         block_on(wire.ask_for(SASL_HANDSHAKE, &mechanism))?.succeeds("SaslHandshake")?;
