@@ -368,16 +368,15 @@ impl Broker {
             return true;
         }
         let (id, epoch) = (self.node_id, self.epoch());
-        let telling = self.link.assign_directories(id, epoch, places.clone());
+        let telling = self.link.assign_directories(id, epoch, places);
         let told = telling.await;
         match &told {
-            Ok(Ok(())) => return true,
+            Ok(Ok(())) => (),
             Ok(Err(refusal)) => {
                 error!(%refusal, "the controller refused to record the directories of replicas")
             }
             Err(err) => error!(%err, "cannot report the directories of replicas to the controller"),
         }
-        self.partitions.not_told(&places);
         told.is_ok()
     }
 

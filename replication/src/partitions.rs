@@ -37,7 +37,10 @@ pub use self::{
 };
 use crate::{
     cluster::ClusterImage,
-    controller::{self, directories::Place},
+    controller::{
+        self,
+        directories::{Place, knows_directories},
+    },
     partition::{Config, Partition},
     replica::fetchers::Fetchers,
 };
@@ -74,8 +77,6 @@ struct Applied {
     /// Logs that were there at the start and that no image has named yet: name to directory, and to
     /// two when a stop came between the two renames of a [move](relocation).
     unclaimed: HashMap<String, Vec<Arc<Directory>>>,
-    /// Logs that were missing at the start and that no empty one may replace yet: their indexes, by topic.
-    lost: HashMap<Uuid, HashSet<i32>>,
     /// Renamed logs whose files may go at a time (ms).
     doomed: Vec<Doomed>,
 }
@@ -202,11 +203,13 @@ impl Partitions {
             .collect()
     }
 
-    /// Partitions whose log could not be opened or whose directory has failed.
+    /// Partitions whose log is missing or could not be opened, or whose directory has failed.
     pub fn offline_count(&self) -> usize {
         let index = self.index.load();
-        let slots = index.by_id.values().flat_map(|topic| topic.slots.values());
-        slots.filter(|slot| matches!(slot, Slot::Offline)).count()
+        index
+            .slots()
+            .filter(|slot| slot.partition().is_none())
+            .count()
     }
 
     /// Takes partitions out of service whose directory has failed. They come back with a restart.
@@ -216,7 +219,7 @@ impl Partitions {
         let mut gone = Vec::new();
         let failed = |slot: &Slot| match slot {
             Slot::Here(partition) => partition.home().directory.is_offline(),
-            Slot::Offline => false,
+            Slot::Offline | Slot::Lost => false,
         };
         let topics = index.by_id.values();
         let hit: Vec<Arc<TopicPartitions>> = topics
@@ -243,15 +246,20 @@ impl Partitions {
     }
 
     /// Replicas here of which the image says that they are somewhere else, or does not know yet. Each is returned
-    /// once, and again after [`Partitions::not_told`].
+    /// until an image agrees.
     pub fn misplaced(&self, image: &ClusterImage) -> Vec<Place> {
-        let topics = std::mem::take(&mut *self.unplaced());
+        if !knows_directories(image) {
+            return Vec::new();
+        }
+        let mut unplaced = self.unplaced();
         let index = self.index.load();
         let mut places = Vec::new();
-        for (topic, here) in topics
-            .iter()
-            .filter_map(|id| Some((image.topic_by_id(*id)?, index.by_id.get(id)?)))
-        {
+        unplaced.retain(|id| {
+            let (Some(topic), Some(here)) = (image.topic_by_id(*id), index.by_id.get(id)) else {
+                // The image may be older than the topic.
+                return index.by_id.contains_key(id);
+            };
+            let before = places.len();
             for (at, info) in &topic.partitions {
                 let directory = self.unknown_place(here.get(*at), info);
                 places.extend(directory.map(|directory| Place {
@@ -260,19 +268,9 @@ impl Partitions {
                     directory,
                 }));
             }
-        }
+            before < places.len() || !Arc::ptr_eq(topic, &here.topic)
+        });
         places
-    }
-
-    /// The controller has not taken note of these.
-    pub fn not_told(&self, places: &[Place]) {
-        self.unplaced()
-            .extend(places.iter().map(|place| place.topic_id));
-    }
-
-    /// Has [`Partitions::misplaced`] look at all replicas again, also at those whose report is still on its way.
-    pub fn none_told(&self) {
-        self.unplaced().extend(self.index.load().by_id.keys());
     }
 
     fn unplaced(&self) -> MutexGuard<'_, HashSet<Uuid>> {
@@ -349,7 +347,7 @@ mod tests {
     use super::*;
     use crate::{
         admission::Rules,
-        cluster::ResourceKind,
+        cluster::{METADATA_VERSION, ResourceKind},
         replica::fetchers::{Limits, Settings},
         stream::Security,
     };
@@ -404,13 +402,13 @@ mod tests {
     async fn places_are_told_until_the_controller_knows_them() {
         let dir = tempfile::tempdir().unwrap();
         let partitions = partitions(dir.path());
-        let image = Arc::new(followed_topic());
+        let mut image = followed_topic();
+        image.features.insert(METADATA_VERSION.to_owned(), 17);
+        let image = Arc::new(image);
         partitions.apply(&image, 0);
         let places = partitions.misplaced(&image);
         assert_eq!(places.len(), 1);
         assert_eq!(places[0].directory, partitions.directories()[0].id());
-        assert_eq!(partitions.misplaced(&image), []);
-        partitions.not_told(&places);
         assert_eq!(partitions.misplaced(&image), places);
     }
 

@@ -224,7 +224,6 @@ impl Broker {
             return;
         }
         // If a directory fails before the next start, only the controller knows which logs were in it.
-        self.partitions.none_told();
         let _ = tokio::time::timeout(TELLING_MAX, self.tell_places()).await;
         if let Some(controller) = self.link.own().filter(|_| self.link.is_alone()) {
             let relieved = controller.relieve_own_broker(self.epoch());

@@ -125,7 +125,7 @@ pub fn cordon(
     }
 }
 
-fn knows_directories(image: &ClusterImage) -> bool {
+pub(crate) fn knows_directories(image: &ClusterImage) -> bool {
     METADATA_VERSION_FOR_DIRECTORIES <= image.feature(METADATA_VERSION)
 }
 

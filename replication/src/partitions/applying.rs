@@ -40,13 +40,15 @@ impl Partitions {
         }
         let mut index = Index::clone(&self.index.load());
         let mut gone = self.remove_deleted(&mut state, &mut index, image, now);
-        state
-            .lost
-            .retain(|id, lost| !lost.is_empty() && image.topic_by_id(*id).is_some());
+        // Whether a lost log may be replaced depends on the other brokers too.
+        let brokers_changed = previous
+            .as_ref()
+            .is_some_and(|it| it.brokers != image.brokers);
         let changed: Vec<&Arc<Topic>> = image
             .topics()
             .filter(|topic| {
-                has_changed(previous.as_deref(), image, topic) || state.lost.contains_key(&topic.id)
+                has_changed(previous.as_deref(), image, topic)
+                    || (brokers_changed && index.has_lost_logs(topic.id))
             })
             .collect();
         // Who leads is not to wait for logs that are opened.
@@ -65,11 +67,8 @@ impl Partitions {
         let opened = self.open(todo, now);
 
         if gone || !changed.is_empty() {
-            let here = |slot: &Slot| match slot {
-                Slot::Here(partition) => Some(Arc::clone(partition)),
-                Slot::Offline => None,
-            };
-            let new: Vec<_> = opened.iter().filter_map(|one| here(&one.slot)).collect();
+            let new = opened.iter().filter_map(|one| one.slot.partition());
+            let new: Vec<_> = new.cloned().collect();
             let followed = new.iter().filter(|partition| !partition.is_alone());
             followed.for_each(|partition| partition.restore_high_watermark());
             self.fetchers.follow(&new);
@@ -212,8 +211,7 @@ impl Partitions {
                     continue;
                 }
                 error!(partition = %name, "the partition's log is missing: this replica is offline until another one leads");
-                state.lost.entry(topic.id).or_default().insert(at);
-                slots.push((at, Slot::Offline));
+                slots.push((at, Slot::Lost));
             }
             index.extend(topic, slots);
         }
@@ -236,12 +234,10 @@ impl Partitions {
                 if !info.replicas.contains(&self.node_id) {
                     continue;
                 }
-                let is_here = known.is_some_and(|known| known.slots.contains_key(&partition));
-                let lost = state.lost.get_mut(&topic.id);
-                let is_replaced = lost
-                    .is_some_and(|lost| self.may_replace(image, info) && lost.remove(&partition));
-                if is_here && !is_replaced {
-                    continue;
+                match known.and_then(|known| known.slots.get(&partition)) {
+                    None => (),
+                    Some(Slot::Lost) if self.may_replace(image, info) => (),
+                    Some(_) => continue,
                 }
                 let name = Name {
                     topic: topic.name.clone(),

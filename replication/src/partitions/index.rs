@@ -21,6 +21,21 @@ pub(super) enum Slot {
     Here(Arc<Partition>),
     /// Its log could not be opened, or its directory has failed.
     Offline,
+    /// Its log was missing at the start, and no empty log may replace it yet.
+    Lost,
+}
+
+impl Slot {
+    pub(super) fn partition(&self) -> Option<&Arc<Partition>> {
+        match self {
+            Self::Here(partition) => Some(partition),
+            Self::Offline | Self::Lost => None,
+        }
+    }
+
+    pub(super) fn is_lost(&self) -> bool {
+        matches!(self, Self::Lost)
+    }
 }
 
 /// Why there is no partition to work with.
@@ -46,7 +61,7 @@ impl TopicPartitions {
     pub fn get(&self, index: i32) -> Result<Arc<Partition>, Missing> {
         match self.slots.get(&index) {
             Some(Slot::Here(partition)) => Ok(Arc::clone(partition)),
-            Some(Slot::Offline) => Err(Missing::Offline),
+            Some(Slot::Offline | Slot::Lost) => Err(Missing::Offline),
             None => Err(match self.topic.partitions.get(&index) {
                 Some(info) => Missing::Elsewhere {
                     leader: info.leader,
@@ -58,10 +73,7 @@ impl TopicPartitions {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Partition>> {
-        self.slots.values().filter_map(|slot| match slot {
-            Slot::Here(partition) => Some(partition),
-            Slot::Offline => None,
-        })
+        self.slots.values().filter_map(Slot::partition)
     }
 }
 
@@ -72,6 +84,15 @@ pub(super) struct Index {
 }
 
 impl Index {
+    pub(super) fn slots(&self) -> impl Iterator<Item = &Slot> {
+        self.by_id.values().flat_map(|topic| topic.slots.values())
+    }
+
+    pub(super) fn has_lost_logs(&self, topic_id: Uuid) -> bool {
+        let topic = self.by_id.get(&topic_id);
+        topic.is_some_and(|topic| topic.slots.values().any(Slot::is_lost))
+    }
+
     /// Takes over what is new of a topic, and adds partitions to those that are here.
     pub(super) fn extend(&mut self, topic: &Arc<Topic>, opened: Vec<(i32, Slot)>) {
         let known = self.by_id.get(&topic.id);
