@@ -89,6 +89,16 @@ mod tests {
     }
 
     #[test]
+    fn a_partition_does_not_wait_for_a_broker_that_runs_without_the_log() {
+        check(
+            "broker 1 dirs=210
+             create orders 0:1 => 1x1
+             restart 1 dirs=211
+             offline => partitions without a leader: 1. orders-0 waits for its log, which is missing or unusable on the brokers [1]",
+        );
+    }
+
+    #[test]
     fn preferred_leaders_that_are_back_lead_again() {
         check(
             "broker 1
