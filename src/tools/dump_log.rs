@@ -144,7 +144,9 @@ pub(super) fn run(options: &Options, console: &mut Console) -> Result<(), Failur
         console.line(&format!("Dumping {}", file.display()))?;
         let suffix = file.extension().and_then(|suffix| suffix.to_str());
         match suffix {
-            Some("log" | "checkpoint") => batches::dump(file, options, &mut problems, console)?,
+            Some("log" | "cut" | "checkpoint") => {
+                batches::dump(file, options, &mut problems, console)?
+            }
             Some("index") => indexes::dump_offsets(file, options, &mut problems, console)?,
             Some("timeindex") => indexes::dump_times(file, options, &mut problems, console)?,
             Some("snapshot") => dump_producers(file, console)?,

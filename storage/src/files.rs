@@ -385,6 +385,16 @@ impl Handle {
         }
     }
 
+    /// Gives the file a name that is no segment's. For readers it is deleted then. A failure changes nothing.
+    pub(crate) fn give_away(&self, name: &str, place: &Place) -> std::io::Result<()> {
+        // Under the slot's lock, so that nobody opens the old name meanwhile.
+        let _slot = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let from = self.path(place);
+        let before = self.stage.swap(Stage::Deleted as u8, Ordering::AcqRel);
+        let renamed = place.disk().rename(&from, &from.with_file_name(name));
+        renamed.inspect_err(|_| self.stage.store(before, Ordering::Release))
+    }
+
     /// Renames the file. One that never came to be (a `.txnindex` without aborts) is no failure.
     pub(crate) fn rename_to(&self, stage: Stage, place: &Place) -> Result<(), Error> {
         // Under the slot's lock, so that nobody opens the old name meanwhile.

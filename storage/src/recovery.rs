@@ -16,7 +16,7 @@
 //! What is derived from batches and may be missing from its file (index entries, epochs) is made
 //! again on the way. Producer state is not: [`load_producers`] reads it when first asked for.
 
-mod copies;
+pub(crate) mod copies;
 mod names;
 mod producers;
 mod scan;

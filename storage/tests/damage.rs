@@ -7,7 +7,7 @@ mod watched;
 
 use std::{
     fs,
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -403,6 +403,60 @@ fn a_follower_can_cut_damage_off() {
     assert_eq!(log.truncate(offset + 1, NOW).unwrap(), offset);
     log.append(&batch(3, NOW), 0, NOW).unwrap();
     assert_eq!(consume(&log, 0, 1000), ((0..offset + 3).collect(), None));
+}
+
+#[test]
+fn a_follower_keeps_what_it_cuts_off_until_retention_removes_it() {
+    for (segment, at) in [(0, 0), (0, 2), (1, 0), (1, 2)] {
+        let root = tempfile::tempdir().unwrap();
+        let opened = directory(root.path());
+        let config = Config {
+            retention_ms: 1000,
+            ..small()
+        };
+        let log = filled(&opened, config, 70);
+        let read = |paths: &[PathBuf]| -> Vec<u8> {
+            paths.iter().flat_map(|it| fs::read(it).unwrap()).collect()
+        };
+        let segments = || -> Vec<_> { files(root.path()).into_iter().map(|it| it.path).collect() };
+        let inode = |paths: &[PathBuf]| paths.last().unwrap().metadata().unwrap().ino();
+        let (whole, newest) = (read(&segments()), inode(&segments()));
+        let (to, ..) = files(root.path())[segment].batches[at];
+        let (end, kept) = log.truncate_and_keep(to, NOW).unwrap();
+        assert_eq!(end, to);
+        assert_eq!([read(&segments()), read(&kept)].concat(), whole);
+        assert_eq!(inode(&kept), newest, "renamed");
+        log.append(&batch(3, NOW), 0, NOW).unwrap();
+        assert_eq!(consume(&log, 0, 1000), ((0..to + 3).collect(), None));
+        log.remove_deleted(i64::MAX).unwrap();
+        log.retain(0, NOW + 1000).unwrap();
+        assert_eq!(copies(root.path()), kept);
+        log.retain(0, NOW + 1001).unwrap();
+        assert_eq!(copies(root.path()).len(), 0);
+    }
+}
+
+#[test]
+fn a_follower_goes_on_if_it_cannot_keep_what_it_cuts_off() {
+    for failing in [Call::Open, Call::Write, Call::Sync] {
+        let disk = watched(move |call, path| {
+            match call == failing && path.extension().is_some_and(|it| it == "cut") {
+                true => Err(std::io::Error::other("planted")),
+                false => Ok(()),
+            }
+        });
+        let root = tempfile::tempdir().unwrap();
+        let opened = Directory::open(disk, root.path(), &identity(), 64, NOW).unwrap();
+        let log = filled(&opened, small(), 70);
+        // No file can be renamed to the name of a directory.
+        for file in &files(root.path())[1..] {
+            fs::create_dir(file.path.with_extension(format!("0-{NOW}.cut"))).unwrap();
+        }
+        assert_eq!(log.truncate_and_keep(3, NOW).unwrap(), (3, Vec::new()));
+        assert!(!opened.is_offline());
+        assert_eq!(files(root.path()).len(), 1);
+        assert!(copies(root.path()).iter().all(|path| path.is_dir()));
+    }
 }
 
 /// A look at a header takes more than a hundredth of the time that a megabyte takes to be sent.

@@ -152,16 +152,23 @@ impl Partition {
             // Until it is known where the log ends, no checkpoint may call committed what will be cut off.
             self.high_watermark.reset(log.start_offset());
         }
-        let cut = log.truncate(to, now)?;
+        // After a kill the high watermark may be too low. A log that loses all records is therefore kept too: that takes only renames.
+        let (cut, files) = match to < high_watermark || to <= log.start_offset() {
+            true => log.truncate_and_keep(to, now)?,
+            false => (log.truncate(to, now)?, Vec::new()),
+        };
         if cut < high_watermark {
-            // This happens only after an unclean election.
+            // The election was unclean, or the leader was restored from a backup.
             warn!(
                 partition = %self.name,
                 end,
                 cut,
                 high_watermark,
-                "the new leader does not have some committed records: deleting them here too"
+                ?files,
+                "the new leader does not have some committed records: they are cut off here too, and kept in these files"
             );
+        } else if !files.is_empty() {
+            warn!(partition = %self.name, end, cut, ?files, "the new leader has none of this log's records: they are cut off, and kept in these files");
         } else if cut < end {
             info!(partition = %self.name, end, cut, "deleting records that the new leader does not have");
         }

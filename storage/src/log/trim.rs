@@ -170,7 +170,7 @@ impl Log {
         Ok(reasons.len())
     }
 
-    /// Removes copies of what recovery has cut off once their records would have been deleted for their age.
+    /// Removes copies of what was cut off once their records would have been deleted for their age.
     fn remove_copies(&self, config: &Config, now: i64) -> Result<(), Error> {
         let mut copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
         let is_due = |(made, _): &(i64, String)| {

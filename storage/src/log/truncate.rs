@@ -2,17 +2,45 @@
 
 use std::{
     collections::BTreeMap,
+    path::PathBuf,
     sync::{Arc, PoisonError},
 };
 
 use super::{Log, Tail, Writer};
-use crate::{error::Error, files::file_name, recovery::SNAPSHOT, segment::Active};
+use crate::{
+    error::Error,
+    files::file_name,
+    recovery::{
+        SNAPSHOT,
+        copies::{self, Part},
+    },
+    segment::{Active, Segment},
+};
+
+/// Is shown each segment before it loses records.
+type Keep<'a> = &'a mut dyn FnMut(&Segment, Part);
 
 impl Log {
     /// Cuts the log back so that it ends at `to`; if that is inside a batch, before the batch; if that is damaged, before the
     /// damage.
     /// Returns the end.
     pub fn truncate(&self, to: i64, now: i64) -> Result<i64, Error> {
+        self.cut(to, &mut |_, _| (), now)
+    }
+
+    /// As [`Self::truncate`], but the records stay in files beside the log until retention removes them. Returns these files too.
+    pub fn truncate_and_keep(&self, to: i64, now: i64) -> Result<(i64, Vec<PathBuf>), Error> {
+        let mut names = Vec::new();
+        let mut keep = |segment: &Segment, part| names.extend(copies::try_keep(segment, part, now));
+        let end = self.cut(to, &mut keep, now)?;
+        names.sort();
+        let paths = names.iter().map(|name| self.place.path(name)).collect();
+        let mut copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
+        copies.extend(names.into_iter().map(|name| (now, name)));
+        Ok((end, paths))
+    }
+
+    fn cut(&self, to: i64, keep: Keep<'_>, now: i64) -> Result<i64, Error> {
         let _no_flush = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut writer = self.writer()?;
         if to >= writer.next_offset {
@@ -31,7 +59,7 @@ impl Log {
         };
         writer.truncations += 1;
         let Some(floor) = floor else {
-            self.start_over(&mut writer, to, now)?;
+            self.start_over(&mut writer, to, keep, now)?;
             return Ok(to);
         };
         let (size, end) = match floor.locate(to, floor.size()) {
@@ -49,7 +77,7 @@ impl Log {
             // Nothing is left that anybody may read; of a batch that the start offset is inside of,
             // the part above it is gone too.
             let new_start = if end < start_offset { to } else { end };
-            self.start_over(&mut writer, new_start, now)?;
+            self.start_over(&mut writer, new_start, keep, now)?;
             return Ok(new_start);
         }
         // Before anything else is written there: what comes to lie above must be checked after a
@@ -61,6 +89,7 @@ impl Log {
             // The newest goes first, so that dying in between leaves no hole.
             above.rev().map(|(_, s)| Arc::clone(s)).collect()
         };
+        keep(&floor, Part::From(size));
         {
             let mut view = self.view_mut();
             view.end_offset = end;
@@ -69,6 +98,7 @@ impl Log {
             view.epochs.truncate_from_end(end);
             floor.set_size(size);
         }
+        above.iter().for_each(|segment| keep(segment, Part::Whole));
         self.drop_segments(&mut writer, &above, now)?;
         let done = floor.log.get(&self.place)?.set_size(size);
         let path = floor.log.path(&self.place);
@@ -105,10 +135,16 @@ impl Log {
     pub fn truncate_fully(&self, new_start: i64, now: i64) -> Result<(), Error> {
         let _no_flush = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut writer = self.writer()?;
-        self.start_over(&mut writer, new_start, now)
+        self.start_over(&mut writer, new_start, &mut |_, _| (), now)
     }
 
-    fn start_over(&self, writer: &mut Writer, new_start: i64, now: i64) -> Result<(), Error> {
+    fn start_over(
+        &self,
+        writer: &mut Writer,
+        new_start: i64,
+        keep: Keep<'_>,
+        now: i64,
+    ) -> Result<(), Error> {
         self.place.volume.lower_positions(&self.name(), new_start)?;
         writer.truncations += 1;
         if new_start > 0 {
@@ -119,6 +155,7 @@ impl Log {
         }
         let segments: Vec<_> = self.view().segments.values().cloned().collect();
         for segment in &segments {
+            keep(segment, Part::Whole);
             segment.mark_deleted()?;
         }
         // Before the directory is synced: one at `new_start` knows producers that this log does not, and a power cut
