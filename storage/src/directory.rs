@@ -312,6 +312,19 @@ impl Directory {
         Ok(new_name)
     }
 
+    /// Forgets a log that is not open. If its directory is there, it is renamed to a stray one, and the new name is returned.
+    pub fn give_up(&self, name: &str) -> Result<Option<String>, Error> {
+        self.volume.check()?;
+        self.volume.forget(name);
+        let (dir, stray) = (self.path().join(name), State::Stray.name_of(name));
+        match self.volume.disk.rename(&dir, &self.path().join(&stray)) {
+            Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
+            renamed => self
+                .volume
+                .done("rename", &dir, renamed.map(|()| Some(stray))),
+        }
+    }
+
     /// Removes a log's directory with all its files, for good.
     pub fn remove(&self, name: &str) -> Result<(), Error> {
         let dir = self.volume.root.join(name);

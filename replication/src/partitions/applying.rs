@@ -10,7 +10,7 @@ use std::{
 };
 
 use storage::directory::{Directory, State};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{
@@ -161,6 +161,7 @@ impl Partitions {
             for partition in topic.iter() {
                 set_aside_deleted(state, partition, now);
             }
+            topic.offline().for_each(|(_, name)| self.give_up(&name));
             info!(topic = &**topic.name(), "deleted");
         }
         !gone.is_empty()
@@ -174,28 +175,48 @@ impl Partitions {
         topic: &Topic,
         now: i64,
     ) -> bool {
-        let is_replica = |partition: &Arc<Partition>| {
-            let info = topic.partitions.get(&partition.name().index);
+        let is_replica = |at: i32| {
+            let info = topic.partitions.get(&at);
             info.is_none_or(|info| info.replicas.contains(&self.node_id))
         };
         let Some(known) = index.by_id.get(&topic.id) else {
             return false;
         };
-        let gone = known.iter().filter(|partition| !is_replica(partition));
-        let gone: Vec<Arc<Partition>> = gone.cloned().collect();
-        if gone.is_empty() {
+        if known.slots.keys().all(|at| is_replica(*at)) {
             return false;
         }
-        let mut left = TopicPartitions::clone(known);
+        let gone = known
+            .iter()
+            .filter(|partition| !is_replica(partition.name().index));
+        let gone: Vec<Arc<Partition>> = gone.cloned().collect();
         gone.iter().for_each(|partition| partition.close());
         self.fetchers.follow(&gone);
         for partition in gone {
             info!(partition = %partition.name(), "the replica is on other brokers now: it is deleted here");
             set_aside_deleted(state, &partition, now);
-            left.slots.remove(&partition.name().index);
         }
+        let offline = known.offline().filter(|(at, _)| !is_replica(*at));
+        offline.for_each(|(_, name)| self.give_up(&name));
+        let mut left = TopicPartitions::clone(known);
+        left.slots.retain(|at, _| is_replica(*at));
         index.insert(left);
         true
+    }
+
+    /// Moves what is left of an offline replica out of the way of the next log with this name.
+    fn give_up(&self, name: &str) {
+        for directory in self.directories.iter().filter(|one| !one.is_offline()) {
+            let dir = directory.path().display();
+            match directory.give_up(name) {
+                Ok(None) => (),
+                Ok(Some(renamed)) => {
+                    warn!(name, %dir, renamed, "the files of an offline replica were renamed and kept")
+                }
+                Err(err) => {
+                    error!(name, %dir, %err, "cannot rename the files of an offline replica")
+                }
+            }
+        }
     }
 
     /// Keeps replicas offline whose logs are gone, and may not be replaced yet.

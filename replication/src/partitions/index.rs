@@ -75,6 +75,15 @@ impl TopicPartitions {
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Partition>> {
         self.slots.values().filter_map(Slot::partition)
     }
+
+    /// The replicas without an open log: their indexes, and the names of their logs.
+    pub(super) fn offline(&self) -> impl Iterator<Item = (i32, String)> {
+        let offline = self
+            .slots
+            .iter()
+            .filter(|(_, slot)| slot.partition().is_none());
+        offline.map(|(at, _)| (*at, format!("{}-{at}", self.name())))
+    }
 }
 
 #[derive(Debug, Clone, Default)]
