@@ -3,7 +3,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use replication::{partition::Partition, partitions};
+use replication::partition::Partition;
 use storage::{directory::Directory, error::Error, log::Postponed};
 use tokio::{sync::Notify, task::JoinHandle};
 use tracing::{error, warn};
@@ -129,7 +129,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         every(
             broker,
             config.replica_high_watermark_checkpoint_interval,
-            write_high_watermarks,
+            |broker| broker.partitions().write_high_watermarks(),
         ),
         every(
             broker,
@@ -245,16 +245,6 @@ fn checkpoint(broker: &Broker, write: fn(&Directory) -> Result<(), Error>) {
     for directory in broker.partitions().directories() {
         if let Err(err) = write(directory) {
             error!(%err, "cannot write a checkpoint");
-        }
-    }
-}
-
-pub(crate) fn write_high_watermarks(broker: &Broker) {
-    let all = broker.partitions().all();
-    for directory in broker.partitions().directories() {
-        let current = || partitions::high_watermarks(&all, directory);
-        if let Err(err) = directory.write_committed(current) {
-            error!(%err, "cannot write the high watermarks");
         }
     }
 }

@@ -295,6 +295,32 @@ impl Partitions {
         self.applied.borrow().clone()
     }
 
+    /// Writes `replication-offset-checkpoint` in each directory. Blocks.
+    pub fn write_high_watermarks(&self) {
+        for directory in &self.directories {
+            // Offline replicas keep their entries, by which the next start knows that they had logs.
+            let index = self.index.load_full();
+            let offline = index.by_id.values().flat_map(|topic| topic.offline());
+            let mut offsets: Offsets = offline
+                .filter_map(|(_, name)| {
+                    directory
+                        .committed_offset(&name)
+                        .map(|offset| (name, offset))
+                })
+                .collect();
+            let current = || {
+                // Listed under the checkpoint's lock, so that a slow writer does not bring a deleted log back.
+                let all = self.all().into_iter();
+                let here = all.filter(|it| Arc::ptr_eq(&it.home().directory, directory));
+                offsets.extend(here.map(|it| (it.name().to_string(), it.high_watermark())));
+                offsets
+            };
+            if let Err(err) = directory.write_committed(current) {
+                error!(%err, "cannot write the high watermarks");
+            }
+        }
+    }
+
     /// Removes the files of deleted logs whose time has come. Blocks.
     pub fn remove_doomed(&self, now: i64) {
         let due: Vec<Doomed> = {
@@ -323,15 +349,6 @@ impl Partitions {
 fn is_metadata_log(name: &str) -> bool {
     name.rsplit_once('-')
         .is_some_and(|(topic, _)| topic == controller::TOPIC)
-}
-
-/// High watermarks of all partitions, by directory: what `replication-offset-checkpoint` holds.
-pub fn high_watermarks(partitions: &[Arc<Partition>], directory: &Arc<Directory>) -> Offsets {
-    let here = partitions
-        .iter()
-        .filter(|partition| Arc::ptr_eq(&partition.home().directory, directory));
-    here.map(|partition| (partition.name().to_string(), partition.high_watermark()))
-        .collect()
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@ use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
 use super::Broker;
-use crate::upkeep;
 
 /// How long answers in flight are waited for when the broker stops.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
@@ -108,7 +107,7 @@ impl Running {
         let closing = Arc::clone(&broker);
         let closed = tokio::task::spawn_blocking(move || {
             closing.partitions.close();
-            upkeep::write_high_watermarks(&closing);
+            closing.partitions.write_high_watermarks();
             for directory in closing.partitions.directories() {
                 if let Err(err) = directory.close(closing.epoch()) {
                     error!(%err, "cannot close a log directory cleanly; the next start will recover it");

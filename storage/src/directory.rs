@@ -352,6 +352,11 @@ impl Directory {
         self.volume.done("remove", &dir, disk.remove_dir(&dir))
     }
 
+    /// Does a checkpoint say that a log called `name` was here?
+    pub fn remembers(&self, name: &str) -> bool {
+        self.volume.known_end(name).is_some()
+    }
+
     /// The high watermark of the log called `name` when the high watermarks were last written.
     pub fn committed_offset(&self, name: &str) -> Option<i64> {
         self.volume.committed_offset(name)

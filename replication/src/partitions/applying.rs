@@ -64,6 +64,8 @@ impl Partitions {
             self.note_lost(&mut state, &mut index, image);
         }
         let todo = self.to_open(&mut state, &index, image, &changed);
+        let is_begun = |it: &Opening| it.found.is_empty() && 1 < it.leadership.replicas.len();
+        let any_begun = todo.iter().any(is_begun);
         let opened = self.open(todo, now);
 
         if gone || !changed.is_empty() {
@@ -87,8 +89,16 @@ impl Partitions {
             self.unplaced().extend(changed.iter().map(|topic| topic.id));
         }
         if is_first {
+            gone |= !state.unclaimed.is_empty();
             self.set_strays_aside(&mut state, now);
             self.note_recovered();
+        }
+        // The next start takes a log for lost if a checkpoint names it and it is missing. A single node replaces such a log anyway.
+        if gone && 1 < image.brokers.len() {
+            self.write_high_watermarks();
+            self.write_recovery_points();
+        } else if any_begun {
+            self.write_high_watermarks();
         }
         self.applied.send_replace(Some(Arc::clone(image)));
     }
@@ -115,6 +125,14 @@ impl Partitions {
         for broker in lost {
             for partition in self.all() {
                 partition.lose(broker.id);
+            }
+        }
+    }
+
+    fn write_recovery_points(&self) {
+        for directory in self.directories.iter().filter(|one| !one.is_offline()) {
+            if let Err(err) = directory.checkpoint_recovery_points() {
+                error!(%err, "cannot write a checkpoint");
             }
         }
     }

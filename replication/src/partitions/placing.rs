@@ -47,8 +47,7 @@ impl Partitions {
 
     /// Did this broker have a log that it does not find at its start?
     pub(super) fn has_lost(&self, name: &str, info: &PartitionInfo) -> bool {
-        let committed = self.named(info).and_then(|it| it.committed_offset(name));
-        self.is_noted_offline(info) || committed.is_some()
+        self.is_noted_offline(info) || self.named(info).is_some_and(|it| it.remembers(name))
     }
 
     /// May an empty log take the place of a lost one? Not while it could be elected: the other replicas would delete their records

@@ -26,7 +26,7 @@ use sordini_replication::{
     },
     error::Reason,
     partition::{self, Appended, Config, Error, Isolation, Partition, leading::InSyncWish},
-    partitions::{self, Partitions},
+    partitions::Partitions,
     replica::{
         answer,
         fetchers::{Fetchers, Limits, Settings},
@@ -862,7 +862,7 @@ impl Broker {
         // What fails takes the directory offline, and that ends the process.
         match random.below(12) {
             0..4 => {
-                self.write_high_watermarks();
+                self.partitions.write_high_watermarks();
                 "writes high watermarks"
             }
             4..6 => {
@@ -892,15 +892,9 @@ impl Broker {
         }
     }
 
-    fn write_high_watermarks(&self) {
-        let all = self.partitions.all();
-        let current = || partitions::high_watermarks(&all, &self.directory);
-        let _ = self.directory.write_committed(current);
-    }
-
     fn close(&mut self, epoch: i64) {
         self.partitions.close();
-        self.write_high_watermarks();
+        self.partitions.write_high_watermarks();
         // If it fails, the next start finds no marker of a clean stop.
         let _ = self.directory.close(epoch);
     }

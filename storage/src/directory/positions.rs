@@ -243,6 +243,15 @@ impl Volume {
         self.positions().committed.get(name)
     }
 
+    /// How far the log called `name` has reached at least, if a checkpoint names it.
+    pub(super) fn known_end(&self, name: &str) -> Option<i64> {
+        let positions = self.positions();
+        positions
+            .committed
+            .get(name)
+            .max(positions.recovery.get(name))
+    }
+
     /// Writes the high watermarks of all logs, if they have changed.
     ///
     /// `current` is called under the lock: of a log that is cut meanwhile, the lower offset is the one that stays.
