@@ -53,7 +53,7 @@ use crate::{
     config::Config,
     disk::{Disk, Lock, Space},
     error::Error,
-    files::read_small,
+    files::{SWAP, read_small},
     log::{Log, Shutdown, Start},
     properties::{self, Identity},
 };
@@ -355,6 +355,18 @@ impl Directory {
     /// Does a checkpoint say that a log called `name` was here?
     pub fn remembers(&self, name: &str) -> bool {
         self.volume.known_end(name).is_some()
+    }
+
+    /// Is the directory of the log called `name` without segments, though a checkpoint says that the log had records?
+    pub fn has_lost_segments(&self, name: &str) -> bool {
+        let start = self.volume.start_of(name, self.shutdown).log_start_offset;
+        if self.volume.known_end(name).is_none_or(|end| end <= start) {
+            return false;
+        }
+        let is_segment = |file: &str| file.trim_end_matches(SWAP).ends_with(".log");
+        // A failure is reported when the log is opened.
+        let files = self.volume.disk.list(&self.path().join(name));
+        files.is_ok_and(|files| !files.iter().any(|file| is_segment(&file.name)))
     }
 
     /// The high watermark of the log called `name` when the high watermarks were last written.

@@ -237,19 +237,24 @@ impl Partitions {
         }
     }
 
-    /// Keeps replicas offline whose logs are gone, and may not be replaced yet.
+    /// Finds the replicas whose logs are gone. A partition with one replica just begins again.
     fn note_lost(&self, state: &mut Applied, index: &mut Index, image: &ClusterImage) {
         for topic in image.topics() {
             let mut slots = Vec::new();
-            for (&at, info) in &topic.partitions {
+            for (&at, info) in topic
+                .partitions
+                .iter()
+                .filter(|(_, it)| 1 < it.replicas.len())
+            {
                 let name = format!("{}-{at}", topic.name);
-                if state.unclaimed.contains_key(&name)
-                    || !self.has_lost(&name, info)
-                    || self.may_replace(image, info)
-                {
+                let found = state.unclaimed.get(&name).map_or(&[][..], Vec::as_slice);
+                if !self.has_lost(&name, info, found) {
                     continue;
                 }
-                error!(partition = %name, "the partition's log is missing: this replica is offline until another one leads");
+                if !self.may_replace(image, info) {
+                    error!(partition = %name, "the partition's log is missing: this replica is offline until another one leads");
+                }
+                state.unclaimed.remove(&name);
                 slots.push((at, Slot::Lost));
             }
             index.extend(topic, slots);
@@ -275,7 +280,9 @@ impl Partitions {
                 }
                 match known.and_then(|known| known.slots.get(&partition)) {
                     None => (),
-                    Some(Slot::Lost) if self.may_replace(image, info) => (),
+                    Some(Slot::Lost) if self.may_replace(image, info) => {
+                        self.give_up(&format!("{}-{partition}", topic.name))
+                    }
                     Some(_) => continue,
                 }
                 let name = Name {

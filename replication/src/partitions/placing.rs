@@ -45,9 +45,25 @@ impl Partitions {
         info.directory_of(self.node_id).is_some_and(is_assigned) && self.named(info).is_none()
     }
 
-    /// Did this broker have a log that it does not find at its start?
-    pub(super) fn has_lost(&self, name: &str, info: &PartitionInfo) -> bool {
-        self.is_noted_offline(info) || self.named(info).is_some_and(|it| it.remembers(name))
+    /// Did this broker have a log that it does not find at its start? The directories `found` have a folder with its name.
+    pub(super) fn has_lost(
+        &self,
+        name: &str,
+        info: &PartitionInfo,
+        found: &[Arc<Directory>],
+    ) -> bool {
+        let own = &self.node_id;
+        if found.is_empty() {
+            return self.is_noted_offline(info)
+                || self.named(info).is_some_and(|it| it.remembers(name));
+        }
+        // A look into every folder would slow down a restart. A replica that must catch up first does no harm if it is empty.
+        let may_lead = !info.has_leader()
+            || info.isr.contains(own)
+            || info.eligible_leader_replicas.contains(own);
+        may_lead
+            && info.directory_of(*own).is_some_and(is_assigned)
+            && found.iter().all(|it| it.has_lost_segments(name))
     }
 
     /// May an empty log take the place of a lost one? Not while it could be elected: the other replicas would delete their records
