@@ -1,7 +1,7 @@
 //! A broker in the eyes of the controllers: it registers, says that it lives, is let serve, and leaves.
 //!
 //! ```text
-//! register -> heartbeats, fenced, until the metadata is applied -> serving -> controlled shutdown -> may stop
+//! register -> heartbeats, fenced, until the metadata is applied and lost logs are reported -> serving -> controlled shutdown -> may stop
 //! ```
 //!
 //! A node that is the whole quorum lives as long as its controller: it serves as soon as it is registered, and sends no
@@ -263,12 +263,20 @@ impl Broker {
             .partitions
             .applied_image()
             .map_or(-1, |image| image.offset);
+        // A replica without a log would be elected as soon as this broker is unfenced.
+        let image = self.image();
+        let stays_fenced = image
+            .brokers
+            .get(&self.node_id)
+            .is_some_and(|own| own.fenced)
+            && self.partitions.has_untold_loss(&image);
         let directories = self.partitions.directories().iter();
         let offline = directories.filter(|one: &&Arc<Directory>| one.is_offline());
         let mut request = BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(self.node_id))
             .with_broker_epoch(self.epoch())
             .with_current_metadata_offset(applied)
+            .with_want_fence(stays_fenced)
             .with_want_shut_down(self.wants_shutdown.load(Relaxed))
             .with_offline_log_dirs(offline.map(|one| one.id()).collect());
         if let Some(cordoned) = self.newly_cordoned() {

@@ -193,10 +193,10 @@ mod tests {
              create orders 0:1,2 => 1x2
              set topic:orders min.insync.replicas=2
              place 1 orders-0 2
-             show orders-0 => leader 2 epoch 1 isr [2] eligible [1] in [2, 1002]
+             show orders-0 => leader 2 epoch 1 isr [2] in [2, 1002]
              place 2 orders-0 2
              place 1 orders-0 210
-             show orders-0 => leader -1 epoch 2 isr [] eligible [2] last [2] in [210, 2]
+             show orders-0 => leader -1 epoch 2 isr [] last [2] in [210, 2]
              place 2 orders-0 1002
              show orders-0 => leader 2 epoch 3 isr [2] recovering in [210, 1002]",
         );

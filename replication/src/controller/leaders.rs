@@ -14,7 +14,7 @@ use super::{
     change::{Change, unchanged},
 };
 use crate::{
-    cluster::{PartitionInfo, Topic, UNASSIGNED_DIRECTORY, may_be_online},
+    cluster::{LOST_DIRECTORY, PartitionInfo, Topic, UNASSIGNED_DIRECTORY, may_be_online},
     error::{Reason, Refusal},
 };
 
@@ -245,6 +245,10 @@ fn placed(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<Partit
     let online = &change.scene.image.brokers.get(&broker)?.log_dirs;
     if !may_be_online(directory, online) {
         change.isr = without(&change.isr, broker);
+        if directory == LOST_DIRECTORY && 1 < change.replicas.len() {
+            // While the replica is eligible, the partition waits for it and not for its last leader.
+            change.killed = Some(broker);
+        }
         return change.unclean_if_configured().record();
     }
     let before = change.partition.directory_of(broker);

@@ -40,6 +40,17 @@ impl Partitions {
         Some(directory).filter(|it| info.directory_of(self.node_id) != Some(*it))
     }
 
+    /// Could the controller elect a replica here that has no log, because `image` still has it in a directory that works?
+    pub fn has_untold_loss(&self, image: &ClusterImage) -> bool {
+        self.index.load().by_id.values().any(|here| {
+            let topic = image.topic_by_id(here.id());
+            let mut offline = here
+                .offline()
+                .filter_map(|(at, _)| topic?.partitions.get(&at));
+            offline.any(|info| 1 < info.replicas.len() && self.named(info).is_some())
+        })
+    }
+
     /// Does the image have this broker's replica in a directory that has failed or is gone? Then it is not elected.
     fn is_noted_offline(&self, info: &PartitionInfo) -> bool {
         info.directory_of(self.node_id).is_some_and(is_assigned) && self.named(info).is_none()
