@@ -137,9 +137,14 @@ impl Partitions {
         }
     }
 
-    /// Every log that was there at the start has been opened, unless one could not be.
+    /// Every log that was there at the start has been opened, unless one could not be. A lost log has nothing to recover.
     fn note_recovered(&self) {
-        if self.offline_count() > 0 {
+        if self
+            .index
+            .load()
+            .slots()
+            .any(|slot| matches!(slot, Slot::Offline))
+        {
             return;
         }
         for directory in &self.directories {
