@@ -82,6 +82,7 @@ impl Partitions {
     pub(super) fn may_replace(&self, image: &ClusterImage, info: &PartitionInfo) -> bool {
         let own = &self.node_id;
         let mut others = info.replicas.iter().filter(|id| *id != own);
+        let is_last = others.clone().all(|id| !image.brokers.contains_key(id));
         let has_none = |id: &i32| match (image.brokers.get(id), info.directory_of(*id)) {
             (Some(broker), Some(noted)) => !may_be_online(noted, &broker.log_dirs),
             (broker, _) => broker.is_none(),
@@ -90,7 +91,7 @@ impl Partitions {
             info.isr.contains(own) || info.last_known_eligible_leader_replicas.contains(own);
         // If all replicas are lost, an unclean election needs an empty one to go on with.
         let is_needed = info.has_leader() || others.all(has_none);
-        info.replicas.len() == 1 || (self.is_noted_offline(info) && !is_trusted && is_needed)
+        is_last || (self.is_noted_offline(info) && !is_trusted && is_needed)
     }
 
     /// Is the log perhaps in a directory that has failed? An empty one in its place would be taken for it.
