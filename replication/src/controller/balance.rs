@@ -6,7 +6,7 @@
 use protocol::records::metadata::MetadataRecord;
 
 use super::{Decision, Scene, change::Change, leaders::Election};
-use crate::cluster::ClusterImage;
+use crate::cluster::{ClusterImage, may_be_online};
 
 /// The most elections of one decision, so that other decisions need not wait long.
 const ELECTIONS_MAX: usize = 1000;
@@ -45,7 +45,17 @@ pub fn offline(image: &ClusterImage) -> Option<String> {
                 .into_iter()
                 .find(|ids| !ids.is_empty());
             let awaited = trusted.unwrap_or(&it.last_known_eligible_leader_replicas);
-            format!("{}-{index} waits for a broker of {awaited:?}", topic.name)
+            let may_have_log = |id: &i32| {
+                let noted = image.brokers.get(id).zip(it.directory_of(*id));
+                noted.is_none_or(|(broker, noted)| may_be_online(noted, &broker.log_dirs))
+            };
+            let (with, without): (Vec<i32>, Vec<i32>) =
+                awaited.iter().copied().partition(may_have_log);
+            let what = match with.is_empty() && !without.is_empty() {
+                true => format!("its log, which is missing or unusable on the brokers {without:?}"),
+                false => format!("a broker of {with:?}"),
+            };
+            format!("{}-{index} waits for {what}", topic.name)
         });
     let named: Vec<String> = named.collect();
     let count = named.len() + offline.count();
