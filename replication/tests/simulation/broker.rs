@@ -418,7 +418,11 @@ impl Broker {
             wants_fence: false,
             wants_shutdown: self.is_leaving,
         };
-        self.send(own, None, Request::Heartbeat(heartbeat, epoch), now, out);
+        let places = self
+            .applied
+            .map(|at| self.partitions.misplaced(&images[at]));
+        let request = Request::Heartbeat(heartbeat, epoch, places.unwrap_or_default());
+        self.send(own, None, request, now, out);
         "sends a heartbeat"
     }
 

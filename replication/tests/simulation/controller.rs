@@ -11,6 +11,7 @@ use sordini_replication::{
         brokers::{self, Registration},
         config::{self, ConfigRules, Operation, OperationKind},
         dice::Dice,
+        directories::{self, Place},
         isr::{self, Granted, Wish},
         leaders::{self, Election},
         reassignments::{self, Reassignment},
@@ -133,9 +134,12 @@ impl Controller {
         &mut self,
         heartbeat: &Heartbeat,
         epoch: i64,
+        places: &[Place],
         now: i64,
     ) -> Option<Standing> {
         let id = heartbeat.broker_id;
+        self.decide(|scene| directories::assign(scene, id, epoch, places))
+            .ok()?;
         let image = Arc::clone(self.image());
         let broker = image.brokers.get(&id).filter(|it| it.epoch == epoch)?;
         self.sessions.hear(heartbeat, now);

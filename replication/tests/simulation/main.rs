@@ -35,7 +35,7 @@ const PATIENCE_MS: i64 = 300;
 const STEPS: usize = 3000;
 
 /// Seeds that have found something once.
-const FOUND: &[u64] = &[3, 158, 162, 408, 513];
+const FOUND: &[u64] = &[3, 158, 162, 408, 513, 1276];
 
 #[test]
 fn what_is_committed_stays_whatever_happens() {

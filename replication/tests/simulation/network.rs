@@ -8,6 +8,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use sordini_replication::{
     controller::{
         brokers::Registration,
+        directories::Place,
         isr::{Granted, Wish},
         sessions::Heartbeat,
     },
@@ -37,7 +38,8 @@ pub(crate) enum Letter {
 #[derive(Debug, Clone)]
 pub(crate) enum Request {
     Register(Registration),
-    Heartbeat(Heartbeat, i64),
+    /// With the replicas whose directories the controller does not know. The product has a request of its own for them.
+    Heartbeat(Heartbeat, i64, Vec<Place>),
     /// A broker with this epoch wants other in-sync sets.
     AlterPartitions(i64, Vec<Wish>),
     /// A follower with this broker epoch wants these partitions.
@@ -102,8 +104,8 @@ impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Register(it) => write!(f, "register, last epoch {}", it.previous_epoch),
-            Self::Heartbeat(it, _) if it.wants_shutdown => f.write_str("heartbeat, wants to stop"),
-            Self::Heartbeat(it, _) => write!(f, "heartbeat, has metadata {}", it.offset),
+            Self::Heartbeat(it, ..) if it.wants_shutdown => f.write_str("heartbeat, wants to stop"),
+            Self::Heartbeat(it, ..) => write!(f, "heartbeat, has metadata {}", it.offset),
             Self::AlterPartitions(_, wishes) => {
                 f.write_str("wants in-sync sets")?;
                 wishes.iter().try_for_each(|wish| {

@@ -317,8 +317,8 @@ impl World {
                 }
                 Answer::Registered(epoch)
             }
-            Request::Heartbeat(heartbeat, epoch) => Answer::Heard(
-                self.decide(|controller| controller.heartbeat(&heartbeat, epoch, now)),
+            Request::Heartbeat(heartbeat, epoch, places) => Answer::Heard(
+                self.decide(|controller| controller.heartbeat(&heartbeat, epoch, &places, now)),
             ),
             Request::AlterPartitions(epoch, wishes) => Answer::Altered(
                 self.decide(|controller| controller.alter_partitions(id, epoch, &wishes)),
