@@ -386,7 +386,7 @@ impl Handle {
     }
 
     /// Gives the file a name that is no segment's. For readers it is deleted then. A failure changes nothing.
-    pub(crate) fn give_away(&self, name: &str, place: &Place) -> std::io::Result<()> {
+    pub(crate) fn give_away(&self, name: &str, place: &Place) -> io::Result<()> {
         // Under the slot's lock, so that nobody opens the old name meanwhile.
         let _slot = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let from = self.path(place);
