@@ -6,7 +6,6 @@
 //!   Tokens that somebody has made up cannot make this node ask more often than [`BETWEEN_EARLY`].
 
 mod missing;
-mod source;
 
 use std::{
     fmt,
@@ -27,8 +26,7 @@ use tokio::{
 use tracing::{debug, error, info};
 
 use self::missing::Missing;
-pub(crate) use self::source::Source;
-use crate::config::Config;
+use crate::{config::Config, issuer_url::Source};
 
 /// The shortest time between two readings that unknown keys have caused.
 const BETWEEN_EARLY: Duration = Duration::from_secs(10);

@@ -16,6 +16,7 @@ mod features;
 mod fetch_sessions;
 mod in_sync;
 mod internal_topics;
+mod issuer_url;
 mod jwks;
 pub mod logging;
 pub mod metrics;

@@ -15,7 +15,10 @@ use security::{
 };
 
 use super::{Config, sasl::Users, settings::Reader};
-use crate::jwks::{Issuer, Source, Times};
+use crate::{
+    issuer_url::Source,
+    jwks::{Issuer, Times},
+};
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 

@@ -67,7 +67,7 @@ impl Source {
     }
 
     /// Fails with the reason, within a time, and before it is too much.
-    pub(super) async fn read(&self) -> Result<String, String> {
+    pub(crate) async fn read(&self) -> Result<String, String> {
         match self {
             Self::File(path) => {
                 let path = path.clone();
