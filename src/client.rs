@@ -36,7 +36,7 @@ use replication::{
 
 pub(crate) use error::{Error, Refusal};
 pub(crate) use groups::{Assignment, Committed, Committer, Group, Member, decode_assignment};
-pub(crate) use settings::{Settings, client_pairs, pairs};
+pub(crate) use settings::{Settings, literal_properties, resolved_properties};
 pub(crate) use topics::{Listed, Partition, unknown_partition};
 
 /// Between two attempts at what may pass.

@@ -68,7 +68,7 @@ impl Settings {
     /// Takes what a file of client configuration says. Keys that change nothing here are passed over, except those
     /// that ask for a safety that would be missing.
     pub(crate) fn read(&mut self, file: &Path) -> Result<(), Error> {
-        for (key, value) in client_pairs(file)? {
+        for (key, value) in resolved_properties(file)? {
             self.set(&key, &value)?;
         }
         Ok(())
@@ -198,13 +198,13 @@ impl LoginSettings {
     }
 }
 
-/// The lines of a client's configuration, with what its config providers say.
-pub(crate) fn client_pairs(file: &Path) -> Result<Vec<(String, String)>, Error> {
+/// The lines of a client's configuration. Its config providers replace each `${provider:...}`.
+pub(crate) fn resolved_properties(file: &Path) -> Result<Vec<(String, String)>, Error> {
     config::client_properties(file).map_err(|err| Error::Setting(err.to_string()))
 }
 
-/// The `key=value` lines of a file, as Java reads them.
-pub(crate) fn pairs(file: &Path) -> Result<Vec<(String, String)>, Error> {
+/// The lines of any other file of properties. `${provider:...}` stays as it is written, as in Kafka's tools.
+pub(crate) fn literal_properties(file: &Path) -> Result<Vec<(String, String)>, Error> {
     let cannot = |err: &dyn std::fmt::Display| {
         Error::Setting(format!("cannot read {}: {err}", file.display()))
     };

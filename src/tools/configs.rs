@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 use self::names::EntityNames;
 use super::{EitherConnection, Failure, console::Console};
 use crate::{
-    client::{Client, pairs, refused},
+    client::{Client, literal_properties, refused},
     topic_name,
 };
 
@@ -339,7 +339,7 @@ fn added(options: &Options) -> Result<Vec<(String, String)>, Failure> {
         }
         (None, None) => Ok(Vec::new()),
         (Some(text), None) => values::parse(text).map_err(Failure::Refused),
-        (None, Some(file)) => Ok(pairs(file)?
+        (None, Some(file)) => Ok(literal_properties(file)?
             .into_iter()
             .map(|(key, value)| (key, value.trim().to_owned()))
             .collect()),

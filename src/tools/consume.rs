@@ -30,7 +30,9 @@ use protocol::error::ErrorCode;
 use tokio::time::Instant;
 
 use super::{Connection, Failure, console::Console, required, topic_filter::TopicFilter};
-use crate::client::{self, Committed, Partition, Settings, client_pairs, refused, topic_name};
+use crate::client::{
+    self, Committed, Partition, Settings, refused, resolved_properties, topic_name,
+};
 
 /// How long a fetch waits for records: also how soon an interrupt is noticed.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
@@ -221,7 +223,7 @@ fn reading(options: &Options, settings: &mut Settings) -> Result<Reading, Failur
         .into_iter()
         .flatten()
     {
-        properties.extend(client_pairs(file)?);
+        properties.extend(resolved_properties(file)?);
     }
     for property in &options.command_property {
         let (key, value) = property.split_once('=').unwrap_or((property, ""));

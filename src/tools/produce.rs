@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use writer::{Acks, Writer};
 
 use super::{Connection, Failure, console::Console, required};
-use crate::client::{Settings, client_pairs, pairs};
+use crate::client::{Settings, literal_properties, resolved_properties};
 
 /// Lines that have been read and not been taken yet.
 const LINES_WAITING: usize = 1024;
@@ -199,7 +199,7 @@ fn read_lines() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
 fn format(options: &Options) -> Result<Format, Failure> {
     let mut format = Format::default();
     if let Some(file) = &options.reader_config {
-        for (key, value) in pairs(file)? {
+        for (key, value) in literal_properties(file)? {
             format.set(&key, &value).map_err(Failure::Refused)?;
         }
     }
@@ -228,7 +228,7 @@ fn sending(options: &Options, settings: &mut Settings) -> Result<Sending, Failur
         .into_iter()
         .flatten()
     {
-        properties.extend(client_pairs(file)?);
+        properties.extend(resolved_properties(file)?);
     }
     for property in &options.command_property {
         let (key, value) = property.split_once('=').unwrap_or((property, ""));

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{Formatting, deserializer::Deserializer, fetcher::Fetched};
 use crate::{
-    client::pairs,
+    client::literal_properties,
     tools::{Failure, console::Console},
 };
 
@@ -77,7 +77,7 @@ impl Printer {
             headers_deserializer: Deserializer::Raw,
         };
         if let Some(file) = &options.formatter_config {
-            for (key, value) in pairs(file)? {
+            for (key, value) in literal_properties(file)? {
                 printer.set(&key, &value)?;
             }
         }
