@@ -6,7 +6,10 @@ use std::{
     process::ExitCode,
 };
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{
+    Args, CommandFactory, Parser, Subcommand,
+    error::{ContextKind, ErrorKind},
+};
 use clap_complete::Shell;
 
 use crate::{
@@ -46,6 +49,10 @@ Configuration: server.properties as Apache Kafka reads it, then KAFKA_* variable
 (KAFKA_LOG_DIRS is log.dirs), then --override. With none of them a single node starts on port 9092 with its data in \
 ./data. SORDINI_LOG or RUST_LOG sets what is logged (info, debug, sordini=debug, ...); `sordini configs --broker-logger ID` \
 shows and changes it while the broker runs.";
+
+const MALFORMED_OVERRIDE: &str = "\
+key=value is expected after each --override, as one word, and at most one file besides. The wrong word is not shown, because it may \
+hold a password";
 
 #[derive(Debug, Parser)]
 #[command(
@@ -110,15 +117,31 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
 
 /// Says what is wrong with the command line, or what was asked of it. Kafka's tools end with 1 where others end with 2.
 fn tell(err: &clap::Error) -> ExitCode {
+    let first = std::env::args_os().nth(1).unwrap_or_default();
+    let is_tool = Tool::has_subcommand(&first.to_string_lossy());
     // Nothing is left to tell if the stream is closed.
-    let _ = err.print();
-    let first = std::env::args().nth(1).unwrap_or_default();
+    let _ = match !is_tool && may_quote_override(err) {
+        true => Arguments::command()
+            .error(err.kind(), MALFORMED_OVERRIDE)
+            .print(),
+        false => err.print(),
+    };
     let code = match err.exit_code() {
         0 => 0,
-        _ if Tool::has_subcommand(&first) => Exit::Failed as u8,
+        _ if is_tool => Exit::Failed as u8,
         _ => Exit::Usage as u8,
     };
     ExitCode::from(code)
+}
+
+/// clap quotes the word that it refuses. That may be an override, or the part of one that follows a blank.
+fn may_quote_override(err: &clap::Error) -> bool {
+    // Options may be shortened.
+    let has_override = std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--o"));
+    let word = err.get(ContextKind::InvalidArg).map(ToString::to_string);
+    let is_option = word.is_some_and(|word| word.starts_with("--") && !word.contains([' ', ':']));
+    let is_mistyped_option = err.kind() == ErrorKind::UnknownArgument && is_option;
+    has_override && err.use_stderr() && !is_mistyped_option
 }
 
 impl Node {
@@ -132,7 +155,7 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
         Some((key, value)) if !key.trim().is_empty() => {
             Ok((key.trim().to_owned(), value.to_owned()))
         }
-        _ => Err("key=value is expected"),
+        _ => Err(MALFORMED_OVERRIDE),
     }
 }
 

@@ -184,6 +184,26 @@ fn an_override_without_a_value_is_a_wrong_command_line() {
 }
 
 #[test]
+fn a_malformed_override_is_not_shown() {
+    for line in [
+        "--override ssl.key.password:geheim",
+        "config --over==geheim",
+        "server.properties --override ssl.key.password geheim",
+        "config server.properties --override ssl.key.password= geheim",
+    ] {
+        let output = sordini(&line.split(' ').collect::<Vec<_>>(), &[]);
+        let told = text(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{line}");
+        assert!(
+            told.contains("key=value is expected") && !told.contains("geheim"),
+            "{told}"
+        );
+    }
+    let mistyped = sordini(&["--overide", "a=b"], &[]);
+    assert!(text(&mistyped.stderr).contains("--overide"));
+}
+
+#[test]
 fn a_start_is_a_few_lines_and_none_of_them_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let mut broker = broker_in(dir.path())
