@@ -28,6 +28,9 @@ const PRODUCE: i16 = 12;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// Kafka's `retry.backoff.max.ms`.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Acks {
     None,
@@ -233,14 +236,15 @@ impl Writer {
                 err => (err.is_away(), err.may_have_arrived()),
             };
             retries += u32::from(counts);
-            if !may_pass || self.sending.retries < retries || until < Instant::now() + RETRY_PAUSE {
+            let pause = pause_before(retries);
+            if !may_pass || self.sending.retries < retries || until < Instant::now() + pause {
                 return Err(err);
             }
             if err.is_away() && !told {
                 console.complain(&format!("Trying again: {err}"));
                 told = true;
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(pause).await;
             // Whatever went wrong, the leader may be another now; if that cannot be asked, the next attempt says so.
             let _ = self.find_leaders().await;
         }
@@ -340,6 +344,12 @@ impl Writer {
     }
 }
 
+/// The pause doubles with each retry, as in Kafka's producer (KIP-580). A leader may need that time to learn of a new topic.
+fn pause_before(retry: u32) -> Duration {
+    let factor = 2_u32.saturating_pow(retry.saturating_sub(1));
+    RETRY_PAUSE.saturating_mul(factor).min(RETRY_PAUSE_MAX)
+}
+
 /// Does the answer only say that the leader is to be looked for?
 fn is_leaderless(refusal: &Refusal) -> bool {
     matches!(
@@ -352,5 +362,16 @@ fn leaderless() -> Refusal {
     Refusal {
         code: ErrorCode::LeaderNotAvailable,
         message: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retries_last_as_long_as_those_of_kafkas_producer() {
+        let pauses = [0, 1, 2, 3, 5, u32::MAX].map(|retry| pause_before(retry).as_millis());
+        assert_eq!(pauses, [100, 100, 200, 400, 1000, 1000]);
     }
 }
