@@ -39,6 +39,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod tls;
+pub(crate) mod token_login;
 mod tokens;
 mod topic;
 mod transaction;

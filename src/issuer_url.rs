@@ -1,13 +1,16 @@
-//! Where an issuer publishes its keys: `sasl.oauthbearer.jwks.endpoint.url`, which begins with `https:`, `http:` or `file:`.
+//! An address at which an issuer gives out keys or tokens. It begins with `https:`, `http:` or `file:`.
 
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::{Request, StatusCode, Uri, client::conn::http1, header};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::{Method, Request, StatusCode, Uri, body::Incoming, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
 use replication::stream::{Security, Stream};
-use security::tls;
+use security::{
+    sasl::oauthbearer::issued::{self, Grant},
+    tls,
+};
 
 use crate::text_file;
 
@@ -17,14 +20,14 @@ const TIME_MAX: Duration = Duration::from_secs(10);
 /// More than any issuer has.
 const SIZE_MAX: usize = 1 << 20;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Source {
     File(PathBuf),
     Web(Box<Address>),
 }
 
 /// A page that is read by HTTP.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Address {
     uri: Uri,
     host: String,
@@ -44,7 +47,7 @@ impl Source {
                 return match path.is_absolute() {
                     true => Ok(Self::File(path)),
                     false => Err(
-                        "a file is named by its whole path, as in file:///etc/kafka/jwks.json"
+                        "a file is named by its whole path, as in file:///etc/kafka/NAME"
                             .to_owned(),
                     ),
                 };
@@ -66,8 +69,8 @@ impl Source {
         })))
     }
 
-    /// Fails with the reason, within a time, and before it is too much.
-    pub(crate) async fn read(&self) -> Result<String, String> {
+    /// Fails with the reason, within a time, and before it is too much. A page is sent the `grant`, if there is one.
+    pub(crate) async fn read(&self, grant: Option<&Grant>) -> Result<String, String> {
         match self {
             Self::File(path) => {
                 let path = path.clone();
@@ -75,7 +78,7 @@ impl Source {
                 let read = read.await.map_err(|err| err.to_string())?;
                 read.map_err(|err| err.to_string())
             }
-            Self::Web(address) => match tokio::time::timeout(TIME_MAX, address.get()).await {
+            Self::Web(address) => match tokio::time::timeout(TIME_MAX, address.ask(grant)).await {
                 Ok(answer) => answer,
                 Err(_) => Err(format!(
                     "there is no answer within {} s",
@@ -87,7 +90,7 @@ impl Source {
 }
 
 impl Address {
-    async fn get(&self) -> Result<String, String> {
+    async fn ask(&self, grant: Option<&Grant>) -> Result<String, String> {
         let security = Security {
             tls: self.trust().await?,
             login: None,
@@ -97,21 +100,22 @@ impl Address {
         let (mut requests, connection) = http1::handshake(stream).await.map_err(reason)?;
         let exchange = async {
             let answer = requests
-                .send_request(self.request()?)
+                .send_request(self.request(grant)?)
                 .await
                 .map_err(reason)?;
             match answer.status() {
-                StatusCode::OK => (),
-                status if status.is_redirection() => {
-                    return Err(format!(
-                        "the answer is {status}, and another address is not followed: name it itself"
-                    ));
+                StatusCode::OK | StatusCode::CREATED => text(answer.into_body()).await,
+                status if status.is_redirection() => Err(format!(
+                    "the answer is {status}, and another address is not followed: name it itself"
+                )),
+                status => {
+                    let body = text(answer.into_body()).await.unwrap_or_default();
+                    Err(match issued::refusal(&body) {
+                        Some(why) => format!("the answer is {status}, {why}"),
+                        None => format!("the answer is {status}"),
+                    })
                 }
-                status => return Err(format!("the answer is {status}")),
             }
-            let body = Limited::new(answer.into_body(), SIZE_MAX).collect().await;
-            let body = body.map_err(|err| reason(&*err))?.to_bytes();
-            String::from_utf8(body.into()).map_err(|_| "the answer is no text".to_owned())
         };
         // The connection may end before its last bytes are taken.
         let carried = async {
@@ -136,7 +140,7 @@ impl Address {
             .map_err(|err| err.to_string())
     }
 
-    fn request(&self) -> Result<Request<Empty<Bytes>>, String> {
+    fn request(&self, grant: Option<&Grant>) -> Result<Request<Full<Bytes>>, String> {
         let page = self.uri.path_and_query().map_or("/", |page| page.as_str());
         let host = self.uri.authority().map_or("", |host| host.as_str());
         let request = Request::get(page)
@@ -144,8 +148,22 @@ impl Address {
             .header(header::ACCEPT, "application/json")
             .header(header::USER_AGENT, "sordini")
             .header(header::CONNECTION, "close");
-        request.body(Empty::new()).map_err(|err| err.to_string())
+        let request = match grant {
+            None => request.body(Full::default()),
+            Some(grant) => request
+                .method(Method::POST)
+                .header(header::AUTHORIZATION, grant.authorization.reveal())
+                .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(Full::from(grant.form.clone())),
+        };
+        request.map_err(|err| err.to_string())
     }
+}
+
+async fn text(body: Incoming) -> Result<String, String> {
+    let body = Limited::new(body, SIZE_MAX).collect().await;
+    let body = body.map_err(|err| reason(&*err))?.to_bytes();
+    String::from_utf8(body.into()).map_err(|_| "the answer is no text".to_owned())
 }
 
 /// With what lies below it: hyper's errors say only what has failed.
@@ -176,6 +194,12 @@ impl fmt::Display for Source {
                 )
             }
         }
+    }
+}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 

@@ -184,7 +184,7 @@ impl Issuer {
     /// Takes the issuer's keys, if it has some. `failure` is why the last reading has failed: it is told once.
     async fn read(&self, failure: &mut Option<String>) -> bool {
         let source = &self.source;
-        let read = source.read().await;
+        let read = source.read(None).await;
         let keys = read.and_then(|text| Keys::parse(&text).map_err(|err| err.to_string()));
         match keys {
             Ok(keys) => {

@@ -20,6 +20,7 @@ mod issuer_url;
 mod jwks;
 pub mod logging;
 pub mod metrics;
+mod own_token;
 mod quotas;
 mod random;
 pub mod resident;

@@ -1,6 +1,8 @@
 //! OAUTHBEARER with tokens that an issuer has signed. The issuers are in this file, and publish their keys on loopback.
 
 mod common;
+#[path = "signed_tokens/own.rs"]
+mod own;
 
 use std::{
     fs,
@@ -80,6 +82,22 @@ struct Provider {
 
 impl Provider {
     fn start(answer: &[u8], tls: Option<tls::Server>) -> Self {
+        Self::serve("/keys?a=b", answer, tls, |request| {
+            assert!(
+                request.starts_with("GET /keys?a=b HTTP/1.1\r\n"),
+                "{request}"
+            );
+            None
+        })
+    }
+
+    /// `special` may give a request another answer.
+    fn serve(
+        path: &str,
+        answer: &[u8],
+        tls: Option<tls::Server>,
+        special: impl Fn(&str) -> Option<Vec<u8>> + Send + 'static,
+    ) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -102,23 +120,22 @@ impl Provider {
                         Err(_) => continue,
                     },
                 };
-                let mut head = Vec::new();
-                while !head.ends_with(b"\r\n\r\n")
-                    && stream.read_buf(&mut head).await.is_ok_and(|read| 0 < read)
+                let mut request = Vec::new();
+                while !is_whole(&String::from_utf8_lossy(&request))
+                    && stream
+                        .read_buf(&mut request)
+                        .await
+                        .is_ok_and(|read| 0 < read)
                 {}
-                assert!(
-                    head.starts_with(b"GET /keys?a=b HTTP/1.1\r\n"),
-                    "{}",
-                    head.escape_ascii()
-                );
                 count.fetch_add(1, Relaxed);
-                let answer = now.lock().expect("no panic").clone();
+                let answer = special(&String::from_utf8_lossy(&request))
+                    .unwrap_or_else(|| now.lock().expect("no panic").clone());
                 let _ = stream.send(&answer).await;
                 let _ = stream.shutdown().await;
             }
         });
         Self {
-            url: format!("{scheme}://{address}/keys?a=b"),
+            url: format!("{scheme}://{address}{path}"),
             answer,
             asked,
             _runtime: runtime,
@@ -136,6 +153,15 @@ impl Provider {
     fn asked(&self) -> usize {
         self.asked.load(Relaxed)
     }
+}
+
+fn is_whole(request: &str) -> bool {
+    request.split_once("\r\n\r\n").is_some_and(|(head, body)| {
+        let length = head
+            .lines()
+            .find_map(|it| it.strip_prefix("content-length: "));
+        length.is_none_or(|length| length == body.len().to_string())
+    })
 }
 
 fn page(body: &str) -> Vec<u8> {

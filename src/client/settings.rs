@@ -10,7 +10,7 @@ use security::{
 
 use super::Error;
 use crate::{
-    config::{self, JaasFile, properties},
+    config::{self, JaasFile, properties, token_login},
     text_file,
 };
 
@@ -33,6 +33,8 @@ struct LoginSettings {
     password: Option<Secret>,
     /// `sasl.kerberos.service.name`
     service: Option<String>,
+    /// `sasl.oauthbearer.*` and `sasl.login.*`, as they were written.
+    token: BTreeMap<String, Secret>,
 }
 
 #[derive(Debug, Clone)]
@@ -118,6 +120,9 @@ impl Settings {
             "sasl.kerberos.service.name" => self.login.service = Some(value.trim().to_owned()),
             "sasl.username" => self.login.user = Some(value.to_owned()),
             "sasl.password" => self.login.password = Some(Secret::new(value)),
+            _ if key.starts_with("sasl.oauthbearer.") || key.starts_with("sasl.login.") => {
+                self.login.token.insert(key.to_owned(), Secret::new(value));
+            }
             _ => (),
         }
         Ok(())
@@ -173,11 +178,14 @@ impl LoginSettings {
         };
         if let Some(entry) = self.entry(mechanism).map_err(Error::Setting)? {
             let login = match mechanism {
-                Mechanism::Gssapi => gssapi::Login::new(&entry, self.service.as_deref()).map(Login::Kerberos),
-                Mechanism::OAuthBearer => Login::of(&entry, mechanism).ok_or_else(|| {
-                    "must have unsecuredLoginStringClaim_sub: these tools get no tokens from an issuer".to_owned()
-                }),
-                _ => Login::of(&entry, mechanism).ok_or_else(|| "must have username and password".to_owned()),
+                Mechanism::Gssapi => {
+                    gssapi::Login::new(&entry, self.service.as_deref()).map(Login::Kerberos)
+                }
+                Mechanism::OAuthBearer => {
+                    token_login::of_tool(&entry, |key| self.token.get(key).map(Secret::reveal))
+                }
+                _ => Login::of(&entry, mechanism)
+                    .ok_or_else(|| "must have username and password".to_owned()),
             };
             return login
                 .map(Some)

@@ -25,7 +25,7 @@ const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const HANDLER: &str = "sasl.server.callback.handler.class";
 
 /// Where Kafka has its classes for tokens.
-const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
+pub(super) const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
 
 /// Java's classes that check signed tokens. The second name is that of Kafka before 4.0.
 const SIGNED: [&str; 2] = [

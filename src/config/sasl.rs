@@ -20,6 +20,7 @@ use super::{
     listeners::Network,
     oauthbearer,
     settings::{Reader, Settings},
+    token_login,
 };
 use crate::jwks::Issuer;
 
@@ -188,16 +189,14 @@ pub(super) fn login(
         }
         return None;
     };
-    if mechanism == Mechanism::OAuthBearer
-        && oauthbearer::wants_signed(read, listener) == Some(true)
-    {
-        if is_needed {
-            let why = "other nodes want signed tokens, and this node cannot get one for itself. Name another mechanism";
-            read.refuse(mechanism_key, why);
-        }
-        return None;
-    }
-    let entry = entry(read, settings, listener, mechanism);
+    // A node that can do without a signed token starts even if its JAAS text cannot be read.
+    let is_optional = !is_needed
+        && mechanism == Mechanism::OAuthBearer
+        && oauthbearer::wants_signed(read, listener) == Some(true);
+    let entry = match is_optional {
+        true => parsed_entry(read, settings, listener, mechanism).unwrap_or_default(),
+        false => entry(read, settings, listener, mechanism),
+    };
     let login = match (&entry, mechanism) {
         (Some(entry), Mechanism::Gssapi) => {
             let service = read.of_listener(listener, |read| read.optional_text(SERVICE));
@@ -209,11 +208,20 @@ pub(super) fn login(
                 }
             }
         }
+        (Some(entry), Mechanism::OAuthBearer) => {
+            match token_login::of_node(read, listener, entry) {
+                Err(why) if is_needed => {
+                    read.refuse_login(listener, mechanism, &why);
+                    None
+                }
+                login => login.ok(),
+            }
+        }
         (entry, _) => entry.as_ref().and_then(|it| Login::of(it, mechanism)),
     };
     if login.is_none() && is_needed && !read.has_refused_login(listener, mechanism) {
         let what = match mechanism {
-            Mechanism::OAuthBearer => "unsecuredLoginStringClaim_sub",
+            Mechanism::OAuthBearer => "clientId and clientSecret, or unsecuredLoginStringClaim_sub",
             Mechanism::Gssapi => "the keys of this node",
             _ => "username and password",
         };
@@ -230,18 +238,28 @@ fn entry(
     listener: &str,
     mechanism: Mechanism,
 ) -> Option<Entry> {
+    let parsed = parsed_entry(read, settings, listener, mechanism);
+    parsed
+        .map_err(|why| read.refuse_login(listener, mechanism, &why))
+        .ok()?
+}
+
+fn parsed_entry(
+    read: &mut Reader<'_>,
+    settings: &Settings,
+    listener: &str,
+    mechanism: Mechanism,
+) -> Result<Option<Entry>, String> {
     let name = mechanism.name();
     let Some(text) = read.of_mechanism(listener, name, |read| read.own_text(JAAS)) else {
-        let file = settings.jaas_file.as_deref()?;
-        return file.of_listener(listener, mechanism).ok();
+        let file = settings.jaas_file.as_deref();
+        return Ok(file.and_then(|file| file.of_listener(listener, mechanism).ok()));
     };
-    let problem = match jaas::parse(&text) {
-        Ok(entry) if entry.module.serves(mechanism) => return Some(entry),
-        Ok(_) => format!("has a login module that is not that of {name}"),
-        Err(err) => format!("cannot be read: {err}"),
-    };
-    read.refuse_login(listener, mechanism, &problem);
-    None
+    match jaas::parse(&text) {
+        Ok(entry) if entry.module.serves(mechanism) => Ok(Some(entry)),
+        Ok(_) => Err(format!("has a login module that is not that of {name}")),
+        Err(err) => Err(format!("cannot be read: {err}")),
+    }
 }
 
 /// Complains if there is no entry, but not again if there is one that cannot be read.

@@ -70,7 +70,7 @@ pub(super) struct Settings {
     pub(super) broker: BTreeMap<String, String>,
     /// The JAAS file, if there is one.
     pub(super) jaas_file: Option<Arc<JaasFile>>,
-    /// From which addresses this node may read keys of tokens, if Java is told of some ([`ALLOWED_URLS`]).
+    /// From which addresses this node may read tokens and their keys, if Java is told of some ([`ALLOWED_URLS`]).
     pub(super) allowed_urls: Option<String>,
 }
 
@@ -349,11 +349,19 @@ impl<'a> Reader<'a> {
         Some(text)
     }
 
+    /// A value as it is written for what is being read, without a default. The key need not be in the table.
+    pub(super) fn written(&mut self, name: &'static str) -> Option<&'a str> {
+        let name = self.full_name(name);
+        let text = self.settings.set_value(&name);
+        self.used.insert(name);
+        text
+    }
+
     /// May this node read from an address that a key names? Whoever starts it may choose, within the list if there is one. Whoever
     /// changes its configuration later needs the list, as in Kafka.
     pub(super) fn may_read_from(&self, key: &'static str, url: &str) -> bool {
         match &self.settings.allowed_urls {
-            Some(urls) => urls.split(',').any(|allowed| allowed.trim() == url),
+            Some(urls) => is_listed(url, urls),
             None => self.settings.origin(&self.full_name(key)) != Some(Origin::Dynamic),
         }
     }
@@ -503,6 +511,11 @@ impl<'a> Reader<'a> {
             _ => Vec::new(),
         }
     }
+}
+
+/// Is the address in a value of [`ALLOWED_URLS`]?
+pub(super) fn is_listed(url: &str, allowed: &str) -> bool {
+    allowed.split(',').any(|allowed| allowed.trim() == url)
 }
 
 fn login_of(listener: &str, mechanism: Mechanism) -> String {

@@ -43,6 +43,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini::jwks",
     "sordini::logging",
     "sordini::metrics::endpoint",
+    "sordini::own_token",
     "sordini::resident",
     "sordini::server::connection",
     "sordini::server::door",

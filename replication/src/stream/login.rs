@@ -64,6 +64,7 @@ pub(super) async fn log_in(
         }
         _ => return Err(refused(format!("error {}", answer.error_code))),
     }
+    login.prepare().await;
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
     let (own, host) = (Arc::clone(login), host.to_owned());

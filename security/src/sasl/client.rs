@@ -1,6 +1,6 @@
 //! The side that logs in: brokers to each other and to controllers, and tools.
 
-use std::fmt;
+use std::{fmt, pin::Pin, sync::Arc};
 
 use super::{Mechanism, Secret, gssapi, jaas, oauthbearer, plain, scram};
 
@@ -8,7 +8,7 @@ use super::{Mechanism, Secret, gssapi, jaas, oauthbearer, plain, scram};
 const UNSECURED_LIFETIME_SECONDS: i64 = 3600;
 
 /// Whom this side says that it is.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub enum Login {
     Plain {
         user: String,
@@ -26,7 +26,22 @@ pub enum Login {
         user: String,
         lifetime_ms: i64,
     },
+    /// A token of an issuer.
+    Issued {
+        /// For messages only. The server reads the user from the token.
+        user: String,
+        tokens: Arc<dyn Tokens>,
+    },
     Kerberos(gssapi::Login),
+}
+
+/// Gets tokens from an issuer. That needs sockets, so a crate above this one does it.
+pub trait Tokens: fmt::Debug + Send + Sync {
+    /// Returns when there is a token, or when waiting for one is of no use.
+    fn prepare(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
+
+    /// The first message of a login, or why there is no token.
+    fn message(&self, now_ms: i64) -> Result<Vec<u8>, String>;
 }
 
 /// Why this side gives up.
@@ -35,6 +50,8 @@ pub enum Error {
     Scram(scram::ClientError),
     /// The server refuses the token, for the reason in its words.
     Token(String),
+    /// The issuer has given no token. This is only a text, so that nobody takes the issuer's IO error for that of the server.
+    Issuer(String),
     Kerberos(gssapi::Error),
     /// The server has more to say when everything was said.
     Unexpected,
@@ -98,17 +115,25 @@ impl Login {
         match self {
             Self::Plain { .. } => Mechanism::Plain,
             Self::Scram { hash, .. } => Mechanism::Scram(*hash),
-            Self::Unsecured { .. } => Mechanism::OAuthBearer,
+            Self::Unsecured { .. } | Self::Issued { .. } => Mechanism::OAuthBearer,
             Self::Kerberos(_) => Mechanism::Gssapi,
         }
     }
 
     pub fn user(&self) -> &str {
         match self {
-            Self::Plain { user, .. } | Self::Scram { user, .. } | Self::Unsecured { user, .. } => {
-                user
-            }
+            Self::Plain { user, .. }
+            | Self::Scram { user, .. }
+            | Self::Unsecured { user, .. }
+            | Self::Issued { user, .. } => user,
             Self::Kerberos(login) => login.user(),
+        }
+    }
+
+    /// Waits for the token that [`Self::begin`] needs, if it needs one.
+    pub async fn prepare(&self) {
+        if let Self::Issued { tokens, .. } = self {
+            tokens.prepare().await;
         }
     }
 
@@ -133,6 +158,10 @@ impl Login {
                     oauthbearer::Message::new(&token).to_bytes(),
                     Awaited::Verdict,
                 )
+            }
+            Self::Issued { tokens, .. } => {
+                let message = tokens.message(now_ms).map_err(Error::Issuer)?;
+                (message, Awaited::Verdict)
             }
             Self::Kerberos(login) => {
                 let (client, message) = login.begin(host).map_err(Error::Kerberos)?;
@@ -178,6 +207,7 @@ impl fmt::Display for Error {
         match self {
             Self::Scram(err) => write!(f, "{err}"),
             Self::Token(why) => write!(f, "the server refuses the token: {why}"),
+            Self::Issuer(why) => f.write_str(why),
             Self::Kerberos(err) => write!(f, "{err}"),
             Self::Unexpected => f.write_str("the server's answer is malformed"),
         }

@@ -8,6 +8,7 @@
 //! Without more settings, tokens are [`Unsecured`], as in Kafka: anybody can make one. That is for tests. [`Signed`] ones are
 //! checked with the issuer's keys.
 
+pub mod issued;
 mod signed;
 
 pub use signed::{Keys, KeysError, NotAccepted, Signed};

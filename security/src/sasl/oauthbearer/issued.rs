@@ -1,0 +1,265 @@
+//! The token that this side gets from an issuer for its own logins, by the grant `client_credentials` of RFC 6749 (pure).
+//!
+//! No error repeats a text of the issuer, because an issuer may repeat the secret that it was sent.
+
+use std::time::Duration;
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde_json::Value;
+
+use super::{Read, object};
+use crate::sasl::{Secret, jaas};
+
+/// A token is renewed after this share of its life, as by default in Kafka.
+const RENEWAL_PERCENT: i64 = 80;
+
+/// The time between two requests to an issuer. It doubles with each failure in a row.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// The reasons for a refusal in RFC 6749, section 5.2.
+const REFUSALS: [&str; 6] = [
+    "invalid_request",
+    "invalid_client",
+    "invalid_grant",
+    "unauthorized_client",
+    "unsupported_grant_type",
+    "invalid_scope",
+];
+
+/// A request for a token.
+#[derive(Debug, Clone)]
+pub struct Grant {
+    /// The header `Authorization`.
+    pub authorization: Secret,
+    /// The body.
+    pub form: String,
+}
+
+/// The pairs that are sent with each token (KIP-342).
+#[derive(Debug)]
+pub struct Extensions(Secret);
+
+#[derive(Debug)]
+pub struct Token {
+    text: Secret,
+    renews_at: i64,
+    expires_at: i64,
+}
+
+/// The newest token, and the failures of the issuer since.
+#[derive(Debug, Default)]
+pub struct Cache {
+    token: Option<Token>,
+    failure: Option<String>,
+    pause: Duration,
+}
+
+impl Grant {
+    pub fn new(client_id: &str, secret: &str, scope: Option<&str>) -> Self {
+        let pair = STANDARD.encode(format!("{client_id}:{secret}"));
+        let scope = scope.map(|scope| format!("&scope={}", url_encoded(scope)));
+        Self {
+            authorization: Secret::new(format!("Basic {pair}")),
+            form: format!("grant_type=client_credentials{}", scope.unwrap_or_default()),
+        }
+    }
+}
+
+impl Extensions {
+    /// The options `extension_NAME` of a login module. Fails if RFC 7628 does not allow one of them.
+    pub fn of(entry: &jaas::Entry) -> Result<Self, String> {
+        let mut pairs = String::new();
+        for (option, value) in entry.options() {
+            let Some(name) = option.strip_prefix("extension_") else {
+                continue;
+            };
+            if matches!(name, "" | "auth") || !name.chars().all(|c| c.is_ascii_alphabetic()) {
+                return Err(
+                    "a name after extension_ must consist of letters, and must not be auth"
+                        .to_owned(),
+                );
+            }
+            let value = value.reveal();
+            if !value
+                .chars()
+                .all(|c| matches!(c, ' '..='~' | '\t' | '\r' | '\n'))
+            {
+                return Err(format!("{option} must be printable ASCII"));
+            }
+            pairs.extend([name, "=", value, "\x01"]);
+        }
+        Ok(Self(Secret::new(pairs)))
+    }
+}
+
+impl Token {
+    /// Reads an issuer's answer to a [`Grant`].
+    pub fn of_answer(answer: &str, now_ms: i64) -> Result<Self, String> {
+        let answer: Value = serde_json::from_str(answer).unwrap_or_default();
+        // Kafka takes the second too.
+        let text = ["access_token", "id_token"]
+            .into_iter()
+            .find_map(|name| answer.get(name)?.as_str());
+        Self::parse(text.ok_or("the answer has no access_token")?, now_ms)
+    }
+
+    /// Reads only when the token ends. The server checks the rest.
+    pub fn parse(text: &str, now_ms: i64) -> Result<Self, String> {
+        let text = text.trim();
+        let is_one_word = text.chars().all(|c| c.is_ascii_graphic());
+        let claims = text
+            .split('.')
+            .nth(1)
+            .filter(|_| is_one_word)
+            .and_then(object);
+        let claims = Read {
+            claims: &claims.ok_or("the token is no JWT")?,
+            now_ms,
+            skew_ms: 0,
+        };
+        let expires_at = claims.expires_at().map_err(|invalid| invalid.reason)?;
+        let life_ms = expires_at.saturating_sub(now_ms);
+        Ok(Self {
+            text: Secret::new(text),
+            renews_at: now_ms.saturating_add(life_ms / 100 * RENEWAL_PERCENT),
+            expires_at,
+        })
+    }
+
+    /// The first message of a login.
+    pub fn message(&self, extensions: &Extensions) -> Vec<u8> {
+        let (token, extensions) = (self.text.reveal(), extensions.0.reveal());
+        format!("n,,\x01auth=Bearer {token}\x01{extensions}\x01").into_bytes()
+    }
+}
+
+impl Cache {
+    /// The token, until it ends.
+    pub fn token(&self, now_ms: i64) -> Option<&Token> {
+        self.token.as_ref().filter(|it| now_ms < it.expires_at)
+    }
+
+    /// Why the last request to the issuer has failed, if it has.
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.as_deref()
+    }
+
+    /// How long it is until a new token is due.
+    pub fn due_in(&self, now_ms: i64) -> Duration {
+        let due_at = self.token.as_ref().map_or(now_ms, |it| it.renews_at);
+        Duration::from_millis(due_at.saturating_sub(now_ms).try_into().unwrap_or(0))
+    }
+
+    /// How long the issuer is left alone after the last request, even if a token is due.
+    pub fn pause(&self) -> Duration {
+        self.pause.max(PAUSE_MIN)
+    }
+
+    /// Takes the outcome of a request to the issuer.
+    pub fn note(&mut self, outcome: Result<Token, String>) {
+        match outcome {
+            Ok(token) => {
+                *self = Self {
+                    token: Some(token),
+                    ..Self::default()
+                }
+            }
+            Err(why) => {
+                self.failure = Some(why);
+                self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+            }
+        }
+    }
+}
+
+/// The standard reason in the answer by which an issuer refuses a [`Grant`].
+pub fn refusal(answer: &str) -> Option<&'static str> {
+    let answer: Value = serde_json::from_str(answer).ok()?;
+    let error = answer.get("error")?.as_str()?;
+    REFUSALS.into_iter().find(|known| *known == error)
+}
+
+/// A value as `application/x-www-form-urlencoded` has it.
+pub fn url_encoded(text: &str) -> String {
+    let encoded = |byte: u8| match byte {
+        b' ' => "+".to_owned(),
+        _ if byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) => {
+            char::from(byte).to_string()
+        }
+        _ => format!("%{byte:02X}"),
+    };
+    text.bytes().map(encoded).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::unsecured_token, *};
+
+    #[test]
+    fn a_token_is_renewed_after_four_fifths_of_its_life() {
+        let mut cache = Cache::default();
+        assert!(cache.due_in(0).is_zero());
+        for now in [0, 80_000] {
+            cache.note(for_100_seconds(now));
+            assert_eq!(cache.due_in(now), Duration::from_secs(80));
+            assert!(cache.due_in(now + 80_001).is_zero());
+        }
+    }
+
+    #[test]
+    fn a_token_is_used_until_it_ends_while_the_issuer_is_asked_less_and_less() {
+        let mut cache = Cache::default();
+        cache.note(for_100_seconds(0));
+        for seconds in [1, 2, 4, 8, 10, 10] {
+            cache.note(Err("away".to_owned()));
+            assert_eq!(cache.pause().as_secs(), seconds);
+        }
+        assert!(cache.token(99_999).is_some());
+        assert!(cache.token(100_000).is_none());
+        assert_eq!(cache.failure(), Some("away"));
+        cache.note(for_100_seconds(100_000));
+        assert_eq!((cache.failure(), cache.pause()), (None, PAUSE_MIN));
+    }
+
+    #[test]
+    fn an_answer_without_a_living_token_is_a_failure() {
+        let answer = |token: &str| serde_json::json!({"access_token": token}).to_string();
+        let endless = unsecured_token("a", 0, i64::MAX);
+        assert!(Token::of_answer(&answer(&endless), 5000).is_ok());
+        for (answer, why) in [
+            ("<html>".to_owned(), "no access_token"),
+            (answer("opaque"), "no JWT"),
+            (answer(&format!("{endless}\x01a=b")), "no JWT"),
+            (answer("e30.e30."), "no claim exp"),
+            (answer(&unsecured_token("a", 0, 5000)), "has expired"),
+        ] {
+            let failure = Token::of_answer(&answer, 5000).expect_err(why);
+            assert!(failure.contains(why), "{failure}");
+        }
+    }
+
+    #[test]
+    fn extensions_follow_the_token() {
+        let extensions = |options: &str| {
+            let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+            Extensions::of(
+                &jaas::parse(&format!("{module} required {options};")).expect("an entry"),
+            )
+        };
+        let two = extensions("extension_a=x scope=y extension_b=z").expect("allowed");
+        let message = for_100_seconds(0).expect("a token").message(&two);
+        assert!(message.ends_with(b".\x01a=x\x01b=z\x01\x01"));
+        for bad in [
+            "extension_auth=x",
+            "extension_a_b=x",
+            "extension_a=\"\x01\"",
+        ] {
+            assert!(extensions(bad).is_err(), "{bad}");
+        }
+    }
+
+    fn for_100_seconds(now: i64) -> Result<Token, String> {
+        Token::parse(&unsecured_token("a", now, 100_000), now)
+    }
+}

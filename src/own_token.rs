@@ -1,0 +1,113 @@
+//! The token with which a node or a tool logs in at others (OAUTHBEARER, KIP-768).
+//!
+//! - One task asks the issuer, from the first login on. Logins only read its result, so their number means nothing to the issuer.
+//! - A login waits only if there is neither a token nor a failure to report.
+
+use std::{pin::Pin, sync::OnceLock, time::Duration};
+
+use security::sasl::{
+    client::Tokens,
+    oauthbearer::issued::{Cache, Extensions, Grant, Token},
+};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+use tracing::{info, warn};
+
+use crate::{clock, issuer_url::Source};
+
+/// Less than a tool waits for a connection. The error then names the silent issuer, and not the broker.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Tokens end by the time of day. That clock can jump, so the task looks at it this often.
+const CLOCK_CHECK: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(crate) struct OwnToken {
+    source: Source,
+    /// `None`: the source is a file that holds the token itself.
+    grant: Option<Grant>,
+    extensions: Extensions,
+    /// The task ends when this is dropped.
+    cache: OnceLock<watch::Receiver<Cache>>,
+}
+
+impl OwnToken {
+    pub(crate) fn new(source: Source, grant: Option<Grant>, extensions: Extensions) -> Self {
+        Self {
+            source,
+            grant,
+            extensions,
+            cache: OnceLock::new(),
+        }
+    }
+
+    fn start(&self) -> watch::Receiver<Cache> {
+        let (cache, receiver) = watch::channel(Cache::default());
+        let (source, grant) = (self.source.clone(), self.grant.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                () = stay_current(&source, grant.as_ref(), &cache) => (),
+                () = cache.closed() => (),
+            }
+        });
+        receiver
+    }
+}
+
+impl Tokens for OwnToken {
+    fn prepare(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(async {
+            let mut cache = self.cache.get_or_init(|| self.start()).clone();
+            let is_known = |it: &Cache| it.token(clock::now()).is_some() || it.failure().is_some();
+            // `message` reports an issuer that is still silent.
+            let _ = timeout(WAIT_MAX, cache.wait_for(is_known)).await;
+        })
+    }
+
+    fn message(&self, now_ms: i64) -> Result<Vec<u8>, String> {
+        let cache = self.cache.get().map(watch::Receiver::borrow);
+        let cache = cache.as_deref();
+        if let Some(token) = cache.and_then(|it| it.token(now_ms)) {
+            return Ok(token.message(&self.extensions));
+        }
+        let why = cache
+            .and_then(Cache::failure)
+            .unwrap_or("there is no answer yet");
+        Err(format!("cannot get a token from {}: {why}", self.source))
+    }
+}
+
+/// Gets one token after the other. Never returns.
+async fn stay_current(source: &Source, grant: Option<&Grant>, cache: &watch::Sender<Cache>) {
+    loop {
+        let outcome = ask(source, grant).await;
+        let told = cache.borrow().failure().map(str::to_owned);
+        match &outcome {
+            Ok(_) if told.is_some() => info!("got a token from {source}"),
+            Err(why) if told.as_ref() != Some(why) => {
+                warn!("cannot get a token from {source}: {why}; trying again");
+            }
+            _ => (),
+        }
+        cache.send_modify(|cache| cache.note(outcome));
+        let pause = cache.borrow().pause();
+        sleep(pause).await;
+        loop {
+            let left = cache.borrow().due_in(clock::now());
+            if left.is_zero() {
+                break;
+            }
+            sleep(left.min(CLOCK_CHECK)).await;
+        }
+    }
+}
+
+async fn ask(source: &Source, grant: Option<&Grant>) -> Result<Token, String> {
+    let text = source.read(grant).await?;
+    match grant {
+        Some(_) => Token::of_answer(&text, clock::now()),
+        None => Token::parse(&text, clock::now()),
+    }
+}
