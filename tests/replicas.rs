@@ -2,7 +2,10 @@
 
 mod common;
 
-use std::time::{Duration, Instant};
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
 use common::{
     Client, TestBroker, batch, fetch_request,
@@ -14,6 +17,7 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     metadata_request::MetadataRequestTopic,
 };
+use storage::disk::{self, Mode};
 
 /// How long a test waits for what must happen.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -46,6 +50,34 @@ fn the_follower_has_the_same_log_and_leads_when_its_leader_stops() {
     assert_eq!(produce(&first, "e"), 0);
     assert_eq!(visible(&mut client), ["a", "b", "c", "d", "e"]);
     assert_eq!(log(&second), log(&first));
+}
+
+#[test]
+fn a_follower_takes_old_records_out_of_the_page_cache() {
+    const PROBED: usize = 1 << 20;
+    let first = TestBroker::start_with_controller(&[]);
+    let second = first.join(&[("sordini.follower.cache.bytes", "1000000")]);
+    first.client().create_topic_replicated("t", &[1, 2], &[]);
+    until(&mut first.client(), (1, &[1, 2]));
+    let value = "x".repeat(1_000_000);
+    let write = || (0..20).for_each(|_| assert_eq!(produce(&first, &value), 0));
+    write();
+    let [led, followed] = [&first, &second].map(|broker| {
+        let file = disk::real().open(&segment(broker), Mode::Open).unwrap();
+        file.sync().unwrap();
+        file
+    });
+    led.release(led.size().unwrap().try_into().unwrap())
+        .unwrap();
+    if led.resident(0, PROBED) {
+        eprintln!("SKIPPED: this file system keeps its files in memory");
+        return;
+    }
+    let is_released = (0..10).any(|_| {
+        write();
+        !followed.resident(0, PROBED)
+    });
+    assert!(is_released);
 }
 
 #[test]
@@ -136,9 +168,12 @@ fn visible(client: &mut Client) -> Vec<String> {
     values.into_iter().map(|(_, value)| value).collect()
 }
 
+fn segment(broker: &TestBroker) -> PathBuf {
+    broker.dir.path().join("data/t-0/00000000000000000000.log")
+}
+
 fn log(broker: &TestBroker) -> Vec<u8> {
-    let path = broker.dir.path().join("data/t-0/00000000000000000000.log");
-    std::fs::read(path).expect("there is a log")
+    std::fs::read(segment(broker)).expect("there is a log")
 }
 
 /// Returns when clients are told of this leader and these in-sync replicas.

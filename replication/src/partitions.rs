@@ -494,6 +494,7 @@ mod tests {
             backoff_max: Duration::from_secs(1),
             patience: Duration::from_secs(30),
             quota_window: (Duration::from_secs(1), 11),
+            cached_bytes: None,
         };
         let limits = Limits {
             per_broker: 1,

@@ -1,6 +1,7 @@
 //! The replicas of a partition on several brokers.
 
 pub mod answer;
+mod cache;
 mod fetcher;
 pub mod fetchers;
 pub mod follower;

@@ -292,6 +292,7 @@ impl Cluster {
             backoff_max: Duration::from_millis(50),
             patience: 2 * PATIENCE,
             quota_window: (Duration::from_millis(10), 11),
+            cached_bytes: None,
         };
         let fetchers = Fetchers::new(settings, limits(1, None));
         Cluster {

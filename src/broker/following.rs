@@ -51,6 +51,8 @@ pub(super) fn fetchers(
         backoff_max: fetching.backoff_max,
         patience: fetching.socket_timeout,
         quota_window: fetching.quota_window,
+        // Consumers read from followers then.
+        cached_bytes: fetching.cached_bytes.filter(|_| !config.reads_in_rack),
     };
     Fetchers::new(settings, fetching.limits)
 }

@@ -29,6 +29,8 @@ pub struct Fetching {
     pub socket_timeout: Duration,
     /// `replication.quota.window.size.seconds` and `replication.quota.window.num`
     pub quota_window: (Duration, usize),
+    /// `sordini.follower.cache.bytes`; `None` if there is no limit.
+    pub cached_bytes: Option<u64>,
 }
 
 impl Fetching {
@@ -54,6 +56,7 @@ impl Fetching {
             partition_max_bytes: read.int("replica.fetch.max.bytes"),
             backoff_max: read.duration("replica.fetch.backoff.ms"),
             socket_timeout: read.duration("replica.socket.timeout.ms"),
+            cached_bytes: u64::try_from(read.long("sordini.follower.cache.bytes")).ok(),
             quota_window: (
                 Duration::from_secs(span),
                 read.size("replication.quota.window.num"),

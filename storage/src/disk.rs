@@ -9,6 +9,7 @@ use std::{
     collections::BTreeSet,
     fmt, fs,
     io::{self, IoSlice},
+    num::NonZero,
     os::{
         fd::{AsFd, AsRawFd, BorrowedFd},
         unix::fs::{FileExt, MetadataExt},
@@ -17,7 +18,11 @@ use std::{
     sync::{Arc, LazyLock, Mutex, PoisonError},
 };
 
-use nix::{errno::Errno, libc};
+use nix::{
+    errno::Errno,
+    fcntl::{PosixFadviseAdvice, posix_fadvise},
+    libc,
+};
 
 /// How a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,6 +103,10 @@ pub trait File: Send + Sync + fmt::Debug {
     fn sync(&self) -> io::Result<()>;
     /// Start writing out dirty data without waiting for it.
     fn start_writeback(&self) -> io::Result<()>;
+    /// Takes the first `size` bytes out of the page cache. Those that are not on the disk stay, and begin to be written.
+    fn release(&self, _size: NonZero<u64>) -> io::Result<()> {
+        Ok(())
+    }
     /// Whether reading the range now would not wait for the disk.
     fn resident(&self, position: u64, size: usize) -> bool;
     /// Fills the buffer if that does not wait for the disk. `false` if it would, or if the file ends before.
@@ -264,6 +273,11 @@ impl File for RealFile {
             unsafe { libc::sync_file_range(self.0.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
         Errno::result(result)?;
         Ok(())
+    }
+
+    fn release(&self, size: NonZero<u64>) -> io::Result<()> {
+        let advice = PosixFadviseAdvice::POSIX_FADV_DONTNEED;
+        Ok(posix_fadvise(&self.0, 0, offset(size.get())?, advice)?)
     }
 
     fn resident(&self, position: u64, size: usize) -> bool {

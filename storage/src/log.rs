@@ -11,6 +11,7 @@
 //! they need to find a batch is under a second lock that is held for arithmetic only.
 
 mod append;
+mod cache;
 mod compact;
 mod flush;
 mod lookup;

@@ -32,6 +32,7 @@ use uuid::Uuid;
 
 use super::{
     answer::{Answer, Trouble},
+    cache::Releaser,
     fetchers::{Command, FetcherId, Handover, Lane, Progress, Settings, Shared},
     follower::{Key, Position, Source, Wanted},
 };
@@ -71,6 +72,7 @@ pub(super) async fn run(
     let FetcherId { broker, lane, .. } = id;
     let mut fetcher = Fetcher {
         caller: caller(&shared.settings, id),
+        releaser: Releaser::new(shared.settings.cached_bytes),
         shared,
         broker,
         lane,
@@ -189,6 +191,7 @@ struct Fetcher {
     broker: i32,
     lane: Lane,
     handover: Handover,
+    releaser: Releaser,
     source: Source,
     partitions: HashMap<Key, (Arc<Partition>, Arc<Progress>)>,
     /// `None` before the first request, and after a failure.
@@ -380,6 +383,8 @@ impl Fetcher {
                     Ok(position) => {
                         let lag = (high_watermark - position.offset).max(0);
                         progress.lags(lag);
+                        self.releaser
+                            .appended(&partition, &progress.unreleased, size);
                         self.source.moved(key, position);
                         // A replica that has everything may be in sync. It must not slow producers down.
                         if let Some(until) = throttled_until.filter(|_| 0 < lag) {

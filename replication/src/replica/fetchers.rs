@@ -23,7 +23,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::error;
 
-use super::{fetcher, follower::Key, throttle::Throttle};
+use super::{cache::Unreleased, fetcher, follower::Key, throttle::Throttle};
 use crate::{
     cluster::NO_LEADER,
     partition::{Error as PartitionError, Name, Partition},
@@ -58,6 +58,8 @@ pub struct Settings {
     pub patience: Duration,
     /// `replication.quota.window.size.seconds` and `replication.quota.window.num`
     pub quota_window: (Duration, usize),
+    /// How many of the newest bytes of a followed log stay in the page cache; `None` leaves that to the kernel.
+    pub cached_bytes: Option<u64>,
 }
 
 /// The settings that can change while the broker runs.
@@ -130,6 +132,7 @@ pub(super) enum Command {
 pub(super) struct Progress {
     lag: AtomicI64,
     failed: AtomicBool,
+    pub(super) unreleased: Unreleased,
 }
 
 impl Progress {
@@ -491,6 +494,7 @@ mod tests {
             backoff_max: Duration::ZERO,
             patience: Duration::ZERO,
             quota_window: (Duration::from_secs(1), 11),
+            cached_bytes: None,
         };
         let limits = Limits {
             per_broker: 1,

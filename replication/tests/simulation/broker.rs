@@ -970,6 +970,7 @@ fn fetchers(node_id: i32) -> Fetchers {
         backoff_max: Duration::ZERO,
         patience: Duration::ZERO,
         quota_window: (Duration::from_secs(1), 11),
+        cached_bytes: None,
     };
     let limits = Limits {
         per_broker: 1,
