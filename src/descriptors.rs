@@ -4,9 +4,13 @@
 //! asked: where Apache Kafka ran, this broker must run. What connections leave is for the logs, so that no crowd of
 //! clients can keep the broker from opening a file; a log directory whose files cannot be opened goes offline.
 
-use std::io;
+use std::{io, os::fd::RawFd};
 
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::{
+    fcntl::{FcntlArg, fcntl},
+    sys::resource::{Resource, getrlimit, setrlimit},
+    unistd::close,
+};
 
 /// Open files of each log directory, at most: who has more partitions at work gains nothing by more.
 const FILES_MAX: usize = 4096;
@@ -19,6 +23,9 @@ const OTHERS: usize = 128;
 
 /// Of how many descriptors whoever runs this should be told.
 const FEW: usize = 4096;
+
+/// For so many descriptors the kernel's table is made at the start. It takes 8 bytes for each.
+const TABLE_SIZE: RawFd = 16 << 10;
 
 /// Who may have how many.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,9 +76,30 @@ pub fn raise_limit() -> io::Result<()> {
     Ok(())
 }
 
+/// Has the kernel enlarge its table of this process's descriptors. To be called before there are threads.
+///
+/// The table doubles whenever it is full. With threads, that holds up every `open` and `accept` for some ten milliseconds.
+///
+/// # Errors
+/// If the system has no memory for it.
+pub fn enlarge_table() -> io::Result<()> {
+    let (limit, _) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    let size = RawFd::try_from(limit).map_or(TABLE_SIZE, |limit| limit.min(TABLE_SIZE));
+    let last = fcntl(io::stderr(), FcntlArg::F_DUPFD_CLOEXEC(size - 1))?;
+    Ok(close(last)?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_table_has_room_before_anything_is_opened() {
+        enlarge_table().unwrap();
+        let status = std::fs::read_to_string("/proc/self/status").unwrap();
+        let size = status.lines().find_map(|line| line.strip_prefix("FDSize:"));
+        assert!(1024 <= size.unwrap().trim().parse().unwrap());
+    }
 
     #[test]
     fn logs_have_their_share_and_connections_what_is_left() {

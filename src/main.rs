@@ -41,6 +41,9 @@ fn start(config: Config) -> Exit {
     if let Err(err) = descriptors::raise_limit() {
         warn!("cannot raise the limit of open files: {err}");
     }
+    if let Err(err) = descriptors::enlarge_table() {
+        warn!("cannot enlarge the table of open files: {err}");
+    }
     if let Err(err) = outlive_file_limit() {
         warn!("cannot ignore SIGXFSZ: {err}");
     }
