@@ -3,7 +3,8 @@
 
 use std::{
     env,
-    process::{Command, Stdio},
+    io::{self, BufRead, BufReader},
+    process::{Child, Command, Stdio},
     thread,
     time::{Duration, Instant},
 };
@@ -11,7 +12,7 @@ use std::{
 use crate::{
     Result,
     broker::Broker,
-    kafka, quiet,
+    quiet,
     secured::{Listener, Tls},
     wire::{Account, Wire},
 };
@@ -22,22 +23,44 @@ pub(crate) const OPTION: &str = "log-in";
 pub(crate) const USER: &str = "bench";
 pub(crate) const PASSWORD: &str = "bench-secret";
 
-/// From the first connection until each client has an answer. All stay connected until then.
-pub(crate) fn log_in(broker: &Broker, clients: impl ToString) -> Result<Duration> {
-    let mut crowd = Command::new(env::current_exe()?);
-    crowd
-        .arg(format!("--{OPTION}"))
-        .args([
-            Listener::SaslSsl.port(broker.port()).to_string(),
-            clients.to_string(),
-        ])
-        .stdin(Stdio::null());
-    Ok(Duration::from_micros(
-        kafka::run(&mut crowd)?.trim().parse()?,
-    ))
+/// Clients that have logged in. They stay connected until this is dropped.
+pub(crate) struct Crowd {
+    process: Child,
+    /// From the first connection until each client had an answer.
+    pub(crate) until_served: Duration,
 }
 
-/// What that process does: it prints microseconds.
+impl Crowd {
+    pub(crate) fn log_in(broker: &Broker, clients: impl ToString) -> Result<Crowd> {
+        let mut process = Command::new(env::current_exe()?)
+            .arg(format!("--{OPTION}"))
+            .args([
+                Listener::SaslSsl.port(broker.port()).to_string(),
+                clients.to_string(),
+            ])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()?;
+        let said = process
+            .stdout
+            .take()
+            .and_then(|it| BufReader::new(it).lines().next());
+        let micros = said.ok_or("the clients could not log in")??.parse()?;
+        Ok(Crowd {
+            process,
+            until_served: Duration::from_micros(micros),
+        })
+    }
+}
+
+impl Drop for Crowd {
+    fn drop(&mut self) {
+        // This closes its standard input.
+        let _ = self.process.wait();
+    }
+}
+
+/// What that process does: it prints microseconds, and ends with its standard input.
 pub(crate) fn run(port: u16, clients: u16) -> Result<()> {
     quiet::give_way()?;
     let (tls, account) = (Tls::new()?, Account::new(USER, PASSWORD));
@@ -52,6 +75,7 @@ pub(crate) fn run(port: u16, clients: u16) -> Result<()> {
             .map(|client| client.join().map_err(|_| "a client has panicked")?);
         let _connected: Vec<_> = clients.collect::<Result<_>>()?;
         println!("{}", begin.elapsed().as_micros());
+        io::read_to_string(io::stdin())?;
         Ok(())
     })
 }

@@ -9,7 +9,7 @@ use crate::{
     bench::Bench,
     broker::{Broker, Subject},
     client,
-    crowd::{self, PASSWORD, USER},
+    crowd::{Crowd, PASSWORD, USER},
     kafka,
     quiet::{awake, with_lateness},
     report::{Measured, Wanted},
@@ -21,7 +21,6 @@ use crate::{
 
 const TOPIC: &str = "written";
 const ALONE: Duration = Duration::from_secs(3);
-const RUNS_MAX: u32 = 3;
 
 struct Run {
     until_served: Duration,
@@ -40,8 +39,7 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
         create_account(bench, &broker)?;
         broker.stop()
     })?;
-    let runs_each = bench.runs.min(RUNS_MAX);
-    let runs = in_turns(&mut dirs, runs_each, |side, dir| {
+    let runs = in_turns(&mut dirs, bench.runs, |side, dir| {
         let broker = secured::start(bench, side, dir)?;
         let run = measure_once(bench, &broker)?;
         broker.stop()?;
@@ -84,11 +82,11 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
         ),
     ];
     let note = "TLS 1.3 with an RSA key of 2048 bits, SCRAM-SHA-256, and one request. All connect at the same time, from the same \
-                machine, at the lowest priority. Both brokers have socket.listen.backlog.size=1024. \
+                machine, at the lowest priority, and stay connected. Both brokers have socket.listen.backlog.size=1024. \
                 The other client writes a record each millisecond.";
     Ok(Measured {
         rows,
-        runs: runs_each,
+        runs: bench.runs,
         notes: vec![note.into()],
     })
 }
@@ -111,15 +109,15 @@ fn measure_once(bench: &Bench, broker: &Broker) -> Result<Run> {
             Ok(())
         })
     })?;
-    let mut until_served = Duration::ZERO;
+    let mut crowd = None;
     let (meanwhile, late) = with_lateness(|| {
         write_during(&mut || {
-            until_served = crowd::log_in(broker, bench.sizes.logins)?;
+            crowd = Some(Crowd::log_in(broker, bench.sizes.logins)?);
             Ok(())
         })
     })?;
     Ok(Run {
-        until_served,
+        until_served: crowd.ok_or("no client has logged in")?.until_served,
         alone_ms: p99_ms(alone),
         meanwhile_ms: p99_ms(meanwhile),
         late_ms: late.p99,
