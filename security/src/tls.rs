@@ -6,6 +6,7 @@
 mod certificate;
 mod endpoint;
 mod mapping;
+mod provider;
 mod settings;
 mod store;
 mod trust;

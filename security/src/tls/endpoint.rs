@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use rustls::{
     ClientConfig, ServerConfig, SignatureScheme, SupportedProtocolVersion,
     client::ResolvesClientCert,
-    crypto::{CryptoProvider, aws_lc_rs},
+    crypto::CryptoProvider,
     pki_types::CertificateDer,
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
@@ -21,6 +21,7 @@ use rustls::{
 use super::{
     Error,
     certificate::Certificate,
+    provider::provider,
     settings::{ClientAuth, Settings, Source, Version},
     store::{self, Flaw, KeyAndChain},
     trust::{Clients, Servers, Trust},
@@ -309,31 +310,6 @@ impl ResolvesClientCert for Keys {
 
     fn has_certs(&self) -> bool {
         true
-    }
-}
-
-/// The cipher suites that are allowed. Kafka uses IANA's names for them.
-fn provider(settings: &Settings) -> Result<CryptoProvider, Error> {
-    let mut provider = aws_lc_rs::default_provider();
-    if settings.cipher_suites.is_empty() {
-        return Ok(provider);
-    }
-    let name = |suite: &rustls::SupportedCipherSuite| {
-        format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
-    };
-    let known: Vec<String> = provider.cipher_suites.iter().map(name).collect();
-    provider
-        .cipher_suites
-        .retain(|suite| settings.cipher_suites.contains(&name(suite)));
-    match provider.cipher_suites.is_empty() {
-        true => Err(Error::of(
-            "ssl.cipher.suites",
-            format!(
-                "none of them is known here; these are: {}",
-                known.join(", ")
-            ),
-        )),
-        false => Ok(provider),
     }
 }
 

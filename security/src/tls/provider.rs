@@ -1,0 +1,56 @@
+//! Which cipher suites are offered, and which library computes them.
+
+use rustls::crypto::{CryptoProvider, aws_lc_rs, ring};
+
+use super::{Error, settings::Settings};
+
+/// With the cipher suites that `ssl.cipher.suites` allows, by IANA's names. Fails if none of them is known.
+pub(super) fn provider(settings: &Settings) -> Result<CryptoProvider, Error> {
+    let mut provider = fastest();
+    if settings.cipher_suites.is_empty() {
+        return Ok(provider);
+    }
+    let name = |suite: &rustls::SupportedCipherSuite| {
+        format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
+    };
+    let known: Vec<String> = provider.cipher_suites.iter().map(name).collect();
+    provider
+        .cipher_suites
+        .retain(|suite| settings.cipher_suites.contains(&name(suite)));
+    match provider.cipher_suites.is_empty() {
+        true => Err(Error::of(
+            "ssl.cipher.suites",
+            format!(
+                "none of them is known here; these are: {}",
+                known.join(", ")
+            ),
+        )),
+        false => Ok(provider),
+    }
+}
+
+/// AWS-LC signs, verifies and agrees on keys everywhere.
+fn fastest() -> CryptoProvider {
+    let mut provider = aws_lc_rs::default_provider();
+    if is_ring_faster() {
+        // Only those of TLS 1.3: a suite of TLS 1.2 also limits the kinds of signatures.
+        let of_ring = ring::ALL_CIPHER_SUITES.iter();
+        let of_ring = of_ring.filter(|suite| suite.tls13().is_some());
+        for suite in &mut provider.cipher_suites {
+            let same = of_ring.clone().find(|it| it.suite() == suite.suite());
+            *suite = *same.unwrap_or(suite);
+        }
+    }
+    provider
+}
+
+/// AWS-LC uses the vector instructions for AES only together with AVX-512. AMD's Zen 3 has them without it.
+#[cfg(target_arch = "x86_64")]
+fn is_ring_faster() -> bool {
+    is_x86_feature_detected!("vaes") && !is_x86_feature_detected!("avx512f")
+}
+
+#[cfg(not(target_arch = "x86_64"))]
+fn is_ring_faster() -> bool {
+    false
+}
