@@ -34,6 +34,7 @@ mod topic_name;
 mod turns;
 mod upkeep;
 mod warnings;
+pub mod workers;
 
 pub use broker::{Failure, Running, StartError, start, start_on};
 pub use config::Config;

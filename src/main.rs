@@ -6,14 +6,10 @@ use replication::error::Error;
 use sordini::{
     Config, Failure, StartError,
     cli::{self, Exit},
-    descriptors, logging, resident,
+    descriptors, logging, resident, workers,
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
-
-/// A write into the page cache can stall when the kernel throttles dirty pages, so there are more
-/// workers than cores to wait for it.
-const WORKERS_PER_CORE: usize = 2;
 
 /// How long work may take that nobody waits for any more, when all else has ended.
 const LEFT_OVER_MAX: Duration = Duration::from_secs(1);
@@ -47,12 +43,7 @@ fn start(config: Config) -> Exit {
     if let Err(err) = outlive_file_limit() {
         warn!("cannot ignore SIGXFSZ: {err}");
     }
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(cores * WORKERS_PER_CORE)
-        .enable_all()
-        .build();
-    match runtime {
+    match workers::start() {
         Ok(runtime) => {
             let exit = runtime.block_on(run(config));
             // A recovery that was interrupted is not waited for: the next start does it again.

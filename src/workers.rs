@@ -1,0 +1,105 @@
+//! The threads that run tasks, and a watchman for those that the kernel holds up.
+//!
+//! Of tokio's idle workers only one waits for sockets and timers. If it finds a single task, it runs that and wakes no other. An
+//! append that waits for the disk would then silence every connection, and the node's heartbeats too. The watchman notices such a
+//! worker, and wakes another one. Requests pay nothing for this.
+
+use std::{io, thread, time::Duration};
+
+use tokio::runtime::{Builder, Handle, Runtime};
+
+/// A write into the page cache can stall when the kernel throttles dirty pages, so there are more workers than cores.
+const WORKERS_PER_CORE: usize = 2;
+
+/// The time between two looks at the workers. A worker counts as held up if it has not rested in between.
+const BUSY_PAUSE: Duration = Duration::from_millis(5);
+const IDLE_PAUSE: Duration = Duration::from_millis(100);
+
+/// Starts the workers. The watchman stays until the process ends.
+///
+/// # Errors
+/// If threads cannot be started.
+pub fn start() -> io::Result<Runtime> {
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let runtime = Builder::new_multi_thread()
+        .worker_threads(cores * WORKERS_PER_CORE)
+        .enable_all()
+        .build()?;
+    let handle = runtime.handle().clone();
+    let watchman = thread::Builder::new().name("watchman".to_owned());
+    watchman.spawn(move || watch(&handle))?;
+    Ok(runtime)
+}
+
+fn watch(runtime: &Handle) {
+    let metrics = runtime.metrics();
+    let mut counts = vec![0; metrics.num_workers()];
+    let mut pause = IDLE_PAUSE;
+    loop {
+        thread::sleep(pause);
+        let (mut is_awake, mut is_held_up, mut changes) = (false, false, 0);
+        for (worker, before) in counts.iter_mut().enumerate() {
+            let count = metrics.worker_park_unpark_count(worker);
+            is_awake |= !is_resting(count);
+            is_held_up |= !is_resting(count) && count == *before;
+            changes += count - std::mem::replace(before, count);
+        }
+        if is_held_up {
+            // The worker that is woken for this goes on to wait for sockets and timers.
+            runtime.spawn(async {});
+        }
+        // Frequent looks would be much of what an idle node does.
+        let is_busy = is_awake || pause.as_millis() <= u128::from(changes);
+        pause = if is_busy { BUSY_PAUSE } else { IDLE_PAUSE };
+    }
+}
+
+/// `count` says how often a worker has fallen asleep or woken up.
+fn is_resting(count: u64) -> bool {
+    count % 2 == 1
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{io::Write, os::unix::net::UnixStream, sync::mpsc};
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(10);
+
+    #[test]
+    fn other_connections_are_served_while_a_worker_is_held_up() {
+        let runtime = start().unwrap();
+        for _ in 0..5 {
+            let (tell, events) = mpsc::channel();
+            let (_hold, held) = mpsc::channel::<()>();
+            let tell_too = tell.clone();
+            let slow = connection(&runtime, move || {
+                tell.send("slow").unwrap();
+                held.recv().unwrap_err();
+            });
+            let other = connection(&runtime, move || tell_too.send("other").unwrap());
+            let metrics = runtime.metrics();
+            let rests = |worker| is_resting(metrics.worker_park_unpark_count(worker));
+            while 0 < metrics.global_queue_depth() || !(0..metrics.num_workers()).all(rests) {
+                thread::yield_now();
+            }
+            for (mut client, name) in [(&slow, "slow"), (&other, "other")] {
+                client.write_all(b"request").unwrap();
+                assert_eq!(events.recv_timeout(PATIENCE), Ok(name));
+            }
+        }
+    }
+
+    /// The client's end of a connection. A task calls `serve` when the client has written.
+    fn connection(runtime: &Runtime, serve: impl FnOnce() + Send + 'static) -> UnixStream {
+        let (client, server) = UnixStream::pair().unwrap();
+        server.set_nonblocking(true).unwrap();
+        runtime.spawn(async move {
+            let server = tokio::net::UnixStream::from_std(server).unwrap();
+            server.readable().await.unwrap();
+            serve();
+        });
+        client
+    }
+}
