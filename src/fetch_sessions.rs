@@ -30,6 +30,8 @@ use replication::{
 };
 use uuid::Uuid;
 
+use crate::topic_name;
+
 /// How long a session must have been silent before a new one may take its slot when all are taken
 /// (Kafka's `min.incremental.fetch.session.eviction.ms`, which is not settable there).
 const EVICTABLE_AFTER_MS: i64 = 120_000;
@@ -215,16 +217,20 @@ impl FetchSessions {
         if 1 < request.wanted.len() {
             request.wanted = last_of_each(request.wanted);
         }
+        // No topic has so long a name, and no session remembers one.
+        let mut names = request.wanted.iter().map(|(key, _)| &key.topic);
+        let may_remember = names.all(|name| name.len() <= topic_name::LENGTH_MAX);
         match request.epoch {
             EPOCH_NEW | EPOCH_NONE => {
                 self.remove(request.session_id);
                 let opened = match request.epoch {
-                    EPOCH_NEW => self.open(&request, now, random),
+                    EPOCH_NEW if may_remember => self.open(&request, now, random),
                     _ => None,
                 };
                 Ok(opened.unwrap_or_else(|| Plan::without_session(request.wanted)))
             }
-            _ => self.resume(request, now),
+            _ if may_remember => self.resume(request, now),
+            _ => Err(Refusal::NotFound),
         }
     }
 
@@ -400,7 +406,7 @@ fn last_of_each(wanted: Vec<(Key, Wanted)>) -> Vec<(Key, Wanted)> {
 }
 
 impl Session {
-    fn want(&mut self, key: Key, wanted: Wanted) {
+    fn want(&mut self, mut key: Key, wanted: Wanted) {
         if let Some(number) = self.numbers.get(&key)
             && let Some(cached) = self.partitions.get_mut(number)
         {
@@ -408,6 +414,8 @@ impl Session {
             self.to_look.insert(cached.place, *number);
             return;
         }
+        // The name is a part of the request's frame, and would keep all of it in memory.
+        key.topic = TopicName(key.topic.to_string().into());
         let number = self.next;
         self.next += 1;
         self.to_look.insert(number, number);
@@ -533,6 +541,23 @@ mod tests {
         is_urgent: false,
         is_settled: false,
     };
+
+    #[test]
+    fn a_session_keeps_neither_the_frame_of_a_request_nor_a_long_name() {
+        let frame = bytes::Bytes::from(vec![b't'; 1000]);
+        let mut sessions = FetchSessions::new(10, 100);
+        let mut ask = |session_id, epoch, length| {
+            let mut request = request(session_id, epoch, &[(0, 5)]);
+            request.wanted[0].0.topic =
+                TopicName(StrBytes::from_utf8(frame.slice(..length)).unwrap());
+            id(sessions.plan(request, 0, || 7))
+        };
+        assert_eq!(ask(0, 0, 250), Ok(0));
+        assert_eq!(ask(0, 0, 249), Ok(7));
+        assert_eq!(ask(7, 1, 1), Ok(7));
+        assert_eq!(ask(7, 2, 250), Err(Refusal::NotFound));
+        assert!(frame.is_unique());
+    }
 
     #[test]
     fn an_incremental_answer_leaves_out_what_has_no_news() {
