@@ -18,6 +18,9 @@ const AHEAD_MAX: usize = 64 << 10;
 const GROWTH: usize = 3;
 const GROWTH_MAX: usize = 1 << 20;
 
+/// After so many frames in a row that need less than a quarter of it, an inbox gives its memory back.
+const SMALL_ONES_MAX: u8 = 64;
+
 /// A frame announces more bytes than are allowed (`socket.request.max.bytes`). There is no way to
 /// skip it, so the connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,8 +67,9 @@ impl std::error::Error for TooLarge {}
 #[derive(Debug, Default)]
 pub struct Inbox {
     bytes: BytesMut,
-    /// The size of the largest frame that has arrived whole.
+    /// The size of the largest frame that has arrived whole in this memory.
     largest: usize,
+    small_ones: u8,
 }
 
 impl Inbox {
@@ -80,9 +84,22 @@ impl Inbox {
         if 0 < self.missing() {
             return Ok(None);
         }
-        self.largest = self.largest.max(size);
         self.bytes.advance(PREFIX_SIZE);
-        Ok(Some(self.bytes.split_to(size).freeze()))
+        let frame = self.bytes.split_to(size).freeze();
+        self.adapt_to(size);
+        Ok(Some(frame))
+    }
+
+    fn adapt_to(&mut self, size: usize) {
+        self.largest = self.largest.max(size);
+        let is_small = size.max(AHEAD_MIN) < self.largest / 4;
+        self.small_ones = if is_small { self.small_ones + 1 } else { 0 };
+        if self.small_ones == SMALL_ONES_MAX {
+            *self = Inbox {
+                bytes: self.arrived().into(),
+                ..Inbox::default()
+            };
+        }
     }
 
     /// Where the next read goes. It is never full.
@@ -176,6 +193,18 @@ mod tests {
             frames.extend(inbox.next(1 << 20).unwrap());
         }
         assert_eq!(frames.len(), 4);
+    }
+
+    #[test]
+    fn the_memory_of_one_large_frame_is_not_kept_for_small_ones() {
+        let mut inbox = inbox_with(&1_000_000u32.to_be_bytes());
+        (0..100).for_each(|_| inbox.room().put_bytes(7, 10_000));
+        assert!(inbox.next(1 << 20).unwrap().is_some());
+        inbox.room().put_slice(&b"\0\0\0\x01x".repeat(100));
+        for _ in 0..100 {
+            assert_eq!(inbox.next(1).unwrap().unwrap(), "x");
+        }
+        assert!(!inbox.bytes.try_reclaim(AHEAD_MAX));
     }
 
     #[test]
