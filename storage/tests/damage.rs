@@ -422,7 +422,9 @@ fn a_follower_keeps_what_it_cuts_off_until_retention_removes_it() {
         let inode = |paths: &[PathBuf]| paths.last().unwrap().metadata().unwrap().ino();
         let (whole, newest) = (read(&segments()), inode(&segments()));
         let (to, ..) = files(root.path())[segment].batches[at];
-        let (end, kept) = log.truncate_and_keep(to, NOW).unwrap();
+        let copy = log.copy_before_cut(to, NOW).unwrap();
+        let (end, renamed) = log.truncate_and_keep(to, NOW).unwrap();
+        let kept: Vec<_> = copy.into_iter().chain(renamed).collect();
         assert_eq!(end, to);
         assert_eq!([read(&segments()), read(&kept)].concat(), whole);
         assert_eq!(inode(&kept), newest, "renamed");
@@ -452,6 +454,7 @@ fn a_follower_goes_on_if_it_cannot_keep_what_it_cuts_off() {
         for file in &files(root.path())[1..] {
             fs::create_dir(file.path.with_extension(format!("0-{NOW}.cut"))).unwrap();
         }
+        assert_eq!(log.copy_before_cut(3, NOW).unwrap(), None);
         assert_eq!(log.truncate_and_keep(3, NOW).unwrap(), (3, Vec::new()));
         assert!(!opened.is_offline());
         assert_eq!(files(root.path()).len(), 1);

@@ -3,6 +3,8 @@
 //! Every change names the request that the leader has answered. It is refused if this broker follows in another leader epoch
 //! by now. It does nothing if the log ends elsewhere by now, because the answer then does not fit the log.
 
+use std::path::PathBuf;
+
 use protocol::batch::Batch;
 use storage::{error::Error as StorageError, log::Log};
 use tracing::{info, warn};
@@ -104,16 +106,19 @@ impl Partition {
         leader: EpochEnd,
         now: i64,
     ) -> Result<Position, Error> {
-        self.step(asked, |log| {
-            let (epoch, end_offset) = log.end_offset_for_epoch(leader.epoch);
-            let to = follower::truncation_offset(leader, EpochEnd { epoch, end_offset });
-            self.truncate_followed(log, to, now)
-        })
+        let (epoch, end_offset) = self.log().end_offset_for_epoch(leader.epoch);
+        let to = follower::truncation_offset(leader, EpochEnd { epoch, end_offset });
+        self.truncate_to(asked, to, now)
     }
 
     /// Truncates the log at the end of the leader's.
     pub fn truncate_to(&self, asked: &Wanted, to: i64, now: i64) -> Result<Position, Error> {
-        self.step(asked, |log| self.truncate_followed(log, to, now))
+        // Not under the partition's lock, for which changes of leaders wait.
+        let copy = match to < self.high_watermark() {
+            true => self.log().copy_before_cut(to, now)?,
+            false => None,
+        };
+        self.step(asked, |log| self.truncate_followed(log, to, copy, now))
     }
 
     /// Deletes all records, because the leader's log begins at `start`, after the end of this one.
@@ -146,17 +151,24 @@ impl Partition {
         Ok(position(&log))
     }
 
-    fn truncate_followed(&self, log: &Log, to: i64, now: i64) -> Result<(), Error> {
+    fn truncate_followed(
+        &self,
+        log: &Log,
+        to: i64,
+        copy: Option<PathBuf>,
+        now: i64,
+    ) -> Result<(), Error> {
         let (end, high_watermark) = (log.end_offset(), self.high_watermark());
         if to < high_watermark {
             // Until it is known where the log ends, no checkpoint may call committed what will be cut off.
             self.high_watermark.reset(log.start_offset());
         }
         // After a kill the high watermark may be too low. A log that loses all records is therefore kept too: that takes only renames.
-        let (cut, files) = match to < high_watermark || to <= log.start_offset() {
+        let (cut, renamed) = match to < high_watermark || to <= log.start_offset() {
             true => log.truncate_and_keep(to, now)?,
             false => (log.truncate(to, now)?, Vec::new()),
         };
+        let files: Vec<PathBuf> = copy.into_iter().chain(renamed).collect();
         if cut < high_watermark {
             // The election was unclean, or the leader was restored from a backup.
             warn!(
@@ -165,7 +177,7 @@ impl Partition {
                 cut,
                 high_watermark,
                 ?files,
-                "the new leader does not have some committed records: they are cut off here too, and kept in these files"
+                "the new leader does not have some committed records: they are cut off here too. What could be kept is in these files"
             );
         } else if !files.is_empty() {
             warn!(partition = %self.name, end, cut, ?files, "the new leader has none of this log's records: they are cut off, and kept in these files");

@@ -17,27 +17,51 @@ use crate::{
     segment::{Active, Segment},
 };
 
-/// Is shown each segment before it loses records.
-type Keep<'a> = &'a mut dyn FnMut(&Segment, Part);
+/// Is shown each segment before it leaves the log.
+type Keep<'a> = &'a mut dyn FnMut(&Segment);
 
 impl Log {
     /// Cuts the log back so that it ends at `to`; if that is inside a batch, before the batch; if that is damaged, before the
     /// damage.
     /// Returns the end.
     pub fn truncate(&self, to: i64, now: i64) -> Result<i64, Error> {
-        self.cut(to, &mut |_, _| (), now)
+        self.cut(to, &mut |_| (), now)
     }
 
-    /// As [`Self::truncate`], but the records stay in files beside the log until retention removes them. Returns these files too.
+    /// Copies what a cut at `to` takes from the segment in which the log will go on. Returns the copy, which lies beside the log
+    /// until retention removes it. This can take seconds, and holds up nothing else.
+    pub fn copy_before_cut(&self, to: i64, now: i64) -> Result<Option<PathBuf>, Error> {
+        self.unless_gone(|| {
+            let floor = self
+                .view()
+                .segments
+                .range(..=to)
+                .next_back()
+                .map(|(_, it)| Arc::clone(it));
+            let Some(floor) = floor else { return Ok(None) };
+            let (size, end) = cut_point(&floor, to)?;
+            let goes_on = self.start_offset() < end;
+            Ok(goes_on
+                .then(|| self.keep(&floor, Part::From(size), now))
+                .flatten())
+        })
+    }
+
+    /// As [`Self::truncate`], but whole segments become such copies, by a rename. Returns them too.
     pub fn truncate_and_keep(&self, to: i64, now: i64) -> Result<(i64, Vec<PathBuf>), Error> {
-        let mut names = Vec::new();
-        let mut keep = |segment: &Segment, part| names.extend(copies::try_keep(segment, part, now));
+        let mut paths = Vec::new();
+        let mut keep = |segment: &Segment| paths.extend(self.keep(segment, Part::Whole, now));
         let end = self.cut(to, &mut keep, now)?;
-        names.sort();
-        let paths = names.iter().map(|name| self.place.path(name)).collect();
-        let mut copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
-        copies.extend(names.into_iter().map(|name| (now, name)));
+        paths.sort();
         Ok((end, paths))
+    }
+
+    fn keep(&self, segment: &Segment, part: Part, now: i64) -> Option<PathBuf> {
+        let name = copies::try_keep(segment, part, now)?;
+        let path = self.place.path(&name);
+        let mut copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
+        copies.push((now, name));
+        Some(path)
     }
 
     fn cut(&self, to: i64, keep: Keep<'_>, now: i64) -> Result<i64, Error> {
@@ -62,17 +86,7 @@ impl Log {
             self.start_over(&mut writer, to, keep, now)?;
             return Ok(to);
         };
-        let (size, end) = match floor.locate(to, floor.size()) {
-            Ok(Some(located)) => {
-                let header = floor.walk(located.position, floor.size(), 0, |walk| walk.next())?;
-                let end = header.map_or(to, |(_, header)| header.base_offset.min(to));
-                (located.position, end)
-            }
-            Ok(None) => (floor.size(), to),
-            // What is damaged goes too: the leader has it.
-            Err(Error::Corrupt { .. }) => floor.whole_start()?,
-            Err(err) => return Err(err),
-        };
+        let (size, end) = cut_point(&floor, to)?;
         if end <= start_offset {
             // Nothing is left that anybody may read; of a batch that the start offset is inside of,
             // the part above it is gone too.
@@ -89,7 +103,6 @@ impl Log {
             // The newest goes first, so that dying in between leaves no hole.
             above.rev().map(|(_, s)| Arc::clone(s)).collect()
         };
-        keep(&floor, Part::From(size));
         {
             let mut view = self.view_mut();
             view.end_offset = end;
@@ -98,7 +111,7 @@ impl Log {
             view.epochs.truncate_from_end(end);
             floor.set_size(size);
         }
-        above.iter().for_each(|segment| keep(segment, Part::Whole));
+        above.iter().for_each(|segment| keep(segment));
         self.drop_segments(&mut writer, &above, now)?;
         let done = floor.log.get(&self.place)?.set_size(size);
         let path = floor.log.path(&self.place);
@@ -135,7 +148,7 @@ impl Log {
     pub fn truncate_fully(&self, new_start: i64, now: i64) -> Result<(), Error> {
         let _no_flush = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut writer = self.writer()?;
-        self.start_over(&mut writer, new_start, &mut |_, _| (), now)
+        self.start_over(&mut writer, new_start, &mut |_| (), now)
     }
 
     fn start_over(
@@ -155,7 +168,7 @@ impl Log {
         }
         let segments: Vec<_> = self.view().segments.values().cloned().collect();
         for segment in &segments {
-            keep(segment, Part::Whole);
+            keep(segment);
             segment.mark_deleted()?;
         }
         // Before the directory is synced: one at `new_start` knows producers that this log does not, and a power cut
@@ -191,4 +204,19 @@ impl Log {
         volume.set_start_offset(&self.name(), new_start, new_start);
         volume.write_positions()
     }
+}
+
+/// The size and the end offset that a segment has when it is cut at `to`.
+fn cut_point(floor: &Segment, to: i64) -> Result<(u64, i64), Error> {
+    Ok(match floor.locate(to, floor.size()) {
+        Ok(Some(located)) => {
+            let header = floor.walk(located.position, floor.size(), 0, |walk| walk.next())?;
+            let end = header.map_or(to, |(_, header)| header.base_offset.min(to));
+            (located.position, end)
+        }
+        Ok(None) => (floor.size(), to),
+        // What is damaged goes too: the leader has it.
+        Err(Error::Corrupt { .. }) => floor.whole_start()?,
+        Err(err) => return Err(err),
+    })
 }
