@@ -360,8 +360,8 @@ impl Broker {
         let _ = ctx.within(timeout_ms, applied).await;
     }
 
-    /// Tells the controller where replicas are, where it knows nothing or something else. Returns false if no controller
-    /// has answered. What it has refused is told again with the next image.
+    /// Tells the controller where replicas are, where it knows nothing or something else. Returns false if that must be
+    /// tried again soon. Otherwise what was refused is told again with the next image.
     pub(crate) async fn tell_places(&self) -> bool {
         let places = self.partitions.misplaced(&self.image());
         if places.is_empty() {
@@ -369,15 +369,18 @@ impl Broker {
         }
         let (id, epoch) = (self.node_id, self.epoch());
         let telling = self.link.assign_directories(id, epoch, places);
-        let told = telling.await;
-        match &told {
-            Ok(Ok(())) => (),
+        match telling.await {
+            Ok(Ok(())) => true,
             Ok(Err(refusal)) => {
-                error!(%refusal, "the controller refused to record the directories of replicas")
+                error!(%refusal, "the controller refused to record the directories of replicas");
+                // This broker stays fenced until the controller knows of a lost log.
+                !self.partitions.has_untold_loss(&self.image())
             }
-            Err(err) => error!(%err, "cannot report the directories of replicas to the controller"),
+            Err(err) => {
+                error!(%err, "cannot report the directories of replicas to the controller");
+                false
+            }
         }
-        told.is_ok()
     }
 
     /// Tells the controller at which addresses this broker is reached, if listeners were added or removed. Returns false if it could

@@ -187,6 +187,22 @@ impl Link {
         epoch: i64,
         places: Vec<Place>,
     ) -> Result<Result<(), Refusal>, Error> {
+        // What Apache Kafka's brokers send at most. Its controllers limit the records of one decision.
+        const PLACES_MAX: usize = 2250;
+        for places in places.chunks(PLACES_MAX) {
+            if let Err(refusal) = self.assign_some(id, epoch, places).await? {
+                return Ok(Err(refusal));
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    async fn assign_some(
+        &self,
+        id: i32,
+        epoch: i64,
+        places: &[Place],
+    ) -> Result<Result<(), Refusal>, Error> {
         let directories = places.iter().map(|place| {
             let partition = PartitionData::default().with_partition_index(place.index);
             let topic = TopicData::default()
