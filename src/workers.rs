@@ -3,6 +3,9 @@
 //! Of tokio's idle workers only one waits for sockets and timers. If it finds a single task, it runs that and wakes no other. An
 //! append that waits for the disk would then silence every connection, and the node's heartbeats too. The watchman notices such a
 //! worker, and wakes another one. Requests pay nothing for this.
+//!
+//! It does not help the task that the held-up one has woken last: tokio keeps that for the same worker. Nor does it help when every
+//! worker waits for the same disk.
 
 use std::{io, thread, time::Duration};
 
