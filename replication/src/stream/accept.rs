@@ -1,6 +1,6 @@
 //! A client's handshake.
 
-use std::{io, sync::LazyLock, time::Duration};
+use std::{future::poll_fn, io, pin::pin, sync::LazyLock, time::Duration};
 
 use security::tls;
 use tokio::{
@@ -91,8 +91,19 @@ async fn farewell(mut socket: TcpStream) -> io::Result<()> {
 async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> io::Result<T> {
     let mut task = JoinSet::new();
     match &*THREADS {
-        Some(threads) => task.spawn_on(work, threads.handle()),
+        Some(threads) => task.spawn_on(giving_way(work), threads.handle()),
         None => task.spawn(work),
     };
     Ok(task.join_next().await.ok_or(io::ErrorKind::Interrupted)??)
+}
+
+/// Offers the processor to other threads before each step of the work. A worker that is woken on the same processor would otherwise
+/// wait for the end of the time slice, which is several signatures away.
+async fn giving_way<T>(work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    poll_fn(|cx| {
+        std::thread::yield_now();
+        work.as_mut().poll(cx)
+    })
+    .await
 }
