@@ -126,17 +126,16 @@ fn a_lost_log_stays_in_the_checkpoint() {
 
 /// After a kill, the log of a new topic with this name would count as lost.
 #[test]
-fn a_deleted_log_leaves_the_checkpoints_at_once() {
+fn a_deleted_log_leaves_the_checkpoints_first() {
     let mut cluster = Cluster::stopped("2");
     cluster.start(2);
     let request = DeleteTopicsRequest::default()
         .with_topic_names(vec![topic_name("t")])
         .with_timeout_ms(10_000);
     let mut client = cluster.brokers[&2].client();
-    assert_eq!(client.call(5, &request).responses[0].error_code, 0);
-    let all = MetadataRequest::default().with_topics(None);
+    client.send(5, &request);
     let deadline = Instant::now() + PATIENCE;
-    while !client.call(12, &all).topics.is_empty() {
+    while cluster.path(2, LOG).exists() {
         assert!(Instant::now() < deadline);
     }
     assert!(!cluster.names_the_log(2, HIGH_WATERMARKS));

@@ -352,6 +352,15 @@ impl Directory {
         self.volume.done("remove", &dir, disk.remove_dir(&dir))
     }
 
+    /// Takes logs out of the checkpoints, on the disk too. [`Self::remembers`] is false for them then, also after a crash.
+    pub fn forget(&self, names: &[String]) -> Result<(), Error> {
+        // All of them first, so that each file is written once.
+        names.iter().for_each(|name| self.volume.forget(name));
+        names
+            .iter()
+            .try_for_each(|name| self.volume.forget_on_disk(name))
+    }
+
     /// Does a checkpoint say that a log called `name` was here?
     pub fn remembers(&self, name: &str) -> bool {
         self.volume.known_end(name).is_some()

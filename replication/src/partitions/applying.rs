@@ -39,7 +39,8 @@ impl Partitions {
             return;
         }
         let mut index = Index::clone(&self.index.load());
-        let mut gone = self.remove_deleted(&mut state, &mut index, image, now);
+        let mut closed = Vec::new();
+        let mut gone = self.remove_deleted(&mut index, image, &mut closed);
         // Whether a lost log may be replaced depends on the other brokers too.
         let brokers_changed = previous
             .as_ref()
@@ -53,11 +54,17 @@ impl Partitions {
             .collect();
         // Who leads is not to wait for logs that are opened.
         for topic in &changed {
-            gone |= self.remove_reassigned(&mut state, &mut index, topic, now);
+            gone |= self.remove_reassigned(&mut index, topic, &mut closed);
             self.update(&index, image, topic, now);
         }
         if let Some(previous) = previous.as_deref() {
             self.lose_followers(previous, image);
+        }
+        if !closed.is_empty() && 1 < image.brokers.len() {
+            self.forget(&closed, &index);
+        }
+        for partition in closed {
+            set_aside_deleted(&mut state, &partition, now);
         }
         let is_first = previous.is_none();
         if is_first {
@@ -166,12 +173,24 @@ impl Partitions {
         }
     }
 
+    /// Takes logs out of the checkpoints before they go. After a kill in between, a new log of the same name would count as lost.
+    fn forget(&self, closed: &[Arc<Partition>], left: &Index) {
+        // High watermarks are written from the index.
+        self.index.store(Arc::new(left.clone()));
+        let names: Vec<String> = closed.iter().map(|it| it.name().to_string()).collect();
+        for directory in self.directories.iter().filter(|one| !one.is_offline()) {
+            if let Err(err) = directory.forget(&names) {
+                error!(%err, "cannot write a checkpoint");
+            }
+        }
+    }
+
+    /// Closes the partitions of deleted topics, and adds them to `closed`. Returns whether there were such topics.
     fn remove_deleted(
         &self,
-        state: &mut Applied,
         index: &mut Index,
         image: &ClusterImage,
-        now: i64,
+        closed: &mut Vec<Arc<Partition>>,
     ) -> bool {
         let is_gone = |id: &Uuid| image.topic_by_id(*id).is_none();
         let gone: Vec<Uuid> = index.by_id.keys().copied().filter(is_gone).collect();
@@ -181,22 +200,19 @@ impl Partitions {
             };
             topic.iter().for_each(|partition| partition.close());
             self.fetchers.follow(topic.iter());
-            for partition in topic.iter() {
-                set_aside_deleted(state, partition, now);
-            }
+            closed.extend(topic.iter().cloned());
             topic.offline().for_each(|(_, name)| self.give_up(&name));
             info!(topic = &**topic.name(), "deleted");
         }
         !gone.is_empty()
     }
 
-    /// Replicas that were moved to other brokers are deleted here. Returns whether there were any.
+    /// The same for replicas that were moved to other brokers.
     fn remove_reassigned(
         &self,
-        state: &mut Applied,
         index: &mut Index,
         topic: &Topic,
-        now: i64,
+        closed: &mut Vec<Arc<Partition>>,
     ) -> bool {
         let is_replica = |at: i32| {
             let info = topic.partitions.get(&at);
@@ -216,7 +232,7 @@ impl Partitions {
         self.fetchers.follow(&gone);
         for partition in gone {
             info!(partition = %partition.name(), "the replica is on other brokers now: it is deleted here");
-            set_aside_deleted(state, &partition, now);
+            closed.push(partition);
         }
         let offline = known.offline().filter(|(at, _)| !is_replica(*at));
         offline.for_each(|(_, name)| self.give_up(&name));
