@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use common::{TestBroker, batch, nodes::PATIENCE, roaming::leader, topic_name, values};
+use common::{CONTROLLER, TestBroker, batch, nodes::PATIENCE, roaming::leader, topic_name, values};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, DeleteTopicsRequest, ElectLeadersRequest,
     MetadataRequest, UnregisterBrokerRequest,
@@ -151,6 +151,27 @@ fn the_killed_leader_returns_if_the_eligible_replica_has_no_log() {
         order.into_iter().for_each(|id| cluster.start(id));
         assert_eq!(cluster.records_when_in_sync(), ["a"], "{order:?}");
     }
+}
+
+#[test]
+fn the_only_controller_is_not_elected_without_its_log() {
+    let mut first = TestBroker::start_with_controller(&[]);
+    let mut second = first.join(&[("controlled.shutdown.enable", "false")]);
+    first
+        .client()
+        .create_topic_replicated("t", &[2, 1], &[("min.insync.replicas", "2")]);
+    until(&first, |_| leader(&mut second.client(), "t") == Some(2));
+    let produced = second.client().produce("t", 0, batch(&["a"]));
+    assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
+    first.stop();
+    second.stop();
+    fs::remove_dir_all(first.dir.path().join(LOG)).expect("removed");
+    fs::remove_file(second.dir.path().join(CLEAN_STOP)).expect("removed");
+    let first = first.restart(&CONTROLLER);
+    let _second = first.rejoin(second, 2);
+    until(&first, |partition| partition.isr_nodes.len() == 2);
+    let copied = fs::read(first.dir.path().join(SEGMENT)).expect("a segment");
+    assert_eq!(values(copied.into()), [(0, "a".to_owned())]);
 }
 
 #[test]

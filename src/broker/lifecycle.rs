@@ -4,7 +4,7 @@
 //! register -> heartbeats, fenced, until the metadata is applied and lost logs are reported -> serving -> controlled shutdown -> may stop
 //! ```
 //!
-//! A node that is the whole quorum lives as long as its controller: it serves as soon as it is registered, and sends no
+//! A node that is the whole quorum lives as long as its controller: it lets itself serve, and sends no
 //! heartbeats.
 
 use std::{
@@ -76,7 +76,14 @@ impl Broker {
         let registered = match self.link.is_alone() {
             true => {
                 let controller = self.link.decisions()?;
-                controller.register_broker(registration).await?
+                // Beside other brokers, lost logs must be reported before anything is elected.
+                let ready = self.image().brokers.keys().all(|id| *id == self.node_id);
+                controller
+                    .register_broker(Registration {
+                        ready,
+                        ..registration
+                    })
+                    .await?
             }
             false => {
                 let request = request(&registration);
@@ -153,9 +160,27 @@ impl Broker {
         self.is_known_as(|_| true).await;
     }
 
-    /// Returns when the cluster lets this broker serve.
-    pub(super) async fn may_serve(&self) {
+    /// Returns when the cluster lets this broker serve. A node that is the whole quorum decides that itself, and must have reported
+    /// its lost logs by now.
+    pub(super) async fn may_serve(&self) -> Result<Result<(), Refusal>, Error> {
+        if self.link.is_alone() && self.is_fenced() {
+            let controller = self.link.decisions()?;
+            let unfenced = controller
+                .unfence_broker(self.node_id, self.epoch())
+                .await?;
+            self.partitions.applied(self.image().offset).await;
+            return Ok(unfenced);
+        }
         self.is_known_as(|own| !own.fenced).await;
+        Ok(Ok(()))
+    }
+
+    /// Does the cluster keep clients away from this broker, or not know it?
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.image()
+            .brokers
+            .get(&self.node_id)
+            .is_none_or(|own| own.fenced)
     }
 
     async fn is_known_as(&self, is_so: fn(&cluster::Broker) -> bool) {
@@ -264,12 +289,7 @@ impl Broker {
             .applied_image()
             .map_or(-1, |image| image.offset);
         // A replica without a log would be elected as soon as this broker is unfenced.
-        let image = self.image();
-        let stays_fenced = image
-            .brokers
-            .get(&self.node_id)
-            .is_some_and(|own| own.fenced)
-            && self.partitions.has_untold_loss(&image);
+        let stays_fenced = self.is_fenced() && self.partitions.has_untold_loss(&self.image());
         let directories = self.partitions.directories().iter();
         let offline = directories.filter(|one: &&Arc<Directory>| one.is_offline());
         let mut request = BrokerHeartbeatRequest::default()

@@ -279,7 +279,7 @@ async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError
     }
     tasks.extend(upkeep::start(&broker).await);
     if broker.fixed_config.is_broker {
-        broker.may_serve().await;
+        broker.may_serve().await??;
         if !broker.fixed_config.first_topics.is_empty() {
             tasks.push(tokio::spawn(Arc::clone(&broker).create_first_topics()));
         }

@@ -38,6 +38,15 @@ use tempfile::TempDir;
 /// When a disk in memory says that its files were changed.
 pub(crate) const NOW: i64 = 1_700_000_000_000;
 
+/// What gives a node's controller a listener.
+pub(crate) const CONTROLLER: [(&str, &str); 2] = [
+    (
+        "listeners",
+        "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+    ),
+    ("controller.listener.names", "CONTROLLER"),
+];
+
 /// A broker on a port of the system's choice. Stops when dropped.
 pub(crate) struct TestBroker {
     pub(crate) running: Option<Running>,
@@ -61,12 +70,7 @@ impl TestBroker {
 
     /// The same, with a listener for its controller.
     pub(crate) fn start_with_controller(properties: &[(&str, &str)]) -> TestBroker {
-        let listeners = "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
-        let controller = [
-            ("listeners", listeners),
-            ("controller.listener.names", "CONTROLLER"),
-        ];
-        Self::start_with(&[&controller[..], properties].concat())
+        Self::start_with(&[&CONTROLLER[..], properties].concat())
     }
 
     /// Starts broker 2, whose controller is this one's.

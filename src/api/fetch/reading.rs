@@ -114,7 +114,7 @@ impl One {
         };
         let source = match limits.source {
             // What a fenced broker has may be old.
-            Source::AnyReplica if !leads(broker, partition) && is_fenced(broker) => Source::Leader,
+            Source::AnyReplica if !leads(broker, partition) && broker.is_fenced() => Source::Leader,
             source => source,
         };
         let outcome = read(partition, wanted, (max_bytes, min_one), source, limits);
@@ -250,12 +250,6 @@ impl One {
 
 fn leads(broker: &Broker, partition: &Partition) -> bool {
     partition.leadership().leader == broker.node_id()
-}
-
-fn is_fenced(broker: &Broker) -> bool {
-    let image = broker.image();
-    let known = image.brokers.get(&broker.node_id());
-    known.is_none_or(|it| it.fenced)
 }
 
 fn read(
