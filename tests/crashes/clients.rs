@@ -385,15 +385,15 @@ impl Member {
 
     fn beat_consumer(&mut self, link: &mut Link<'_>) -> Result<bool, Halt> {
         use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+        // A request may be sent again, after a lost answer with an assignment. Only a full request is told that once more.
         let mut request = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(GroupId(text(&self.group)))
             .with_member_id(text(&self.id))
             .with_member_epoch(self.epoch)
+            .with_rebalance_timeout_ms(SESSION_TIMEOUT_MS)
+            .with_subscribed_topic_names(Some(vec![topic_name(INPUT)]))
             .with_topic_partitions(Some(Vec::new()));
-        if self.epoch == 0 {
-            request.rebalance_timeout_ms = SESSION_TIMEOUT_MS;
-            request.subscribed_topic_names = Some(vec![topic_name(INPUT)]);
-        } else if !self.assigned.is_empty() {
+        if !self.assigned.is_empty() {
             let owned = TopicPartitions::default()
                 .with_topic_id(self.input_id)
                 .with_partitions(self.assigned.iter().copied().collect());
