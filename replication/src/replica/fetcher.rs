@@ -263,7 +263,6 @@ impl Fetcher {
             if apart.is_none() && may_ask_apart {
                 apart = self.ask_apart();
             }
-            let is_free = apart.is_none();
             let answer = async {
                 match &mut apart {
                     Some((apart, _)) => apart.await,
@@ -287,7 +286,7 @@ impl Fetcher {
                         Err(_) => may_ask_apart = false,
                     }
                 }
-                () = self.due(), if is_free => self.source.wake(self.shared.now()),
+                () = self.due() => self.source.wake(self.shared.now()),
             }
         };
         match ErrorCode::try_from_code(response.error_code) {
