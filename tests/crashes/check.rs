@@ -66,7 +66,9 @@ impl World {
         let is_theirs = |place: &&Place| !place.0.starts_with("__");
         for place in self.partitions.keys().filter(is_theirs) {
             let [before, after] = [self, again].map(|world| &world.partitions[place]);
-            assert!(before == after, "{place:?} is another one");
+            let sizes = |it: &Reading| (it.records.len(), it.last_stable_offset, it.high_watermark);
+            assert_eq!(sizes(before), sizes(after), "{place:?}");
+            assert!(before == after, "{place:?} has other records");
         }
         assert_eq!(self.committed, again.committed);
     }

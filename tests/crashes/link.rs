@@ -16,7 +16,10 @@ use std::{
 };
 
 use kafka_protocol::{
-    messages::{FindCoordinatorRequest, MetadataRequest, metadata_request::MetadataRequestTopic},
+    messages::{
+        FindCoordinatorRequest, ListTransactionsRequest, MetadataRequest,
+        metadata_request::MetadataRequestTopic,
+    },
     protocol::Request,
 };
 use protocol::error::ErrorCode;
@@ -71,6 +74,18 @@ impl Shared {
         let mut client = socket.and_then(Client::of).ok()?;
         client.set_patience(self.patience);
         Some(client)
+    }
+
+    /// Does every broker say that none of its transactions will write a marker any more?
+    pub(crate) fn have_transactions_ended(&self) -> bool {
+        let open = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(Into::into);
+        let request = ListTransactionsRequest::default().with_state_filters(open.into());
+        self.addresses.keys().all(|id| {
+            let answer = self
+                .try_client(*id)
+                .and_then(|mut it| it.try_call(0, &request).ok());
+            answer.is_some_and(|it| it.error_code == 0 && it.transaction_states.is_empty())
+        })
     }
 
     /// Everybody stops where it stands.

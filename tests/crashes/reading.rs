@@ -24,8 +24,11 @@ use crate::{
 pub(crate) fn settled(link: &mut Link<'_>, places: &[Place], chains: &[Chain]) -> World {
     let deadline = Instant::now() + TRANSACTION_TIMEOUT + PATIENCE / 4;
     loop {
+        // A partition does not show a transaction that has added it and written nothing. It gets a marker all the same.
+        let have_ended = link.shared.have_transactions_ended();
         let world = read(link, places, chains);
-        let is_settled = world.committed.values().all(Option::is_some)
+        let is_settled = have_ended
+            && world.committed.values().all(Option::is_some)
             && world
                 .partitions
                 .values()
