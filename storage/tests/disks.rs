@@ -197,10 +197,10 @@ fn appends_leave_the_removal_of_old_snapshots_to_the_upkeep() {
     let directory = open(disk, root.path());
     let log = directory.open_log(NAME, Config::default(), NOW).unwrap();
     let mut builder = Builder::new();
-    builder.push(NOW, None, Some(&vec![0; 1 << 20]), &[]);
+    builder.push(NOW, None, Some(&vec![0; 128 << 10]), &[]);
     let batch = builder.build().unwrap();
     is_appending.store(true, Ordering::Relaxed);
-    for _ in 0..16 {
+    for _ in 0..128 {
         log.append(&batch, 0, NOW).unwrap();
     }
     is_appending.store(false, Ordering::Relaxed);
