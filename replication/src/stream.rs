@@ -2,6 +2,7 @@
 
 mod accept;
 mod ahead;
+mod dial;
 mod login;
 mod lookup;
 mod scheduling;
@@ -110,9 +111,7 @@ impl Stream {
         let resolved = lookup::addresses_of(address)
             .await
             .map_err(Failure::Address)?;
-        let socket = TcpStream::connect(&resolved[..])
-            .await
-            .map_err(Failure::Connect)?;
+        let socket = dial::any(resolved).await.map_err(Failure::Connect)?;
         socket.set_nodelay(true).map_err(Failure::Io)?;
         let Some(tls) = &security.tls else {
             return Ok(Self::Plain(socket));

@@ -1,0 +1,88 @@
+//! Connecting to a host that has several addresses (RFC 8305).
+//!
+//! A connection to an address that drops packets hangs for minutes, longer than any caller waits. So the next address is tried
+//! beside it after a short delay, and the first connection that is accepted wins.
+
+use std::{io, net::SocketAddr, time::Duration};
+
+use tokio::{net::TcpStream, task::JoinSet};
+
+/// The head start of each address. It is the shortest that the RFC recommends, because controllers wait only half a second
+/// for some connections.
+const ATTEMPT_DELAY: Duration = Duration::from_millis(100);
+
+/// Connects to one of `addresses`, with a preference for the earlier ones. Fails only when all of them have failed.
+///
+/// The error is a refusal if there was one: it comes from the host, while other errors only say that a route is missing.
+pub(super) async fn any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    let (mut untried, mut attempts) = (addresses.into_iter(), JoinSet::new());
+    let mut failure: Option<io::Error> = None;
+    loop {
+        if let Some(address) = untried.next() {
+            attempts.spawn(TcpStream::connect(address));
+        }
+        let attempt = tokio::select! {
+            attempt = attempts.join_next() => attempt,
+            () = tokio::time::sleep(ATTEMPT_DELAY), if 0 < untried.len() => continue,
+        };
+        let Some(attempt) = attempt else {
+            let no_address = || io::Error::new(io::ErrorKind::NotFound, "the host has no address");
+            return Err(failure.unwrap_or_else(no_address));
+        };
+        match attempt? {
+            Ok(socket) => return Ok(socket),
+            Err(err) if err.kind() == io::ErrorKind::ConnectionRefused => failure = Some(err),
+            Err(err) => failure = failure.or(Some(err)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        net::{TcpListener, TcpSocket},
+        time::timeout,
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_address_that_drops_packets_does_not_hide_the_next_one() {
+        let (silent, _queued) = dropping().await;
+        let (refusing, good) = (bound(), bound().listen(1).unwrap());
+        let addresses = [
+            silent.local_addr().unwrap(),
+            refusing.local_addr().unwrap(),
+            good.local_addr().unwrap(),
+        ];
+        let connected = timeout(Duration::from_secs(10), any(addresses.to_vec())).await;
+        let connected = connected.expect("the last address is tried").unwrap();
+        assert_eq!(connected.peer_addr().unwrap(), addresses[2]);
+    }
+
+    /// Controllers take a refusal for the exit of a process.
+    #[tokio::test]
+    async fn a_host_has_not_refused_while_one_of_its_addresses_may_accept() {
+        let ((silent, _queued), refusing) = (dropping().await, bound());
+        let refusing = refusing.local_addr().unwrap();
+        let both = any(vec![refusing, silent.local_addr().unwrap()]);
+        assert!(timeout(3 * ATTEMPT_DELAY, both).await.is_err());
+
+        let refused = any(vec![refusing, refusing]).await.unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+        assert!(any(Vec::new()).await.is_err());
+    }
+
+    fn bound() -> TcpSocket {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        socket
+    }
+
+    /// A listener whose backlog is full. Linux drops the packets of further clients.
+    async fn dropping() -> (TcpListener, TcpStream) {
+        let listener = bound().listen(0).unwrap();
+        let queued = TcpStream::connect(listener.local_addr().unwrap()).await;
+        (listener, queued.unwrap())
+    }
+}
