@@ -140,6 +140,37 @@ async fn a_leader_that_is_cut_off_decides_nothing_and_follows_when_it_is_back() 
     cluster.stop().await;
 }
 
+/// The two agree with each other that the leader has gone. That must not cost either of them an epoch.
+#[tokio::test(flavor = "multi_thread")]
+async fn two_of_five_that_were_cut_off_together_force_no_election() {
+    let mut cluster = Cluster::new(5);
+    cluster.start_all().await;
+    let leader = cluster.active().await;
+    cluster.decide(leader, "orders", "1").await;
+    cluster.agree_on("orders", "1").await;
+    let epoch = cluster.image(leader).epoch;
+    let pair: Vec<i32> = cluster.ids().filter(|id| *id != leader).take(2).collect();
+    for other in cluster.ids().filter(|id| !pair.contains(id)) {
+        pair.iter().for_each(|id| cluster.part(*id, other));
+    }
+    for id in &pair {
+        cluster.wait_for_leader(*id, None).await;
+    }
+    for id in &pair {
+        // Only the other one's pre-votes arrive.
+        cluster.wait_for_responses(*id, 2).await;
+    }
+
+    cluster.reunite();
+    for id in &pair {
+        cluster.wait_for_leader(*id, Some(leader)).await;
+    }
+    cluster.decide(leader, "more", "1").await;
+    cluster.agree_on("more", "1").await;
+    assert_eq!(cluster.image(leader).epoch, epoch);
+    cluster.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_disk_hangs_is_replaced() {
     let mut cluster = Cluster::new(3);

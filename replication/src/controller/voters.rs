@@ -378,15 +378,16 @@ impl Voters {
 
     async fn stand(&self, member: &Member, bid: Option<Bid>) -> Standing {
         let (last, missing) = (member.log.last(), member.log.missing());
-        let yields = bid.is_some_and(|bid| self.is_free(member) && last.max(missing) <= bid.last)
-            && (!member.vote().committed || self.vote_for_itself(member).await);
+        let yields = bid.is_some_and(|bid| self.is_free(member) && last.max(missing) <= bid.last);
+        // A pre-vote changes nothing here. The vote itself will cost a term, if it has to end a leader's lease first.
+        let term = self.term(member) + u64::from(yields && member.vote().committed);
         if self.has_been_elected(member) {
             // Whoever asks may have been away, and hears now that this node leads.
             let _ = member.raft.trigger().heartbeat().await;
         }
         Standing {
             knows_log: true,
-            term: self.term(member),
+            term,
             last,
             missing,
             leader: self.leader_of(member),
@@ -407,6 +408,14 @@ impl Voters {
                 "its log was lost, and it votes only for a controller that has all of it"
                     .to_owned(),
             );
+        }
+        // The candidate has a majority of pre-votes, and has left a term free for this.
+        let ends_lease = member.vote().committed
+            && !self.has_been_elected(member)
+            && self.term(member) + 1 < request.vote.leader_id.term
+            && member.log.last() <= request.last_log_id;
+        if ends_lease {
+            self.vote_for_itself(member).await;
         }
         match member.raft.vote(request).await {
             Ok(response) => {

@@ -73,6 +73,8 @@ pub(crate) struct Cluster {
     is_slow: Arc<AtomicBool>,
     /// Nodes that no entries or checkpoints come to.
     starved: watch::Sender<BTreeSet<i32>>,
+    /// How many requests each node has answered.
+    answered: BTreeMap<i32, watch::Sender<usize>>,
     /// How many times all of them were started.
     starts: i32,
 }
@@ -110,6 +112,7 @@ impl Cluster {
             stalls: (1..=count).map(|id| (id, Arc::default())).collect(),
             is_slow: Arc::default(),
             starved: watch::Sender::default(),
+            answered: (1..=count).map(|id| (id, watch::Sender::new(0))).collect(),
             starts: 0,
         }
     }
@@ -187,7 +190,7 @@ impl Cluster {
             parted: self.parted.subscribe(),
             is_slow: self.is_slow.clone(),
             starved: self.starved.subscribe(),
-            answered: watch::Sender::default(),
+            answered: self.answered[&id].clone(),
         };
         let snapshot_bytes = self.snapshot_bytes;
         let stall = self.stalls[&id].clone();
@@ -276,6 +279,19 @@ impl Cluster {
     pub(crate) fn part(&self, one: i32, other: i32) {
         self.parted
             .send_modify(|parted| parted.extend([(one, other), (other, one)]));
+    }
+
+    /// Undoes every [`Self::part`].
+    pub(crate) fn reunite(&self) {
+        self.parted.send_replace(BTreeSet::new());
+    }
+
+    /// Returns when the node has responded to `count` more requests.
+    pub(crate) async fn wait_for_responses(&self, id: i32, count: usize) {
+        let mut answered = self.answered[&id].subscribe();
+        let end = *answered.borrow() + count;
+        let responses = answered.wait_for(|count| end <= *count);
+        within(responses, "responses").await.unwrap();
     }
 
     /// The node's disk finishes no sync until the result is dropped.

@@ -3,12 +3,12 @@
 //! - **A leader's process that has ended is noticed at once.** Every voter holds a connection to the leader. When it ends,
 //!   the voter connects again. If that is refused, or another process answers that does not lead, the leader has gone.
 //! - A leader that falls silent has gone after `controller.quorum.fetch.timeout.ms`.
-//! - A voter asks the others before it has itself elected. Only if a majority has lost the leader too, and would vote for
-//!   it, does a new term begin: a voter that is cut off from the others does not disturb them when it comes back.
+//! - A voter asks the others for pre-votes, which change nothing. A new term begins only if a majority has lost the leader too,
+//!   and would vote for it. So a minority that is cut off does not disturb the others when it comes back.
 //! - All voters notice at the same time. The one with the lowest id goes first, the others a moment later if it has not
 //!   been elected.
-//! - For a while after it has heard a leader, Raft votes for nobody else. A voter that agrees to an election ends that by
-//!   a term in which it votes for itself and asks nobody. Whoever is to be elected goes further than all of these terms.
+//! - For a while after it has heard a leader, Raft votes for nobody else. A voter that is asked for its vote ends that lease by
+//!   a term in which it votes for itself and asks nobody. Its pre-vote names that term, and the candidate goes beyond it.
 
 use std::{
     sync::atomic::Ordering::Relaxed,

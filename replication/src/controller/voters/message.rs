@@ -119,6 +119,7 @@ pub(super) enum Answer {
 pub(super) struct Standing {
     /// It has looked for its log. Else it says nothing here.
     pub(super) knows_log: bool,
+    /// Its term. If it `yields`, the last term in which it cannot vote for the sender.
     pub(super) term: u64,
     pub(super) last: Option<LogId>,
     /// Its log was lost, or never was, and it votes only for one whose log comes to here.
