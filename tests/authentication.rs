@@ -1,6 +1,8 @@
 //! Logging in by SASL, over the wire: what each mechanism says, and what a client gets that does something wrong.
 
 mod common;
+#[path = "authentication/voters.rs"]
+mod voters;
 
 use std::{
     io,

@@ -29,7 +29,7 @@ use protocol::{
     request::{self, Body, Header, Request},
     response,
 };
-use replication::stream::Stream;
+use replication::{controller::voters::Voters, stream::Stream};
 use security::{acl::Operation, principal::Principal};
 use tokio::{
     io::{AsyncReadExt, Interest},
@@ -139,14 +139,23 @@ impl Connection {
         }
     }
 
-    /// Is it another controller? Then the connection is not served here, but by [`voters::serve`].
+    /// Is it another controller? Then the connection is not served here, but by [`Self::serve_voter`].
     pub(super) async fn is_of_voter(&mut self) -> bool {
         voters::is_voter(&mut self.stream, &mut self.inbox).await
     }
 
-    /// The connection itself, and what has been read from it.
-    pub(super) fn into_parts(self) -> (Stream, Inbox) {
-        (self.stream, self.inbox)
+    /// Serves another controller, for as long as its session lasts and the ACLs allow it.
+    pub(super) async fn serve_voter(self, voters: &Voters) {
+        let (broker, principal) = (&self.broker, &self.principal);
+        let is_authorized = || {
+            let rights = broker.rights(principal, self.peer.ip(), ApiKey::Vote);
+            rights.cluster(Operation::CLUSTER_ACTION).is_ok()
+        };
+        let admission = voters::Admission {
+            ends_at: self.session.as_ref().and_then(|it| it.ends_at()),
+            is_authorized: &is_authorized,
+        };
+        voters::serve(self.stream, self.inbox, voters, admission).await;
     }
 
     /// Has the client log in. Returns whether the connection may be served.
@@ -234,12 +243,6 @@ impl Connection {
             None => Ok(()),
             Some(reason) => Err(Fault::Protocol(format!("a new login is refused: {reason}"))),
         }
-    }
-
-    /// Another controller has connected: may it take part?
-    pub(super) fn may_vote(&self) -> bool {
-        let rights = (self.broker).rights(&self.principal, self.peer.ip(), ApiKey::Vote);
-        rights.cluster(Operation::CLUSTER_ACTION).is_ok()
     }
 
     /// Serves the client until it leaves, misbehaves or falls silent. What ends a connection is

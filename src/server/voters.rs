@@ -18,7 +18,7 @@ use replication::{
     controller::voters::{KEYS, Voters},
     stream::Stream,
 };
-use security::{acl::authorizer::Authorizer, principal::Principal};
+use security::acl::authorizer::Authorizer;
 use tokio::{
     io::AsyncReadExt,
     sync::watch,
@@ -28,7 +28,7 @@ use tracing::{debug, warn};
 
 use super::{
     Listener,
-    authentication::{self, Accounts, Entrance},
+    authentication::{self, Accounts, Entrance, Login},
     door::{self, Guest},
 };
 use crate::{
@@ -65,24 +65,57 @@ pub(super) async fn is_voter(stream: &mut Stream, inbox: &mut Inbox) -> bool {
     }
 }
 
-/// Answers another controller until it has gone, or this one has left the quorum.
-pub(super) async fn serve(mut stream: Stream, inbox: Inbox, voters: &Voters) {
+/// What another controller needs for each of its requests, as a client does.
+#[derive(Clone, Copy)]
+pub(super) struct Admission<'a> {
+    /// When its SASL session ends, in milliseconds since the epoch. Controllers do not re-authenticate: they reconnect.
+    pub(super) ends_at: Option<i64>,
+    /// Does its principal have CLUSTER_ACTION now?
+    pub(super) is_authorized: &'a (dyn Fn() -> bool + Sync),
+}
+
+impl Admission<'_> {
+    fn check(self) -> io::Result<()> {
+        let refusal = |why| Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+        if self.ends_at.is_some_and(|end| end <= clock::now()) {
+            return refusal("its SASL session has ended");
+        }
+        if !(self.is_authorized)() {
+            return refusal("its principal has no CLUSTER_ACTION");
+        }
+        Ok(())
+    }
+}
+
+/// Serves another controller until it has gone or lost its admission, or this one has left the quorum.
+pub(super) async fn serve(
+    mut stream: Stream,
+    inbox: Inbox,
+    voters: &Voters,
+    admission: Admission<'_>,
+) {
     let answered = tokio::select! {
-        answered = answer(&mut stream, inbox, voters) => answered,
+        answered = answer(&mut stream, inbox, voters, admission) => answered,
         () = voters.left() => return,
     };
     match answered {
         Err(err) if err.kind() == io::ErrorKind::InvalidData => {
             warn!(%err, "closing the connection of another controller");
         }
-        Err(err) => debug!(%err, "the connection of another controller broke"),
+        Err(err) => debug!(%err, "the connection of another controller ends"),
         Ok(()) => debug!("another controller closed its connection"),
     }
 }
 
-async fn answer(stream: &mut Stream, mut inbox: Inbox, voters: &Voters) -> io::Result<()> {
+async fn answer(
+    stream: &mut Stream,
+    mut inbox: Inbox,
+    voters: &Voters,
+    admission: Admission<'_>,
+) -> io::Result<()> {
     let invalid = |err: String| io::Error::new(io::ErrorKind::InvalidData, err);
     loop {
+        admission.check()?;
         while let Some(request) = inbox
             .next(FRAME_MAX)
             .map_err(|err| invalid(err.to_string()))?
@@ -101,7 +134,7 @@ async fn answer(stream: &mut Stream, mut inbox: Inbox, voters: &Voters) -> io::R
 }
 
 /// Lets another controller in by the account that this one would log in with: accounts in the metadata are not known yet.
-async fn log_in(stream: &mut Stream, sasl: &Sasl) -> Option<Principal> {
+async fn log_in(stream: &mut Stream, sasl: &Sasl) -> Option<Login> {
     let own = |mechanism| sasl.mechanisms.get(&mechanism)?.own.as_ref();
     let entrance = Entrance {
         sasl,
@@ -113,7 +146,7 @@ async fn log_in(stream: &mut Stream, sasl: &Sasl) -> Option<Principal> {
         },
     };
     match authentication::log_in(stream, &entrance).await {
-        Ok(entered) => Some(entered.login.principal),
+        Ok(entered) => Some(entered.login),
         Err(ended) => {
             debug!(
                 ?ended,
@@ -134,13 +167,13 @@ struct Door {
 
 impl Door {
     /// Access control lists are not known yet: with an authorizer, only super users are let in.
-    async fn lets_in(&self, guest: &mut Guest) -> bool {
-        let principal = match &self.sasl {
-            Some(sasl) => Box::pin(log_in(&mut guest.stream, sasl)).await,
-            None => Some(guest.principal.clone()),
-        };
-        let Some(principal) = principal else {
-            return false;
+    async fn admit(&self, guest: &mut Guest) -> Option<Admission<'static>> {
+        let (principal, ends_at) = match &self.sasl {
+            Some(sasl) => {
+                let login = Box::pin(log_in(&mut guest.stream, sasl)).await?;
+                (login.principal, login.ends_at)
+            }
+            None => (guest.principal.clone(), None),
         };
         let authorizer = self.authorizer.as_ref();
         let is_allowed = authorizer.is_none_or(|it| it.is_super_user(&principal));
@@ -149,7 +182,11 @@ impl Door {
                 "refused another controller: its principal {principal} is no super user. Add it to super.users of every node"
             );
         }
-        is_allowed
+        // Super users do not change while the node runs.
+        is_allowed.then_some(Admission {
+            ends_at,
+            is_authorized: &|| true,
+        })
     }
 }
 
@@ -218,8 +255,10 @@ async fn accept(
                 return;
             };
             let mut inbox = Inbox::default();
-            if door.lets_in(&mut guest).await && is_voter(&mut guest.stream, &mut inbox).await {
-                serve(guest.stream, inbox, &voters).await;
+            if let Some(admission) = door.admit(&mut guest).await
+                && is_voter(&mut guest.stream, &mut inbox).await
+            {
+                serve(guest.stream, inbox, &voters, admission).await;
             }
         });
     }

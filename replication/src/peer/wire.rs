@@ -2,7 +2,11 @@
 //!
 //! Requests are sent one at a time. After an error, or when a call is given up, the connection is of no more use.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use protocol::frame::Inbox;
@@ -18,6 +22,8 @@ pub(crate) struct Wire {
     stream: Stream,
     client_id: Arc<str>,
     correlation_id: i32,
+    /// Shortly before the SASL session ends. The other side closes the connection at the first request after that end.
+    expires_at: Option<Instant>,
 }
 
 impl Wire {
@@ -27,12 +33,13 @@ impl Wire {
         caller: &Caller,
         patience: Duration,
     ) -> io::Result<Wire> {
-        // Controllers do not end each other's logins.
-        let (stream, _) = tokio::time::timeout(patience, caller.connect(address)).await??;
+        let (stream, expires_at) =
+            tokio::time::timeout(patience, caller.connect(address)).await??;
         Ok(Wire {
             stream,
             client_id: Arc::clone(&caller.client_id),
             correlation_id: 0,
+            expires_at,
         })
     }
 
@@ -77,15 +84,15 @@ impl Wire {
     /// Returns when the other side has ended the connection. To be called while no answer is awaited.
     pub(crate) async fn ended(&mut self) {
         loop {
-            if self.stream.readable().await.is_err() || self.has_ended() {
+            if self.stream.readable().await.is_err() || self.stream.has_ended() {
                 return;
             }
         }
     }
 
-    /// Has the other side ended the connection, or said something nobody asked for?
-    pub(crate) fn has_ended(&mut self) -> bool {
-        self.stream.has_ended()
+    /// May another request be sent? Not if the session is about to end, or if the other side has closed the connection.
+    pub(crate) fn is_usable(&mut self) -> bool {
+        self.expires_at.is_none_or(|at| Instant::now() < at) && !self.stream.has_ended()
     }
 }
 

@@ -57,6 +57,11 @@ impl Session {
         self.login.by_token
     }
 
+    /// When the session ends, in milliseconds since the epoch. `None`: with the connection.
+    pub(in crate::server) fn ends_at(&self) -> Option<i64> {
+        self.login.ends_at
+    }
+
     /// How long a refused client waits for its answer.
     pub(in crate::server) fn refusal_delay(&self) -> Duration {
         self.sasl.refusal_delay

@@ -117,7 +117,7 @@ impl Voters {
         });
         let telling = async {
             let sent = Instant::now();
-            let mut line = match line {
+            let mut line = match line.and_then(|mut it| it.is_usable().then_some(it)) {
                 Some(line) => line,
                 None => lane.connect(patience).await?,
             };

@@ -117,7 +117,7 @@ impl Lane {
             let Some(mut line) = idle else {
                 return self.connect(patience).await;
             };
-            if !line.wire.has_ended() {
+            if line.is_usable() {
                 return Ok(line);
             }
         }
@@ -278,6 +278,10 @@ impl Voters {
 }
 
 impl Line {
+    pub(super) fn is_usable(&mut self) -> bool {
+        self.wire.is_usable()
+    }
+
     /// Asks in the newest version that both sides know.
     async fn send(&mut self, letter: &Letter) -> io::Result<Reply> {
         let key = letter.key();
