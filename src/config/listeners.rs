@@ -1,6 +1,9 @@
 //! Listeners: a name, the protocol spoken there and where to bind or connect.
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, sync::LazyLock};
+
+use dns_lookup::AddrInfoHints;
+use nix::libc;
 
 use super::settings::{Reader, Settings};
 
@@ -363,10 +366,24 @@ fn own_host(settings: &Settings) -> String {
     if settings.is_built_in("log.dirs") {
         return "localhost".to_owned();
     }
-    match std::fs::read_to_string("/proc/sys/kernel/hostname") {
-        Ok(name) if !name.trim().is_empty() => name.trim().to_owned(),
+    // Once: a lookup can take seconds, and the configuration is read again at each dynamic change.
+    static NAME: LazyLock<String> = LazyLock::new(|| match dns_lookup::get_hostname() {
+        Ok(name) if !name.is_empty() => canonical_name(&name).unwrap_or(name),
         _ => "localhost".to_owned(),
-    }
+    });
+    NAME.clone()
+}
+
+/// What `hostname --fqdn` prints. In a pod the short name resolves only for the pod itself.
+fn canonical_name(host: &str) -> Option<String> {
+    let hints = AddrInfoHints {
+        flags: libc::AI_CANONNAME,
+        ..AddrInfoHints::default()
+    };
+    let mut found = dns_lookup::getaddrinfo(Some(host), None, Some(hints)).ok()?;
+    let name = found.next()?.ok()?.canonname?;
+    // Some installers make the host's name an alias of localhost, which would send every client to itself.
+    (name.split('.').next() != Some("localhost")).then_some(name)
 }
 
 pub(super) fn voters(read: &mut Reader<'_>) -> Vec<Voter> {
