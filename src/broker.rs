@@ -1,7 +1,7 @@
 //! Owns everything, and knows the order of starting and stopping.
 //!
 //! ```text
-//! start   listeners bound -> directories locked -> controller -> registration -> logs opened -> served
+//! start   ports reserved -> probes served -> directories locked -> controller -> registration -> logs opened -> ports opened
 //! stop    nothing new accepted -> answers in flight -> connections cut -> controller -> logs closed, clean shutdown marked
 //! ```
 
@@ -10,6 +10,7 @@ mod departures;
 mod first_topics;
 mod following;
 mod for_clients;
+mod health;
 mod lifecycle;
 mod link;
 mod listeners;
@@ -27,7 +28,7 @@ use std::{
     net::IpAddr,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, AtomicI64, AtomicU8, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
     },
     time::Instant,
 };
@@ -122,36 +123,15 @@ pub struct Broker {
     refusals: Mutex<Refusals>,
     metrics: Arc<Metrics>,
     cleaner: Cleaner,
-    /// How far the start has come, as the number of a [`Phase`].
-    phase: AtomicU8,
     /// Its heartbeats ask for a controlled shutdown. It still serves.
     wants_shutdown: AtomicBool,
     stopping: watch::Sender<bool>,
     failed: watch::Sender<Option<Failure>>,
 }
 
-/// What a broker is doing. The numbers are those of Kafka's `BrokerState`.
-#[derive(Debug, Clone, Copy)]
-enum Phase {
-    /// It waits for its registration.
-    Starting = 1,
-    /// It opens its logs, and waits until the controller lets it serve.
-    Recovery = 2,
-    Running = 3,
-    Stopping = 6,
-}
-
 impl Broker {
     pub(crate) fn node_id(&self) -> i32 {
         self.node_id
-    }
-
-    /// Kafka's number for what the broker is doing.
-    pub(crate) fn state(&self) -> u8 {
-        match self.is_stopping() {
-            true => Phase::Stopping as u8,
-            false => self.phase.load(Relaxed),
-        }
     }
 
     /// The broker's epoch: it tells this process from others with the same id.

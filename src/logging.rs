@@ -106,19 +106,19 @@ fn filter(variable: impl Fn(&str) -> Option<String>) -> (String, Option<String>)
         }
     }
     let level = variable("KAFKA_LOG4J_ROOT_LOGLEVEL");
-    let filter = level.as_deref().and_then(from_log4j).unwrap_or(DEFAULT);
-    (filter.to_owned(), None)
+    (from_log4j(&level.unwrap_or_default()), None)
 }
 
-fn from_log4j(level: &str) -> Option<&'static str> {
+/// In Apache's image the root level does not hide the lines of a start, and Testcontainers waits for those.
+fn from_log4j(level: &str) -> String {
+    let quiet = |level| format!("{level},openraft=off,sordini::broker::start=info");
     match level.to_ascii_uppercase().as_str() {
-        "OFF" => Some("off"),
-        "FATAL" | "ERROR" => Some("error"),
-        "WARN" => Some("warn"),
-        "INFO" => Some("info"),
-        "DEBUG" => Some("debug"),
-        "TRACE" | "ALL" => Some("trace"),
-        _ => None,
+        "OFF" => quiet("off"),
+        "FATAL" | "ERROR" => quiet("error"),
+        "WARN" => quiet("warn"),
+        "DEBUG" => "debug".to_owned(),
+        "TRACE" | "ALL" => "trace".to_owned(),
+        _ => DEFAULT.to_owned(),
     }
 }
 
@@ -129,7 +129,11 @@ mod tests {
     #[test]
     fn our_own_variable_goes_before_the_general_and_kafkas() {
         check(&[], DEFAULT);
-        check(&[("KAFKA_LOG4J_ROOT_LOGLEVEL", "FATAL")], "error");
+        check(
+            &[("KAFKA_LOG4J_ROOT_LOGLEVEL", "FATAL")],
+            "error,openraft=off,sordini::broker::start=info",
+        );
+        check(&[("KAFKA_LOG4J_ROOT_LOGLEVEL", "INFO")], DEFAULT);
         check(&[("KAFKA_LOG4J_ROOT_LOGLEVEL", "loud")], DEFAULT);
         check(
             &[("RUST_LOG", "warn"), ("KAFKA_LOG4J_ROOT_LOGLEVEL", "DEBUG")],

@@ -8,10 +8,12 @@ mod door;
 mod files;
 mod listener;
 mod outbox;
+mod port;
 mod refusal;
 mod voters;
 
 pub(crate) use context::{Context, Role, Software};
 pub(crate) use dispatch::{Answer, Reply, decide, dispatch, is_for_controllers};
 pub(crate) use listener::{Connections, Listener, OwnLimits, Unresolved};
+pub(crate) use port::Port;
 pub(crate) use voters::Early;

@@ -1,6 +1,8 @@
 //! Listeners that are added and removed while the broker runs. Refusals are in Apache Kafka 4.4.0's words.
 
 mod common;
+#[path = "listeners/starting.rs"]
+mod starting;
 
 use std::{
     io,

@@ -19,14 +19,14 @@ use tracing::{error, info};
 use crate::{
     certificates::Certificates,
     config::{self, Config},
-    server::{Listener, Role},
+    server::{Listener, Port, Role},
 };
 
 #[derive(Debug)]
 pub(crate) struct Listeners {
     open: Mutex<BTreeMap<String, Open>>,
     /// What is bound, and not served yet.
-    bound: mpsc::UnboundedSender<Listener>,
+    bound: mpsc::UnboundedSender<Listener<Port>>,
     /// Has something changed that the controller does not know?
     is_changed: AtomicBool,
 }
@@ -49,7 +49,7 @@ impl Listeners {
     /// Also returns where listeners arrive that are to be served.
     pub(super) fn new(
         bound: BTreeMap<String, SocketAddr>,
-    ) -> (Self, mpsc::UnboundedReceiver<Listener>) {
+    ) -> (Self, mpsc::UnboundedReceiver<Listener<Port>>) {
         let open = bound
             .into_iter()
             .map(|(name, address)| (name, Open::at(address)));
@@ -129,14 +129,12 @@ impl Listeners {
                 // Its certificates cannot be used, which is told.
                 continue;
             }
-            let (name, sockets) = (&listener.name, config.sockets);
-            let bound = Listener::bind(name, Role::Broker, &listener.host, listener.port, sockets);
-            let bound = Handle::current().block_on(bound);
-            match bound.and_then(|bound| Ok((bound.address()?, bound))) {
-                Ok((address, bound)) => {
-                    self.open().insert(name.clone(), Open::at(address));
+            match Handle::current().block_on(Listener::bind(listener, Role::Broker, tls, config)) {
+                Ok(bound) => {
+                    let open = Open::at(bound.address());
+                    self.open().insert(listener.name.clone(), open);
                     // Nobody takes it if the broker stops.
-                    let _ = self.bound.send(bound.secured(tls, config));
+                    let _ = self.bound.send(bound);
                     self.not_told();
                 }
                 Err(err) => error!(%listener, %err, "the listener cannot be opened"),

@@ -1,7 +1,7 @@
 //! How a broker comes up.
 //!
-//! The listeners are bound early, so that a port that is taken is found out before anything is changed,
-//! and served last, so that nobody meets a broker without its partitions.
+//! Ports are reserved first, so that one that is taken is found before anything is changed. They refuse connections until the
+//! broker serves, so that clients go to another broker meanwhile. Only metrics and health probes are served from the beginning.
 
 mod binding;
 mod coordinators;
@@ -13,10 +13,7 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     pin::Pin,
-    sync::{
-        Arc, Mutex, OnceLock,
-        atomic::{AtomicI64, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, OnceLock, atomic::AtomicI64},
     time::Duration,
 };
 
@@ -40,19 +37,24 @@ use storage::{
     disk::{self, Disk},
     properties::{self, Identity},
 };
-use tokio::{
-    sync::{mpsc::UnboundedReceiver, watch},
-    task::JoinHandle,
-};
+use tokio::{sync::watch, task::JoinHandle};
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use self::binding::{bind, bind_metrics, serve_metrics};
+use self::binding::{
+    bind, bind_metrics, listen, metrics_access, serve, serve_added, serve_metrics,
+};
 pub use self::error::StartError;
 use self::tasks::{fail_with_controller, fail_with_metadata, send_heartbeats, watch_sessions};
 use super::{
-    Broker, Contact, Link, Phase, Running, departures::Departures, following::fetchers,
-    listeners::Listeners, outgoing::Outgoing, peers::Peers, producer_ids::ProducerIds,
+    Broker, Contact, Link, Running,
+    departures::Departures,
+    following::fetchers,
+    health::{Health, Phase},
+    listeners::Listeners,
+    outgoing::Outgoing,
+    peers::Peers,
+    producer_ids::ProducerIds,
 };
 use crate::{
     certificates::Certificates,
@@ -70,11 +72,11 @@ use crate::{
     fetch_sessions::FetchSessions,
     in_sync::InSync,
     jwks,
-    metrics::gauges,
+    metrics::{Metrics, gauges},
     quotas::Quotas,
     rights::Authorization,
     rules::Rules,
-    server::{Connections, Early, Listener, OwnLimits, Role, Unresolved},
+    server::{Connections, Early, OwnLimits, Role, Unresolved},
     share, upkeep, warnings,
 };
 
@@ -102,14 +104,7 @@ pub fn start_on(disk: Arc<dyn Disk>, config: Config) -> Starting {
 
 async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError> {
     let now = clock::now();
-    let own_limits = own_limits(&config).await?;
     let certificates = Certificates::open(&config)?;
-    check_keys(&config)?;
-    let outgoing = Outgoing::new(&config, &certificates);
-    let keys = jwks::Readers::default();
-    keys.follow(&config);
-    keys.have_read().await;
-    let known_id = known_cluster_id(&*disk, &config)?;
     let bound = async {
         Ok((
             bind(&config, &certificates).await?,
@@ -119,9 +114,23 @@ async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError
     let bound = bound.await;
     let (listeners, endpoint) =
         bound.map_err(|err: StartError| in_use(&*disk, &config).unwrap_or(err))?;
+    let metrics = Arc::new(Metrics::default());
+    let health = Health::shown_in(&metrics);
+    let stopping = watch::Sender::new(false);
+    let metrics_address = endpoint.as_ref().and_then(|it| it.address().ok());
+    let access = metrics_access(&config, &certificates);
+    let scrapes = endpoint.map(|it| serve_metrics(it, access, &metrics, &health, &stopping));
+
+    let own_limits = own_limits(&config).await?;
+    check_keys(&config)?;
+    let outgoing = Outgoing::new(&config, &certificates);
+    let keys = jwks::Readers::default();
+    keys.follow(&config);
+    keys.have_read().await;
+    let known_id = known_cluster_id(&*disk, &config)?;
     let addresses: BTreeMap<String, SocketAddr> = listeners
         .iter()
-        .filter_map(|listener| Some((listener.name().to_owned(), listener.address().ok()?)))
+        .map(|listener| (listener.name().to_owned(), listener.address()))
         .collect();
     let (controllers, listeners): (Vec<_>, Vec<_>) = listeners
         .into_iter()
@@ -133,9 +142,13 @@ async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError
     // Other controllers may wait for this one, and it for them.
     let others = voters.as_ref().filter(|voters| voters.are_several());
     let (early, controllers) = match others {
-        Some(voters) => (Some(Early::serve(controllers, voters, &config)), Vec::new()),
+        Some(voters) => {
+            let early = Early::serve(listen(controllers, &config)?, voters, &config);
+            (Some(early), Vec::new())
+        }
         None => (None, controllers),
     };
+    health.enter(Phase::Metadata);
     let cluster_id = match (known_id, &voters) {
         (Some(id), _) => id,
         (None, Some(voters)) => {
@@ -253,11 +266,10 @@ async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError
         complaints: Mutex::default(),
         clients_faults: Mutex::default(),
         refusals: Mutex::default(),
-        metrics: Arc::default(),
+        metrics,
         cleaner: Cleaner::default(),
-        phase: (Phase::Starting as u8).into(),
         wants_shutdown: false.into(),
-        stopping: watch::Sender::new(false),
+        stopping,
         failed: watch::Sender::new(None),
     });
     // Nothing is coordinated yet, and so there is nothing to be done either.
@@ -266,9 +278,10 @@ async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError
     // Somebody has to be active before anybody can register.
     let controllers = match early {
         Some(early) => early.end().await,
-        None => controllers,
+        None => listen(controllers, &broker.fixed_config)?,
     };
     let mut tasks = serve(&broker, controllers);
+    tasks.extend(scrapes);
     tasks.extend(followed.map(|task| fail_with_metadata(&broker, task)));
     if let Some(controller) = broker.link.own() {
         tasks.push(fail_with_controller(&broker, controller));
@@ -276,18 +289,16 @@ async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError
     }
     // What follows can take long: the controllers may lack a majority, and logs may need recovery.
     gauges::register(&broker);
-    let metrics_address = endpoint
-        .as_ref()
-        .and_then(|endpoint| endpoint.address().ok());
-    tasks.extend(endpoint.map(|endpoint| serve_metrics(&broker, endpoint)));
     tokio::select! {
-        joined = join_cluster(&broker, registration, &mut tasks) => joined?,
+        joined = join_cluster(&broker, registration, &health, &mut tasks) => joined?,
         why = broker.failure() => return Err(StartError::Failed(why)),
     }
-    warn_of_metadata(&broker);
-    tasks.extend(serve(&broker, listeners));
+    tasks.extend(serve(&broker, listen(listeners, &broker.fixed_config)?));
     tasks.push(serve_added(&broker, added));
-    broker.phase.store(Phase::Running as u8, Relaxed);
+    warn_of_metadata(&broker);
+    health.enter(Phase::Running(Arc::downgrade(&broker)));
+    // Apache Kafka's words: the Testcontainers modules of Rust and of Java wait for these two lines.
+    info!("Kafka Server started");
     info!("Transitioning from RECOVERY to RUNNING");
     Ok(Running {
         broker,
@@ -300,16 +311,19 @@ async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError
 async fn join_cluster(
     broker: &Arc<Broker>,
     registration: Registration,
+    health: &Health,
     tasks: &mut Vec<JoinHandle<()>>,
 ) -> Result<(), StartError> {
     if broker.fixed_config.is_broker {
+        health.enter(Phase::Registration);
         broker.register(registration).await??;
         tasks.extend(send_heartbeats(broker));
         broker.is_registered().await;
     }
-    broker.phase.store(Phase::Recovery as u8, Relaxed);
+    health.enter(Phase::Recovery);
     tasks.extend(upkeep::start(broker).await);
     if broker.fixed_config.is_broker {
+        health.enter(Phase::Fenced);
         broker.may_serve().await??;
         if !broker.fixed_config.first_topics.is_empty() {
             tasks.push(tokio::spawn(Arc::clone(broker).create_first_topics()));
@@ -432,33 +446,6 @@ fn open_directories(
         }
     }
     Ok((directories, unusable))
-}
-
-fn serve(broker: &Arc<Broker>, listeners: Vec<Listener>) -> Vec<JoinHandle<()>> {
-    let serve = |listener: Listener| {
-        info!(
-            listener = listener.name(),
-            address = listener.address().ok().map(display),
-            "serving"
-        );
-        tokio::spawn(listener.serve(Arc::clone(broker)))
-    };
-    listeners.into_iter().map(serve).collect()
-}
-
-/// Listeners that are added while the broker runs.
-fn serve_added(broker: &Arc<Broker>, mut added: UnboundedReceiver<Listener>) -> JoinHandle<()> {
-    let broker = Arc::clone(broker);
-    tokio::spawn(async move {
-        let stopping = broker.stopping();
-        tokio::pin!(stopping);
-        loop {
-            tokio::select! {
-                Some(listener) = added.recv() => drop(serve(&broker, vec![listener])),
-                () = &mut stopping => return,
-            }
-        }
-    })
 }
 
 fn following(

@@ -32,7 +32,6 @@ pub(crate) fn register(broker: &Arc<Broker>) {
 }
 
 fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
-    to.gauge(&list::BROKER_STATE, &[], broker.state().into());
     for (listener, end) in broker.certificates().ends() {
         to.gauge(
             &list::CERTIFICATE_END,

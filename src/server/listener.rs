@@ -10,7 +10,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use security::{quotas::rate::Rate, tls};
-use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use socket2::SockRef;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::Notify,
@@ -18,10 +18,10 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::{Role, connection::Connection, door, voters};
+use super::{Port, Role, connection::Connection, door};
 use crate::{
     broker::Broker,
-    config::{Config, Sasl, Sockets},
+    config::{self, Config, Sasl},
     metrics::Listener as Counts,
 };
 
@@ -30,63 +30,19 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 const REFUSED: &str = "refusing a connection: max.connections, max.connections.per.ip or the limit of open files is reached";
 
-/// A bound socket of one named listener.
+/// The socket of one named listener: a [`Port`] that refuses connections, until [`Listener::listen`] opens it.
 #[derive(Debug)]
-pub(crate) struct Listener {
+pub(crate) struct Listener<S = TcpListener> {
     name: Arc<str>,
     role: Role,
-    socket: TcpListener,
+    socket: S,
     /// `None`: what is said there is not encrypted.
     tls: Option<Arc<tls::Server>>,
     /// `None`: nobody logs in. It is kept here because the configuration forgets a removed listener before that is closed.
     sasl: Option<Arc<Sasl>>,
 }
 
-impl Listener {
-    /// Binds to the first address `host:port` stands for. An empty host is every address, IPv6 ones
-    /// included where the system has them.
-    pub(crate) async fn bind(
-        name: &str,
-        role: Role,
-        host: &str,
-        port: u16,
-        sockets: Sockets,
-    ) -> io::Result<Self> {
-        let addresses: Vec<SocketAddr> = match host {
-            "" => vec![
-                (std::net::Ipv6Addr::UNSPECIFIED, port).into(),
-                (std::net::Ipv4Addr::UNSPECIFIED, port).into(),
-            ],
-            host => tokio::net::lookup_host((host, port)).await?.collect(),
-        };
-        let mut failed = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
-        for address in addresses {
-            match bind(address, sockets) {
-                Ok(socket) => {
-                    return Ok(Self {
-                        name: name.into(),
-                        role,
-                        socket,
-                        tls: None,
-                        sasl: None,
-                    });
-                }
-                Err(err) => failed = err,
-            }
-        }
-        Err(failed)
-    }
-
-    /// The same, with the encryption and the login that it is to have.
-    pub(crate) fn secured(self, tls: Option<Arc<tls::Server>>, config: &Config) -> Self {
-        let sasl = config.sasl.get(&*self.name).cloned();
-        Self { tls, sasl, ..self }
-    }
-
-    pub(super) fn tls(&self) -> Option<Arc<tls::Server>> {
-        self.tls.clone()
-    }
-
+impl<S> Listener<S> {
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
@@ -94,9 +50,44 @@ impl Listener {
     pub(crate) fn role(&self) -> Role {
         self.role
     }
+}
 
-    pub(crate) fn address(&self) -> io::Result<SocketAddr> {
-        self.socket.local_addr()
+impl Listener<Port> {
+    /// Reserves the listener's address.
+    pub(crate) async fn bind(
+        listener: &config::Listener,
+        role: Role,
+        tls: Option<Arc<tls::Server>>,
+        config: &Config,
+    ) -> io::Result<Self> {
+        Ok(Self {
+            name: listener.name.as_str().into(),
+            role,
+            socket: Port::reserve(&listener.host, listener.port, config.sockets).await?,
+            tls,
+            sasl: config.sasl.get(&listener.name).cloned(),
+        })
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.socket.address()
+    }
+
+    /// From now on the kernel accepts connections, so the listener must be served at once.
+    pub(crate) fn listen(self) -> io::Result<Listener> {
+        Ok(Listener {
+            name: self.name,
+            role: self.role,
+            socket: self.socket.listen()?,
+            tls: self.tls,
+            sasl: self.sasl,
+        })
+    }
+}
+
+impl Listener {
+    pub(super) fn tls(&self) -> Option<Arc<tls::Server>> {
+        self.tls.clone()
     }
 
     /// Accepts until the broker stops, or until the listener is removed. Its connections end with it then.
@@ -247,10 +238,7 @@ impl Listener {
             }
             match voters {
                 Some(voters) if connection.is_of_voter().await => {
-                    if connection.may_vote() {
-                        let (stream, inbox) = connection.into_parts();
-                        voters::serve(stream, inbox, &voters).await;
-                    }
+                    connection.serve_voter(&voters).await;
                 }
                 _ => connection.serve().await,
             }
@@ -268,30 +256,6 @@ impl Drop for Open {
     fn drop(&mut self) {
         self.0.closed.fetch_add(1, Relaxed);
     }
-}
-
-fn bind(address: SocketAddr, sockets: Sockets) -> io::Result<TcpListener> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
-    if address.is_ipv6() {
-        socket.set_only_v6(false)?;
-    }
-    // A restarted broker must get its port back while old connections are still being closed.
-    socket.set_reuse_address(true)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    // Accepted connections inherit both, and the window that is offered to them is fixed when they connect.
-    if let Some(size) = sockets.send_buffer_bytes {
-        socket.set_send_buffer_size(size)?;
-    }
-    if let Some(size) = sockets.receive_buffer_bytes {
-        socket.set_recv_buffer_size(size)?;
-    }
-    socket.listen(sockets.listen_backlog)?;
-    TcpListener::from_std(socket.into())
 }
 
 /// Limits on connections that hold for one address each, instead of `max.connections.per.ip`.
@@ -490,26 +454,5 @@ mod tests {
             connections.sit_down(there, fewer).is_none(),
             "there are more than that already"
         );
-    }
-
-    /// The system doubles what it is asked for, to have room for its own accounts.
-    #[tokio::test]
-    async fn buffers_are_as_large_as_was_asked_for() {
-        let asked = Sockets {
-            listen_backlog: 7,
-            send_buffer_bytes: Some(30_000),
-            receive_buffer_bytes: Some(40_000),
-        };
-        let listener = Listener::bind("PLAINTEXT", Role::Broker, "127.0.0.1", 0, asked);
-        let listener = listener.await.expect("a free port").socket;
-        let client = TcpStream::connect(listener.local_addr().expect("bound"));
-        let (accepted, _client) = tokio::join!(listener.accept(), client);
-        let (accepted, _) = accepted.expect("a connection");
-        let accepted = SockRef::from(&accepted);
-        let sizes = [
-            accepted.send_buffer_size().expect("a size"),
-            accepted.recv_buffer_size().expect("a size"),
-        ];
-        assert_eq!(sizes, [60_000, 80_000]);
     }
 }

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     net::{Ipv4Addr, SocketAddr, TcpListener},
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicU8, Ordering::Relaxed},
     thread,
@@ -54,6 +54,10 @@ pub(crate) struct Nodes {
     pub(crate) is_encrypted: bool,
     /// Each node has a second log directory, without metadata.
     pub(crate) has_two_directories: bool,
+    /// The only variables that nodes have.
+    pub(crate) environment: Vec<(&'static str, &'static str)>,
+    /// The binary that nodes are started with from now on.
+    pub(crate) program: PathBuf,
     dirs: BTreeMap<i32, TempDir>,
     /// Of clients, and of controllers.
     addresses: BTreeMap<i32, [SocketAddr; 2]>,
@@ -90,6 +94,8 @@ impl Nodes {
             has_broker_alone: false,
             is_encrypted: false,
             has_two_directories: false,
+            environment: Vec::new(),
+            program: env!("CARGO_BIN_EXE_sordini").into(),
             dirs: (1..=BROKER).map(dir).collect(),
             addresses: (1..=BROKER).map(free).collect(),
             nodes: BTreeMap::new(),
@@ -177,8 +183,8 @@ impl Nodes {
             format!("node.id={id}"),
             format!("log.dirs={}", log_dirs[..directories].join(",")),
         ];
-        let mut command = Command::new(env!("CARGO_BIN_EXE_sordini"));
-        command.env_clear();
+        let mut command = Command::new(&self.program);
+        command.env_clear().envs(self.environment.iter().copied());
         for setting in own.into_iter().chain(settings) {
             command.args(["--override", &setting]);
         }
@@ -241,11 +247,15 @@ impl Nodes {
     }
 
     pub(crate) fn client(&self, id: i32) -> Client {
+        self.connect(id, self.addresses[&id][0])
+    }
+
+    /// Connects as soon as the node has opened this port.
+    pub(crate) fn connect(&self, id: i32, address: SocketAddr) -> Client {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            match Client::try_connect(self.addresses[&id][0]) {
+            match Client::try_connect(address) {
                 Ok(mut client) => {
-                    // A node answers when its cluster has begun.
                     client.set_patience(PATIENCE);
                     return client;
                 }
@@ -263,6 +273,11 @@ impl Nodes {
     pub(crate) fn bootstrap(&self) -> Bootstrap {
         let addresses = self.ids().map(|id| (id, self.addresses[&id][0]));
         addresses.collect()
+    }
+
+    /// The directory that holds a node's log directories.
+    pub(crate) fn home(&self, id: i32) -> &Path {
+        self.dirs[&id].path()
     }
 
     /// The first segment of a partition.

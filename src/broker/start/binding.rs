@@ -2,36 +2,91 @@
 
 use std::sync::Arc;
 
-use tokio::task::JoinHandle;
-use tracing::{info, warn};
+use tokio::{
+    sync::{mpsc::UnboundedReceiver, watch},
+    task::JoinHandle,
+};
+use tracing::{error, info, warn};
 
 use super::{METRICS_LISTENER, StartError};
 use crate::{
-    broker::Broker,
+    broker::{Broker, health::Health},
     certificates::Certificates,
     config::{self, Config},
-    metrics,
-    server::{Listener, Role},
+    metrics::{self, Metrics},
+    server::{Listener, Port, Role},
 };
 
+/// Reserves the ports of all listeners.
 pub(super) async fn bind(
     config: &Config,
     certificates: &Certificates,
-) -> Result<Vec<Listener>, StartError> {
+) -> Result<Vec<Listener<Port>>, StartError> {
     let mut listeners = Vec::new();
     let brokers = config.listeners.iter().map(|it| (it, Role::Broker));
     let controllers = config.controller_listeners.iter();
     let controllers = controllers.map(|it| (it, Role::Controller));
     for (listener, role) in brokers.chain(controllers) {
-        let (host, sockets) = (&listener.host, config.sockets);
-        let bound = Listener::bind(&listener.name, role, host, listener.port, sockets).await;
-        let bound = bound.map_err(|source| StartError::Listen {
+        let tls = certificates.server(&listener.name);
+        let bound = Listener::bind(listener, role, tls, config).await;
+        listeners.push(bound.map_err(|source| StartError::Listen {
             listener: listener.clone(),
             source,
-        })?;
-        listeners.push(bound.secured(certificates.server(&listener.name), config));
+        })?);
     }
     Ok(listeners)
+}
+
+/// Opens the ports that [`bind`] has reserved for `config`.
+pub(super) fn listen(
+    listeners: Vec<Listener<Port>>,
+    config: &Config,
+) -> Result<Vec<Listener>, StartError> {
+    let open = |listener: Listener<Port>| {
+        let (name, address) = (listener.name().to_owned(), listener.address());
+        let open = listener.listen().map_err(|source| {
+            let mut all = config.listeners.iter().chain(&config.controller_listeners);
+            let configured = all.find(|it| it.name == name);
+            StartError::Listen {
+                listener: configured.expect("it was bound by this config").clone(),
+                source,
+            }
+        })?;
+        info!(listener = name, %address, "serving");
+        Ok(open)
+    };
+    listeners.into_iter().map(open).collect()
+}
+
+pub(super) fn serve(broker: &Arc<Broker>, listeners: Vec<Listener>) -> Vec<JoinHandle<()>> {
+    let serve = |listener: Listener| tokio::spawn(listener.serve(Arc::clone(broker)));
+    listeners.into_iter().map(serve).collect()
+}
+
+/// Serves the listeners that a dynamic configuration adds.
+pub(super) fn serve_added(
+    broker: &Arc<Broker>,
+    mut added: UnboundedReceiver<Listener<Port>>,
+) -> JoinHandle<()> {
+    let broker = Arc::clone(broker);
+    tokio::spawn(async move {
+        let stopping = broker.stopping();
+        tokio::pin!(stopping);
+        loop {
+            let listener = tokio::select! {
+                Some(listener) = added.recv() => listener,
+                () = &mut stopping => return,
+            };
+            let (name, address) = (listener.name().to_owned(), listener.address());
+            match listener.listen() {
+                Ok(open) => {
+                    info!(listener = name, %address, "serving");
+                    serve(&broker, vec![open]);
+                }
+                Err(err) => error!(listener = name, %err, "the listener cannot be opened"),
+            }
+        }
+    })
 }
 
 /// Nobody has asked for the default address: it may belong to another node on this machine, and is no reason not to
@@ -53,21 +108,33 @@ pub(super) async fn bind_metrics(config: &Config) -> Result<Option<metrics::Endp
     }
 }
 
-pub(super) fn serve_metrics(broker: &Arc<Broker>, endpoint: metrics::Endpoint) -> JoinHandle<()> {
+pub(super) fn metrics_access(config: &Config, certificates: &Certificates) -> metrics::Access {
+    metrics::Access {
+        tls: certificates.server(config::METRICS),
+        readers: config.metrics_readers.clone(),
+    }
+}
+
+/// Serves scrapes and probes until the broker stops, or until its start fails and drops `stopping`.
+pub(super) fn serve_metrics(
+    endpoint: metrics::Endpoint,
+    access: metrics::Access,
+    metrics: &Arc<Metrics>,
+    health: &Arc<Health>,
+    stopping: &watch::Sender<bool>,
+) -> JoinHandle<()> {
     info!(
         address = endpoint.address().ok().map(display),
         "metrics are served"
     );
-    let access = metrics::Access {
-        tls: broker.certificates.server(config::METRICS),
-        readers: broker.fixed_config.metrics_readers.clone(),
-    };
-    let scrapes = endpoint.serve(Arc::clone(&broker.metrics), access);
-    let stopping = broker.stopping();
+    let health = Arc::clone(health);
+    let readiness = Box::new(move || health.readiness());
+    let scrapes = endpoint.serve_with(Arc::clone(metrics), access, readiness);
+    let mut stopping = stopping.subscribe();
     tokio::spawn(async move {
         tokio::select! {
             () = scrapes => (),
-            () = stopping => (),
+            _ = stopping.wait_for(|stopping| *stopping) => (),
         }
     })
 }

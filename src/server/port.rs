@@ -1,0 +1,116 @@
+//! A port that belongs to this node, and refuses connections until the node serves it.
+
+use std::{
+    io,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+};
+
+use socket2::{Domain, Protocol, Socket, Type};
+use tokio::net::TcpListener;
+
+use crate::config::Sockets;
+
+/// A socket that is bound and does not listen yet.
+#[derive(Debug)]
+pub(crate) struct Port {
+    socket: Socket,
+    address: SocketAddr,
+    backlog: i32,
+}
+
+impl Port {
+    /// Binds to the first address that `host:port` stands for. An empty host is every address, IPv6 ones included where the system
+    /// has them.
+    pub(super) async fn reserve(host: &str, port: u16, sockets: Sockets) -> io::Result<Self> {
+        let addresses: Vec<SocketAddr> = match host {
+            "" => vec![
+                (Ipv6Addr::UNSPECIFIED, port).into(),
+                (Ipv4Addr::UNSPECIFIED, port).into(),
+            ],
+            host => tokio::net::lookup_host((host, port)).await?.collect(),
+        };
+        let mut failed = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
+        for address in addresses {
+            match Self::bind(address, sockets) {
+                Ok(port) => return Ok(port),
+                Err(err) => failed = err,
+            }
+        }
+        Err(failed)
+    }
+
+    /// The address with the port that the system has chosen for port 0.
+    pub(super) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    pub(super) fn listen(self) -> io::Result<TcpListener> {
+        // Linux checks the port again, and connections of the last process may still be in TIME_WAIT.
+        self.socket.set_reuse_address(true)?;
+        self.socket.listen(self.backlog)?;
+        TcpListener::from_std(self.socket.into())
+    }
+
+    fn bind(address: SocketAddr, sockets: Sockets) -> io::Result<Self> {
+        let domain = Domain::for_address(address);
+        let socket = Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?;
+        if address.is_ipv6() {
+            socket.set_only_v6(false)?;
+        }
+        socket.set_nonblocking(true)?;
+        // A restarted broker must get its port back while old connections are still being closed. The option must not stay set:
+        // Linux lets sockets share a port if all have it and none listens.
+        socket.set_reuse_address(true)?;
+        socket.bind(&address.into())?;
+        socket.set_reuse_address(false)?;
+        // Accepted connections inherit both, and the window that is offered to them is fixed when they connect.
+        if let Some(size) = sockets.send_buffer_bytes {
+            socket.set_send_buffer_size(size)?;
+        }
+        if let Some(size) = sockets.receive_buffer_bytes {
+            socket.set_recv_buffer_size(size)?;
+        }
+        Ok(Self {
+            address: socket.local_addr()?.as_socket().unwrap_or(address),
+            socket,
+            backlog: sockets.listen_backlog,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use socket2::SockRef;
+    use tokio::net::TcpStream;
+
+    use super::*;
+
+    const SOCKETS: Sockets = Sockets {
+        listen_backlog: 7,
+        send_buffer_bytes: Some(30_000),
+        receive_buffer_bytes: Some(40_000),
+    };
+
+    #[tokio::test]
+    async fn a_reserved_port_cannot_be_taken_by_a_second_node() {
+        let first = Port::reserve("127.0.0.1", 0, SOCKETS).await.unwrap();
+        let second = Port::reserve("127.0.0.1", first.address().port(), SOCKETS).await;
+        assert_eq!(second.unwrap_err().kind(), io::ErrorKind::AddrInUse);
+    }
+
+    /// The system doubles what it is asked for, to have room for its own accounts.
+    #[tokio::test]
+    async fn buffers_are_as_large_as_was_asked_for() {
+        let port = Port::reserve("127.0.0.1", 0, SOCKETS).await.unwrap();
+        let client = TcpStream::connect(port.address());
+        let listener = port.listen().unwrap();
+        let (accepted, _client) = tokio::join!(listener.accept(), client);
+        let (accepted, _) = accepted.expect("a connection");
+        let accepted = SockRef::from(&accepted);
+        let sizes = [
+            accepted.send_buffer_size().expect("a size"),
+            accepted.recv_buffer_size().expect("a size"),
+        ];
+        assert_eq!(sizes, [60_000, 80_000]);
+    }
+}
