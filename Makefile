@@ -9,7 +9,10 @@ export CARGO_TARGET_DIR
 CASES ?= 20000
 KILLS ?= 200
 
-.PHONY: help run test lint fmt soak compat bench image package kerberos
+# For `make upgrade`: the commit of the last release.
+RELEASED ?= 54c7dc0
+
+.PHONY: help run test lint fmt soak upgrade compat bench image package kerberos
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -37,6 +40,12 @@ fmt: ## Format the code
 soak: ## Run the tests for longer: CASES of each property (20000), KILLS of the broker and faults of a cluster (200)
 	@scripts/prerequisites tests
 	PROPTEST_CASES=$(CASES) KILLS=$(KILLS) cargo test --release --locked --workspace --exclude sordini-bench
+
+upgrade: prerequisites ## Build the last release from git, and upgrade a cluster of it node by node under load
+	mkdir -p $(CARGO_TARGET_DIR)/$(RELEASED)
+	git archive $(RELEASED) | tar -x -C $(CARGO_TARGET_DIR)/$(RELEASED)
+	cd $(CARGO_TARGET_DIR)/$(RELEASED) && cargo build --release --locked --target-dir target --bin sordini
+	SORDINI_RELEASED=$(CARGO_TARGET_DIR)/$(RELEASED)/target/release/sordini cargo test --release --locked --test released upgrade
 
 compat: prerequisites ## Test with real clients, see compat-tests/README.md (ARGS="--broker both")
 	cargo build --release --locked --bin sordini

@@ -1,55 +1,106 @@
 //! What released versions wrote opens whole, and what they offered is offered still.
 //!
-//! `tests/released/VERSION/` has a data directory that was closed in good order, and one whose broker was killed.
-//! `tests/released/fill.py` filled them, through librdkafka: what it wrote is what is expected here. Lists beside them
-//! name the APIs, configuration keys, flags and metrics of that version.
+//! `tests/released/COMMIT/` has a data directory that was closed in good order, and one whose broker was killed.
+//! `tests/released/fill.py` filled them, through librdkafka: what it wrote is what is expected here. From 54c7dc0 on they also hold
+//! what [`check_accounts_and_settings`] expects, and there are the directories of a cluster. Lists beside them name the APIs,
+//! configuration keys, flags and metrics of that version.
 
 mod common;
+#[path = "released/upgrade.rs"]
+mod upgrade;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
 };
 
-use common::{Client, TestBroker, fetch_request, read_committed, topic_name};
-use kafka_protocol::{
-    messages::{
-        DescribeTransactionsRequest, GroupId, ListOffsetsRequest, MetadataRequest,
-        OffsetFetchRequest, OffsetFetchResponse, TransactionalId,
-        fetch_response::PartitionData,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-        offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics},
-    },
-    protocol::StrBytes,
+use common::{
+    Client, TestBroker, fetch_request,
+    nodes::Nodes,
+    read_committed,
+    roaming::{Bootstrap, Link, Wanted, are_in_sync},
+    topic_name,
+};
+use kafka_protocol::messages::{
+    DescribeTransactionsRequest, GroupId, ListOffsetsRequest, MetadataRequest, OffsetFetchRequest,
+    TransactionalId,
+    fetch_response::PartitionData,
+    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+    offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics},
 };
 use protocol::batch::Batch;
 
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
+
+/// Both call themselves 0.1.0.
+const FIRST: &str = "895e9f0";
+const SECOND: &str = "54c7dc0";
+const RELEASES: [&str; 2] = [FIRST, SECOND];
+
+/// ACLs can be listed only with an authorizer.
+const AUTHORIZER: [(&str, &str); 2] = [
+    (
+        "authorizer.class.name",
+        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    ),
+    ("super.users", "User:ANONYMOUS"),
+];
 
 #[test]
 fn a_directory_that_was_closed_in_good_order_opens_whole() {
-    let broker = open("0.1.0/clean.tar.gz");
-    check(&broker);
-    assert_eq!(trimmed(&broker), expected_trimmed());
-    // Once more, as this version has left it.
-    let broker = broker.restart(&[]);
-    check(&broker);
-    assert_eq!(trimmed(&broker), expected_trimmed());
+    for release in RELEASES {
+        let broker = open(release, "clean.tar.gz");
+        check(release, &alone(&broker));
+        assert_eq!(trimmed(&alone(&broker)), expected_trimmed());
+        // Once more, as this version has left it.
+        let broker = broker.restart(&AUTHORIZER);
+        check(release, &alone(&broker));
+        assert_eq!(trimmed(&alone(&broker)), expected_trimmed());
+    }
 }
 
 #[test]
 fn a_directory_whose_broker_was_killed_opens_whole() {
-    let broker = open("0.1.0/killed.tar.gz");
-    check(&broker);
-    // Version 0.1.0 kept the start that DeleteRecords had set in memory for up to a minute.
-    assert!(trimmed(&broker).ends_with(&expected_trimmed()));
-    check(&broker.restart(&[]));
+    for release in RELEASES {
+        let broker = open(release, "killed.tar.gz");
+        check(release, &alone(&broker));
+        let trimmed = trimmed(&alone(&broker));
+        match release {
+            // It kept the start that DeleteRecords had set in memory for up to a minute.
+            FIRST => assert!(trimmed.ends_with(&expected_trimmed())),
+            _ => assert_eq!(trimmed, expected_trimmed()),
+        }
+        let broker = broker.restart(&AUTHORIZER);
+        check(release, &alone(&broker));
+    }
+}
+
+/// Node 2 was stopped, and the others were killed.
+#[test]
+fn the_directories_of_a_cluster_open_whole() {
+    let mut cluster = Nodes::new();
+    let settings = AUTHORIZER.map(|(key, value)| format!("{key}={value}"));
+    for id in cluster.ids() {
+        let member = format!("node{id}");
+        let only = ["--strip-components=1", &member];
+        unpack(SECOND, "cluster.tar.gz", cluster.home(id), &only);
+        cluster.start_but(id, &settings.each_ref().map(String::as_str));
+    }
+    for id in cluster.ids() {
+        cluster.until("all replicas are in sync", id, are_in_sync);
+    }
+    check(SECOND, &cluster.bootstrap());
+    // Its followers kept the start that DeleteRecords had set only in memory.
+    assert!(trimmed(&cluster.bootstrap()).ends_with(&expected_trimmed()));
 }
 
 #[test]
 fn every_api_is_served_in_the_versions_it_was_served_in() {
-    for line in lines("0.1.0/apis.txt") {
+    for line in lines("apis.txt") {
         let mut words = line.split(' ');
         let key = words.next().and_then(|word| word.parse().ok());
         let (min, max) = (words.nth(1).expect("min"), words.next().expect("max"));
@@ -70,7 +121,7 @@ fn every_configuration_key_is_known() {
         .lines()
         .filter_map(|line| line.split('=').next())
         .collect();
-    for key in lines("0.1.0/config-keys.txt") {
+    for key in lines("config-keys.txt") {
         assert!(known.contains(&*key), "{key}");
     }
 }
@@ -78,7 +129,7 @@ fn every_configuration_key_is_known() {
 #[test]
 fn every_flag_is_taken() {
     let mut helps = BTreeMap::new();
-    for line in lines("0.1.0/flags.txt") {
+    for line in lines("flags.txt") {
         let (command, flag) = line.rsplit_once(' ').expect("a command and a flag");
         let help = helps.entry(command.to_owned()).or_insert_with(|| {
             let words: Vec<&str> = command.split(' ').chain(["--help"]).collect();
@@ -95,20 +146,22 @@ fn every_metric_has_its_name() {
         .iter()
         .map(|it| it.name)
         .collect();
-    for name in lines("0.1.0/metrics.txt") {
+    for name in lines("metrics.txt") {
         assert!(names.contains(&*name), "{name}");
     }
 }
 
-fn released(name: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/released")
-        .join(name)
+fn released(release: &str, name: &str) -> PathBuf {
+    let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
+    all.join(release).join(name)
 }
 
-fn lines(list: &str) -> Vec<String> {
-    let text = std::fs::read_to_string(released(list)).expect("a list");
-    text.lines().map(str::to_owned).collect()
+/// The lines of this list, of all releases.
+fn lines(list: &str) -> BTreeSet<String> {
+    let read = |release| std::fs::read_to_string(released(release, list)).expect("a list");
+    let texts = RELEASES.map(read);
+    let lines = texts.iter().flat_map(|text| text.lines());
+    lines.map(str::to_owned).collect()
 }
 
 fn sordini(arguments: &[&str]) -> String {
@@ -120,27 +173,36 @@ fn sordini(arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-fn open(archive: &str) -> TestBroker {
-    let dir = tempfile::tempdir().expect("a directory");
+fn unpack(release: &str, archive: &str, to: &Path, arguments: &[&str]) {
     let unpacked = Command::new("tar")
         .arg("-xzf")
-        .arg(released(archive))
+        .arg(released(release, archive))
         .arg("-C")
-        .arg(dir.path())
+        .arg(to)
+        .args(arguments)
         .status();
     assert!(unpacked.expect("tar runs").success());
-    TestBroker::start_in(dir, &[])
 }
 
-fn check(broker: &TestBroker) {
-    let mut client = broker.client();
+fn open(release: &str, archive: &str) -> TestBroker {
+    let dir = tempfile::tempdir().expect("a directory");
+    unpack(release, archive, dir.path(), &[]);
+    TestBroker::start_in(dir, &AUTHORIZER)
+}
+
+fn alone(broker: &TestBroker) -> Bootstrap {
+    [(1, broker.address)].into()
+}
+
+fn check(release: &str, brokers: &Bootstrap) {
+    let mut client = Client::connect(brokers[&1]);
     let all = client.call(12, &MetadataRequest::default().with_topics(None));
     let names: BTreeSet<String> = all
         .topics
         .iter()
         .filter_map(|topic| Some(topic.name.as_ref()?.to_string()))
         .collect();
-    let expected = [
+    let mut expected = vec![
         "__consumer_offsets",
         "__transaction_state",
         "n-dots.and_dashes",
@@ -149,7 +211,11 @@ fn check(broker: &TestBroker) {
         "trimmed",
         "tx",
     ];
-    assert_eq!(names, expected.map(str::to_owned).into());
+    if release != FIRST {
+        expected.extend(["__share_group_state", "jobs"]);
+        check_accounts_and_settings(brokers);
+    }
+    assert_eq!(names, expected.into_iter().map(str::to_owned).collect());
     for partition in 0..3 {
         let orders: Vec<Row> = CODECS
             .iter()
@@ -157,7 +223,7 @@ fn check(broker: &TestBroker) {
             .filter(|(_, at)| at % 3 == partition)
             .map(|(codec, at)| order(codec, at))
             .collect();
-        assert_eq!(rows(&mut client, "orders", partition), orders);
+        assert_eq!(rows(brokers, "orders", partition), orders);
 
         let committed: Vec<String> = (0..6)
             .step_by(2)
@@ -165,14 +231,14 @@ fn check(broker: &TestBroker) {
             .filter(|(_, at)| at % 3 == partition)
             .map(|(n, at)| format!("committed {n}.{at}"))
             .collect();
-        let shown = read(&mut client, "tx", partition)
+        let shown = read(brokers, "tx", partition)
             .into_iter()
             .flat_map(|part| read_committed(&part).0)
             .map(|(_, value)| value);
         assert_eq!(shown.collect::<Vec<_>>(), committed);
     }
     // Of each key the newest, whatever compaction has left of the others.
-    let newest: BTreeMap<String, Option<String>> = rows(&mut client, "state", 0)
+    let newest: BTreeMap<String, Option<String>> = rows(brokers, "state", 0)
         .into_iter()
         .map(|row| (row.key.unwrap_or_default(), row.value))
         .collect();
@@ -182,10 +248,50 @@ fn check(broker: &TestBroker) {
     });
     assert_eq!(newest, expected.collect());
     for group in ["readers", "readers-848"] {
-        assert_eq!(committed(&mut client, group), [100, 101, 102], "{group}");
+        assert_eq!(committed(brokers, group), [100, 101, 102], "{group}");
     }
     // The last of the six was aborted.
-    assert_eq!(transaction(&mut client, "released"), "CompleteAbort");
+    assert_eq!(transaction(brokers, "released"), "CompleteAbort");
+}
+
+/// An account with a quota, ACLs, dynamic settings, and a share group that has taken 40 of 100 records.
+fn check_accounts_and_settings(brokers: &Bootstrap) {
+    let jobs = rows(brokers, "jobs", 0)
+        .into_iter()
+        .filter_map(|row| row.value);
+    assert!(jobs.eq((1..=100).map(|job: i32| job.to_string())));
+    let alice = "configs --describe --entity-type users --entity-name alice";
+    let shown = [
+        (alice, "producer_byte_rate=1048576"),
+        (alice, "SCRAM-SHA-512=iterations=4096"),
+        (
+            "acls --list",
+            "name=ord, patternType=PREFIXED)`: (principal=User:alice, host=*, operation=READ, permissionType=ALLOW)",
+        ),
+        (
+            "acls --list",
+            "name=orders, patternType=LITERAL)`: (principal=User:bob, host=127.0.0.2, operation=WRITE, permissionType=DENY)",
+        ),
+        (
+            "configs --describe --entity-type brokers --entity-default",
+            "message.max.bytes=2000000",
+        ),
+        (
+            "configs --describe --entity-type groups --entity-name workers",
+            "share.auto.offset.reset=earliest",
+        ),
+        // The start offset, which is stored only with a snapshot, and the lag.
+        (
+            "share-groups --describe --group workers",
+            "workers jobs 0 0 60",
+        ),
+    ];
+    for (command, expected) in shown {
+        let command = format!("{command} --bootstrap-server {}", brokers[&1]);
+        let shown = sordini(&command.split(' ').collect::<Vec<_>>());
+        let shown = shown.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(shown.contains(expected), "{command}: {shown}");
+    }
 }
 
 #[derive(Debug, PartialEq)]
@@ -209,8 +315,8 @@ fn order(codec: &str, at: i32) -> Row {
     }
 }
 
-fn trimmed(broker: &TestBroker) -> Vec<String> {
-    let rows = rows(&mut broker.client(), "trimmed", 0).into_iter();
+fn trimmed(brokers: &Bootstrap) -> Vec<String> {
+    let rows = rows(brokers, "trimmed", 0).into_iter();
     rows.filter_map(|row| row.value).collect()
 }
 
@@ -219,10 +325,10 @@ fn expected_trimmed() -> Vec<String> {
 }
 
 /// All records of a partition, from wherever it begins.
-fn rows(client: &mut Client, topic: &str, partition: i32) -> Vec<Row> {
+fn rows(brokers: &Bootstrap, topic: &'static str, partition: i32) -> Vec<Row> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
-    let parts = read(client, topic, partition);
-    let start = start(client, topic, partition);
+    let parts = read(brokers, topic, partition);
+    let start = list_offset(brokers, topic, partition, EARLIEST);
     let batches = parts
         .into_iter()
         .flat_map(|part| Batch::split(part.records.unwrap_or_default()).expect("whole batches"));
@@ -245,16 +351,17 @@ fn rows(client: &mut Client, topic: &str, partition: i32) -> Vec<Row> {
 }
 
 /// What a `read_committed` consumer is sent of a partition, answer by answer: a segment is one at least.
-fn read(client: &mut Client, topic: &str, partition: i32) -> Vec<PartitionData> {
+fn read(brokers: &Bootstrap, topic: &'static str, partition: i32) -> Vec<PartitionData> {
+    // A new leader names the end only when its high watermark has caught up.
+    let end = list_offset(brokers, topic, partition, LATEST);
+    let mut offset = list_offset(brokers, topic, partition, EARLIEST);
+    let mut leader = Link::new(brokers, Wanted::Leader(topic, partition));
     let mut parts = Vec::new();
-    let mut offset = start(client, topic, partition);
     loop {
         let request = fetch_request(topic, partition, offset).with_isolation_level(1);
-        let mut answer = client.call(12, &request);
+        let mut answer = leader.call(12, &request, |it| it.responses[0].partitions[0].error_code);
         let part = answer.responses.remove(0).partitions.remove(0);
-        assert_eq!(part.error_code, 0, "{topic}-{partition}");
         let batches = Batch::split(part.records.clone().unwrap_or_default());
-        let end = part.last_stable_offset;
         let last = batches.expect("whole batches").pop();
         offset = last.expect("a batch").header().next_offset();
         parts.push(part);
@@ -264,48 +371,40 @@ fn read(client: &mut Client, topic: &str, partition: i32) -> Vec<PartitionData> 
     }
 }
 
-fn start(client: &mut Client, topic: &str, partition: i32) -> i64 {
-    const EARLIEST: i64 = -2;
+fn list_offset(brokers: &Bootstrap, topic: &'static str, partition: i32, timestamp: i64) -> i64 {
+    let mut leader = Link::new(brokers, Wanted::Leader(topic, partition));
     let partition = ListOffsetsPartition::default()
         .with_partition_index(partition)
-        .with_timestamp(EARLIEST);
+        .with_timestamp(timestamp);
     let topic = ListOffsetsTopic::default()
         .with_name(topic_name(topic))
         .with_partitions(vec![partition]);
-    let answer = client.call(7, &ListOffsetsRequest::default().with_topics(vec![topic]));
+    let request = ListOffsetsRequest::default()
+        .with_replica_id((-1).into())
+        .with_topics(vec![topic]);
+    let answer = leader.call(7, &request, |it| it.topics[0].partitions[0].error_code);
     answer.topics[0].partitions[0].offset
 }
 
 /// How the last transaction of a transactional id has ended.
-fn transaction(client: &mut Client, id: &str) -> String {
-    let id = TransactionalId(StrBytes::from_string(id.to_owned()));
-    let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![id]);
-    // The coordinator loads its partition in the background.
-    loop {
-        let found = client.call(0, &request).transaction_states.remove(0);
-        if found.error_code == 0 {
-            return found.transaction_state.to_string();
-        }
-        assert_eq!(found.error_code, 14, "COORDINATOR_LOAD_IN_PROGRESS");
-    }
+fn transaction(brokers: &Bootstrap, id: &'static str) -> String {
+    let request = DescribeTransactionsRequest::default()
+        .with_transactional_ids(vec![TransactionalId(id.into())]);
+    let mut coordinator = Link::new(brokers, Wanted::Transactions(id));
+    let found = coordinator.call(0, &request, |it| it.transaction_states[0].error_code);
+    found.transaction_states[0].transaction_state.to_string()
 }
 
-fn committed(client: &mut Client, group: &str) -> Vec<i64> {
+fn committed(brokers: &Bootstrap, id: &'static str) -> Vec<i64> {
     let topic = OffsetFetchRequestTopics::default()
         .with_name(topic_name("orders"))
         .with_partition_indexes(vec![0, 1, 2]);
     let group = OffsetFetchRequestGroup::default()
-        .with_group_id(GroupId(StrBytes::from_string(group.to_owned())))
+        .with_group_id(GroupId(id.into()))
         .with_topics(Some(vec![topic]));
     let request = OffsetFetchRequest::default().with_groups(vec![group]);
-    // The coordinator loads its partition in the background.
-    loop {
-        let answer: OffsetFetchResponse = client.call(9, &request);
-        let found = &answer.groups[0];
-        if found.error_code == 0 {
-            let partitions = found.topics[0].partitions.iter();
-            return partitions.map(|it| it.committed_offset).collect();
-        }
-        assert_eq!(found.error_code, 14, "COORDINATOR_LOAD_IN_PROGRESS");
-    }
+    let mut coordinator = Link::new(brokers, Wanted::Group(id));
+    let found = coordinator.call(9, &request, |it| it.groups[0].error_code);
+    let partitions = found.groups[0].topics[0].partitions.iter();
+    partitions.map(|it| it.committed_offset).collect()
 }

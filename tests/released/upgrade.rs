@@ -1,0 +1,89 @@
+//! A running cluster takes this version node by node, under load.
+//!
+//! `make upgrade` builds the last release and names its binary in `SORDINI_RELEASED`. Without that the cluster begins with this
+//! version, and the test is one of a rolling restart.
+
+use std::{
+    env, mem,
+    sync::{
+        atomic::{AtomicUsize, Ordering::Relaxed},
+        mpsc::{self, TryRecvError},
+    },
+    thread,
+};
+
+use crate::common::{
+    nodes::{Nodes, brokers},
+    roaming::{Producer, Reader, Transactions, are_in_sync},
+};
+
+const REPLICAS: &[&str] = &[
+    "offsets.topic.replication.factor=3",
+    "offsets.topic.num.partitions=5",
+    "transaction.state.log.replication.factor=3",
+    "transaction.state.log.min.isr=2",
+    "transaction.state.log.num.partitions=5",
+];
+
+#[test]
+fn a_cluster_is_upgraded_node_by_node_and_loses_nothing() {
+    let mut cluster = Nodes::new();
+    let released = env::var_os("SORDINI_RELEASED").map_or(cluster.program.clone(), Into::into);
+    let new = mem::replace(&mut cluster.program, released);
+    cluster.ids().for_each(|id| cluster.start_but(id, REPLICAS));
+    cluster.until("all serve", 1, |client| brokers(client) == [1, 2, 3]);
+    for (topic, replicas) in [("plain", [1, 2, 3]), ("transactional", [2, 3, 1])] {
+        let configs = [("min.insync.replicas", "2")];
+        let mut client = cluster.client(1);
+        client.create_topic_replicated(topic, &replicas, &configs);
+    }
+    let bootstrap = cluster.bootstrap();
+    let mut producer = Producer::new(&bootstrap, "plain");
+    let mut transactions = Transactions::begin(&bootstrap, "upgrade", "transactional");
+    // The coordinators' topics are created while all brokers serve.
+    transactions.run_one();
+    let rounds = AtomicUsize::new(0);
+
+    cluster.program = new;
+    thread::scope(|scope| {
+        // The load ends when the sender is dropped, also by a panic.
+        let (_upgrading, upgraded) = mpsc::channel::<()>();
+        let (producer, transactions, rounds) = (&mut producer, &mut transactions, &rounds);
+        scope.spawn(move || {
+            while upgraded.try_recv() == Err(TryRecvError::Empty) {
+                producer.write();
+                transactions.run_one();
+                rounds.fetch_add(1, Relaxed);
+            }
+        });
+        for id in cluster.ids() {
+            let other = id % 3 + 1;
+            let goes_on = |cluster: &Nodes| {
+                let end = rounds.load(Relaxed) + 20;
+                cluster.until("clients go on", other, |_| end <= rounds.load(Relaxed));
+            };
+            cluster.stop(id);
+            goes_on(&cluster);
+            cluster.start_but(id, REPLICAS);
+            cluster.until("all replicas are in sync", id, are_in_sync);
+            // The mixed quorum decides.
+            cluster.create(&format!("after-{id}"), other);
+            goes_on(&cluster);
+        }
+    });
+
+    let written: Vec<_> = (0..producer.next).map(|it| it.to_string()).collect();
+    for (topic, written) in [
+        ("plain", written),
+        ("transactional", transactions.committed),
+    ] {
+        let mut reader = Reader::new(&bootstrap, topic);
+        reader.read_all(written.len());
+        assert_eq!(reader.read, written, "{topic}");
+    }
+    let logs: Vec<_> = cluster
+        .ids()
+        .map(|id| cluster.log_of(id, "plain-0"))
+        .collect();
+    assert!(logs[0] == logs[1] && logs[1] == logs[2], "equal logs");
+}
