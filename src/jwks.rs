@@ -1,7 +1,7 @@
 //! The keys by which signed tokens are checked (OAUTHBEARER), read from their issuer and kept up to date (a JWK set, "JWKS").
 //!
 //! - A login never waits for an issuer. It is decided with the keys that were read last. These stay in use while the issuer is away
-//!   or answers nonsense.
+//!   or answers nonsense. A JWK set without keys is no nonsense: the issuer has withdrawn them.
 //! - A token with an unknown key is refused, and makes the issuer be asked before its time, as in Kafka. It may have a new key.
 //!   Tokens that somebody has made up cannot make this node ask more often than [`BETWEEN_EARLY`].
 
@@ -23,7 +23,7 @@ use tokio::{
     task::JoinHandle,
     time::{Instant, sleep_until},
 };
-use tracing::{debug, error, info};
+use tracing::{debug, error, info, warn};
 
 use self::missing::Missing;
 use crate::{config::Config, issuer_url::Source};
@@ -181,7 +181,7 @@ impl Issuer {
         }
     }
 
-    /// Takes the issuer's keys, if it has some. `failure` is why the last reading has failed: it is told once.
+    /// Takes the issuer's keys, and returns whether it has some. `failure` is why the last reading has failed: it is told once.
     async fn read(&self, failure: &mut Option<String>) -> bool {
         let source = &self.source;
         let read = source.read(None).await;
@@ -189,12 +189,17 @@ impl Issuer {
         match keys {
             Ok(keys) => {
                 let is_new = self.keys.load().as_deref() != Some(&keys);
-                if is_new || failure.is_some() {
-                    info!(%source, "the keys of signed tokens are read");
+                let has_keys = !keys.is_empty();
+                match (is_new || failure.is_some(), has_keys) {
+                    (true, true) => info!(%source, "the keys of signed tokens are read"),
+                    (true, false) => warn!(
+                        "the JWK set of {source} has no public key for signatures, so every signed token is refused"
+                    ),
+                    (false, _) => (),
                 }
                 self.keys.store(Some(Arc::new(keys)));
                 *failure = None;
-                true
+                has_keys
             }
             Err(why) => {
                 let meanwhile = match self.keys.load().is_some() {

@@ -362,7 +362,7 @@ fn nonsense_does_not_take_the_place_of_keys() {
         b"HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\n\r\n"
             .to_vec(),
         page("<html>"),
-        page(r#"{"keys":[]}"#),
+        page(r#"{"error":"busy"}"#),
         page("[").repeat(2),
         endless,
         vec![0; 1 << 20],
@@ -376,6 +376,30 @@ fn nonsense_does_not_take_the_place_of_keys() {
             "{}",
             nonsense[..60].escape_ascii()
         );
+    }
+}
+
+#[test]
+fn tokens_of_a_withdrawn_key_are_refused_from_the_next_refresh_on() {
+    let signer = Signer::new("k1");
+    let provider = Provider::of(&signer);
+    let broker = start(
+        &provider.url,
+        &[
+            ("sasl.oauthbearer.jwks.endpoint.refresh.ms", "10"),
+            ("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "10"),
+        ],
+    );
+    let token = signer.token(&json!({}));
+    let only_encrypts = signer.keys().replace(r#""kid""#, r#""use":"enc","kid""#);
+    for withdrawn in [r#"{"keys":[]}"#, &only_encrypts] {
+        until(|| log_in(&broker, &token).is_ok());
+        provider.answer(&page(withdrawn));
+        let before = provider.asked();
+        // The second request is sent after the response to the first was read.
+        until(|| before + 2 <= provider.asked());
+        assert_eq!(log_in(&broker, &token), Err(INVALID.to_owned()));
+        provider.answer(&page(&signer.keys()));
     }
 }
 

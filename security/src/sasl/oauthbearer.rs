@@ -9,9 +9,11 @@
 //! checked with the issuer's keys.
 
 pub mod issued;
+mod jwk;
 mod signed;
 
-pub use signed::{Keys, KeysError, NotAccepted, Signed};
+pub use jwk::{Keys, KeysError};
+pub use signed::{NotAccepted, Signed};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD_INDIFFERENT as BASE64};
 use serde_json::{Map, Value, json};

@@ -1,22 +1,14 @@
-//! Tokens that their issuer has signed, and the keys that say so.
+//! Tokens that their issuer has signed: a JWT in the compact form of RFC 7515.
 
-use std::{collections::BTreeSet, fmt};
+use std::collections::BTreeSet;
 
-use jsonwebtoken::{
-    Algorithm, AlgorithmFamily, DecodingKey, Header, Validation, decode, decode_header,
-    jwk::{Jwk, JwkSet, PublicKeyUse},
-};
+use base64::Engine;
 use serde_json::{Map, Value};
 
-use super::{Claims, Invalid, Read};
+use super::{BASE64, Claims, Invalid, Keys, Read, jwk::Algorithm, object};
 
-/// The keys of an issuer, as its JWK set lists them.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Keys(JwkSet);
-
-/// Why a text is no JWK set that can be used.
-#[derive(Debug)]
-pub struct KeysError(String);
+/// How many keys are tried for one token. Each costs the verification of a signature.
+const CANDIDATES_MAX: usize = 8;
 
 /// What a token must say, besides being signed with one of the keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,82 +30,41 @@ pub enum NotAccepted {
     UnknownKey(String),
 }
 
-impl Keys {
-    pub fn parse(text: &str) -> Result<Self, KeysError> {
-        let set: JwkSet = serde_json::from_str(text).map_err(|err| KeysError(err.to_string()))?;
-        let mut keys = set.keys;
-        keys.retain(can_verify);
-        if keys.is_empty() {
-            return Err(KeysError("it has no public key for signatures".to_owned()));
-        }
-        Ok(Self(JwkSet { keys }))
-    }
-
-    /// A token without a key's id may be signed with the only one there is.
-    fn of(&self, header: &Header) -> Result<&Jwk, NotAccepted> {
-        match (&header.kid, &self.0.keys[..]) {
-            (Some(id), _) => self
-                .0
-                .find(id)
-                .ok_or_else(|| NotAccepted::UnknownKey(id.clone())),
-            (None, [only]) => Ok(only),
-            (None, _) => Err(invalid(
-                "the token does not say with which key it is signed",
-            )),
-        }
-    }
-}
-
-impl fmt::Debug for Keys {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} keys", self.0.keys.len())
-    }
-}
-
-impl fmt::Display for KeysError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "no JWK set: {}", self.0)
-    }
-}
-
-impl std::error::Error for KeysError {}
-
-/// Keys with which everybody who can check a token could make one are left out.
-fn can_verify(key: &Jwk) -> bool {
-    let is_public =
-        DecodingKey::from_jwk(key).is_ok_and(|key| key.family() != AlgorithmFamily::Hmac);
-    let for_signatures = !matches!(
-        key.common.public_key_use,
-        Some(PublicKeyUse::Encryption | PublicKeyUse::Other(_))
-    );
-    is_public && for_signatures
-}
-
 fn invalid(reason: &str) -> NotAccepted {
     NotAccepted::Invalid(Invalid::new(reason))
 }
 
 impl Signed {
     pub fn validate(&self, token: &str, keys: &Keys, now_ms: i64) -> Result<Claims, NotAccepted> {
-        let header = decode_header(token);
-        // `alg` none is not among what can be read.
-        let header = header.map_err(|_| invalid("the token is not signed, or no token at all"))?;
-        if matches!(
-            header.alg,
-            Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512
-        ) {
-            return Err(invalid("the token is signed with a shared secret"));
+        let malformed = || invalid("the token is not signed, or no token at all");
+        let (signed, signature) = token.rsplit_once('.').ok_or_else(malformed)?;
+        let (header, claims) = signed.split_once('.').ok_or_else(malformed)?;
+        let header = Value::Object(object(header).ok_or_else(malformed)?);
+        let signature = BASE64.decode(signature).map_err(|_| malformed())?;
+        let algorithm = match header["alg"].as_str() {
+            None | Some("none") => return Err(malformed()),
+            Some(name) => Algorithm::named(name).ok_or_else(|| {
+                invalid("the token is signed with a shared secret, or by an unknown algorithm")
+            })?,
+        };
+        if !header["crit"].is_null() {
+            return Err(invalid(
+                "the token has a critical header, and none is known",
+            ));
         }
-        let key = DecodingKey::from_jwk(keys.of(&header)?)
-            .map_err(|_| invalid("the key of the token cannot be used"))?;
-        let mut validation = Validation::new(header.alg);
-        // Claims are checked below: there the clock is an argument.
-        validation.validate_exp = false;
-        validation.validate_aud = false;
-        validation.required_spec_claims.clear();
-        let claims = decode::<Map<String, Value>>(token, &key, &validation)
-            .map_err(|_| invalid("the signature of the token is wrong"))?
-            .claims;
+        let id = header["kid"].as_str();
+        let candidates = keys.matching(id, algorithm);
+        if candidates.is_empty() {
+            return Err(match id {
+                Some(id) => NotAccepted::UnknownKey(id.to_owned()),
+                None => invalid("the token names no key, and none fits its algorithm"),
+            });
+        }
+        let mut candidates = candidates.iter().take(CANDIDATES_MAX);
+        if !candidates.any(|key| key.has_signed(algorithm, signed.as_bytes(), &signature)) {
+            return Err(invalid("the signature of the token is wrong"));
+        }
+        let claims = object(claims).ok_or_else(|| invalid("the token has no claims"))?;
         self.check(&claims, now_ms).map_err(NotAccepted::Invalid)
     }
 
@@ -167,8 +118,19 @@ impl Signed {
 
 #[cfg(test)]
 mod tests {
-    use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
-    use jsonwebtoken::{EncodingKey, encode};
+    use aws_lc_rs::{
+        rand::SystemRandom,
+        signature::{
+            ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING,
+            ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair,
+        },
+    };
+    use base64::{
+        Engine,
+        engine::general_purpose::{STANDARD, URL_SAFE, URL_SAFE_NO_PAD},
+    };
+    use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, jwk::Jwk};
+    use rustls::pki_types::{PrivatePkcs1KeyDer, pem::PemObject};
     use serde_json::json;
 
     use super::*;
@@ -272,15 +234,157 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_set_of_keys_is_refused() {
-        for bad in [
-            "",
-            "{}",
-            r#"{"keys":[]}"#,
-            r#"{"keys":[{"kty":"oct","k":"AAAA"}]}"#,
-            "<html>",
-        ] {
+    fn text_that_is_no_jwk_set_is_refused() {
+        for bad in ["", "{}", "[[]]", r#"{"keys":{}}"#, "<html>"] {
             assert!(Keys::parse(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn a_set_without_a_key_for_signatures_is_valid_and_accepts_no_token() {
+        let (jwk, token) = rsa(Algorithm::RS256);
+        assert_eq!(check(&[&jwk], &token), Ok(()));
+        let unknown = Err(NotAccepted::UnknownKey("k".to_owned()));
+        assert_eq!(check(&[], &token), unknown);
+        for (member, value) in [
+            ("use", json!("enc")),
+            ("key_ops", json!(["encrypt"])),
+            ("alg", json!("RSA-OAEP")),
+            ("kty", json!("oct")),
+            ("n", json!(7)),
+        ] {
+            let mut jwk = jwk.clone();
+            jwk[member] = value;
+            assert_eq!(check(&[&jwk], &token), unknown, "{member}");
+        }
+    }
+
+    #[test]
+    fn every_algorithm_with_a_public_key_is_verified() {
+        use Algorithm::{PS256, PS384, PS512, RS256, RS384, RS512};
+        let mut cases = Vec::from([RS256, RS384, RS512, PS256, PS384, PS512].map(rsa));
+        cases.extend(["ES256", "ES384", "ES512"].map(ec));
+        let pair = Ed25519KeyPair::generate().expect("a key");
+        let x = URL_SAFE_NO_PAD.encode(pair.public_key());
+        cases.push((
+            json!({"kty": "OKP", "crv": "Ed25519", "kid": "k", "x": x}),
+            token(&json!({"alg": "EdDSA", "kid": "k"}), |it| pair.sign(it)),
+        ));
+        let mallory = claims(|it| it["sub"] = json!("mallory")).to_string();
+        for (jwk, token) in cases {
+            assert_eq!(check(&[&jwk], &token), Ok(()), "{jwk}");
+            let payload = token.split('.').nth(1).expect("three parts");
+            let forged = token.replace(payload, &URL_SAFE_NO_PAD.encode(&mallory));
+            let wrong = invalid("the signature of the token is wrong");
+            assert_eq!(check(&[&jwk], &forged), Err(wrong), "{jwk}");
+        }
+    }
+
+    /// Java's `BigInteger` adds a zero for the sign, and drops other leading zeros.
+    #[test]
+    fn numbers_of_a_key_may_be_written_as_java_reads_them() {
+        let number = |jwk: &Value, member: &str| {
+            let text = jwk[member].as_str().expect("a text");
+            URL_SAFE_NO_PAD.decode(text).expect("base64")
+        };
+        // Every second key of P-521 begins with a zero.
+        let mut short = std::iter::repeat_with(|| ec("ES512"));
+        let short = short.find(|(jwk, _)| number(jwk, "x")[0] == 0);
+        for ((jwk, token), member) in [
+            (rsa(Algorithm::RS256), "n"),
+            (rsa(Algorithm::RS256), "e"),
+            (ec("ES256"), "y"),
+            (short.expect("there is no end"), "x"),
+        ] {
+            let bytes = number(&jwk, member);
+            for written in [
+                URL_SAFE_NO_PAD.encode([&[0], &bytes[..]].concat()),
+                URL_SAFE_NO_PAD.encode(bytes.strip_prefix(&[0]).unwrap_or(&bytes)),
+                URL_SAFE.encode(&bytes),
+                STANDARD.encode(&bytes),
+            ] {
+                let mut jwk = jwk.clone();
+                jwk[member] = json!(written);
+                assert_eq!(check(&[&jwk], &token), Ok(()), "{jwk}");
+            }
+        }
+    }
+
+    #[test]
+    fn keys_may_share_an_id_and_stand_among_entries_that_cannot_be_read() {
+        let issuers = [rsa(Algorithm::RS256), ec("ES256"), ec("ES256"), ec("ES384")];
+        let unread = [
+            json!({"kty": "AKP", "kid": "k"}),
+            json!({"kid": 1}),
+            json!(7),
+        ];
+        let set = unread.iter().chain(issuers.iter().map(|(jwk, _)| jwk));
+        let set: Vec<_> = set.collect();
+        for (jwk, token) in &issuers {
+            assert_eq!(check(&set, token), Ok(()), "{jwk}");
+        }
+    }
+
+    #[test]
+    fn a_token_without_a_key_id_is_verified_with_the_keys_of_its_type() {
+        let (key, _) = issuer("k");
+        let jwk = json!(Jwk::from_encoding_key(&key, Algorithm::ES256).expect("a public key"));
+        let (token, other) = (sign(&key, None, &claims(|_| ())), rsa(Algorithm::RS256).0);
+        assert_eq!(check(&[&other, &jwk], &token), Ok(()));
+        assert!(check(&[&other], &token).is_err());
+    }
+
+    #[test]
+    fn a_critical_header_is_refused_and_others_are_ignored() {
+        let (jwk, token) = ec_with(&json!({"alg": "ES256", "x": {"y": 1}}));
+        assert_eq!(check(&[&jwk], &token), Ok(()));
+        let (jwk, token) = ec_with(&json!({"alg": "ES256", "crit": ["x"], "x": "y"}));
+        assert!(check(&[&jwk], &token).is_err());
+    }
+
+    fn check(set: &[&Value], token: &str) -> Result<(), NotAccepted> {
+        let keys = Keys::parse(&json!({"keys": set}).to_string()).expect("a set");
+        rules().validate(token, &keys, NOW).map(drop)
+    }
+
+    /// A public key with the id `k`, and a good token that is signed with it.
+    fn rsa(algorithm: Algorithm) -> (Value, String) {
+        let pem = include_bytes!("../../../tests/stores/pkcs1-all.pem");
+        let der = PrivatePkcs1KeyDer::from_pem_slice(pem).expect("a key");
+        let key = EncodingKey::from_rsa_der(der.secret_pkcs1_der());
+        let mut jwk = json!(Jwk::from_encoding_key(&key, algorithm).expect("a public key"));
+        jwk["kid"] = json!("k");
+        let mut header = Header::new(algorithm);
+        header.kid = Some("k".to_owned());
+        (
+            jwk,
+            encode(&header, &claims(|_| ()), &key).expect("a token"),
+        )
+    }
+
+    fn ec(algorithm: &str) -> (Value, String) {
+        ec_with(&json!({"alg": algorithm, "kid": "k"}))
+    }
+
+    fn ec_with(header: &Value) -> (Value, String) {
+        let (curve, signing) = match header["alg"].as_str() {
+            Some("ES256") => ("P-256", &ECDSA_P256_SHA256_FIXED_SIGNING),
+            Some("ES384") => ("P-384", &ECDSA_P384_SHA384_FIXED_SIGNING),
+            _ => ("P-521", &ECDSA_P521_SHA512_FIXED_SIGNING),
+        };
+        let pair = EcdsaKeyPair::generate(signing).expect("a key");
+        let point = &pair.public_key().as_ref()[1..];
+        let (x, y) = point.split_at(point.len() / 2);
+        let [x, y] = [x, y].map(|it| URL_SAFE_NO_PAD.encode(it));
+        let sign = |it: &[u8]| pair.sign(&SystemRandom::new(), it).expect("a signature");
+        let jwk = json!({"kty": "EC", "crv": curve, "kid": "k", "x": x, "y": y});
+        (jwk, token(header, sign))
+    }
+
+    fn token<S: AsRef<[u8]>>(header: &Value, sign: impl Fn(&[u8]) -> S) -> String {
+        let parts = [header, &claims(|_| ())].map(|it| URL_SAFE_NO_PAD.encode(it.to_string()));
+        let signed = parts.join(".");
+        let signature = URL_SAFE_NO_PAD.encode(sign(signed.as_bytes()));
+        format!("{signed}.{signature}")
     }
 }
