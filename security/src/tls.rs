@@ -6,6 +6,8 @@
 mod certificate;
 mod endpoint;
 mod mapping;
+mod name_constraints;
+mod path;
 mod provider;
 mod settings;
 mod store;
@@ -21,7 +23,7 @@ use rustls::{
 pub use self::{
     endpoint::{Endpoint, Side},
     mapping::Mapping,
-    settings::{ClientAuth, Settings},
+    settings::{ClientAuth, DefaultTrust, Settings},
 };
 
 /// How this node connects to others.
@@ -79,7 +81,7 @@ pub fn reason(err: &io::Error) -> Option<String> {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             "the other side's certificate is of nobody whom this one trusts (ssl.truststore.location)".to_owned()
         }
-        Error::Other(err) => err.to_string(),
+        Error::Other(err) | Error::InvalidCertificate(CertificateError::Other(err)) => err.to_string(),
         Error::NoCertificatesPresented => {
             "the client has shown no certificate (ssl.client.auth=required)".to_owned()
         }

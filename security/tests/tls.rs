@@ -1,14 +1,24 @@
 //! Handshakes in memory, with stores that keytool and openssl have made (`stores/make`).
 
+#[path = "tls/chains.rs"]
+mod chains;
+#[path = "tls/trust_stores.rs"]
+mod trust_stores;
+
 use std::{
     fs,
     io::Write,
     os::unix::fs::PermissionsExt,
     path::PathBuf,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
-use rustls::{ClientConnection, ConnectionCommon, ServerConnection, SideData};
+use rustls::{
+    ClientConfig, ClientConnection, ConnectionCommon, ServerConfig, ServerConnection, SideData,
+    SignatureScheme,
+    sign::{CertifiedKey, SingleCertAndKey},
+};
 use security::tls::{Client, Error, Server, Settings, server_name};
 
 /// In seconds since the epoch: a day in 2096, before `future.pem` is valid.
@@ -157,7 +167,7 @@ fn clients_are_who_their_certificates_say() {
     }
 }
 
-/// `deep`, `too-deep` and `forged-1` are of version 1, which rustls does not read.
+/// `deep`, `too-deep` and `forged-1` are of version 1.
 #[test]
 fn a_chain_counts_as_far_as_each_of_its_certificates_may_issue_the_next() {
     // (who is trusted, the client's certificate, is it accepted?)
@@ -207,6 +217,35 @@ fn a_server_must_be_the_host_that_was_asked_for_unless_nobody_cares() {
     );
     assert!(shake(&server("server", ""), &careless).is_ok());
     assert!(shake(&server("unknown", ""), &careless).is_err());
+}
+
+#[test]
+fn a_certificate_counts_only_together_with_its_key() {
+    let shown = |name| {
+        let config = client("ca.pem", name, "").0.config();
+        let schemes = [SignatureScheme::RSA_PSS_SHA256];
+        config
+            .client_auth_cert_resolver
+            .resolve(&[], &schemes)
+            .unwrap()
+    };
+    let stolen = CertifiedKey::new(shown("server").cert.clone(), shown("unknown").key.clone());
+    let stolen = Arc::new(SingleCertAndKey::from(stolen));
+    for version in ["TLSv1.2", "TLSv1.3"] {
+        let mut own = of_server("server", "required");
+        own.push(("ssl.enabled.protocols", version.to_owned()));
+        let own = settings(&own).unwrap();
+        let server = Server::open(own.clone()).unwrap().config();
+        let client = Client::open(own).unwrap().config();
+        let mut false_server = ServerConfig::clone(&server);
+        false_server.cert_resolver = stolen.clone();
+        let mut false_client = ClientConfig::clone(&client);
+        false_client.client_auth_cert_resolver = stolen.clone();
+        for (server, client) in [(false_server.into(), client), (server, false_client.into())] {
+            let refusal = connect(server, client, "localhost").unwrap_err();
+            assert!(refusal.contains("BadSignature"), "{version}: {refusal}");
+        }
+    }
 }
 
 #[test]
@@ -531,8 +570,17 @@ fn client<'a>(trusted: &str, name: &str, host: &'a str) -> (Client, &'a str) {
 
 /// Connects, and tells who the server takes the client for, or why there is no connection.
 fn shake(server: &Server, (client, host): &(Client, &str)) -> Result<String, String> {
-    let mut here = ClientConnection::new(client.config(), server_name(host)?).unwrap();
-    let mut there = ServerConnection::new(server.config()).unwrap();
+    let there = connect(server.config(), client.config(), host)?;
+    Ok(server.principal(there.peer_certificates())?.to_string())
+}
+
+fn connect(
+    server: Arc<ServerConfig>,
+    client: Arc<ClientConfig>,
+    host: &str,
+) -> Result<ServerConnection, String> {
+    let mut here = ClientConnection::new(client, server_name(host)?).unwrap();
+    let mut there = ServerConnection::new(server).unwrap();
     while here.is_handshaking()
         || there.is_handshaking()
         || here.wants_write()
@@ -541,7 +589,7 @@ fn shake(server: &Server, (client, host): &(Client, &str)) -> Result<String, Str
         pass(&mut here, &mut there)?;
         pass(&mut there, &mut here)?;
     }
-    Ok(server.principal(there.peer_certificates())?.to_string())
+    Ok(there)
 }
 
 fn pass<A: SideData, B: SideData>(

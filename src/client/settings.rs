@@ -139,8 +139,9 @@ impl Settings {
             let means_something = key == "ssl.endpoint.identification.algorithm";
             (means_something || !value.is_empty()).then_some(value)
         };
-        let client = tls::Settings::read(value).and_then(tls::Client::open);
-        client
+        let default = tls::DefaultTrust::read(config::java_property);
+        tls::Settings::read(value)
+            .and_then(|own| tls::Client::open(own.or_trusting(&default)))
             .map(Some)
             .map_err(|err| Error::Setting(err.to_string()))
     }

@@ -1,6 +1,6 @@
 //! What `KAFKA_OPTS` tells Java, as far as it matters here: `-DNAME=VALUE`.
 //!
-//! Files for Kafka's images name the JAAS file there, and the addresses from which keys of tokens may be read.
+//! Files for Kafka's images name the JAAS file there, the default trust store, and the addresses from which keys of tokens may be read.
 
 use std::{collections::BTreeMap, env};
 

@@ -153,7 +153,6 @@ fn issuer(read: &mut Reader<'_>, entry: &Entry) -> Option<Issuer> {
     }
 }
 
-/// As in Kafka, the login module's own `ssl.*` say whom this node trusts there, and not those of the listener.
 fn source(read: &Reader<'_>, url: &str, entry: &Entry) -> Result<Source, String> {
     if url.is_empty() {
         return Err(
@@ -166,8 +165,13 @@ fn source(read: &Reader<'_>, url: &str, entry: &Entry) -> Result<Source, String>
             super::settings::ALLOWED_URLS
         ));
     }
-    let trust = tls::Settings::read(|key| Some(entry.option(key)?.reveal().to_owned()));
-    Source::parse(url, trust.map_err(|err| err.to_string())?)
+    Source::parse(url, trust(entry, &read.settings().default_trust)?)
+}
+
+/// For connections to an issuer. As in Kafka, the login module's own `ssl.*` count there, and not those of the listener.
+pub(super) fn trust(entry: &Entry, default: &tls::DefaultTrust) -> Result<tls::Settings, String> {
+    let own = tls::Settings::read(|key| Some(entry.option(key)?.reveal().to_owned()));
+    Ok(own.map_err(|err| err.to_string())?.or_trusting(default))
 }
 
 #[cfg(test)]

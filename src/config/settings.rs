@@ -72,6 +72,8 @@ pub(super) struct Settings {
     pub(super) jaas_file: Option<Arc<JaasFile>>,
     /// From which addresses this node may read tokens and their keys, if Java is told of some ([`ALLOWED_URLS`]).
     pub(super) allowed_urls: Option<String>,
+    /// `-Djavax.net.ssl.trustStore`
+    pub(super) default_trust: security::tls::DefaultTrust,
 }
 
 /// The list for Java.
@@ -103,6 +105,7 @@ impl Settings {
             broker: broker.clone(),
             jaas_file: self.jaas_file.clone(),
             allowed_urls: self.allowed_urls.clone(),
+            default_trust: self.default_trust.clone(),
         }
     }
 

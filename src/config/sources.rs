@@ -117,6 +117,7 @@ impl Config {
             .or(told.jaas_file)
             .map(|path| Arc::new(JaasFile::read(&path, |name| java.get(name).cloned())));
         settings.allowed_urls = java.remove(ALLOWED_URLS);
+        settings.default_trust = security::tls::DefaultTrust::read(|name| java.get(name).cloned());
         let mut config = Config::build(settings)?;
         config.cluster_id = told.cluster_id;
         config.first_accounts = told.accounts;

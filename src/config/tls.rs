@@ -27,6 +27,7 @@ pub(super) fn read<'a>(
         });
         if let Some(mut own) = own {
             own.is_between_nodes = is_between_nodes(name);
+            let own = own.or_trusting(&read.settings().default_trust);
             settings.insert(name.to_owned(), own);
         }
     }

@@ -11,12 +11,12 @@ use security::{
         jaas::Entry,
         oauthbearer::issued::{Extensions, Grant, url_encoded},
     },
-    tls,
+    tls::DefaultTrust,
 };
 
 use super::{
     java_property,
-    oauthbearer::{PACKAGE, wants_signed},
+    oauthbearer::{PACKAGE, trust, wants_signed},
     settings::{ALLOWED_URLS, Reader, is_listed},
 };
 use crate::{issuer_url::Source, own_token::OwnToken};
@@ -68,7 +68,8 @@ pub(super) fn of_node(
         if !url.is_empty() && !read.may_read_from(URL, &url) {
             return Err(not_allowed());
         }
-        issued(entry, &mut |key| filled(read.written(key)?))
+        let default_trust = &read.settings().default_trust;
+        issued(entry, default_trust, &mut |key| filled(read.written(key)?))
     })
     .map_err(without_token)
 }
@@ -86,12 +87,16 @@ pub(crate) fn of_tool<'a>(
     }
     match (java_property(ALLOWED_URLS), value(URL)) {
         (Some(allowed), Some(url)) if !is_listed(&url, &allowed) => Err(not_allowed()),
-        _ => issued(entry, &mut value),
+        _ => issued(entry, &DefaultTrust::read(java_property), &mut value),
     }
     .map_err(without_token)
 }
 
-fn issued(entry: &Entry, value: &mut Values<'_>) -> Result<Login, String> {
+fn issued(
+    entry: &Entry,
+    default_trust: &DefaultTrust,
+    value: &mut Values<'_>,
+) -> Result<Login, String> {
     let url = value(URL).ok_or_else(|| {
         format!("{URL} must name an issuer. Where tokens are not signed, unsecuredLoginStringClaim_sub is enough")
     })?;
@@ -106,8 +111,7 @@ fn issued(entry: &Entry, value: &mut Values<'_>) -> Result<Login, String> {
             "{RETRIEVER} asks for another grant, and {ONLY_GRANT}"
         ));
     }
-    let trust = tls::Settings::read(|key| Some(entry.option(key)?.reveal().to_owned()));
-    let source = Source::parse(&url, trust.map_err(|err| err.to_string())?);
+    let source = Source::parse(&url, trust(entry, default_trust)?);
     let source = source.map_err(|why| format!("{URL} cannot be used: {why}"))?;
     let (user, grant) = match source {
         Source::File(_) => (format!("of {source}"), None),

@@ -4,6 +4,7 @@ use std::{fs, process::Command, time::Instant};
 
 use security::tls;
 use serde_json::json;
+use sordini::config::{Config, Sources};
 
 use super::{HANDLER, MODULE, Provider, Signer, page, start, until};
 use crate::common::{
@@ -20,16 +21,72 @@ const AUTHORIZATION: &str = "authorization: Basic YXBwOmdlaGVpbSUyQg==\r\n";
 
 #[test]
 fn a_tool_logs_in_with_a_token_of_an_issuer_that_it_trusts() {
-    let settings = tls::Settings::read(|key| {
-        (key == "ssl.keystore.location").then(|| store("server-all.pem"))
-    });
-    let server = settings.and_then(tls::Server::open).expect("stores");
-    let (keys, tokens) = issuer(3600, Some(server));
+    let (keys, tokens) = issuer(3600, Some(certified()));
     let broker = start(&keys.url, &[]);
     let trusting = |name| format!("{ACCOUNT} ssl.truststore.location=\"{}\"", store(name));
     assert_eq!(tool(&broker, &tokens.url, &trusting("ca.pem"), ""), Ok(()));
     assert!(tool(&broker, &tokens.url, &trusting("stranger.pem"), "").is_err());
     assert_eq!(tokens.asked(), 1);
+}
+
+/// The broker verifies the issuer and the tool with it, and the tool verifies the issuer and the broker.
+#[test]
+fn the_trust_store_in_kafka_opts_is_the_default_of_nodes_and_tools() {
+    let signer = Signer::new("k1");
+    let keys = Provider::start(&page(&signer.keys()), Some(certified()));
+    let token = json!({"access_token": signer.token(&json!({}))}).to_string();
+    let tokens = Provider::serve("/token", &page(&token), Some(certified()), |_| None);
+    let options = format!(
+        "-Djavax.net.ssl.trustStore={} -Djavax.net.ssl.trustStorePassword=changeit -Djavax.net.ssl.trustStoreType=PKCS12",
+        store("trust.p12")
+    );
+    let dir = tempfile::tempdir().expect("a directory");
+    let (server, client) = (dir.path().join("server"), dir.path().join("client"));
+    let keystore = format!("ssl.keystore.location={}", store("server-all.pem"));
+    let properties = format!(
+        "log.dirs={}
+         listeners=PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0
+         sordini.metrics.listener=
+         {keystore}
+         listener.name.sasl_ssl.ssl.client.auth=required
+         sasl.enabled.mechanisms=OAUTHBEARER
+         listener.name.sasl_ssl.oauthbearer.sasl.jaas.config={MODULE};
+         sasl.oauthbearer.jwks.endpoint.url={}
+         sasl.oauthbearer.expected.audience=kafka
+         sasl.oauthbearer.expected.issuer=https://issuer",
+        dir.path().join("data").display(),
+        keys.url
+    );
+    fs::write(&server, properties).expect("it is written");
+    let config = Config::load(&Sources {
+        file: Some(server),
+        environment: vec![("KAFKA_OPTS".to_owned(), options.clone())],
+        overrides: Vec::new(),
+    });
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let started = sordini::start(config.expect("a valid configuration"));
+    let broker = runtime.block_on(started).expect("the broker starts");
+    let address = broker.address("SASL_SSL").expect("it is bound").to_string();
+
+    let properties = format!(
+        "security.protocol=SASL_SSL
+         {keystore}
+         sasl.mechanism=OAUTHBEARER
+         sasl.jaas.config={MODULE} {ACCOUNT};
+         sasl.oauthbearer.token.endpoint.url={}",
+        tokens.url
+    );
+    fs::write(&client, properties).expect("it is written");
+    for (options, is_served) in [(&*options, true), ("", false)] {
+        let output = Command::new(env!("CARGO_BIN_EXE_sordini"))
+            .env_clear()
+            .env("KAFKA_OPTS", options)
+            .args(["topics", "--list", "-b", &address, "--command-config"])
+            .arg(&client)
+            .output()
+            .expect("the program runs");
+        assert_eq!(output.status.success(), is_served, "{output:?}");
+    }
 }
 
 #[test]
@@ -134,6 +191,14 @@ fn nodes_with_a_wrong_secret_say_so_and_do_not_flood_the_issuer() {
         "a second request follows a pause"
     );
     assert!(!cluster.log(1).contains("falsch"));
+}
+
+/// TLS with a certificate that `ca.pem` has issued.
+fn certified() -> tls::Server {
+    let settings = tls::Settings::read(|key| {
+        (key == "ssl.keystore.location").then(|| store("server-all.pem"))
+    });
+    settings.and_then(tls::Server::open).expect("stores")
 }
 
 /// Where an issuer has its keys, and where it gives tokens for [`ACCOUNT`].

@@ -1,4 +1,6 @@
-//! What a certificate says, read leniently: certificates that Java takes and rustls does not are among them.
+//! What a certificate says, read as leniently as Java reads it.
+
+use std::{fmt, sync::Arc};
 
 use rustls::{
     CertificateError, Error, OtherError,
@@ -11,41 +13,97 @@ use x509_cert::{
         Decode, Encode, SliceReader, Tag, Tagged,
         asn1::{AnyRef, ObjectIdentifier},
     },
-    ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAltName, name::GeneralName},
+    ext::{Extension, pkix::name::GeneralName},
+    name::Name,
 };
 
-const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
-const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
+pub(super) const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
+pub(super) const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
 
-/// What a certificate may be shown for, by the number of its extended key usage.
+/// The side of a connection that shows a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     Server,
     Client,
 }
 
+pub(super) struct Certificate {
+    parsed: CertificateInner<Raw>,
+    /// What the issuer has signed.
+    signed: Vec<u8>,
+    subject: Canonical,
+    issuer: Canonical,
+}
+
+/// A distinguished name as Java compares it: case, runs of blanks and the encoding of its texts do not matter.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Canonical(Vec<Vec<(ObjectIdentifier, Value)>>);
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Value {
+    Text(String),
+    Bytes(Vec<u8>),
+}
+
 impl Purpose {
-    fn id(self) -> ObjectIdentifier {
-        ObjectIdentifier::new_unwrap(match self {
-            Self::Server => "1.3.6.1.5.5.7.3.1",
-            Self::Client => "1.3.6.1.5.5.7.3.2",
+    /// Does a list of extended key usages cover this purpose? The ids are not decoded: real ones have numbers of 128 bits.
+    pub(super) fn is_among(self, ids: &[AnyRef<'_>]) -> bool {
+        const ANY: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
+        const SERVER: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
+        const CLIENT: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
+        let own = match self {
+            Self::Server => SERVER,
+            Self::Client => CLIENT,
+        };
+        ids.iter()
+            .any(|id| id.value() == own.as_bytes() || id.value() == ANY.as_bytes())
+    }
+}
+
+impl fmt::Display for Purpose {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Server => "TLS servers",
+            Self::Client => "TLS clients",
         })
     }
 }
 
-pub(super) struct Certificate<'a> {
-    parsed: CertificateInner<Raw>,
-    /// What the issuer has signed.
-    signed: &'a [u8],
+impl Canonical {
+    pub(super) fn of(name: &Name) -> Self {
+        let value = |attribute: &AttributeTypeAndValue| match text(attribute) {
+            Some(text) => {
+                let words: Vec<_> = text.split(' ').filter(|it| !it.is_empty()).collect();
+                Value::Text(words.join(" ").to_lowercase())
+            }
+            None => Value::Bytes(attribute.value.to_der().unwrap_or_default()),
+        };
+        let parts = name.iter_rdn().map(|part| {
+            let mut part: Vec<_> = part.iter().map(|it| (it.oid, value(it))).collect();
+            part.sort();
+            part
+        });
+        Self(parts.collect())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn starts_with(&self, base: &Self) -> bool {
+        self.0.starts_with(&base.0)
+    }
 }
 
-impl<'a> Certificate<'a> {
-    pub(super) fn read(der: &'a [u8]) -> Result<Self, Error> {
+impl Certificate {
+    pub(super) fn read(der: &[u8]) -> Result<Self, Error> {
         let read = || {
             let parsed = CertificateInner::<Raw>::from_der(der).ok()?;
             Some(Self {
+                signed: signed_part(der)?.to_vec(),
+                subject: Canonical::of(parsed.tbs_certificate().subject()),
+                issuer: Canonical::of(parsed.tbs_certificate().issuer()),
                 parsed,
-                signed: signed_part(der)?,
             })
         };
         read().ok_or_else(|| CertificateError::BadEncoding.into())
@@ -59,6 +117,16 @@ impl<'a> Certificate<'a> {
             .collect();
         parts.reverse();
         parts.join(",")
+    }
+
+    pub(super) fn canonical_subject(&self) -> &Canonical {
+        &self.subject
+    }
+
+    /// The texts of one attribute of the subject, in the order of the certificate.
+    pub(super) fn subject_values(&self, id: ObjectIdentifier) -> impl Iterator<Item = String> {
+        let attributes = self.parsed.tbs_certificate().subject().iter();
+        attributes.filter(move |it| it.oid == id).filter_map(text)
     }
 
     /// The hosts that it is for: names first, then addresses.
@@ -83,66 +151,50 @@ impl<'a> Certificate<'a> {
         )
     }
 
-    /// May it issue others, if it is trusted? Version 1 has no way to say so. Such a certificate is an authority only if it is its
-    /// own issuer: all others belong to clients.
-    pub(super) fn is_authority(&self) -> bool {
-        let tbs = self.parsed.tbs_certificate();
-        match tbs.version() {
-            Version::V3 => self.constraints().is_some_and(|it| it.ca),
-            _ => tbs.issuer() == tbs.subject(),
+    pub(super) fn is_version_1(&self) -> bool {
+        self.parsed.tbs_certificate().version() == Version::V1
+    }
+
+    pub(super) fn is_self_issued(&self) -> bool {
+        self.names_as_issuer(self)
+    }
+
+    /// The value of an extension. Fails if it cannot be decoded, or is there twice.
+    pub(super) fn extension<'a, T: Decode<'a>>(
+        &'a self,
+        id: ObjectIdentifier,
+    ) -> Result<Option<T>, Error> {
+        let mut found = self.extensions().filter(|it| it.extn_id == id);
+        let value = found.next().map(|it| T::from_der(it.extn_value.as_bytes()));
+        match (value.transpose(), found.next()) {
+            (Ok(value), None) => Ok(value),
+            _ => Err(self.damaged(id)),
         }
     }
 
-    /// May it stand in the middle of a chain, with so many other authorities below it? RFC 5280, 6.1.4.
-    pub(super) fn is_intermediate(&self, below: usize) -> bool {
-        let usage = self.parsed.tbs_certificate().get_extension::<KeyUsage>();
-        usage.is_ok_and(|usage| usage.is_none_or(|(_, it)| it.key_cert_sign()))
-            && self.constraints().is_some_and(|it| {
-                it.ca && it.path_len_constraint.is_none_or(|max| below <= max.into())
-            })
+    pub(super) fn has_extension(&self, id: ObjectIdentifier) -> bool {
+        self.extensions().any(|it| it.extn_id == id)
     }
 
-    fn constraints(&self) -> Option<BasicConstraints> {
-        let (_, constraints) = self.parsed.tbs_certificate().get_extension().ok()??;
-        Some(constraints)
+    pub(super) fn critical_extensions(&self) -> impl Iterator<Item = ObjectIdentifier> {
+        let critical = self.extensions().filter(|it| it.critical);
+        critical.map(|it| it.extn_id)
     }
 
-    pub(super) fn is_for(&self, purpose: Purpose) -> bool {
-        let usage = self.parsed.tbs_certificate();
-        match usage.get_extension::<ExtendedKeyUsage>() {
-            Ok(Some((_, usage))) => {
-                usage.0.contains(&purpose.id()) || usage.0.contains(&ANY_PURPOSE)
-            }
-            Ok(None) => true,
-            Err(_) => false,
-        }
-    }
-
-    /// Does it have extensions that must be understood, and are not here?
-    pub(super) fn demands_more(&self) -> bool {
-        /// Key usage, alternative names, basic constraints and extended key usage.
-        const KNOWN: [&str; 4] = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.37"];
+    fn extensions(&self) -> impl Iterator<Item = &Extension> {
         let extensions = self.parsed.tbs_certificate().extensions();
-        extensions.is_some_and(|extensions| {
-            let mut critical = extensions.iter().filter(|it| it.critical);
-            critical.any(|it| !KNOWN.contains(&it.extn_id.to_string().as_str()))
-        })
+        extensions.into_iter().flatten()
     }
 
-    /// Does it limit the names in what it issues?
-    pub(super) fn limits_names(&self) -> bool {
-        const NAME_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.30");
-        let extensions = self.parsed.tbs_certificate().extensions();
-        extensions.is_some_and(|all| all.iter().any(|it| it.extn_id == NAME_CONSTRAINTS))
-    }
-
-    pub(super) fn has_subject_and_key_of(&self, other: &Certificate<'_>) -> bool {
-        let (own, other) = (
+    /// Do both have the same key, subject and hosts? Then one is as good as the other, as after a renewal.
+    pub(super) fn is_same_holder(&self, other: &Self) -> bool {
+        let (own, others) = (
             self.parsed.tbs_certificate(),
             other.parsed.tbs_certificate(),
         );
-        own.subject() == other.subject()
-            && own.subject_public_key_info() == other.subject_public_key_info()
+        own.subject() == others.subject()
+            && own.subject_public_key_info() == others.subject_public_key_info()
+            && self.alternative_names() == other.alternative_names()
     }
 
     /// The public key with its algorithm, as it stands in the certificate.
@@ -151,18 +203,24 @@ impl<'a> Certificate<'a> {
         key.to_der().ok()
     }
 
-    pub(super) fn is_issued_by(
+    pub(super) fn names_as_issuer(&self, other: &Self) -> bool {
+        self.issuer == other.subject
+    }
+
+    pub(super) fn is_signed_by(
         &self,
-        issuer: &Certificate<'_>,
+        issuer: &Self,
         algorithms: &[&dyn SignatureVerificationAlgorithm],
     ) -> bool {
-        let named = contents(self.parsed.signature_algorithm().to_der().ok());
+        let algorithm = self.parsed.signature_algorithm();
+        let named = contents(algorithm.to_der().ok());
         let same = algorithms
             .iter()
             .filter(|it| Some(it.signature_alg_id().as_ref()) == named.as_deref());
-        let signature = self.parsed.signature().raw_bytes();
-        self.parsed.tbs_certificate().issuer() == issuer.parsed.tbs_certificate().subject()
-            && issuer.has_signed(self.signed, signature, same.copied())
+        let signature = self.parsed.signature().as_bytes();
+        // The name of the algorithm is there twice, and only the inner one is signed.
+        algorithm == self.parsed.tbs_certificate().signature()
+            && signature.is_some_and(|it| issuer.has_signed(&self.signed, it, same.copied()))
     }
 
     /// Did the holder of this certificate's key sign this, by one of these ways?
@@ -196,7 +254,7 @@ impl<'a> Certificate<'a> {
             }
             ServerName::DnsName(name) => {
                 if names.is_empty() {
-                    names.extend(self.common_name());
+                    names.extend(self.subject_values(COMMON_NAME).last());
                 }
                 names
                     .iter()
@@ -218,7 +276,7 @@ impl<'a> Certificate<'a> {
             .map(String::as_str)
             .take(10)
             .collect::<Vec<_>>();
-        Err(other(format!(
+        Err(Error::Other(other(format!(
             "the certificate is for {}, and not for {}",
             if shown.is_empty() {
                 "no host".to_owned()
@@ -226,14 +284,13 @@ impl<'a> Certificate<'a> {
                 shown.join(", ")
             },
             host.to_str()
-        )))
+        ))))
     }
 
     fn alternative_names(&self) -> (Vec<String>, Vec<Vec<u8>>) {
         let (mut names, mut addresses) = (Vec::new(), Vec::new());
-        let extension = self.parsed.tbs_certificate();
-        if let Ok(Some((_, alternatives))) = extension.get_extension::<SubjectAltName>() {
-            for name in alternatives.0 {
+        if let Ok(Some(alternatives)) = self.extension::<Vec<GeneralName>>(ALTERNATIVE_NAMES) {
+            for name in alternatives {
                 match name {
                     GeneralName::DnsName(name) => names.push(name.as_str().to_owned()),
                     GeneralName::IpAddress(address) => addresses.push(address.as_bytes().to_vec()),
@@ -244,24 +301,26 @@ impl<'a> Certificate<'a> {
         (names, addresses)
     }
 
-    fn common_name(&self) -> Option<String> {
-        let subject = self.parsed.tbs_certificate().subject();
-        let last = subject.iter().filter(|it| it.oid == COMMON_NAME).last()?;
-        text(last)
+    /// The subject for a log: quoted, and not too long.
+    pub(super) fn shown(&self) -> String {
+        crate::sasl::shown(&self.subject())
+    }
+
+    /// The error for the handshake. `why` continues the sentence "the certificate of NAME".
+    pub(super) fn refusal(&self, why: &str) -> Error {
+        let text = format!("the certificate of {} {why}", self.shown());
+        CertificateError::Other(other(text)).into()
+    }
+
+    pub(super) fn damaged(&self, extension: ObjectIdentifier) -> Error {
+        self.refusal(&format!("has a damaged extension {extension}"))
     }
 }
 
 /// An error of TLS with a text of its own.
-pub(super) fn other(text: String) -> Error {
-    #[derive(Debug)]
-    struct Text(String);
-    impl std::fmt::Display for Text {
-        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str(&self.0)
-        }
-    }
-    impl std::error::Error for Text {}
-    Error::Other(OtherError(std::sync::Arc::new(Text(text))))
+fn other(text: String) -> OtherError {
+    let error: Box<dyn std::error::Error + Send + Sync> = text.into();
+    OtherError(Arc::from(error))
 }
 
 /// The first of a certificate's three parts, with its tag and length.
@@ -280,7 +339,7 @@ fn contents(der: Option<Vec<u8>>) -> Option<Vec<u8>> {
 }
 
 /// A `*` stands for the first label of a name.
-fn is_name_of(pattern: &str, name: &str) -> bool {
+pub(super) fn is_name_of(pattern: &str, name: &str) -> bool {
     let name = name.trim_end_matches('.');
     match pattern.strip_prefix("*.") {
         Some(rest) => name

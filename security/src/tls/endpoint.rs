@@ -21,10 +21,10 @@ use rustls::{
 
 use super::{
     Error,
-    certificate::Certificate,
+    certificate::{Certificate, Purpose},
     provider::provider,
-    settings::{ClientAuth, Settings, Source, Version},
-    store::{self, Flaw, KeyAndChain},
+    settings::{ClientAuth, DefaultTrust, Settings, Source, Version, check_type},
+    store::{self, Flaw, KeyAndChain, Trusted},
     trust::{Clients, Servers, Trust},
 };
 use crate::{principal::Principal, sasl::Secret};
@@ -94,7 +94,8 @@ pub trait Side: Sized {
 /// The stores' contents.
 pub struct Read {
     keys: Vec<Arc<CertifiedKey>>,
-    trusted: Option<Vec<CertificateDer<'static>>>,
+    /// `None`: `ssl.*` names no trust store.
+    trusted: Option<Vec<Trusted>>,
     provider: Arc<CryptoProvider>,
     versions: Vec<&'static SupportedProtocolVersion>,
 }
@@ -234,7 +235,7 @@ fn check_trust<C>(old: &Current<C>, new: &Current<C>, now: u64) -> Result<(), Er
         let ToNodes { key, trust } = of.to_nodes.as_ref()?;
         let (leaf, intermediates) = key.cert.split_first()?;
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now));
-        trust.check_server(leaf, intermediates, now).err()
+        trust.check(leaf, intermediates, now).err()
     };
     match (refusal(old), refusal(new)) {
         (None, Some(why)) => Err(at(
@@ -274,19 +275,20 @@ fn load<C: Side>(settings: Settings) -> Result<Current<C>, Error> {
     });
     let read = Read {
         keys,
-        trusted: trusted(&settings)?,
+        trusted: trusted(&settings.truststore, TRUSTSTORE)?,
         provider,
         versions: versions.collect(),
     };
     let shown = read.keys.first().filter(|_| settings.is_between_nodes);
-    Ok(Current {
-        to_nodes: shown.map(|key| ToNodes {
+    let to_nodes = match shown {
+        None => None,
+        Some(key) => Some(ToNodes {
             key: Arc::clone(key),
-            trust: Trust::new(
-                read.trusted.clone().unwrap_or_else(common_authorities),
-                &read.provider,
-            ),
+            trust: trust_in_servers(&settings, &read)?,
         }),
+    };
+    Ok(Current {
+        to_nodes,
         config: Arc::new(C::build(&settings, read)?),
         identity,
         settings,
@@ -307,14 +309,21 @@ impl Side for ServerConfig {
         let builder = match settings.client_auth {
             ClientAuth::None => builder.with_no_client_auth(),
             asked => {
+                let (trusted, source, keywords) = match read.trusted {
+                    Some(own) => (Some(own), &settings.truststore, TRUSTSTORE),
+                    None => (
+                        default_trusted(settings)?,
+                        &settings.default_trust.source,
+                        DEFAULT_TRUST,
+                    ),
+                };
                 // Java would trust everybody who has a certificate of a public authority.
-                let trusted = read.trusted.ok_or_else(|| Error::of(
+                let trusted = trusted.ok_or_else(|| Error::of(
                     "ssl.truststore.location",
                     "it is not set, and clients are asked for certificates (ssl.client.auth): a store must say whose are accepted",
                 ))?;
-                let trust = Trust::new(trusted, &read.provider);
-                let clients = Clients::new(trust, &read.provider, asked == ClientAuth::Required)
-                    .map_err(|why| at(&settings.truststore, TRUSTSTORE, why))?;
+                let clients = Clients::new(&trusted, &read.provider, asked == ClientAuth::Required)
+                    .map_err(|why| at(source, keywords, why))?;
                 builder.with_client_cert_verifier(Arc::new(clients))
             }
         };
@@ -327,9 +336,8 @@ impl Side for ServerConfig {
 
 impl Side for ClientConfig {
     fn build(settings: &Settings, read: Read) -> Result<Self, Error> {
-        let trusted = read.trusted.unwrap_or_else(common_authorities);
         let servers = Servers {
-            trust: Trust::new(trusted, &read.provider),
+            trust: trust_in_servers(settings, &read)?,
             checks_hosts: settings.checks_hosts,
         };
         let builder = ClientConfig::builder_with_provider(read.provider)
@@ -382,6 +390,11 @@ const TRUSTSTORE: Keywords = Keywords {
     password: "ssl.truststore.password",
     inline: "ssl.truststore.certificates",
 };
+const DEFAULT_TRUST: Keywords = Keywords {
+    location: DefaultTrust::LOCATION,
+    password: DefaultTrust::PASSWORD,
+    inline: DefaultTrust::LOCATION,
+};
 
 #[derive(Clone, Copy)]
 struct Keywords {
@@ -424,12 +437,26 @@ fn keys_of(settings: &Settings) -> Result<Vec<KeyAndChain>, Error> {
     }
 }
 
-fn trusted(settings: &Settings) -> Result<Option<Vec<CertificateDer<'static>>>, Error> {
-    let trusted = match &settings.truststore {
+/// The trust store of `ssl.*`, else that of Java's properties, else the system's.
+fn trust_in_servers(settings: &Settings, read: &Read) -> Result<Trust, Error> {
+    let trust = |store: &[Trusted]| Trust::new(store, Purpose::Server, &read.provider);
+    Ok(match &read.trusted {
+        Some(own) => trust(own),
+        None => trust(&default_trusted(settings)?.unwrap_or_else(common_authorities)),
+    })
+}
+
+fn default_trusted(settings: &Settings) -> Result<Option<Vec<Trusted>>, Error> {
+    check_type(DefaultTrust::TYPE, &settings.default_trust.kind)?;
+    trusted(&settings.default_trust.source, DEFAULT_TRUST)
+}
+
+fn trusted(source: &Source, keywords: Keywords) -> Result<Option<Vec<Trusted>>, Error> {
+    let trusted = match source {
         Source::None => return Ok(None),
         Source::File { path, password } => {
             let password = password.as_ref().map(Secret::reveal);
-            store::trusted(&read(path, TRUSTSTORE)?, password)
+            store::trusted(&read(path, keywords)?, password)
         }
         Source::Inline { certificates, .. } => {
             store::trusted(certificates.reveal().as_bytes(), None)
@@ -437,7 +464,7 @@ fn trusted(settings: &Settings) -> Result<Option<Vec<CertificateDer<'static>>>, 
     };
     trusted
         .map(Some)
-        .map_err(|flaw| flawed(&settings.truststore, TRUSTSTORE, flaw))
+        .map_err(|flaw| flawed(source, keywords, flaw))
 }
 
 fn certified(
@@ -462,7 +489,7 @@ fn certified(
 }
 
 /// Nobody, if this machine has no list.
-fn common_authorities() -> Vec<CertificateDer<'static>> {
+fn common_authorities() -> Vec<Trusted> {
     let mut found = COMMON_AUTHORITIES
         .iter()
         .filter_map(|path| fs::read(path).ok());
@@ -528,10 +555,14 @@ fn look_at(settings: &Settings) -> Vec<Seen> {
         }
         _ => None,
     };
-    [&settings.keystore, &settings.truststore]
-        .into_iter()
-        .filter_map(file)
-        .collect()
+    [
+        &settings.keystore,
+        &settings.truststore,
+        &settings.default_trust.source,
+    ]
+    .into_iter()
+    .filter_map(file)
+    .collect()
 }
 
 impl fmt::Debug for Read {

@@ -10,6 +10,7 @@ pub struct Settings {
     pub(super) keystore: Source,
     pub(super) key_password: Option<Secret>,
     pub(super) truststore: Source,
+    pub(super) default_trust: DefaultTrust,
     pub(super) versions: Vec<Version>,
     /// Their names at IANA; none means all.
     pub(super) cipher_suites: Vec<String>,
@@ -22,9 +23,36 @@ pub struct Settings {
     pub is_between_nodes: bool,
 }
 
+/// The trust store that Java's system properties name: `javax.net.ssl.trustStore`, `.trustStorePassword` and `.trustStoreType`. It is
+/// read only where a peer is verified and `ssl.*` names no trust store. The default is none.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DefaultTrust {
+    pub(super) source: Source,
+    pub(super) kind: String,
+}
+
+impl DefaultTrust {
+    pub(super) const LOCATION: &str = "javax.net.ssl.trustStore";
+    pub(super) const PASSWORD: &str = "javax.net.ssl.trustStorePassword";
+    pub(super) const TYPE: &str = "javax.net.ssl.trustStoreType";
+
+    /// `property` gives the value of a system property. An empty one is not set.
+    pub fn read(property: impl Fn(&str) -> Option<String>) -> Self {
+        let get = |name| property(name).filter(|value| !value.is_empty());
+        Self {
+            source: get(Self::LOCATION).map_or(Source::None, |path| Source::File {
+                path: path.into(),
+                password: get(Self::PASSWORD).map(Secret::new),
+            }),
+            kind: get(Self::TYPE).unwrap_or_default(),
+        }
+    }
+}
+
 /// Where certificates are.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) enum Source {
+    #[default]
     None,
     File {
         path: PathBuf,
@@ -125,19 +153,14 @@ impl Settings {
             (None, None) => Source::None,
         };
         for key in ["ssl.keystore.type", "ssl.truststore.type"] {
-            let kind = get(key).unwrap_or_default().to_uppercase();
-            if !["", "JKS", "PKCS12", "PEM"].contains(&kind.as_str()) {
-                return Err(Error::of(
-                    key,
-                    format!("stores of the type {kind} cannot be read: JKS, PKCS12 and PEM can"),
-                ));
-            }
+            check_type(key, &get(key).unwrap_or_default())?;
         }
         let mapping = get("ssl.principal.mapping.rules").unwrap_or_default();
         Ok(Self {
             keystore,
             key_password,
             truststore,
+            default_trust: DefaultTrust::default(),
             versions: versions(&get("ssl.enabled.protocols").unwrap_or_default())?,
             cipher_suites: listed(&get("ssl.cipher.suites").unwrap_or_default()),
             client_auth: match get("ssl.client.auth").as_deref() {
@@ -171,9 +194,29 @@ impl Settings {
         })
     }
 
+    /// With a trust store for the case that `ssl.*` names none.
+    #[must_use]
+    pub fn or_trusting(mut self, default: &DefaultTrust) -> Self {
+        if self.truststore == Source::None {
+            self.default_trust = default.clone();
+        }
+        self
+    }
+
     /// Does this node have a certificate?
     pub fn has_key(&self) -> bool {
         self.keystore != Source::None
+    }
+}
+
+/// The file itself says which of the known types it has.
+pub(super) fn check_type(key: &'static str, kind: &str) -> Result<(), Error> {
+    match kind.to_uppercase().as_str() {
+        "" | "JKS" | "PKCS12" | "PEM" => Ok(()),
+        kind => Err(Error::of(
+            key,
+            format!("stores of the type {kind} cannot be read: JKS, PKCS12 and PEM can"),
+        )),
     }
 }
 

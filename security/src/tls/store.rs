@@ -8,10 +8,28 @@ mod sealed;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
+use super::certificate::Purpose;
+
 /// A private key and its certificates, the holder's first.
 pub(super) struct KeyAndChain {
     pub(super) key: PrivateKeyDer<'static>,
     pub(super) chain: Vec<CertificateDer<'static>>,
+}
+
+/// A certificate of a trust store.
+pub(super) struct Trusted {
+    pub(super) der: CertificateDer<'static>,
+    /// The purposes for which the store says that it does not count.
+    pub(super) rejected: Vec<Purpose>,
+}
+
+impl From<Vec<u8>> for Trusted {
+    fn from(der: Vec<u8>) -> Self {
+        Self {
+            der: der.into(),
+            rejected: Vec::new(),
+        }
+    }
 }
 
 /// Why a store cannot be used.
@@ -48,10 +66,14 @@ pub(super) enum Format {
 
 impl Format {
     pub(super) fn of(bytes: &[u8]) -> Self {
+        // As text this is `0`, with which a title may begin. In PKCS12 a length and the version follow.
         const SEQUENCE: u8 = 0x30;
+        const VERSION: [u8; 3] = [2, 1, 3];
         match bytes {
             bytes if bytes.starts_with(&jks::MAGIC) => Self::Jks,
-            [SEQUENCE, ..] => Self::Pkcs12,
+            [SEQUENCE, rest @ ..] if rest.windows(3).take(6).any(|it| it == VERSION) => {
+                Self::Pkcs12
+            }
             _ => Self::Pem,
         }
     }
@@ -67,8 +89,8 @@ pub(super) fn keys(
         Format::Pem => {
             let text = text(bytes)?;
             return Ok(vec![KeyAndChain {
-                key: pem::key(text, key_password)?,
-                chain: pem::certificates(text)?,
+                key: pem::key(&text, key_password)?,
+                chain: pem::certificates(&text)?,
             }]);
         }
         Format::Jks => {
@@ -113,12 +135,9 @@ pub(super) fn keys(
 
 /// The certificates that a store says are to be trusted. Of a key's chain Java trusts the first certificate, and not its
 /// authorities.
-pub(super) fn trusted(
-    bytes: &[u8],
-    password: Option<&str>,
-) -> Result<Vec<CertificateDer<'static>>, Flaw> {
+pub(super) fn trusted(bytes: &[u8], password: Option<&str>) -> Result<Vec<Trusted>, Flaw> {
     let certificates = match Format::of(bytes) {
-        Format::Pem => return pem::certificates(text(bytes)?),
+        Format::Pem => return pem::trusted(&text(bytes)?),
         Format::Jks => jks::read(bytes, password, None)?.trusted,
         Format::Pkcs12 => {
             // Java finds such a store empty if it has no password, or if openssl has made it.
@@ -135,14 +154,15 @@ pub(super) fn trusted(
         true => Err(Flaw::Damaged(
             "there is no certificate in it that is to be trusted".to_owned(),
         )),
-        false => Ok(certificates.into_iter().map(CertificateDer::from).collect()),
+        false => Ok(certificates.into_iter().map(Trusted::from).collect()),
     }
 }
 
-fn text(bytes: &[u8]) -> Result<&str, Flaw> {
-    let text = std::str::from_utf8(bytes)
-        .ok()
-        .filter(|text| text.contains("-----BEGIN "));
+/// PEM is ASCII. Other bytes belong to comments in any encoding, to byte order marks, or are the zeros of UTF-16.
+fn text(bytes: &[u8]) -> Result<String, Flaw> {
+    let ascii = bytes.iter().filter(|byte| matches!(byte, 1..=0x7f));
+    let text: String = ascii.copied().map(char::from).collect();
+    let text = text.contains("-----BEGIN ").then_some(text);
     text.ok_or_else(|| {
         Flaw::Damaged("it is no JKS store, no PKCS12 store and no PEM file".to_owned())
     })

@@ -1,37 +1,46 @@
-//! Whose certificates are accepted: those that Java accepts.
+//! Whose certificates are accepted: those in the trust store, and those with a valid [path](super::path) to it.
 //!
-//! rustls decides first. It refuses some that Java takes and that much copied scripts make: certificates of version 1, those
-//! that say they may issue others but belong to a client, and those that are trusted themselves while their issuer is not.
-//! These are looked at here.
+//! rustls' own verifier is not used. It ignores key usages and the common name, and it refuses much that Java accepts: version 1,
+//! constraints on directory names, critical policies, and peers that are trusted by their own certificate.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, ptr};
 
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::{
-        CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-        verify_tls13_signature_with_raw_key,
-    },
-    pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime},
-    server::{
-        WebPkiClientVerifier,
-        danger::{ClientCertVerified, ClientCertVerifier},
-    },
+    crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key},
+    pki_types::{CertificateDer, ServerName, UnixTime},
+    server::danger::{ClientCertVerified, ClientCertVerifier},
 };
 
-use super::certificate::{Certificate, Purpose};
+use super::{
+    certificate::{Certificate, Purpose},
+    path,
+    store::Trusted,
+};
 
-/// As in rustls. Each costs the check of a signature.
+/// As in rustls.
 const INTERMEDIATES_MAX: usize = 6;
 
-/// The certificates of a trust store.
+/// How many signatures one peer can make this node verify. It bounds the search for a path.
+const SIGNATURES_MAX: usize = 32;
+
+/// The certificates of a trust store that count for one purpose.
 pub(super) struct Trust {
-    certificates: Vec<CertificateDer<'static>>,
-    /// Those that may issue others.
-    authorities: Arc<RootCertStore>,
+    certificates: Vec<Certificate>,
+    purpose: Purpose,
     algorithms: WebPkiSupportedAlgorithms,
+}
+
+/// A depth-first search from a peer's certificate to the trust store. Peers send intermediates in any order.
+struct Search<'a> {
+    trust: &'a Trust,
+    intermediates: &'a [Certificate],
+    now: UnixTime,
+    signatures_left: usize,
+    /// Why the first path that reached the store is not valid.
+    refusal: Option<Error>,
 }
 
 impl fmt::Debug for Trust {
@@ -41,130 +50,58 @@ impl fmt::Debug for Trust {
 }
 
 impl Trust {
-    /// What cannot be read is left out: a system's own list has such certificates.
-    pub(super) fn new(
-        certificates: Vec<CertificateDer<'static>>,
-        provider: &CryptoProvider,
-    ) -> Self {
-        let mut authorities = RootCertStore::empty();
-        // Whoever is trusted for itself must not be able to make others trusted.
-        let issuers = certificates.iter().filter(|der| {
-            Certificate::read(der).is_ok_and(|certificate| certificate.is_authority())
-        });
-        authorities.add_parsable_certificates(issuers.cloned());
+    /// Certificates that cannot be read are left out: a system's own list has such.
+    pub(super) fn new(store: &[Trusted], purpose: Purpose, provider: &CryptoProvider) -> Self {
+        let usable = store.iter().filter(|it| !it.rejected.contains(&purpose));
         Self {
-            certificates,
-            authorities: Arc::new(authorities),
+            certificates: usable.flat_map(|it| Certificate::read(&it.der)).collect(),
+            purpose,
             algorithms: provider.signature_verification_algorithms,
         }
     }
 
-    /// Is this chain accepted from a server, whatever its names are?
-    pub(super) fn check_server(
+    /// Is this chain accepted, whatever host it is for? A certificate that is in the store itself needs no other check, as in Java.
+    pub(super) fn check(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let decided = rustls::server::ParsedCertificate::try_from(leaf).and_then(|parsed| {
-            rustls::client::verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                &self.authorities,
-                intermediates,
-                now,
-                self.algorithms.all,
-            )
-        });
-        self.decide(decided, leaf, intermediates, now, Purpose::Server)
-    }
-
-    /// Accepts what is in the store itself, however old it is, as Java does; or what somebody in the store has issued, if rustls
-    /// has refused it for another reason than its dates, its issuer or its purpose.
-    fn decide(
-        &self,
-        decided: Result<(), Error>,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-        purpose: Purpose,
-    ) -> Result<(), Error> {
-        let Err(refusal) = decided else {
+        let leaf = Certificate::read(leaf)?;
+        if self.certificates.iter().any(|it| it.is_same_holder(&leaf)) {
             return Ok(());
+        }
+        let intermediates = intermediates.iter().flat_map(|it| Certificate::read(it));
+        let intermediates: Vec<_> = intermediates.collect();
+        let mut search = Search {
+            trust: self,
+            intermediates: &intermediates,
+            now,
+            signatures_left: SIGNATURES_MAX,
+            refusal: None,
         };
-        let certificate = Certificate::read(leaf)?;
-        if !certificate.is_for(purpose) {
-            return Err(refusal);
-        }
-        let mut trusted = self.certificates.iter().filter_map(|der| {
-            let is_same = der.as_ref() == leaf.as_ref();
-            Some((is_same, Certificate::read(der).ok()?))
-        });
-        if trusted.any(|(is_same, it)| is_same || it.has_subject_and_key_of(&certificate)) {
-            return Ok(());
-        }
-        let may_be_taken = matches!(
-            refusal,
-            Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::BadEncoding)
-        );
-        match may_be_taken && self.leads_to_store(certificate, intermediates, now, purpose) {
+        match search.completes(&[], &leaf) {
             true => Ok(()),
-            false => Err(refusal),
+            false => Err(search
+                .refusal
+                .unwrap_or(CertificateError::UnknownIssuer.into())),
         }
     }
 
-    /// Follows a chain in the order in which the peer has sent it, up to an authority of the store. Limits on names are not
-    /// evaluated here, so an authority that has some vouches for nobody.
-    fn leads_to_store<'a>(
-        &self,
-        mut certificate: Certificate<'a>,
-        intermediates: &'a [CertificateDer<'_>],
-        now: UnixTime,
-        purpose: Purpose,
-    ) -> bool {
-        let mut intermediates = intermediates.iter().take(INTERMEDIATES_MAX).enumerate();
-        loop {
-            let (begin, end) = certificate.validity();
-            if !(begin..=end).contains(&now.as_secs()) || certificate.demands_more() {
-                return false;
-            }
-            let is_issuer = |it: &Certificate<'_>| {
-                !it.limits_names() && certificate.is_issued_by(it, self.algorithms.all)
-            };
-            let mut trusted = self
-                .certificates
-                .iter()
-                .flat_map(|der| Certificate::read(der));
-            if trusted.any(|it| it.is_authority() && is_issuer(&it)) {
-                return true;
-            }
-            let Some((below, next)) = intermediates.next() else {
-                return false;
-            };
-            certificate = match Certificate::read(next) {
-                Ok(it) if it.is_intermediate(below) && it.is_for(purpose) && is_issuer(&it) => it,
-                _ => return false,
-            };
-        }
-    }
-
-    /// Does the peer have the key of its certificate? rustls cannot read the key of a certificate of version 1.
+    /// Does the peer have the key of its certificate? rustls' function for this cannot read every certificate that is accepted.
     fn check_tls12(
         &self,
         message: &[u8],
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let refusal = match verify_tls12_signature(message, cert, signature, &self.algorithms) {
-            Err(refusal @ Error::InvalidCertificate(_)) => refusal,
-            decided => return decided,
-        };
-        let certificate = Certificate::read(cert)?;
         let mut schemes = self.algorithms.mapping.iter();
         let algorithms = schemes.find(|(scheme, _)| *scheme == signature.scheme);
         let algorithms = algorithms.map_or(&[][..], |(_, algorithms)| algorithms);
+        let certificate = Certificate::read(cert)?;
         match certificate.has_signed(message, signature.signature(), algorithms.iter().copied()) {
             true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(refusal),
+            false => Err(CertificateError::BadSignature.into()),
         }
     }
 
@@ -174,13 +111,39 @@ impl Trust {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let refusal = match verify_tls13_signature(message, cert, signature, &self.algorithms) {
-            Err(refusal @ Error::InvalidCertificate(_)) => refusal,
-            decided => return decided,
-        };
-        let key = Certificate::read(cert)?.public_key().ok_or(refusal)?;
-        let key = SubjectPublicKeyInfoDer::from(key);
+        let key = Certificate::read(cert)?.public_key();
+        let key = key.ok_or(CertificateError::BadEncoding)?.into();
         verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
+    }
+}
+
+impl Search<'_> {
+    /// Is there a valid path that begins with `below` and `last`?
+    fn completes(&mut self, below: &[&Certificate], last: &Certificate) -> bool {
+        let (trust, intermediates) = (self.trust, self.intermediates);
+        let shown = [below, &[last]].concat();
+        for trusted in &trust.certificates {
+            if self.has_issued(trusted, last) {
+                match path::check(&shown, trusted, trust.purpose, self.now) {
+                    Ok(()) => return true,
+                    Err(refusal) => self.refusal = self.refusal.take().or(Some(refusal)),
+                }
+            }
+        }
+        below.len() < INTERMEDIATES_MAX
+            && intermediates.iter().any(|next| {
+                !shown.iter().any(|it| ptr::eq(*it, next))
+                    && self.has_issued(next, last)
+                    && self.completes(&shown, next)
+            })
+    }
+
+    fn has_issued(&mut self, issuer: &Certificate, certificate: &Certificate) -> bool {
+        if self.signatures_left == 0 || !certificate.names_as_issuer(issuer) {
+            return false;
+        }
+        self.signatures_left -= 1;
+        certificate.is_signed_by(issuer, self.trust.algorithms.all)
     }
 }
 
@@ -188,32 +151,28 @@ impl Trust {
 #[derive(Debug)]
 pub(super) struct Clients {
     trust: Trust,
-    rules: Arc<dyn ClientCertVerifier>,
     is_required: bool,
     /// Who may have issued a client's certificate. Java's clients show none if theirs is of another.
     hints: Vec<DistinguishedName>,
 }
 
 impl Clients {
+    /// Fails if the store would accept no client.
     pub(super) fn new(
-        trust: Trust,
-        provider: &Arc<CryptoProvider>,
+        store: &[Trusted],
+        provider: &CryptoProvider,
         is_required: bool,
     ) -> Result<Self, String> {
-        let mut everybody = RootCertStore::empty();
-        everybody.add_parsable_certificates(trust.certificates.iter().cloned());
-        let hints = everybody.subjects();
-        // rustls insists on an issuer, and there may be none.
-        let roots = match trust.authorities.is_empty() {
-            true => Arc::new(everybody),
-            false => Arc::clone(&trust.authorities),
-        };
-        let rules = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider));
+        let trust = Trust::new(store, Purpose::Client, provider);
+        if trust.certificates.is_empty() {
+            return Err("each of its certificates is damaged or rejects clients".to_owned());
+        }
+        let mut issuers = RootCertStore::empty();
+        issuers.add_parsable_certificates(store.iter().map(|it| it.der.clone()));
         Ok(Self {
-            rules: rules.build().map_err(|err| err.to_string())?,
             trust,
             is_required,
-            hints,
+            hints: issuers.subjects(),
         })
     }
 }
@@ -233,15 +192,7 @@ impl ClientCertVerifier for Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let decided = match self.trust.authorities.is_empty() {
-            true => Err(CertificateError::UnknownIssuer.into()),
-            false => self
-                .rules
-                .verify_client_cert(end_entity, intermediates, now)
-                .map(|_| ()),
-        };
-        self.trust
-            .decide(decided, end_entity, intermediates, now, Purpose::Client)?;
+        self.trust.check(end_entity, intermediates, now)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -285,7 +236,7 @@ impl ServerCertVerifier for Servers {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.check_server(end_entity, intermediates, now)?;
+        self.trust.check(end_entity, intermediates, now)?;
         if self.checks_hosts {
             Certificate::read(end_entity)?.check_host(server_name)?;
         }

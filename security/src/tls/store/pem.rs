@@ -2,15 +2,25 @@
 //!
 //! Libraries expect lines, and quote them in their errors. In a setting the whole key is one line, so the sections are found here.
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use base64::{Engine, engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64};
 use rustls::pki_types::{
     CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
 };
+use x509_cert::der::{Decode, Tag, TagNumber, Tagged, asn1::AnyRef};
 
-use super::{Flaw, sealed};
+use super::{Flaw, Trusted, sealed};
+use crate::tls::certificate::Purpose;
+
+struct Section<'a> {
+    /// From 1, without the sections that are commented out.
+    number: usize,
+    label: &'a str,
+    body: &'a str,
+}
 
 /// The private key in a text. Apache Kafka takes only PKCS#8; what older commands of openssl write is taken here, too.
 pub(crate) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, Flaw> {
+    let text = without_comments(text);
     if text.contains("Proc-Type: 4,ENCRYPTED") {
         return Err(Flaw::Damaged(
             "its key is encrypted in the old way of openssl; `openssl pkcs8 -topk8` writes it anew"
@@ -18,13 +28,13 @@ pub(crate) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'s
         ));
     }
     let mut keys = Vec::new();
-    for (label, der) in sections(text)? {
-        keys.push(match label {
-            "PRIVATE KEY" => PrivatePkcs8KeyDer::from(der).into(),
-            "RSA PRIVATE KEY" => PrivatePkcs1KeyDer::from(der).into(),
-            "EC PRIVATE KEY" => PrivateSec1KeyDer::from(der).into(),
+    for section in sections(&text)? {
+        keys.push(match section.label {
+            "PRIVATE KEY" => PrivatePkcs8KeyDer::from(section.der()?).into(),
+            "RSA PRIVATE KEY" => PrivatePkcs1KeyDer::from(section.der()?).into(),
+            "EC PRIVATE KEY" => PrivateSec1KeyDer::from(section.der()?).into(),
             "ENCRYPTED PRIVATE KEY" => {
-                sealed::open(&der, password.ok_or(Flaw::NoKeyPassword)?)?.into()
+                sealed::open(&section.der()?, password.ok_or(Flaw::NoKeyPassword)?)?.into()
             }
             _ => continue,
         });
@@ -40,31 +50,91 @@ pub(crate) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'s
 
 /// The certificates in a text. There is at least one.
 pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, Flaw> {
-    let sections = sections(text)?.into_iter();
-    let certificates: Vec<_> = sections
-        .filter(|(label, _)| *label == "CERTIFICATE")
-        .map(|(_, der)| der.into())
-        .collect();
+    Ok(trusted(text)?.into_iter().map(|it| it.der).collect())
+}
+
+/// The certificates in a text, with what openssl has noted about them. There is at least one.
+pub(super) fn trusted(text: &str) -> Result<Vec<Trusted>, Flaw> {
+    let text = without_comments(text);
+    let mut certificates = Vec::new();
+    for section in sections(&text)? {
+        if let "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE" = section.label {
+            let why = || {
+                format!(
+                    "its PEM section number {} is no certificate",
+                    section.number
+                )
+            };
+            let read = with_rejections(&section.der()?);
+            certificates.push(read.ok_or_else(|| Flaw::Damaged(why()))?);
+        }
+    }
     match certificates.is_empty() {
         true => Err(Flaw::Damaged("there is no certificate in it".to_owned())),
         false => Ok(certificates),
     }
 }
 
-/// The label and the bytes of each section. Text between sections is passed over.
-fn sections(text: &str) -> Result<Vec<(&str, Vec<u8>)>, Flaw> {
-    let begun = text.split("-----BEGIN ").enumerate().skip(1);
-    begun
-        .map(|(number, text)| {
-            let why = || format!("its PEM section number {number} is incomplete, or is not base64");
-            section(text).ok_or_else(|| Flaw::Damaged(why()))
-        })
-        .collect()
+/// openssl's `-addtrust` and `-addreject` append a sequence to the certificate. Its field 0 lists the rejected purposes.
+fn with_rejections(der: &[u8]) -> Option<Trusted> {
+    const REJECTED: Tag = Tag::ContextSpecific {
+        constructed: true,
+        number: TagNumber(0),
+    };
+    let (_, appended) = AnyRef::from_der_partial(der).ok()?;
+    let mut trusted = Trusted::from(der[..der.len() - appended.len()].to_vec());
+    if !appended.is_empty() {
+        let fields = Vec::<AnyRef<'_>>::from_der(appended).ok()?;
+        for field in fields.iter().filter(|it| it.tag() == REJECTED) {
+            let list = AnyRef::new(Tag::Sequence, field.value()).ok()?;
+            let ids: Vec<AnyRef<'_>> = list.decode_as().ok()?;
+            let purposes = [Purpose::Client, Purpose::Server].into_iter();
+            trusted
+                .rejected
+                .extend(purposes.filter(|it| it.is_among(&ids)));
+        }
+    }
+    Some(trusted)
 }
 
-fn section(text: &str) -> Option<(&str, Vec<u8>)> {
-    let (label, rest) = text.split_once("-----")?;
-    let (body, _) = rest.split_once(&format!("-----END {label}-----"))?;
-    let body: String = body.split_whitespace().collect();
-    Some((label, STANDARD.decode(body).ok()?))
+/// Without the lines that begin with `#`. A text of one line stays whole: a properties file has joined it with its comments.
+fn without_comments(text: &str) -> String {
+    let lines = text.trim().split(['\n', '\r']);
+    if lines.clone().nth(1).is_none() {
+        return text.to_owned();
+    }
+    let lines = lines.filter(|line| !line.trim_start().starts_with('#'));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Text between sections is ignored, and so is a section whose body is commented out.
+fn sections(text: &str) -> Result<Vec<Section<'_>>, Flaw> {
+    let mut sections = Vec::new();
+    for begun in text.split("-----BEGIN ").skip(1) {
+        let number = sections.len() + 1;
+        let (label, rest) = begun.split_once("-----").ok_or_else(|| broken(number))?;
+        let whole = rest.split_once(&format!("-----END {label}-----"));
+        let body = whole.ok_or_else(|| broken(number))?.0.trim();
+        if !body.is_empty() && !body.starts_with('#') {
+            sections.push(Section {
+                number,
+                label,
+                body,
+            });
+        }
+    }
+    Ok(sections)
+}
+
+impl Section<'_> {
+    fn der(&self) -> Result<Vec<u8>, Flaw> {
+        let body: String = self.body.split_whitespace().collect();
+        BASE64.decode(body).map_err(|_| broken(self.number))
+    }
+}
+
+fn broken(number: usize) -> Flaw {
+    Flaw::Damaged(format!(
+        "its PEM section number {number} is incomplete, or is not base64"
+    ))
 }
