@@ -40,7 +40,7 @@ use std::{process::ExitCode, sync::LazyLock};
 
 use clap::{Parser, ValueEnum, builder::PossibleValue};
 
-use crate::{bench::Bench, broker::Side, rows::Group};
+use crate::{bench::Bench, broker::Side, report::Output, rows::Group};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -137,15 +137,16 @@ fn run(options: &Options) -> Result<()> {
     for group in groups {
         // Each group's table is printed and written when it is done: what has been measured is kept,
         // whatever happens to the rest.
-        let section = match group.measure(&bench) {
-            Ok(measured) => report::section(&bench, group.title(), &measured),
+        let [printed, section] = match group.measure(&bench) {
+            Ok(measured) => [Output::Terminal, Output::Page]
+                .map(|output| report::section(&bench, group.title(), &measured, output)),
             Err(err) => {
                 eprintln!("sordini-bench: {}: {err}", group.name());
                 failed.push(group.name());
-                report::failed_section(group.title())
+                std::array::from_fn(|_| report::failed_section(group.title()))
             }
         };
-        println!("\n{section}");
+        println!("\n{printed}");
         if write {
             report::write(&group.name(), &section)?;
         }

@@ -1,5 +1,5 @@
 //! From rows to a table, on the terminal and in docs/benchmarks.md. There each table stands between two marker comments.
-//! Everything outside of them is written by hand.
+//! Everything outside of them is written by hand. Targets are on the terminal only: the page says what was measured.
 
 use std::{fs, io, path::Path};
 
@@ -59,22 +59,26 @@ impl Row {
         }
     }
 
+    /// For the [`COLUMNS`].
     fn cells(&self) -> [String; 7] {
-        let wanted = match self.wanted {
+        let target = match self.wanted {
             Wanted::RatioAtLeast(bar) => format!("≥ {bar} ×"),
             Wanted::RatioAtMost(bar) => format!("≤ {bar} ×"),
             Wanted::AtMost(bar) => format!("≤ {bar}"),
             Wanted::Nothing => String::new(),
         };
+        // A ratio of two ratios means nothing.
+        let is_ratio = matches!(self.unit, "times" | "share");
         [
             self.work.clone(),
             self.unit.to_owned(),
             self.sordini.as_ref().map(spread).unwrap_or_default(),
             self.kafka.as_ref().map(spread).unwrap_or_default(),
             self.ratio()
-                .map(|ratio| format!("{ratio:.2} ×"))
+                .filter(|_| !is_ratio)
+                .map(ratio)
                 .unwrap_or_default(),
-            wanted,
+            target,
             self.reached()
                 .map(|reached| if reached { "yes" } else { "no" }.to_owned())
                 .unwrap_or_default(),
@@ -82,16 +86,30 @@ impl Row {
     }
 }
 
+/// The page has those before `target`.
+const COLUMNS: [&str; 7] = [
+    "work", "unit", "sordini", "Kafka", "ratio", "target", "reached",
+];
+
+/// Where a table goes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Output {
+    Terminal,
+    Page,
+}
+
 /// A headed table, with how it was taken.
-pub(crate) fn section(bench: &Bench, title: &str, rows: &Measured) -> String {
-    let mut section = format!("### {title}\n\n{}", table(&rows.rows));
+pub(crate) fn section(bench: &Bench, title: &str, rows: &Measured, output: Output) -> String {
+    let mut section = format!("### {title}\n\n{}", table(&rows.rows, output));
     let turns = if bench.sides == [Side::Sordini, Side::Kafka] {
         "in turns"
     } else {
         "alone"
     };
-    let runs = if rows.runs == 1 { "run" } else { "runs" };
-    section += &format!("\nMedian (least to most) of {} {runs}, {turns}.", rows.runs);
+    section += &match rows.runs {
+        1 => format!("\nOne run, {turns}."),
+        runs => format!("\nMedian (least to most) of {runs} runs, {turns}."),
+    };
     for note in &rows.notes {
         section += &format!(" {note}");
     }
@@ -113,30 +131,25 @@ pub(crate) struct Measured {
     pub(crate) notes: Vec<String>,
 }
 
-fn table(rows: &[Row]) -> String {
-    let head = [
-        "work", "unit", "sordini", "Kafka", "ratio", "wanted", "reached",
-    ]
-    .map(str::to_owned);
-    let lines: Vec<[String; 7]> = std::iter::once(head)
+fn table(rows: &[Row], output: Output) -> String {
+    let columns = match output {
+        Output::Terminal => COLUMNS.len(),
+        Output::Page => COLUMNS.len() - 2,
+    };
+    let lines: Vec<[String; 7]> = std::iter::once(COLUMNS.map(str::to_owned))
         .chain(rows.iter().map(Row::cells))
         .collect();
-    let widths: [usize; 7] = std::array::from_fn(|column| {
-        lines
-            .iter()
-            .map(|line| line[column].chars().count())
-            .max()
-            .unwrap_or(0)
-    });
+    let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max();
+    let widths: Vec<usize> = (0..columns).filter_map(width).collect();
 
     let mut text = String::new();
     for (number, line) in lines.iter().enumerate() {
-        for (cell, width) in line.iter().zip(widths) {
+        for (cell, &width) in line.iter().zip(&widths) {
             text += &format!("| {cell:width$} ");
         }
         text += "|\n";
         if number == 0 {
-            for width in widths {
+            for width in &widths {
                 text += &format!("|{}", "-".repeat(width + 2));
             }
             text += "|\n";
@@ -164,6 +177,26 @@ fn figure(value: f64) -> String {
         2
     };
     format!("{value:.decimals$}")
+}
+
+/// Two significant digits, because runs differ by more than the third. Below a tenth a fraction is easier to read.
+fn ratio(value: f64) -> String {
+    // The bounds are where rounding adds a digit.
+    let digits = |value: f64| match value {
+        ..0.995 => format!("{value:.2}"),
+        0.995..9.95 => format!("{value:.1}"),
+        _ => {
+            let step = 10_f64.powf(value.log10().floor() - 1.0);
+            format!("{:.0}", (value / step).round() * step)
+        }
+    };
+    if value <= 0.0 {
+        String::new()
+    } else if value < 0.1 {
+        format!("1/{}", digits(value.recip()))
+    } else {
+        format!("{} ×", digits(value))
+    }
 }
 
 /// Puts a section between its markers in docs/benchmarks.md, or at the end of the file.
@@ -231,14 +264,48 @@ mod tests {
     }
 
     #[test]
-    fn columns_line_up() {
-        let text = table(&[row(612.345, Some(405.0), Wanted::RatioAtLeast(1.5))]);
+    fn targets_are_on_the_terminal_and_not_on_the_page() {
+        let rows = [row(612.345, Some(405.0), Wanted::RatioAtLeast(1.5))];
         assert_eq!(
-            text,
-            "| work    | unit | sordini | Kafka | ratio  | wanted  | reached |
-|---------|------|---------|-------|--------|---------|---------|
-| produce | MB/s | 612     | 405   | 1.51 × | ≥ 1.5 × | yes     |
+            table(&rows, Output::Terminal),
+            "| work    | unit | sordini | Kafka | ratio | target  | reached |
+|---------|------|---------|-------|-------|---------|---------|
+| produce | MB/s | 612     | 405   | 1.5 × | ≥ 1.5 × | yes     |
 "
         );
+        assert_eq!(
+            table(&rows, Output::Page),
+            "| work    | unit | sordini | Kafka | ratio |
+|---------|------|---------|-------|-------|
+| produce | MB/s | 612     | 405   | 1.5 × |
+"
+        );
+    }
+
+    #[test]
+    fn a_ratio_has_two_significant_digits() {
+        for (sordini, kafka, shown) in [
+            (17.9, 3698.0, "1/210"),
+            (11.7, 378.0, "1/32"),
+            (0.1, 1.0, "0.10 ×"),
+            (0.7, 1.03, "0.68 ×"),
+            (0.999, 1.0, "1.0 ×"),
+            (9.96, 1.0, "10 ×"),
+            (117.39, 1.0, "120 ×"),
+            (0.0, 1.0, ""),
+            (1.0, 0.0, ""),
+        ] {
+            let [.., ratio, _, _] = row(sordini, Some(kafka), Wanted::Nothing).cells();
+            assert_eq!(ratio, shown);
+        }
+    }
+
+    #[test]
+    fn two_ratios_are_not_divided_by_each_other() {
+        let slowdown = Row {
+            unit: "times",
+            ..row(22.7, Some(0.19), Wanted::AtMost(1.3))
+        };
+        assert_eq!(slowdown.cells()[4..], ["", "≤ 1.3", "no"]);
     }
 }

@@ -46,8 +46,16 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
         awake(|| with_lateness(|| end_to_end(bench, broker, "1")))
     })?;
     let figures: [(&str, Figure, Wanted); 7] = [
-        ("p99", |(run, _)| run.whole_p99, Wanted::RatioAtMost(0.4)),
-        ("p99.9", |(run, _)| run.whole_p999, Wanted::RatioAtMost(0.4)),
+        (
+            "p99, with the cold start",
+            |(run, _)| run.whole_p99,
+            Wanted::RatioAtMost(0.4),
+        ),
+        (
+            "p99.9, with the cold start",
+            |(run, _)| run.whole_p999,
+            Wanted::RatioAtMost(0.4),
+        ),
         (
             "median after warm-up",
             |(run, _)| run.median,
