@@ -129,6 +129,11 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         every(broker, config.log_retention_check_interval, retain),
         every(
             broker,
+            config.transactions.producer_id_expiration_check_interval,
+            expire_producers,
+        ),
+        every(
+            broker,
             config.replica_high_watermark_checkpoint_interval,
             |broker| broker.partitions().write_high_watermarks(),
         ),
@@ -206,6 +211,17 @@ fn remove_deleted(broker: &Broker) {
             && !matches!(err, Error::Gone { .. } | Error::Offline { .. })
         {
             error!(partition = %partition.name(), %err, "cannot remove deleted segments");
+        }
+    }
+}
+
+fn expire_producers(broker: &Broker) {
+    let now = clock::now();
+    for partition in broker.partitions().all() {
+        if let Err(err) = partition.log().expire_producers(now)
+            && !matches!(err, Error::Gone { .. } | Error::Offline { .. })
+        {
+            error!(partition = %partition.name(), %err, "cannot expire producers");
         }
     }
 }

@@ -9,10 +9,11 @@ use bytes::Bytes;
 use common::{Client, TestBroker, fetch_request, produce_request, topic_name};
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiVersionsRequest, DeleteTopicsRequest,
-    DescribeTransactionsRequest, EndTxnRequest, FindCoordinatorRequest, GroupId,
-    InitProducerIdRequest, ListTransactionsRequest, MetadataRequest, OffsetFetchRequest,
+    DescribeProducersRequest, DescribeTransactionsRequest, EndTxnRequest, FindCoordinatorRequest,
+    GroupId, InitProducerIdRequest, ListTransactionsRequest, MetadataRequest, OffsetFetchRequest,
     ProducerId, TransactionalId, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
     add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
+    describe_producers_request::TopicRequest,
     offset_fetch_request::OffsetFetchRequestTopic,
     txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
     write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
@@ -629,6 +630,33 @@ fn a_partition_whose_transaction_nobody_will_end_is_counted() {
 }
 
 /// Comparing each with each takes minutes.
+#[test]
+fn an_idle_producer_expires_at_the_next_check_unless_its_transaction_is_open() {
+    let expiration = [
+        ("producer.id.expiration.ms", "100"),
+        ("producer.id.expiration.check.interval.ms", "10"),
+    ];
+    let broker = TestBroker::start_with(&[&SETTINGS[..], &expiration].concat());
+    let mut client = broker.client();
+    client.create_topic("u", 1);
+    find_coordinators(&mut client);
+    let [open, idle] = ["open", "idle"].map(|name| {
+        let producer = Producer::new(&mut client, name);
+        assert_eq!(producer.produce(&mut client, ADDS, ("u", 0), 0, name).0, 0);
+        producer
+    });
+    idle.end(&mut client, BUMPS, true).expect("a commit");
+    let topic = TopicRequest::default()
+        .with_name(topic_name("u"))
+        .with_partition_indexes(vec![0]);
+    let describe = DescribeProducersRequest::default().with_topics(vec![topic]);
+    until(|| {
+        let described = client.call(0, &describe);
+        let producers = described.topics[0].partitions[0].active_producers.iter();
+        producers.map(|it| it.producer_id.0).eq([open.id])
+    });
+}
+
 #[test]
 fn a_great_many_markers_are_refused_in_no_time() {
     const COUNT: i32 = 50_000;

@@ -203,10 +203,25 @@ impl Config {
                 ));
             }
         }
-        let max = self.limit("group.streams.max.standby.replicas");
-        if number(proposed, "streams.num.standby.replicas").is_some_and(|value| value > max) {
+        for (name, max) in [
+            (
+                "streams.num.standby.replicas",
+                "group.streams.max.standby.replicas",
+            ),
+            (
+                "streams.num.warmup.replicas",
+                "group.streams.max.warmup.replicas",
+            ),
+        ] {
+            let max = self.limit(max);
+            if number(proposed, name).is_some_and(|value| value > max) {
+                return invalid(format!("{name} must be less than or equal to {max}"));
+            }
+        }
+        let min = self.limit("group.streams.min.task.offset.interval.ms");
+        if number(proposed, "streams.task.offset.interval.ms").is_some_and(|value| value < min) {
             return invalid(format!(
-                "streams.num.standby.replicas must be less than or equal to {max}"
+                "streams.task.offset.interval.ms must be greater than or equal to {min}"
             ));
         }
         if let Some(name) = proposed.get("streams.assignor.name") {
@@ -547,6 +562,16 @@ mod tests {
     #[test]
     fn a_group_stays_within_what_the_broker_allows() {
         group("consumer.session.timeout.ms=50000", "");
+        group("streams.num.warmup.replicas=20", "");
+        group(
+            "streams.num.warmup.replicas=21",
+            "streams.num.warmup.replicas must be less than or equal to 20",
+        );
+        group("streams.task.offset.interval.ms=15000", "");
+        group(
+            "streams.task.offset.interval.ms=10",
+            "streams.task.offset.interval.ms must be greater than or equal to 15000",
+        );
         group(
             "consumer.session.timeout.ms=5",
             "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive.",

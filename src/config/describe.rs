@@ -133,6 +133,12 @@ fn describe_resource(
     let describe = |key: &'static Key| {
         let mut synonyms = match key.broker {
             Some(broker) => broker_synonyms(settings, broker, false),
+            // Kafka lists the key's own default for groups only.
+            None if own == Source::Group => vec![Synonym {
+                name: key.name.to_owned(),
+                value: key.default.map(str::to_owned),
+                source: Source::Default,
+            }],
             None => Vec::new(),
         };
         let set = overrides.get(key.name).map(|text| normalised(key, text));
@@ -160,9 +166,7 @@ fn describe_resource(
             documentation: key.documentation,
         }
     };
-    // Kafka shows a key of this prefix only where it is set.
-    let is_shown =
-        |key: &&Key| !key.name.starts_with("internal.") || overrides.contains_key(key.name);
+    let is_shown = |key: &&Key| !table::is_internal(key) || overrides.contains_key(key.name);
     keys.iter().filter(is_shown).map(describe).collect()
 }
 
@@ -230,7 +234,7 @@ fn broker_synonyms(settings: &Settings, name: &str, is_sensitive: bool) -> Vec<S
     }
     for name in names {
         // The limits of reassignments have no default in Kafka's own table of brokers' keys.
-        let key = table::find(table::BROKER, name);
+        let key = table::find(table::BROKER, name).or_else(|| table::find(table::INTERNAL, name));
         add(name, key.and_then(|key| key.default), Source::Default);
     }
     let first = found.iter().position(|synonym| synonym.name == name);
@@ -314,10 +318,61 @@ mod tests {
         );
     }
 
+    /// As Apache Kafka 4.4.0 responds. A topic's key without a broker's key has no such synonym.
+    #[test]
+    fn a_groups_key_without_a_brokers_key_has_its_default_as_a_synonym() {
+        let config = Config::single_node(&[]).expect("a configuration");
+        let group = config.describe_group(&map(&[("share.auto.offset.reset", "earliest")]));
+        check(
+            &group,
+            "share.auto.offset.reset=earliest 8 [share.auto.offset.reset=earliest@8 share.auto.offset.reset=latest@5]",
+        );
+        check(
+            &group,
+            "errors.deadletterqueue.topic.name= 5 [errors.deadletterqueue.topic.name=@5]",
+        );
+        let topic = config.describe_topic(&BTreeMap::new());
+        check(&topic, "remote.storage.enable=false 5 []");
+    }
+
+    /// As Apache Kafka 4.4.0 responds.
+    #[test]
+    fn internal_keys_are_described_only_where_they_are_set() {
+        const CHECK: &str = "producer.id.expiration.check.interval.ms";
+        const LAG: &str = "streams.acceptable.recovery.lag";
+        let plain = Config::single_node(&[]).expect("a configuration");
+        let described = [
+            plain.describe_broker(),
+            plain.describe_group(&BTreeMap::new()),
+        ];
+        assert!(
+            described
+                .concat()
+                .iter()
+                .all(|it| it.name != CHECK && it.name != LAG)
+        );
+
+        let config = Config::single_node(&[(CHECK, "500"), ("log.initial.task.delay.ms", "0")]);
+        let config = config.expect("a configuration");
+        check(
+            &config.describe_broker(),
+            &format!("{CHECK}=500 4 [{CHECK}=500@4 {CHECK}=600000@5]"),
+        );
+        check(
+            &config.describe_group(&map(&[(LAG, "5")])),
+            &format!("{LAG}=5 8 [{LAG}=5@8 group.{LAG}=10000@5]"),
+        );
+        assert_eq!(
+            config.warnings(),
+            ["configuration keys that have no effect here: log.initial.task.delay.ms"]
+        );
+    }
+
     #[test]
     fn the_table_is_in_order_and_its_defaults_pass_its_own_checks() {
         for keys in [
             table::BROKER,
+            table::INTERNAL,
             table::SORDINI,
             table::DYNAMIC_ONLY,
             table::TOPIC,

@@ -20,10 +20,13 @@ pub struct ShareGroups {
     pub dead_letter_auto_create: bool,
     /// What their names begin with (`errors.deadletterqueue.topic.name.prefix`).
     pub dead_letter_prefix: String,
+    /// How long a group waits for the share coordinator before it repeats InitializeShareGroupState.
+    pub initialize_retry_interval_ms: i32,
     pub snapshot_update_records_per_snapshot: i32,
     pub write_timeout: Duration,
     pub state_topic_min_isr: i16,
     pub state_topic_num_partitions: i32,
+    pub state_topic_prune_interval_ms: i64,
     pub state_topic_replication_factor: i16,
     pub state_topic_segment_bytes: i32,
 }
@@ -64,11 +67,16 @@ impl ShareGroups {
             dead_letter_auto_create: read
                 .boolean("errors.deadletterqueue.auto.create.topics.enable"),
             dead_letter_prefix: read.text("errors.deadletterqueue.topic.name.prefix"),
+            initialize_retry_interval_ms: read
+                .int("group.share.initialize.retry.interval.ms")
+                .max(read.int("offsets.commit.timeout.ms")),
             snapshot_update_records_per_snapshot: read
                 .int("share.coordinator.snapshot.update.records.per.snapshot"),
             write_timeout: read.duration("share.coordinator.write.timeout.ms"),
             state_topic_min_isr: read.short("share.coordinator.state.topic.min.isr"),
             state_topic_num_partitions: read.int("share.coordinator.state.topic.num.partitions"),
+            state_topic_prune_interval_ms: read
+                .long("share.coordinator.state.topic.prune.interval.ms"),
             state_topic_replication_factor: read
                 .short("share.coordinator.state.topic.replication.factor"),
             state_topic_segment_bytes: read.int("share.coordinator.state.topic.segment.bytes"),

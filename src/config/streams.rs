@@ -16,6 +16,8 @@ pub struct StreamsGroups {
 /// What holds for one streams group. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamsGroupConfig {
+    /// How many offsets the state of a task may lag and still count as caught up.
+    pub acceptable_recovery_lag: i64,
     pub assignment_interval_ms: i32,
     pub heartbeat_interval_ms: i32,
     pub initial_rebalance_delay_ms: i32,
@@ -23,6 +25,8 @@ pub struct StreamsGroupConfig {
     /// Client tags that every member has to have.
     pub rack_aware_assignment_tags: Vec<String>,
     pub session_timeout_ms: i32,
+    /// How often members report the offsets of their tasks.
+    pub task_offset_interval_ms: i32,
 }
 
 impl StreamsGroups {
@@ -38,11 +42,16 @@ impl StreamsGroups {
 /// Keys that have a meaning through streams groups: as what holds for those that have no value of their own, and as the bounds
 /// of those that have.
 pub(super) fn keys() -> impl Iterator<Item = &'static str> {
-    let all = table::BROKER.iter().map(|key| key.name);
+    let all = table::BROKER
+        .iter()
+        .chain(table::INTERNAL)
+        .map(|key| key.name);
     let is_inherited = |name: &&str| {
         name.starts_with("group.streams.")
             && !name.ends_with(".max.size")
             && !name.ends_with(".plugin.class")
+            && !name.ends_with(".offload.enable")
+            && !name.ends_with(".num.warmup.replicas")
     };
     all.filter(is_inherited)
 }
@@ -50,12 +59,14 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
 impl Config {
     /// What holds for a streams group with these overrides; a value that cannot be read counts as none.
     pub fn streams_group(&self, overrides: &BTreeMap<String, String>) -> StreamsGroupConfig {
-        let number = |name| match self.group_value(overrides, name) {
-            Some(Value::Integer(number)) => i32::try_from(number).unwrap_or(i32::MAX),
+        let long = |name| match self.group_value(overrides, name) {
+            Some(Value::Integer(number)) => number,
             _ => 0,
         };
+        let number = |name| i32::try_from(long(name)).unwrap_or(i32::MAX);
         let tags = self.group_value(overrides, "streams.rack.aware.assignment.tags");
         StreamsGroupConfig {
+            acceptable_recovery_lag: long("streams.acceptable.recovery.lag"),
             assignment_interval_ms: number("streams.assignment.interval.ms"),
             heartbeat_interval_ms: number("streams.heartbeat.interval.ms"),
             initial_rebalance_delay_ms: number("streams.initial.rebalance.delay.ms"),
@@ -66,6 +77,7 @@ impl Config {
                 _ => Vec::new(),
             },
             session_timeout_ms: number("streams.session.timeout.ms"),
+            task_offset_interval_ms: number("streams.task.offset.interval.ms"),
         }
     }
 }

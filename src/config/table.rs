@@ -746,6 +746,68 @@ pub(super) static BROKER: &[Key] = keys! {
         "Whether a replica that is not in sync may become the leader if no other can. Records can be lost.";
 };
 
+/// Keys that Apache Kafka accepts and does not document. DescribeConfigs shows them only where they are set.
+pub(super) static INTERNAL: &[Key] = keys! {
+    "controller.performance.always.log.threshold.ms": Long = "2000", AtLeast(0), ReadOnly;
+        "Events of Apache Kafka's controller that take longer are logged.";
+    "controller.performance.sample.period.ms": Long = "60000", AtLeast(100), ReadOnly;
+        "How often Apache Kafka's controller logs its slowest event.";
+    "group.consumer.assignor.offload.enable": Boolean = "true", Any, ClusterWide;
+        "Whether Apache Kafka computes assignments of consumer groups on a background thread.";
+    "group.consumer.regex.refresh.interval.ms": Int = "600000", AtLeast(10_000), ReadOnly;
+        "How often Apache Kafka resolves members' regular expressions again.";
+    "group.share.assignor.offload.enable": Boolean = "true", Any, ClusterWide;
+        "Whether Apache Kafka computes assignments of share groups on a background thread.";
+    "group.share.dlq.manager.class.name": String = "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Any, ReadOnly;
+        "A Java class that writes to dead letter queues. Classes cannot be loaded here.";
+    "group.share.initialize.retry.interval.ms": Int = "30000", AtLeast(1), ReadOnly;
+        "How long a group waits for the share coordinator to initialize partitions, and at least offsets.commit.timeout.ms.";
+    "group.share.persister.class.name": String = "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, ReadOnly;
+        "A Java class that stores the state of share groups. Classes cannot be loaded here.";
+    "group.streams.acceptable.recovery.lag": Long = "10000", AtLeast(0), ReadOnly;
+        "How many offsets a task's state may lag and still count as caught up.";
+    "group.streams.assignor.offload.enable": Boolean = "true", Any, ClusterWide;
+        "Whether Apache Kafka computes assignments of streams groups on a background thread.";
+    "group.streams.max.warmup.replicas": Int = "20", AtLeast(0), ReadOnly;
+        "The largest streams.num.warmup.replicas of a group.";
+    "group.streams.min.task.offset.interval.ms": Int = "15000", AtLeast(1), ReadOnly;
+        "The smallest streams.task.offset.interval.ms of a group.";
+    "group.streams.num.warmup.replicas": Int = "2", AtLeast(0), ReadOnly;
+        "The most warm-up tasks of a group. None are assigned, as in Apache Kafka.";
+    "group.streams.task.offset.interval.ms": Int = "60000", AtLeast(1), ReadOnly;
+        "How often members report the offsets of their tasks.";
+    "internal.metadata.delete.delay.millis": Long = "60000", Any, ReadOnly;
+        "How long Apache Kafka keeps deleted files of the metadata log.";
+    "internal.metadata.log.segment.bytes": Int = null, Any, ReadOnly;
+        "The segment size of the metadata log in Apache Kafka's tests.";
+    "internal.metadata.max.batch.size.in.bytes": Int = "8388608", Any, ReadOnly;
+        "The largest batch of the metadata log in Apache Kafka's tests.";
+    "log.initial.task.delay.ms": Long = "30000", AtLeast(0), ReadOnly;
+        "How long after its start Apache Kafka begins the background tasks of logs.";
+    "producer.id.expiration.check.interval.ms": Int = "600000", AtLeast(1), ReadOnly;
+        "How often producers that were idle for producer.id.expiration.ms are removed.";
+    "remote.log.index.file.cache.ttl.ms": Long = "900000", AtLeast(-1), ReadOnly;
+        "How long an unused index of a remote segment stays cached.";
+    "remote.log.manager.task.retry.backoff.max.ms": Long = "30000", AtLeast(1), ReadOnly;
+        "The longest wait before a task of tiered storage is retried.";
+    "remote.log.manager.task.retry.backoff.ms": Long = "500", AtLeast(1), ReadOnly;
+        "The first wait before a task of tiered storage is retried.";
+    "remote.log.manager.task.retry.jitter": Double = "0.2", AtLeast(0), ReadOnly;
+        "The random share of the wait before a task of tiered storage is retried.";
+    "server.max.startup.time.ms": Long = "9223372036854775807", AtLeast(0), ReadOnly;
+        "How long Apache Kafka may take to start.";
+    "share.coordinator.cold.partition.snapshot.interval.ms": Int = "300000", AtLeast(1), ReadOnly;
+        "How often Apache Kafka writes snapshots of idle share partitions.";
+    "share.coordinator.state.topic.prune.interval.ms": Int = "300000", AtLeast(1), ReadOnly;
+        "How often obsolete records of the share state topic are deleted.";
+    "unclean.leader.election.interval.ms": Long = "300000", AtLeast(1), ReadOnly;
+        "How often Apache Kafka's controller looks for partitions that need an unclean election.";
+    "unstable.api.versions.enable": Boolean = "false", Any, ReadOnly;
+        "Whether Apache Kafka serves API versions that are not released.";
+    "unstable.feature.versions.enable": Boolean = "false", Any, ReadOnly;
+        "Whether Apache Kafka supports feature versions that are not released.";
+};
+
 /// Our own keys. DescribeConfigs shows only Kafka's: a tool that knows those must not trip over these.
 pub(super) static SORDINI: &[Key] = keys! {
     "sordini.fetch.sendfile.min.bytes": Int = "32768", AtLeast(0), ReadOnly;
@@ -857,6 +919,8 @@ pub(super) static TOPIC: &[Key] = keys! {
 pub(super) static GROUP: &[Key] = keys! {
     "consumer.assignment.interval.ms": Int = "1000", AtLeast(0) => "group.consumer.assignment.interval.ms";
         "The least time between two assignments.";
+    "consumer.assignor.offload.enable": Boolean = "true", Any => "group.consumer.assignor.offload.enable";
+        "Whether Apache Kafka computes the group's assignments on a background thread.";
     "consumer.heartbeat.interval.ms": Int = "5000", AtLeast(1) => "group.consumer.heartbeat.interval.ms";
         "How often members send heartbeats.";
     "consumer.session.timeout.ms": Int = "45000", AtLeast(1) => "group.consumer.session.timeout.ms";
@@ -867,6 +931,8 @@ pub(super) static GROUP: &[Key] = keys! {
         "The topic that takes the records this group has given up; empty for none.";
     "share.assignment.interval.ms": Int = "1000", AtLeast(0) => "group.share.assignment.interval.ms";
         "The least time between two assignments.";
+    "share.assignor.offload.enable": Boolean = "true", Any => "group.share.assignor.offload.enable";
+        "Whether Apache Kafka computes the group's assignments on a background thread.";
     "share.auto.offset.reset": String = "latest", OffsetReset;
         "Where a new share group begins to read.";
     "share.delivery.count.limit": Int = "5", AtLeast(2) => "group.share.delivery.count.limit";
@@ -883,20 +949,28 @@ pub(super) static GROUP: &[Key] = keys! {
         "Whether a member may hold a record for longer.";
     "share.session.timeout.ms": Int = "45000", AtLeast(1) => "group.share.session.timeout.ms";
         "How long after its last heartbeat a member leaves the group.";
+    "streams.acceptable.recovery.lag": Long = "10000", AtLeast(0) => "group.streams.acceptable.recovery.lag";
+        "How many offsets a task's state may lag and still count as caught up.";
     "streams.assignment.interval.ms": Int = "1000", AtLeast(0) => "group.streams.assignment.interval.ms";
         "The least time between two assignments.";
     "streams.assignor.name": String = null, Any => "group.streams.assignors";
         "The assignor of this group; the broker's first when not set.";
+    "streams.assignor.offload.enable": Boolean = "true", Any => "group.streams.assignor.offload.enable";
+        "Whether Apache Kafka computes the group's assignments on a background thread.";
     "streams.heartbeat.interval.ms": Int = "5000", AtLeast(1) => "group.streams.heartbeat.interval.ms";
         "How often members send heartbeats.";
     "streams.initial.rebalance.delay.ms": Int = "3000", AtLeast(0) => "group.streams.initial.rebalance.delay.ms";
         "How long the empty group waits for more members before its first assignment.";
     "streams.num.standby.replicas": Int = "0", AtLeast(0) => "group.streams.num.standby.replicas";
         "The standby replicas of each task.";
+    "streams.num.warmup.replicas": Int = "2", AtLeast(0) => "group.streams.num.warmup.replicas";
+        "The most warm-up tasks of the group. None are assigned, as in Apache Kafka.";
     "streams.rack.aware.assignment.tags": List = "", Any => "group.streams.rack.aware.assignment.tags";
         "The client tags that spread standbys.";
     "streams.session.timeout.ms": Int = "45000", AtLeast(1) => "group.streams.session.timeout.ms";
         "How long after its last heartbeat a member leaves the group.";
+    "streams.task.offset.interval.ms": Int = "60000", AtLeast(1) => "group.streams.task.offset.interval.ms";
+        "How often members report the offsets of their tasks.";
 };
 
 /// What a client metrics subscription consists of.
@@ -912,8 +986,17 @@ pub(super) static CLIENT_METRICS: &[Key] = keys! {
 /// The row of a broker's key, ours included.
 pub(super) fn broker(name: &str) -> Option<&'static Key> {
     find(BROKER, name)
+        .or_else(|| find(INTERNAL, name))
         .or_else(|| find(SORDINI, name))
         .or_else(|| find(DYNAMIC_ONLY, name))
+}
+
+/// Whether Apache Kafka leaves this key of a topic or a group out of DescribeConfigs unless it is set.
+pub(super) fn is_internal(key: &Key) -> bool {
+    let has_internal_default = key
+        .broker
+        .is_some_and(|name| find(INTERNAL, name).is_some());
+    has_internal_default || key.name.starts_with("internal.")
 }
 
 /// What stands before the keys that are set for one listener.

@@ -10,6 +10,7 @@ use super::settings::Reader;
 pub struct Transactions {
     pub max_timeout_ms: i32,
     pub partition_verification_enable: bool,
+    pub producer_id_expiration_check_interval: Duration,
     pub remove_expired_interval_ms: i64,
     pub transactional_id_expiration_ms: i64,
     /// How long who adds a partition waits for the end of the transaction before.
@@ -27,6 +28,8 @@ impl Transactions {
             max_timeout_ms: read.int("transaction.max.timeout.ms"),
             partition_verification_enable: read
                 .boolean("transaction.partition.verification.enable"),
+            producer_id_expiration_check_interval: read
+                .duration("producer.id.expiration.check.interval.ms"),
             remove_expired_interval_ms: read
                 .long("transaction.remove.expired.transaction.cleanup.interval.ms"),
             transactional_id_expiration_ms: read.long("transactional.id.expiration.ms"),

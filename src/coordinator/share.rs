@@ -35,9 +35,6 @@ use super::{Answer, Env, Machine, Origin, Producer, Ticket, timers::Timers};
 
 pub(crate) type Effects = super::Effects<ShareCoordinator>;
 
-/// How often the coordinator looks for what can be deleted.
-const PRUNE_INTERVAL_MS: i64 = 300_000;
-
 /// How many states are forgotten, or written anew, in one batch.
 const AT_ONCE: usize = 100;
 
@@ -151,7 +148,7 @@ impl Machine for ShareCoordinator {
     fn end_transaction(&mut self, _producer: Producer, _commit: bool) {}
 
     fn loaded(&mut self, env: &mut Env<'_>) -> Effects {
-        let prune_at = env.steady_now + PRUNE_INTERVAL_MS;
+        let prune_at = env.steady_now + env.config.share.state_topic_prune_interval_ms;
         self.timers.set(Timer::Prune, prune_at);
         self.timers.set(Timer::DropDeletedTopics, env.steady_now);
         Effects::default()
@@ -202,7 +199,8 @@ impl ShareCoordinator {
             .map(|(key, kept)| snapshot(key, kept.state.snapshot(env.now)))
             .collect();
         let has_more = append.len() == AT_ONCE;
-        let wait = if has_more { 0 } else { PRUNE_INTERVAL_MS };
+        let interval_ms = env.config.share.state_topic_prune_interval_ms;
+        let wait = if has_more { 0 } else { interval_ms };
         self.timers.set(Timer::Prune, env.steady_now + wait);
         let offsets = self.states.values().map(|kept| kept.snapshot_offset);
         let needed = offsets.min().unwrap_or(self.newest);

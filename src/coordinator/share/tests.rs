@@ -257,6 +257,25 @@ fn the_log_is_deleted_up_to_the_oldest_snapshot_that_counts() {
 }
 
 #[test]
+fn the_log_is_pruned_at_the_configured_interval() {
+    let mut world = World::new();
+    let interval = [("share.coordinator.state.topic.prune.interval.ms", "500")];
+    world.config = Config::single_node(&interval).expect("a configuration");
+    let effects = world.with(|machine, env| machine.loaded(env));
+    world.carry_out(effects);
+    for round in 0..2 {
+        for _ in 0..2 {
+            world.ask(Request::Delete(key())).expect("no state");
+            world.ask(initialize(5, 0)).expect("a state");
+        }
+        world.pass(499);
+        assert_eq!(world.tasks.len(), round);
+        world.pass(1);
+        assert_eq!(world.tasks.len(), round + 1);
+    }
+}
+
+#[test]
 fn a_deleted_topic_takes_its_states_with_it() {
     let mut world = World::new();
     world.ask(initialize(5, 0)).expect("a state");

@@ -76,6 +76,16 @@ impl Log {
         due.iter().try_for_each(|segment| segment.remove())
     }
 
+    /// Removes the state of producers that were idle for `producer_id_expiration_ms` and have no open transaction. `now` is in ms since
+    /// the epoch. Fails if the log was deleted or its directory is offline.
+    pub fn expire_producers(&self, now: i64) -> Result<(), Error> {
+        let expiration_ms = self.config().producer_id_expiration_ms;
+        if let Some(producers) = &mut self.writer()?.producers {
+            producers.expire(expiration_ms, now);
+        }
+        Ok(())
+    }
+
     /// Deletes what retention allows, and removes the files of what was deleted before. Returns how
     /// many segments were deleted.
     ///
@@ -96,13 +106,7 @@ impl Log {
         }
         let _one = self.removing();
         self.remove_due(now)?;
-        let next_offset = {
-            let mut writer = self.writer()?;
-            if let Some(producers) = &mut writer.producers {
-                producers.expire(config.producer_id_expiration_ms, now);
-            }
-            writer.next_offset
-        };
+        let next_offset = self.writer()?.next_offset;
         let (start_offset, segments) = self.snapshot_of_segments();
         // An empty active segment stays, whatever its age. To ask for that would cost each idle log a system call.
         if let [(_, 0)] = segments[..] {
