@@ -290,6 +290,17 @@ impl World {
         generation: i32,
         given: &[i32],
     ) -> Result<Vec<i32>, String> {
+        self.sync_with(member_id, generation, given, &[0xff; 4])
+    }
+
+    /// The same with the encoded user data of the assignment.
+    fn sync_with(
+        &mut self,
+        member_id: &str,
+        generation: i32,
+        given: &[i32],
+        user_data: &[u8],
+    ) -> Result<Vec<i32>, String> {
         let mut request = SyncGroupRequest::default()
             .with_group_id(GroupId(text("g")))
             .with_member_id(text(member_id))
@@ -300,7 +311,7 @@ impl World {
             let mut assignment = b"\0\x01\0\0\0\x01\0\x01t".to_vec();
             assignment.extend(i32::try_from(given.len()).expect("a few").to_be_bytes());
             assignment.extend(given.iter().flat_map(|index| index.to_be_bytes()));
-            assignment.extend([0xff; 4]);
+            assignment.extend(user_data);
             let of_member = SyncGroupRequestAssignment::default()
                 .with_member_id(text(member_id))
                 .with_assignment(assignment.into());
@@ -310,7 +321,9 @@ impl World {
         if answer.error_code != 0 {
             return Err(name_of(answer.error_code));
         }
-        let indexes = answer.assignment.get(13..answer.assignment.len() - 4);
+        let indexes = answer
+            .assignment
+            .get(13..answer.assignment.len() - user_data.len());
         let indexes = indexes.unwrap_or_default().chunks(4);
         Ok(indexes
             .map(|it| i32::from_be_bytes(it.try_into().expect("four bytes")))
@@ -551,6 +564,39 @@ fn a_classic_group_becomes_one_of_the_consumer_protocol_and_a_classic_one_again(
     assert_eq!(described.members.len(), 1);
     let joined = world.join(&id, &[0, 1]);
     assert_eq!((joined.generation_id, &*joined.leader), (3, &*id));
+}
+
+#[test]
+fn a_classic_group_whose_assignment_has_user_data_is_not_converted() {
+    for (user_data, response, classic) in [
+        (&b"\0\0\0\x01x"[..], "GroupIdNotFound", "none"),
+        (b"\0\0\0\0", "2 []", "RebalanceInProgress"),
+    ] {
+        let mut world = World::start();
+        let id = world.join("", &[]).member_id.to_string();
+        assert_eq!(world.join(&id, &[]).generation_id, 1);
+        let assigned = world.sync_with(&id, 1, &[0, 1, 2], user_data);
+        assert_eq!(assigned, Ok(vec![0, 1, 2]));
+        assert_eq!(world.say("B 0 reads=t"), response);
+        assert_eq!(world.classic_heartbeat(&id, 1), classic);
+    }
+}
+
+#[test]
+fn a_heartbeat_for_an_unknown_group_is_refused() {
+    let mut world = World::start();
+    for (epoch, message) in [
+        (1, "Consumer group g not found."),
+        (-1, "Group g not found."),
+    ] {
+        let request = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(GroupId(text("g")))
+            .with_member_id(text("A"))
+            .with_member_epoch(epoch);
+        let response = world.client.call(1, &request);
+        assert_eq!(name_of(response.error_code), "GroupIdNotFound");
+        assert_eq!(response.error_message.as_deref(), Some(message));
+    }
 }
 
 #[test]

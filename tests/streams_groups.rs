@@ -32,6 +32,7 @@ const MISSING_INTERNAL_TOPICS: i8 = 3;
 
 fn start() -> TestBroker {
     TestBroker::start_with(&[
+        ("offsets.topic.num.partitions", "1"),
         ("group.streams.initial.rebalance.delay.ms", "0"),
         ("group.streams.assignment.interval.ms", "0"),
     ])
@@ -258,7 +259,46 @@ fn topologies_may_not_use_the_brokers_topics() {
         ..StreamsGroupHeartbeatRequest::default()
     };
     let refused = heartbeat(&mut client, &join);
-    assert_eq!(refused.error_code, 130);
+    assert_eq!(
+        (refused.error_code, refused.status),
+        (130, Some(Vec::new()))
+    );
+}
+
+/// As Apache Kafka 4.4.0 responds.
+#[test]
+fn a_refused_heartbeat_has_an_empty_status() {
+    let broker = start();
+    let mut client = broker.client();
+    join(&mut client, reading(vec!["lines".to_owned()]));
+    for (group_id, member_epoch, code, message) in [
+        ("", 1, ErrorCode::InvalidRequest, "GroupId can't be empty."),
+        (
+            "other",
+            1,
+            ErrorCode::GroupIdNotFound,
+            "Streams group other not found.",
+        ),
+        (
+            "other",
+            -1,
+            ErrorCode::GroupIdNotFound,
+            "Group other not found.",
+        ),
+    ] {
+        let request = StreamsGroupHeartbeatRequest {
+            group_id: group_id.into(),
+            member_epoch,
+            ..member()
+        };
+        let refused = StreamsGroupHeartbeatResponse {
+            error_code: code.code(),
+            error_message: Some(message.into()),
+            status: Some(Vec::new()),
+            ..StreamsGroupHeartbeatResponse::default()
+        };
+        assert_eq!(heartbeat(&mut client, &request), refused);
+    }
 }
 
 /// Reads these topics, and has no state.

@@ -84,6 +84,7 @@ fn refused(code: ErrorCode, why: Option<String>) -> StreamsGroupHeartbeatRespons
     StreamsGroupHeartbeatResponse {
         error_code: code.code(),
         error_message: why.map(Into::into),
+        status: Some(Vec::new()),
         ..StreamsGroupHeartbeatResponse::default()
     }
 }

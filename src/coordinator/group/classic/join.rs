@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::messages::JoinGroupRequest;
+use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use protocol::{
     error::ErrorCode,
     records::group::{GroupMetadataValue, GroupRecord},
@@ -68,13 +68,19 @@ impl GroupCoordinator {
                 Effects { append, ..effects }
             }
             Some(Group::Share(_) | Group::Streams(_)) => {
-                Effects::answer(ticket, Err(ErrorCode::InconsistentGroupProtocol))
+                Self::refuse_join(ticket, ErrorCode::InconsistentGroupProtocol)
             }
             None if !join.member_id.is_empty() => {
                 Effects::answer(ticket, Err(ErrorCode::UnknownMemberId))
             }
             None => Self::join_first(ticket, Sent { client, body: join }, env),
         }
+    }
+
+    /// A group of another type refuses a classic member. As in Apache Kafka, the response does not repeat the member id.
+    pub(in super::super) fn refuse_join(ticket: Ticket, code: ErrorCode) -> Effects {
+        let response = JoinGroupResponse::default().with_error_code(code.code());
+        Effects::answer(ticket, Ok(Response::Join(response)))
     }
 
     fn join_classic(

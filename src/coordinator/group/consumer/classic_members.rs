@@ -63,7 +63,7 @@ impl GroupCoordinator {
                 effects.answers.push((ticket, Ok(Response::Join(response))));
                 effects
             }
-            Err(refusal) => Effects::answer(ticket, Err(refusal.code)),
+            Err(refusal) => Self::refuse_join(ticket, refusal.code),
         }
     }
 

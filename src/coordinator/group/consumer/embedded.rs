@@ -22,7 +22,7 @@ impl Subscription {
         let mut rest = bytes;
         let version = version(&mut rest)?;
         let topics = array(&mut rest, |rest| text(rest)?)?;
-        skip_bytes(&mut rest)?;
+        user_data(&mut rest)?;
         let mut subscription = Self {
             version,
             topics,
@@ -41,16 +41,26 @@ impl Subscription {
     }
 }
 
-/// The partitions in an assignment. An empty one, which members without one have, has none.
-pub(super) fn decode_assignment(bytes: &[u8]) -> Option<Vec<(String, Vec<i32>)>> {
-    let mut rest = bytes;
-    if rest.is_empty() {
-        return Some(Vec::new());
+/// What the leader of a group assigned to a member.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Assignment {
+    pub(super) partitions: Vec<(String, Vec<i32>)>,
+    pub(super) has_user_data: bool,
+}
+
+impl Assignment {
+    /// `None` if the bytes are malformed. A member without an assignment has no bytes, and so no partitions.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut rest = bytes;
+        if rest.is_empty() {
+            return Some(Self::default());
+        }
+        version(&mut rest)?;
+        Some(Self {
+            partitions: topic_partitions(&mut rest)?,
+            has_user_data: !user_data(&mut rest)?.is_empty(),
+        })
     }
-    version(&mut rest)?;
-    let partitions = topic_partitions(&mut rest)?;
-    skip_bytes(&mut rest)?;
-    Some(partitions)
 }
 
 pub(super) fn encode_assignment<'a>(
@@ -110,12 +120,12 @@ fn text(rest: &mut &[u8]) -> Option<Option<String>> {
     Some(Some(str::from_utf8(text).ok()?.to_owned()))
 }
 
-fn skip_bytes(rest: &mut &[u8]) -> Option<()> {
-    let size = rest.try_get_i32().ok()?;
-    if size != -1 {
-        *rest = rest.get(usize::try_from(size).ok()?..)?;
+/// Null is read as empty.
+fn user_data<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    match rest.try_get_i32().ok()? {
+        -1 => Some(&[]),
+        size => rest.split_off(..usize::try_from(size).ok()?),
     }
-    Some(())
 }
 
 #[cfg(test)]
@@ -154,7 +164,7 @@ mod tests {
         ] {
             assert_eq!(Subscription::decode(bytes), None, "{bytes:?}");
         }
-        assert_eq!(decode_assignment(b"zz"), None);
+        assert_eq!(Assignment::decode(b"zz"), None);
     }
 
     #[test]
@@ -165,11 +175,11 @@ mod tests {
             bytes,
             &b"\0\x01\0\0\0\x02\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x02\0\x01u\0\0\0\x01\0\0\0\x01\xff\xff\xff\xff"[..]
         );
-        let read = decode_assignment(&bytes).unwrap();
+        let read = Assignment::decode(&bytes).unwrap().partitions;
         assert_eq!(
             read,
             [("t".to_owned(), vec![0, 2]), ("u".to_owned(), vec![1])]
         );
-        assert_eq!(decode_assignment(b""), Some(vec![]));
+        assert_eq!(Assignment::decode(b""), Some(Assignment::default()));
     }
 }

@@ -5,6 +5,7 @@
 //!   one again when the last of them goes: if `group.consumer.migration.policy` allows it, and all classic members
 //!   are consumers whose words can be read. Nobody has to stop for it. The generation goes on as the epoch, and
 //!   the epoch as the generation.
+//! - A classic group stays classic while an assignment has user data, as custom assignors write it. The conversion would lose them.
 //! - All of it is in the records: tombstones of the one kind, and in the same batch the records of the other.
 
 use std::{
@@ -22,10 +23,10 @@ use replication::cluster::ClusterImage;
 
 use super::{
     ConsumerGroup, Timer,
-    embedded::{Subscription, decode_assignment, encode_assignment},
+    embedded::{Assignment, Subscription, encode_assignment},
     epoch_record,
     member::{About, Classic, Current, Member, Owned, State, sorted},
-    refusal::{Refusal, not_a_consumer_group, not_found, refusal},
+    refusal::{Refusal, no_consumer_group, not_a_consumer_group, refusal},
     target_epoch_record, target_record,
 };
 use crate::coordinator::{
@@ -64,7 +65,7 @@ impl GroupCoordinator {
                     ..Arrival::default()
                 });
             }
-            None => return Err(not_found(group_id)),
+            None => return Err(no_consumer_group(group_id)),
             Some(Group::Share(_) | Group::Streams(_)) => {
                 return Err(not_a_consumer_group(group_id));
             }
@@ -148,8 +149,14 @@ fn upgrade(
     for portrait in group.portraits() {
         let malformed = || refused("the embedded consumer protocol is malformed");
         let subscription = Subscription::decode(portrait.metadata).ok_or_else(malformed)?;
-        let assigned = decode_assignment(portrait.assignment).ok_or_else(malformed)?;
-        let target = by_id(&assigned, env.image);
+        let assigned = Assignment::decode(portrait.assignment).ok_or_else(malformed)?;
+        if assigned.has_user_data {
+            return Err(refused(
+                "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default assignor \
+                 before re-attempting the upgrade",
+            ));
+        }
+        let target = by_id(&assigned.partitions, env.image);
         let owned = target.iter().map(|(topic, indexes)| {
             let indexes = indexes.iter().map(|index| (*index, epoch)).collect();
             (*topic, indexes)

@@ -151,6 +151,14 @@ pub(super) fn not_found(group_id: &str) -> Refusal {
     )
 }
 
+/// Apache Kafka's words for a heartbeat that neither joins nor leaves.
+pub(super) fn no_consumer_group(group_id: &str) -> Refusal {
+    refusal(
+        ErrorCode::GroupIdNotFound,
+        format!("Consumer group {group_id} not found."),
+    )
+}
+
 pub(super) fn not_a_consumer_group(group_id: &str) -> Refusal {
     refusal(
         ErrorCode::GroupIdNotFound,

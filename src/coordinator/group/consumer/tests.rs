@@ -39,7 +39,7 @@ use uuid::Uuid;
 
 use super::{
     ConsumerGroup, ResolveExpressions,
-    embedded::{decode_assignment, encode_assignment},
+    embedded::{self, encode_assignment},
     member::{Owned, State},
 };
 use crate::{
@@ -686,16 +686,14 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
     let shown = |answer: Result<Response, ErrorCode>| match answer {
         Err(code) => format!("{code:?}"),
         Ok(Response::Join(it)) if it.error_code != 0 => {
-            format!(
-                "{:?} {}",
-                ErrorCode::try_from_code(it.error_code).unwrap(),
-                &*it.member_id
-            )
+            let code = ErrorCode::try_from_code(it.error_code).unwrap();
+            format!("{code:?} {}", &*it.member_id).trim_end().to_owned()
         }
         Ok(Response::Join(it)) => format!("{} {}", &*it.member_id, it.generation_id),
         Ok(Response::Sync(it)) => {
             let mut given = Vec::new();
-            for (topic, indexes) in decode_assignment(&it.assignment).expect("an assignment") {
+            let assignment = embedded::Assignment::decode(&it.assignment).expect("an assignment");
+            for (topic, indexes) in assignment.partitions {
                 given.extend(indexes.iter().map(|index| format!("{topic}{index}")));
             }
             format!("[{}]", given.join(" "))

@@ -23,9 +23,9 @@ use super::{
     member_tombstones, metadata_record,
     reconciliation::{UnknownState, Wish},
     refusal::{
-        Refusal, check_epoch, check_instance, is_full, not_a_streams_group, not_found,
-        other_topology, unknown_instance, unknown_member, unknown_state, unknown_task, unreleased,
-        validate,
+        Refusal, check_epoch, check_instance, is_full, no_streams_group, not_a_streams_group,
+        not_found, other_topology, unknown_instance, unknown_member, unknown_state, unknown_task,
+        unreleased, validate,
     },
     target_epoch_record, target_record,
     tasks::{Positions, Roles, Tasks, ids, of, positions},
@@ -41,11 +41,6 @@ use crate::{
         },
     },
 };
-
-/// How far a copy may be behind to count as ready, and how often members say how far they are. Both are fixed in Apache Kafka too,
-/// but for a test.
-const ACCEPTABLE_RECOVERY_LAG: i64 = 10_000;
-const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 
 /// From this version on members are told of tags that they lack.
 const MISSING_TAGS: i16 = 1;
@@ -88,6 +83,7 @@ impl GroupCoordinator {
             let response = StreamsGroupHeartbeatResponse {
                 error_code: code.code(),
                 error_message: Some(message.into()),
+                status: Some(Vec::new()),
                 ..StreamsGroupHeartbeatResponse::default()
             };
             (Heartbeat::without_topics(response), Effects::default())
@@ -161,7 +157,7 @@ impl GroupCoordinator {
             }
             None if joins => (Arc::from(&*request.group_id), &new),
             Some(_) => return Err(not_a_streams_group(&request.group_id)),
-            None => return Err(not_found(&request.group_id)),
+            None => return Err(no_streams_group(&request.group_id)),
         };
         let owned = request.active_tasks.as_ref().map(|active| {
             let standby = request.standby_tasks.as_deref().unwrap_or_default();
@@ -453,9 +449,11 @@ impl StreamsGroup {
         }
 
         let has_other_tasks = before.current.assigned != current.assigned;
-        // Who has not heard an answer says that it lacks something.
-        let lacks_some = owned.is_some_and(|owned| !owned.covers(&current.assigned));
-        let is_given_others = joins || has_other_tasks || lacks_some;
+        // Tasks are repeated only if their response may have been lost: the member still has the epoch from before its last step.
+        // A member with a newer epoch has received them, and would take a repetition for its next assignment.
+        let has_missed_tasks = request.member_epoch == before.current.previous_epoch
+            && owned.is_some_and(|owned| !owned.covers(&current.assigned));
+        let is_given_others = joins || has_other_tasks || has_missed_tasks;
         let is_elsewhere = before.about.user_endpoint != about.user_endpoint;
         let are_others_to_know = is_elsewhere || has_other_tasks && about.user_endpoint.is_some();
         let endpoint_epoch = self.known.endpoint_epoch + i32::from(are_others_to_know);
@@ -472,8 +470,8 @@ impl StreamsGroup {
             member_id: request.member_id.clone(),
             member_epoch: current.epoch,
             heartbeat_interval_ms: interval_ms.min(if waits { SOON_MS } else { i32::MAX }),
-            task_offset_interval_ms: TASK_OFFSET_INTERVAL_MS,
-            acceptable_recovery_lag: ACCEPTABLE_RECOVERY_LAG,
+            task_offset_interval_ms: turn.config.task_offset_interval_ms,
+            acceptable_recovery_lag: turn.config.acceptable_recovery_lag,
             status: Some(status.collect()),
             active_tasks: tasks(&current.assigned.active),
             standby_tasks: tasks(&current.assigned.standby),

@@ -197,6 +197,12 @@ pub(super) fn not_found(group_id: &str) -> Refusal {
     Refusal(ErrorCode::GroupIdNotFound, message)
 }
 
+/// Apache Kafka's words for a heartbeat that neither joins nor leaves.
+pub(super) fn no_streams_group(group_id: &str) -> Refusal {
+    let message = format!("Streams group {group_id} not found.");
+    Refusal(ErrorCode::GroupIdNotFound, message)
+}
+
 pub(super) fn not_a_streams_group(group_id: &str) -> Refusal {
     let message = format!("Group {group_id} is not a streams group.");
     Refusal(ErrorCode::GroupIdNotFound, message)

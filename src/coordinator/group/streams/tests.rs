@@ -464,6 +464,55 @@ fn who_has_not_heard_an_answer_is_told_again() {
     assert_eq!(shown(&world.heartbeat(request)), "3 [2 3]");
 }
 
+/// As Apache Kafka 4.4.0 responds. The members have not started their tasks yet, and report none.
+#[test]
+fn the_next_tasks_after_more_standby_replicas_were_configured_have_them() {
+    let settings = |standbys| {
+        [
+            ("group.streams.initial.rebalance.delay.ms", "0"),
+            ("group.streams.num.standby.replicas", standbys),
+        ]
+    };
+    let mut world = World::new(&settings("0"));
+    world.topic("lines", 2);
+    world.topic("counts", 2);
+    world.say("a 0");
+    world.say("b 0");
+    world.pass(1000);
+    assert_eq!(world.say("a 2 none"), "3 [0]");
+    assert_eq!(world.say("b 2 none"), "3 [1]");
+    assert_eq!(world.say("a 3 none"), "3");
+
+    world.config = Config::single_node(&settings("1")).expect("a configuration");
+    assert_eq!(world.say("a 3 none"), "3 status 5");
+    assert_eq!(world.say("b 3 none"), "3 status 5");
+    world.pass(1000);
+    for (words, standby) in [("a 3 none", 1), ("b 3 none", 0)] {
+        let response = world.said(words).response;
+        let standbys = response.standby_tasks.expect("standby tasks");
+        assert_eq!(response.member_epoch, 4);
+        assert_eq!(standbys[0].partitions, [standby]);
+    }
+    // The response was lost. Apache Kafka does not repeat the tasks.
+    assert_eq!(world.say("a 3 none"), "4 [0]");
+}
+
+#[test]
+fn members_get_the_configured_recovery_lag_and_task_offset_interval() {
+    let configured = [
+        ("group.streams.acceptable.recovery.lag", "5"),
+        ("group.streams.task.offset.interval.ms", "20000"),
+    ];
+    for (settings, expected) in [(&[][..], (10_000, 60_000)), (&configured, (5, 20_000))] {
+        let response = World::new(settings).said("a 0").response;
+        let sent = (
+            response.acceptable_recovery_lag,
+            response.task_offset_interval_ms,
+        );
+        assert_eq!(sent, expected);
+    }
+}
+
 #[test]
 fn a_member_has_one_instance_id() {
     let mut world = World::hasty();
@@ -564,9 +613,13 @@ fn an_application_comes_from_the_classic_protocol_and_goes_back() {
     assert!(matches!(world.machine.groups[GROUP], Group::Classic(_)));
     assert_eq!(world.say("a 0"), "2 [0 1 2 3]");
     world.check_log();
-    let effects = world.with(|machine, env| machine.handle(Ticket::new(0), classic(), env));
-    let refused = Some(Err(ErrorCode::InconsistentGroupProtocol));
-    assert_eq!(world.carry_out(effects), refused);
+    let Response::Join(refused) = world.ask(classic()) else {
+        panic!("not the response to a JoinGroup");
+    };
+    assert_eq!(
+        refused.error_code,
+        ErrorCode::InconsistentGroupProtocol.code()
+    );
     world.say("a -1");
     world.ask(classic());
     assert!(matches!(world.machine.groups[GROUP], Group::Classic(_)));
