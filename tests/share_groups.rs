@@ -1,6 +1,8 @@
 //! Share groups (KIP-932) at a broker in this process, in Kafka's own messages.
 
 mod common;
+#[path = "share_groups/refusals.rs"]
+mod refusals;
 
 use std::{
     io::{BufRead, BufReader},

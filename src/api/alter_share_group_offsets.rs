@@ -8,13 +8,16 @@ use std::{
     sync::Arc,
 };
 
-use kafka_protocol::messages::{
-    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
-    alter_share_group_offsets_response::{
-        AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+use kafka_protocol::{
+    messages::{
+        AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
+        alter_share_group_offsets_response::{
+            AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+        },
     },
+    protocol::StrBytes,
 };
-use protocol::error::ErrorCode;
+use protocol::error::{ErrorCode, sentence};
 use security::acl::Operation;
 use uuid::Uuid;
 
@@ -22,7 +25,7 @@ use super::share_group_heartbeat::is_served;
 use crate::{
     broker::Broker,
     coordinator::{
-        group::share::{StatesChanged, StatesOf},
+        group::share::{KnownStates, StatesChanged, StatesOf},
         share::{
             Key,
             request::{Initial, Request},
@@ -33,6 +36,26 @@ use crate::{
     share,
 };
 
+/// An error code and its message, for a request or a part of it.
+pub(super) struct Refusal {
+    pub(super) code: ErrorCode,
+    pub(super) message: Option<StrBytes>,
+}
+
+impl Refusal {
+    pub(super) fn new(code: ErrorCode, message: impl Into<StrBytes>) -> Self {
+        let message = Some(message.into());
+        Self { code, message }
+    }
+}
+
+impl From<ErrorCode> for Refusal {
+    fn from(code: ErrorCode) -> Self {
+        let message = sentence(code).map(StrBytes::from_static_str);
+        Self { code, message }
+    }
+}
+
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
@@ -40,7 +63,9 @@ pub(crate) async fn handle(
 ) -> AlterShareGroupOffsetsResponse {
     match alter(broker, ctx, req).await {
         Ok(responses) => AlterShareGroupOffsetsResponse::default().with_responses(responses),
-        Err(code) => AlterShareGroupOffsetsResponse::default().with_error_code(code.code()),
+        Err(Refusal { code, message }) => AlterShareGroupOffsetsResponse::default()
+            .with_error_code(code.code())
+            .with_error_message(message),
     }
 }
 
@@ -48,8 +73,8 @@ async fn alter(
     broker: &Arc<Broker>,
     ctx: &Context,
     req: AlterShareGroupOffsetsRequest,
-) -> Result<Vec<AlterShareGroupOffsetsResponseTopic>, ErrorCode> {
-    let (group_id, epoch) = empty_group(broker, ctx, Operation::READ, &req.group_id).await?;
+) -> Result<Vec<AlterShareGroupOffsetsResponseTopic>, Refusal> {
+    let (group_id, known) = empty_group(broker, ctx, Operation::READ, &req.group_id).await?;
     let image = broker.image();
     let mut changed = StatesChanged {
         group_id: Arc::clone(&group_id),
@@ -70,7 +95,7 @@ async fn alter(
                 partition: partition.partition_index,
             };
             let initial = Initial {
-                state_epoch: epoch,
+                state_epoch: known.epoch,
                 start_offset: partition.start_offset,
             };
             let begun = match allowed {
@@ -81,15 +106,18 @@ async fn alter(
                     share::coordinator::ask_patiently(broker, request).await
                 }
             };
-            if begun.is_ok() {
-                let indexes = changed.begun.entry(topic_id).or_default();
-                indexes.insert(partition.partition_index);
-            }
-            partitions.push(
-                AlterShareGroupOffsetsResponsePartition::default()
-                    .with_partition_index(partition.partition_index)
-                    .with_error_code(begun.err().map_or(0, |code| code.code())),
-            );
+            let response = AlterShareGroupOffsetsResponsePartition::default()
+                .with_partition_index(partition.partition_index);
+            partitions.push(match begun.map_err(Refusal::from) {
+                Ok(_) => {
+                    let indexes = changed.begun.entry(topic_id).or_default();
+                    indexes.insert(partition.partition_index);
+                    response
+                }
+                Err(Refusal { code, message }) => response
+                    .with_error_code(code.code())
+                    .with_error_message(message),
+            });
         }
         responses.push(
             AlterShareGroupOffsetsResponseTopic::default()
@@ -104,25 +132,31 @@ async fn alter(
     Ok(responses)
 }
 
-/// The group and its epoch, if it has no members, and the client may do this to it.
+/// The group and its states, if it has no members and the client is authorized for `operation`. The group need not exist.
 pub(super) async fn empty_group(
     broker: &Broker,
     ctx: &Context,
     operation: Operation,
     group_id: &str,
-) -> Result<(Arc<str>, i32), ErrorCode> {
+) -> Result<(Arc<str>, KnownStates), Refusal> {
     if !is_served(broker) {
-        return Err(ErrorCode::UnsupportedVersion);
+        return Err(ErrorCode::UnsupportedVersion.into());
     }
-    ctx.rights.group(operation, group_id)?;
+    ctx.rights
+        .group(operation, group_id)
+        .map_err(ErrorCode::from)?;
     if group_id.is_empty() {
-        return Err(ErrorCode::InvalidGroupId);
+        return Err(ErrorCode::InvalidGroupId.into());
     }
     let group_id: Arc<str> = Arc::from(group_id);
     let states = StatesOf(Arc::clone(&group_id));
-    let known = broker.groups().ask_group(&group_id, states).await?;
-    match known.is_empty {
-        true => Ok((group_id, known.epoch)),
-        false => Err(ErrorCode::NonEmptyGroup),
+    match broker.groups().ask_group(&group_id, states).await {
+        Ok(known) if known.is_empty => Ok((group_id, known)),
+        Ok(_) => Err(ErrorCode::NonEmptyGroup.into()),
+        Err(code @ ErrorCode::GroupIdNotFound) => Err(Refusal::new(
+            code,
+            format!("Group {group_id} is not a share group."),
+        )),
+        Err(code) => Err(code.into()),
     }
 }

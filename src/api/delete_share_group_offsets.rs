@@ -1,6 +1,7 @@
 //! DeleteShareGroupOffsets (key 92), v0: a share group without members forgets topics (KIP-932).
 //!
 //! - If the group reads one of them again, it begins where its configuration says.
+//! - The group must exist. A topic with an error has no id in the response.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -15,11 +16,11 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 use uuid::Uuid;
 
-use super::alter_share_group_offsets::empty_group;
+use super::alter_share_group_offsets::{Refusal, empty_group};
 use crate::{
     broker::Broker,
     coordinator::{
-        group::share::{StatesChanged, StatesOf},
+        group::share::StatesChanged,
         share::{Key, request::Request},
     },
     rights::Forbidden,
@@ -34,7 +35,9 @@ pub(crate) async fn handle(
 ) -> DeleteShareGroupOffsetsResponse {
     match delete(broker, ctx, req).await {
         Ok(responses) => DeleteShareGroupOffsetsResponse::default().with_responses(responses),
-        Err(code) => DeleteShareGroupOffsetsResponse::default().with_error_code(code.code()),
+        Err(Refusal { code, message }) => DeleteShareGroupOffsetsResponse::default()
+            .with_error_code(code.code())
+            .with_error_message(message),
     }
 }
 
@@ -42,10 +45,12 @@ async fn delete(
     broker: &Arc<Broker>,
     ctx: &Context,
     req: DeleteShareGroupOffsetsRequest,
-) -> Result<Vec<DeleteShareGroupOffsetsResponseTopic>, ErrorCode> {
-    let (group_id, _) = empty_group(broker, ctx, Operation::DELETE, &req.group_id).await?;
-    let states = StatesOf(Arc::clone(&group_id));
-    let known = broker.groups().ask_group(&group_id, states).await?;
+) -> Result<Vec<DeleteShareGroupOffsetsResponseTopic>, Refusal> {
+    let (group_id, known) = empty_group(broker, ctx, Operation::DELETE, &req.group_id).await?;
+    if !known.exists {
+        let message = format!("Group {group_id} not found.");
+        return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+    }
     let image = broker.image();
     // A topic that is named again is not deleted again.
     let mut outcomes = BTreeMap::new();
@@ -56,22 +61,32 @@ async fn delete(
             .map_or(Uuid::nil(), |it| it.id);
         let partitions = known.initialized.get(&topic_id);
         let allowed = ctx.rights.topic(Operation::READ, &topic.topic_name);
+        let unknown = ErrorCode::UnknownTopicOrPartition;
         let outcome = match (allowed, partitions) {
-            (Err(Forbidden(code)), _) => Err(code),
-            (Ok(()), None) => Err(ErrorCode::UnknownTopicOrPartition),
-            (Ok(()), Some(indexes)) => match outcomes.entry(topic_id) {
-                Entry::Occupied(known) => *known.get(),
-                Entry::Vacant(new) => {
-                    *new.insert(delete_states(broker, &group_id, topic_id, indexes).await)
-                }
-            },
+            (Err(Forbidden(code)), _) => Err(code.into()),
+            (Ok(()), None) if topic_id.is_nil() => Err(unknown.into()),
+            (Ok(()), None) => Err(Refusal::new(
+                unknown,
+                "There is no offset information to delete.",
+            )),
+            (Ok(()), Some(indexes)) => {
+                let deleted = match outcomes.entry(topic_id) {
+                    Entry::Occupied(known) => *known.get(),
+                    Entry::Vacant(new) => {
+                        *new.insert(delete_states(broker, &group_id, topic_id, indexes).await)
+                    }
+                };
+                deleted.map_err(Refusal::from)
+            }
         };
-        responses.push(
-            DeleteShareGroupOffsetsResponseTopic::default()
-                .with_topic_name(topic.topic_name)
-                .with_topic_id(topic_id)
-                .with_error_code(outcome.err().map_or(0, |code| code.code())),
-        );
+        let response =
+            DeleteShareGroupOffsetsResponseTopic::default().with_topic_name(topic.topic_name);
+        responses.push(match outcome {
+            Ok(()) => response.with_topic_id(topic_id),
+            Err(Refusal { code, message }) => response
+                .with_error_code(code.code())
+                .with_error_message(message),
+        });
     }
     outcomes.retain(|_, outcome| outcome.is_ok());
     let forgotten: BTreeSet<Uuid> = outcomes.into_keys().collect();

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
 };
 use protocol::{
-    error::ErrorCode,
+    error::{ErrorCode, sentence},
     share::{DescribeShareGroupOffsetsResponse, OffsetOfPartition, OffsetsOfGroup, OffsetsOfTopic},
 };
 use security::acl::Operation;
@@ -157,7 +157,9 @@ async fn describe(
 fn forbidden(name: String, indexes: &BTreeSet<i32>, code: ErrorCode) -> OffsetsOfTopic {
     let partitions = indexes.iter().map(|index| OffsetOfPartition {
         partition_index: *index,
+        start_offset: -1,
         error_code: code.code(),
+        error_message: sentence(code).map(Into::into),
         ..OffsetOfPartition::default()
     });
     OffsetsOfTopic {

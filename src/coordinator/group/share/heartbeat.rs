@@ -65,8 +65,10 @@ impl GroupCoordinator {
         env: &Env<'_>,
     ) -> Result<(ShareGroupHeartbeatResponse, Effects), Refusal> {
         let group_id = &*request.group_id.0;
-        let Some(Group::Share(group)) = self.groups.get(group_id) else {
-            return Err(not_found(group_id));
+        let group = match self.groups.get(group_id) {
+            Some(Group::Share(group)) => group,
+            Some(_) => return Err(not_a_share_group(group_id)),
+            None => return Err(not_found("Group", group_id)),
         };
         let member_id = &*request.member_id;
         if !group.members.contains_key(member_id) {
@@ -93,7 +95,8 @@ impl GroupCoordinator {
         let (group_id, group) = match self.groups.get_key_value(&*request.group_id.0) {
             Some((id, Group::Share(group))) => (Arc::clone(id), group),
             None if joins => (Arc::from(&*request.group_id.0), &new),
-            _ => return Err(not_found(&request.group_id)),
+            Some(_) => return Err(not_a_share_group(&request.group_id)),
+            None => return Err(not_found("Share group", &request.group_id)),
         };
         let member_id: Arc<str> = Arc::from(&*request.member_id);
         let known = group.members.get(&member_id);
@@ -191,8 +194,10 @@ impl ShareGroup {
         // What is in the log may be ahead of a clock that was set back.
         let since_ms = env.now - self.target_timestamp;
         let rests = (0..i64::from(assignment_interval_ms)).contains(&since_ms);
-        // A member without partitions does not wait: its next heartbeat may be seconds away.
-        if target_epoch < epoch && (!rests || target.is_empty()) {
+        // A member does not wait for its first partitions: its next heartbeat may be seconds away. Until they are initialized it
+        // does wait, because an assignment without them would cost one more epoch.
+        let gets_first_partitions = || target.is_empty() && self.can_assign_to(&about, env.image);
+        if target_epoch < epoch && (!rests || gets_first_partitions()) {
             target_epoch = epoch;
             for (id, assigned) in self.assign(&abouts, env.image) {
                 if self.targets.get(id) != Some(&assigned) {
@@ -223,6 +228,12 @@ impl ShareGroup {
             tasks,
             is_settled,
         }
+    }
+
+    /// Whether a topic of this member's subscription has initialized partitions.
+    fn can_assign_to(&self, about: &About, image: &ClusterImage) -> bool {
+        let mut subscribed = topics(std::iter::once(about), image).into_iter();
+        subscribed.any(|topic| self.states.initialized.contains_key(&topic))
     }
 
     /// Does the share coordinator have states of partitions that nobody was assigned yet?
@@ -349,8 +360,14 @@ fn check_member(
     Err(Refusal(ErrorCode::FencedMemberEpoch, message))
 }
 
-fn not_found(group_id: &str) -> Refusal {
-    let message = format!("Share group {group_id} not found.");
+/// Apache Kafka names the type of the group in `subject`, except to a member that leaves.
+fn not_found(subject: &str, group_id: &str) -> Refusal {
+    let message = format!("{subject} {group_id} not found.");
+    Refusal(ErrorCode::GroupIdNotFound, message)
+}
+
+fn not_a_share_group(group_id: &str) -> Refusal {
+    let message = format!("Group {group_id} is not a share group.");
     Refusal(ErrorCode::GroupIdNotFound, message)
 }
 

@@ -15,10 +15,6 @@ use crate::coordinator::{
     group::{Effects, Group, GroupCoordinator, Task, assignor::Partitions, request::Response},
 };
 
-/// How long the share coordinator may take until it is asked again (`group.share.initialize.retry.interval.ms`, which Apache
-/// Kafka keeps to itself).
-const INITIALIZE_RETRY_MS: i32 = 30_000;
-
 /// These states are to begin.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct InitializeStates {
@@ -42,6 +38,8 @@ pub(crate) struct StatesOf(pub(crate) Arc<str>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KnownStates {
+    /// The group exists. If it does not, the other fields are those of a new group.
+    pub(crate) exists: bool,
     /// Of the group.
     pub(crate) epoch: i32,
     pub(crate) is_empty: bool,
@@ -126,7 +124,8 @@ impl States {
 impl GroupCoordinator {
     /// Asks again if the share coordinator does not answer.
     pub(super) fn wait_for_states(&mut self, group_id: &Arc<str>, env: &Env<'_>) {
-        self.set_timer(group_id, Timer::States, INITIALIZE_RETRY_MS, env);
+        let retry_ms = env.config.share.initialize_retry_interval_ms;
+        self.set_timer(group_id, Timer::States, retry_ms, env);
     }
 
     pub(in super::super) fn initialize_again(
@@ -201,6 +200,7 @@ impl GroupCoordinator {
             Some(_) => return Effects::answer(ticket, Err(ErrorCode::GroupIdNotFound)),
         };
         let known = KnownStates {
+            exists: self.groups.contains_key(group_id),
             epoch: group.epoch,
             is_empty: group.is_empty(),
             initialized: group.states.initialized.clone(),

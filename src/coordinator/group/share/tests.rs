@@ -241,6 +241,18 @@ fn members_get_partitions_when_there_is_a_state_of_them_and_share_them() {
     );
 }
 
+/// The epochs are those of Apache Kafka 4.4.0, which sends the last two responses after the assignment interval.
+#[test]
+fn members_that_join_before_their_topic_exists_get_it_in_one_epoch() {
+    let mut world = World::new();
+    assert_eq!(world.say("a 0 t"), "2 ");
+    assert_eq!(world.say("b 0 t"), "2 ", "the group has epoch 3");
+    world.topic("t", 2);
+    assert_eq!(world.say("a 2"), "2", "the states are initialized first");
+    assert_eq!(world.say("a 2"), "4 t[0]");
+    assert_eq!(world.say("b 2"), "4 t[1]");
+}
+
 #[test]
 fn who_only_lives_costs_no_look_at_the_others() {
     let mut world = World::new();
@@ -264,8 +276,7 @@ fn a_topic_that_grows_is_read_whole() {
     assert_eq!(world.say("a 0 t"), "2 ", "it may come later");
     world.topic("t", 1);
     world.say("a 2");
-    let read = world.say("a 3");
-    assert_eq!(read, "4 t[0]");
+    assert_eq!(world.say("a 2"), "3 t[0]");
     let partition = PartitionRecord {
         partition_id: 1,
         topic_id: id("t"),
@@ -276,15 +287,15 @@ fn a_topic_that_grows_is_read_whole() {
     };
     world.change(vec![MetadataRecord::Partition(partition)]);
     world.pass(1000);
-    world.say("a 4");
+    world.say("a 3");
     world.pass(1000);
-    assert_eq!(world.say("a 5"), "6 t[0, 1]");
+    assert_eq!(world.say("a 4"), "5 t[0, 1]");
     let topic_id = id("t");
     world.change(vec![MetadataRecord::RemoveTopic(RemoveTopicRecord {
         topic_id,
     })]);
     world.pass(1000);
-    assert_eq!(world.say("a 6"), "7 ");
+    assert_eq!(world.say("a 5"), "6 ");
 }
 
 #[test]
@@ -335,14 +346,24 @@ fn what_contradicts_the_group_is_refused() {
 
 #[test]
 fn the_share_coordinator_is_asked_again_if_it_does_not_answer() {
-    let mut world = World::new();
-    world.topic("t", 1);
-    world.is_deaf = true;
-    world.say("a 0 t");
-    assert_eq!(world.say("a 2"), "2");
-    world.is_deaf = false;
-    world.pass(30_000);
-    assert_eq!(world.say("a 2"), "3 t[0]");
+    const RETRY: &str = "group.share.initialize.retry.interval.ms";
+    for (settings, retry_ms) in [
+        (&[][..], 30_000),
+        (&[(RETRY, "7000")], 7000),
+        // Not before `offsets.commit.timeout.ms` is over.
+        (&[(RETRY, "1")], 5000),
+    ] {
+        let mut world = World::new();
+        world.config = Config::single_node(settings).expect("a configuration");
+        world.topic("t", 1);
+        world.is_deaf = true;
+        world.say("a 0 t");
+        world.is_deaf = false;
+        world.pass(retry_ms - 1);
+        assert_eq!(world.say("a 2"), "2");
+        world.pass(1);
+        assert_eq!(world.say("a 2"), "3 t[0]");
+    }
 }
 
 #[test]
