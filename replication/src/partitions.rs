@@ -62,8 +62,8 @@ pub struct Partitions {
     state: Mutex<Applied>,
     /// The newest image that was applied.
     applied: watch::Sender<Option<Arc<ClusterImage>>>,
-    /// Offset of the newest image that partitions were told of. Held while they are told.
-    told: Mutex<i64>,
+    /// The newest image that partitions were told of. Held while they are told.
+    told: Mutex<ClusterImage>,
     relocations: Relocations,
     /// Topics of which the controller may not know where their replicas are here.
     unplaced: Mutex<HashSet<Uuid>>,
@@ -146,7 +146,7 @@ impl Partitions {
             index: ArcSwap::default(),
             state: Mutex::new(state),
             applied: watch::Sender::default(),
-            told: Mutex::new(-1),
+            told: Mutex::new(ClusterImage::empty("")),
             relocations: Relocations::default(),
             unplaced: Mutex::default(),
             fetchers,
@@ -415,6 +415,27 @@ mod tests {
         partitions.switch(&with_min_isr(&older, "2"), 0);
         partitions.apply(&Arc::new(older), 0);
         let partition = partitions.partition("t", 0).expect("it is here");
+        assert_eq!(partition.leadership().min_insync_replicas, 2);
+    }
+
+    /// The controller names eligible leader replicas by this value. The broker's own configuration follows an image later.
+    #[tokio::test]
+    async fn the_clusters_min_isr_takes_effect_with_the_image_that_has_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let partitions = partitions(dir.path());
+        let mut image = followed_topic();
+        partitions.apply(&Arc::new(image.clone()), 0);
+        let record = MetadataRecord::Config(ConfigRecord {
+            resource_type: ResourceKind::Broker.id(),
+            resource_name: String::new(),
+            name: "min.insync.replicas".to_owned(),
+            value: Some("2".to_owned()),
+        });
+        image.replay(image.offset + 1, &record).expect("it fits");
+        let partition = partitions.partition("t", 0).expect("it is here");
+        partitions.switch(&image, 0);
+        assert_eq!(partition.leadership().min_insync_replicas, 2);
+        partitions.reconfigure();
         assert_eq!(partition.leadership().min_insync_replicas, 2);
     }
 

@@ -19,12 +19,14 @@ use super::{
     opening::{Opened, Opening, set_aside},
 };
 use crate::{
-    cluster::{Broker, ClusterImage, PartitionInfo, ResourceKind, Topic},
+    cluster::{Broker, ClusterImage, PartitionInfo, Resource, ResourceKind, Topic},
     partition::{Config, Leadership, Name, Partition},
 };
 
 /// Fewer logs than this are opened one after the other: a thread costs as much as a few logs.
 const PARALLEL_MIN: usize = 16;
+
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 impl Partitions {
     /// Follows the cluster: opens and creates logs, removes those of deleted topics, and tells
@@ -38,6 +40,7 @@ impl Partitions {
         {
             return;
         }
+        self.advance_to(image);
         let mut index = Index::clone(&self.index.load());
         let mut closed = Vec::new();
         let mut gone = self.remove_deleted(&mut index, image, &mut closed);
@@ -113,6 +116,7 @@ impl Partitions {
     /// Tells partitions that are here who leads them now, while an earlier image is still being applied: its logs may take
     /// long to open.
     pub fn switch(&self, image: &ClusterImage, now: i64) {
+        self.advance_to(image);
         let applied = self.applied_image();
         let index = self.index.load();
         let topics = image.topics();
@@ -163,8 +167,22 @@ impl Partitions {
 
     /// Tells partitions their configuration again: what holds for all topics has changed.
     pub fn reconfigure(&self) {
-        let state = self.lock();
-        let Some(image) = &state.image else { return };
+        let _applying = self.lock();
+        self.configure_all(&self.told.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    /// From now on, older images tell partitions nothing.
+    fn advance_to(&self, image: &ClusterImage) {
+        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        if told.offset < image.offset {
+            if self.default_min_isr(&told) != self.default_min_isr(image) {
+                self.configure_all(image);
+            }
+            *told = image.clone();
+        }
+    }
+
+    fn configure_all(&self, image: &ClusterImage) {
         for topic in self.index.load().by_id.values() {
             let config = self.config(image, topic.name());
             topic
@@ -373,11 +391,10 @@ impl Partitions {
 
     /// Tells the partitions that are here already what has changed, unless they know more by [`Partitions::switch`].
     fn update(&self, index: &Index, image: &ClusterImage, topic: &Arc<Topic>, now: i64) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if image.offset < *told {
+        let told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        if image.offset < told.offset {
             return;
         }
-        *told = image.offset;
         let Some(known) = index.by_id.get(&topic.id) else {
             return;
         };
@@ -401,10 +418,31 @@ impl Partitions {
     }
 
     fn config(&self, image: &ClusterImage, topic: &str) -> Config {
-        match image.config(ResourceKind::Topic, topic) {
-            Some(overrides) => (self.config_of)(overrides),
-            None => (self.config_of)(&BTreeMap::new()),
+        let none = BTreeMap::new();
+        let overrides = image.config(ResourceKind::Topic, topic);
+        let overrides = overrides.map_or(&none, |it| &**it);
+        let mut config = (self.config_of)(overrides);
+        // An ISR and its minimum must come from one image: the controller names eligible leader replicas by both. The broker's own
+        // configuration may be an image behind.
+        if !overrides.contains_key(MIN_INSYNC_REPLICAS)
+            && let Some(count) = self.default_min_isr(image)
+        {
+            config.min_insync_replicas = count;
         }
+        config
+    }
+
+    /// The dynamic `min.insync.replicas` of this broker, or else of all brokers.
+    fn default_min_isr(&self, image: &ClusterImage) -> Option<usize> {
+        let value = |of: &Resource| {
+            image
+                .configs_of(of)?
+                .get(MIN_INSYNC_REPLICAS)?
+                .trim()
+                .parse()
+                .ok()
+        };
+        value(&Resource::broker(self.node_id)).or_else(|| value(&Resource::all_brokers()))
     }
 }
 
