@@ -80,6 +80,7 @@ use crate::{
     rights::Authorization,
     server::{Connections, Context, OwnLimits, Unresolved},
     share::Shares,
+    warnings,
 };
 
 /// What handlers work with.
@@ -265,6 +266,7 @@ impl Broker {
             }
             let config = config.keeping(&self.config());
             let before = self.config.swap(Arc::new(config));
+            self.warn_of_lower_min_isr(&before);
             self.limit_anew(&before.max_connections_per_ip_overrides);
             let idle = self.config();
             let idle = idle.idle_dynamic().iter();
@@ -298,6 +300,17 @@ impl Broker {
         self.groups.follow(image);
         self.transactions.runtime().follow(image);
         self.shares.coordinator().follow(image);
+    }
+
+    /// Enabling eligible leader replicas gives a running broker the value of the controller's file. A start has a warning of its own.
+    fn warn_of_lower_min_isr(&self, before: &Config) {
+        let warning = |config: &Config| warnings::of_overridden_min_isr(&self.fixed_config, config);
+        if self.partitions.applied_image().is_some()
+            && warning(before).is_none()
+            && let Some(warning) = warning(&self.config())
+        {
+            warn!("{warning}");
+        }
     }
 
     /// Could this broker follow this change of its own configuration, as far as nobody else can tell? That is about its listeners

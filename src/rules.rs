@@ -14,11 +14,21 @@ use crate::config::{Config, Kind, Refused};
 pub(crate) struct Rules {
     /// In force now: some limits are the broker's own keys.
     config: Arc<ArcSwap<Config>>,
+    /// The topic configs by the node's file.
+    static_values: BTreeMap<String, String>,
 }
 
 impl Rules {
+    /// `config` has no dynamic overrides yet.
     pub(crate) fn new(config: Arc<ArcSwap<Config>>) -> Self {
-        Self { config }
+        let entries = config.load().describe_topic(&BTreeMap::new()).into_iter();
+        let static_values = entries
+            .filter_map(|it| Some((it.name, it.value?)))
+            .collect();
+        Self {
+            config,
+            static_values,
+        }
     }
 }
 
@@ -58,5 +68,9 @@ impl ConfigRules for Rules {
             ResourceKind::ClientMetrics => config.describe_client_metrics(&BTreeMap::new()),
         };
         entries.into_iter().find(|entry| entry.name == name)?.value
+    }
+
+    fn static_value(&self, name: &str) -> Option<String> {
+        self.static_values.get(name).cloned()
     }
 }

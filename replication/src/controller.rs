@@ -587,16 +587,8 @@ impl Controller {
         validate_only: bool,
     ) -> Result<Result<(), Refusal>, Error> {
         let supported = self.shared.supported_features.clone();
-        self.propose(move |scene| {
-            features::update(
-                scene.image,
-                &supported,
-                scene.node_id,
-                &updates,
-                validate_only,
-            )
-        })
-        .await
+        self.propose(move |scene| features::finalize(scene, &supported, &updates, validate_only))
+            .await
     }
 
     /// Changes accounts of SCRAM users.

@@ -68,6 +68,26 @@ async fn a_new_cluster_begins_as_apache_kafkas_does() {
     assert_eq!(found(dir.path()), Opening::Ours);
 }
 
+/// Controller and brokers would each go by their own file.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_with_eligible_leader_replicas_gets_the_min_isr_that_it_lacks() {
+    let dir = tempfile::tempdir().unwrap();
+    write_as_kafka(dir.path(), |log| {
+        let features = [
+            feature("metadata.version", 33),
+            feature("eligible.leader.replicas.version", 1),
+        ];
+        log.append(&leader_change(), 3, 0).unwrap();
+        log.append(&records(&features), 3, 0).unwrap();
+    });
+    std::fs::write(metadata(dir.path()).join("quorum-state"), QUORUM_STATE).unwrap();
+    let node = Node::start(dir.path()).await;
+    let image = node.controller.image();
+    let everywhere = image.config(ResourceKind::Broker, "").expect("a value");
+    assert_eq!(everywhere["min.insync.replicas"], "1");
+    node.kill().await;
+}
+
 /// A broker that was killed leads on under a new epoch, so that consumers can tell what it lost; one
 /// that stopped in good order has lost nothing.
 #[tokio::test(flavor = "multi_thread")]

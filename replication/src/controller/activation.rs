@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use protocol::records::metadata::{
-    BeginTransactionRecord, ConfigRecord, ControllerEndpoint, ControllerFeature,
-    EndTransactionRecord, FeatureLevelRecord, MetadataRecord, RegisterControllerRecord,
+    BeginTransactionRecord, ControllerEndpoint, ControllerFeature, EndTransactionRecord,
+    FeatureLevelRecord, MetadataRecord, RegisterControllerRecord,
 };
 use storage::disk::Disk;
 use uuid::Uuid;
@@ -12,13 +12,14 @@ use uuid::Uuid;
 use super::{
     ControllerConfig,
     checkpoint::Checkpoint,
+    config::{tracks_eligible_leaders, unify_min_isr},
     electorate,
     features::ELIGIBLE_LEADER_REPLICAS,
     metadata_log::{control_batch, leader_change},
     proposer::Draft,
 };
 use crate::{
-    cluster::{METADATA_VERSION, Resource},
+    cluster::{ClusterImage, METADATA_VERSION},
     error::Error,
 };
 
@@ -35,7 +36,14 @@ pub(super) fn decide(
     if draft.image.feature(METADATA_VERSION) == 0 {
         let beginning = beginning(config, disk, dir)?;
         let metadata_version = level(&beginning, METADATA_VERSION);
-        draft.add_records_of(metadata_version, &bootstrap(config, beginning))?;
+        draft.add_records_of(
+            metadata_version,
+            &bootstrap(config, &draft.image, beginning),
+        )?;
+    }
+    // An earlier version may have enabled the feature without this.
+    if tracks_eligible_leaders(&draft.image) {
+        draft.add_records(&unify_min_isr(&draft.image, &*config.rules))?;
     }
     for record in electorate::news(config, &draft.image).into_iter().flatten() {
         let batch = control_batch(&record, draft.now).build();
@@ -87,24 +95,18 @@ fn level(beginning: &[MetadataRecord], name: &str) -> i16 {
 
 /// The first records of a cluster, as Apache Kafka's controller writes them. An old metadata.version has no
 /// transactions, and then they come without.
-fn bootstrap(config: &ControllerConfig, beginning: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
-    let tracks_eligible_leaders = 0 < level(&beginning, ELIGIBLE_LEADER_REPLICAS);
+fn bootstrap(
+    config: &ControllerConfig,
+    image: &ClusterImage,
+    beginning: Vec<MetadataRecord>,
+) -> Vec<MetadataRecord> {
+    let has_eligible_leaders = 0 < level(&beginning, ELIGIBLE_LEADER_REPLICAS);
     let mut records = vec![MetadataRecord::BeginTransaction(BeginTransactionRecord {
         name: Some("Bootstrap records".to_owned()),
     })];
     records.extend(beginning);
-    if tracks_eligible_leaders {
-        // Written down, because from here on the brokers' own configuration does not count.
-        let everywhere = Resource::all_brokers();
-        let value = config
-            .rules
-            .default_value(everywhere.kind, "min.insync.replicas");
-        records.push(MetadataRecord::Config(ConfigRecord {
-            resource_type: everywhere.kind.id(),
-            resource_name: everywhere.name,
-            name: "min.insync.replicas".to_owned(),
-            value: Some(value.unwrap_or_else(|| "1".to_owned())),
-        }));
+    if has_eligible_leaders {
+        records.extend(unify_min_isr(image, &*config.rules));
     }
     records.push(MetadataRecord::EndTransaction(EndTransactionRecord {}));
     records

@@ -9,7 +9,7 @@
 use protocol::records::metadata::PartitionChangeRecord;
 use uuid::Uuid;
 
-use super::{Scene, config, directories, features::ELIGIBLE_LEADER_REPLICAS};
+use super::{Scene, config, directories};
 use crate::cluster::{
     ClusterImage, LEADER_UNCHANGED, NO_LEADER, PartitionInfo, RECOVERED, RECOVERING, Topic,
     may_be_online,
@@ -80,7 +80,7 @@ impl<'a> Change<'a> {
 
     pub(super) fn unclean_if_configured(mut self) -> Change<'a> {
         let allowed = self.topic_config("unclean.leader.election.enable");
-        if allowed.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+        if allowed.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
             self.election = Election::Unclean;
         }
         self
@@ -89,10 +89,21 @@ impl<'a> Change<'a> {
     pub(super) fn record(mut self) -> Option<PartitionChangeRecord> {
         self.end_reassignment();
         let partition = self.partition;
-        let tracks_eligible = 0 < self.scene.image.feature(ELIGIBLE_LEADER_REPLICAS);
-        if tracks_eligible {
-            self.eligible = self.eligible_leaders();
+        if !self.may_lead(partition.leader) && self.isr.iter().any(|id| self.is_alive(*id)) {
+            self.isr = self
+                .isr
+                .iter()
+                .copied()
+                .filter(|id| self.is_alive(*id))
+                .collect();
         }
+        // An ISR that was empty when the feature was disabled is refilled only from the eligible replicas.
+        let tracks_eligible =
+            config::tracks_eligible_leaders(self.scene.image) || partition.isr.is_empty();
+        self.eligible = match tracks_eligible {
+            true => self.eligible_leaders(),
+            false => Vec::new(),
+        };
 
         let mut record = unchanged(self.topic.id, self.index);
         record.directories = self.directories.clone();
@@ -123,7 +134,7 @@ impl<'a> Change<'a> {
             record.leader_recovery_state = RECOVERED;
         }
         // With enough replicas in sync, the others miss what is committed from now on.
-        if unclean || !tracks_eligible || self.min_isr() <= self.isr.len() {
+        if unclean || self.min_isr() <= self.isr.len() {
             self.eligible.clear();
         }
         if self.eligible != partition.eligible_leader_replicas {
@@ -281,7 +292,7 @@ impl<'a> Change<'a> {
     fn min_isr(&self) -> usize {
         let configured = self
             .topic_config("min.insync.replicas")
-            .and_then(|value| value.parse().ok())
+            .and_then(|value| value.trim().parse().ok())
             .unwrap_or(1);
         self.replicas.len().min(configured)
     }

@@ -5,6 +5,8 @@
 //!   table in as [`ConfigRules`].
 //! - A broker's config is written even if it says what it said: that is how a broker is made to read
 //!   its key stores again (KAFKA-14136).
+//! - With eligible leader replicas, `min.insync.replicas` is in the metadata, and is the same for all brokers. A leader that went by a
+//!   lower value than the controller would commit records that an eligible replica lacks.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -38,6 +40,12 @@ pub trait ConfigRules: Send + Sync {
 
     /// What holds without any dynamic override, as text.
     fn default_value(&self, kind: ResourceKind, name: &str) -> Option<String>;
+
+    /// The value of a topic config by this node's file alone. Dynamic broker configs do not count: decisions read them from their
+    /// image, which is newer than the node's configuration.
+    fn static_value(&self, name: &str) -> Option<String> {
+        self.default_value(ResourceKind::Topic, name)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,6 +119,31 @@ pub(super) fn alter_new(
     Ok(written(image, records))
 }
 
+/// The records that give all brokers one `min.insync.replicas`: the cluster's, or else the one in this node's file. There are none
+/// if that is so already.
+pub(super) fn unify_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    let everywhere = Resource::all_brokers();
+    if !overrides(image, &everywhere).contains_key(MIN_INSYNC_REPLICAS) {
+        let value = rules.static_value(MIN_INSYNC_REPLICAS);
+        let value = value.unwrap_or_else(|| "1".to_owned());
+        records.push(record(&everywhere, MIN_INSYNC_REPLICAS, Some(value)).into());
+    }
+    for (resource, configs) in image.configs() {
+        let is_one_broker = resource.kind == ResourceKind::Broker && *resource != everywhere;
+        if is_one_broker && configs.contains_key(MIN_INSYNC_REPLICAS) {
+            records.push(record(resource, MIN_INSYNC_REPLICAS, None).into());
+        }
+    }
+    // Replicas may have become eligible by another value, also before the feature was last disabled.
+    let is_stale = !records.is_empty() || !tracks_eligible_leaders(image);
+    let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
+    if is_stale && partitions.any(|it| !it.eligible_leader_replicas.is_empty()) {
+        records.extend(clear_eligible(image, ""));
+    }
+    records
+}
+
 /// The records that carry config changes out.
 ///
 /// Who may lead below `min.insync.replicas` was found with the old value: with a new one it is not
@@ -119,24 +152,31 @@ fn written(image: &ClusterImage, configs: Vec<ConfigRecord>) -> Vec<MetadataReco
     let mut cleared = Vec::new();
     if tracks_eligible_leaders(image) {
         for record in configs.iter().filter(|r| r.name == MIN_INSYNC_REPLICAS) {
-            let topic_name = match ResourceKind::from_id(record.resource_type) {
-                Some(ResourceKind::Topic) => record.resource_name.clone(),
-                _ => String::new(),
+            let topic = match ResourceKind::from_id(record.resource_type) {
+                Some(ResourceKind::Topic) => &*record.resource_name,
+                _ => "",
             };
-            let kept: Vec<_> = match topic_name.as_str() {
-                "" => image.topics().flat_map(|it| still_eligible(it)).collect(),
-                name => image
-                    .topic(name)
-                    .into_iter()
-                    .flat_map(|it| still_eligible(it))
-                    .collect(),
-            };
-            cleared.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name }));
-            cleared.extend(kept);
+            cleared.extend(clear_eligible(image, topic));
         }
     }
     let configs = configs.into_iter().map(MetadataRecord::Config);
     configs.chain(cleared).collect()
+}
+
+/// Clears the eligible leader replicas of a topic, or of all topics if the name is empty.
+fn clear_eligible(image: &ClusterImage, topic: &str) -> Vec<MetadataRecord> {
+    let topic_name = topic.to_owned();
+    let mut records = vec![MetadataRecord::ClearElr(ClearElrRecord { topic_name })];
+    match topic {
+        "" => records.extend(image.topics().flat_map(|it| still_eligible(it))),
+        name => records.extend(
+            image
+                .topic(name)
+                .into_iter()
+                .flat_map(|it| still_eligible(it)),
+        ),
+    }
+    records
 }
 
 /// A partition without a leader commits nothing, so its eligible replicas still have everything. If they were forgotten, only an
@@ -152,7 +192,7 @@ fn still_eligible(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
     })
 }
 
-fn tracks_eligible_leaders(image: &ClusterImage) -> bool {
+pub(super) fn tracks_eligible_leaders(image: &ClusterImage) -> bool {
     0 < image.feature(ELIGIBLE_LEADER_REPLICAS)
 }
 
@@ -172,7 +212,7 @@ pub(super) fn effective(
     ]
     .iter()
     .find_map(|resource| image.configs_of(resource)?.get(name).cloned())
-    .or_else(|| rules.default_value(ResourceKind::Topic, name))
+    .or_else(|| rules.static_value(name))
 }
 
 fn decide<T>(

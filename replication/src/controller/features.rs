@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
-use super::Decision;
+use super::{Decision, Scene, config};
 use crate::{
     cluster::{ClusterImage, METADATA_VERSION},
     error::{Error, Reason, Refusal},
@@ -51,7 +51,29 @@ pub enum Direction {
     UnsafeDowngrade,
 }
 
-/// Carries out all updates or none: the first refusal is the answer.
+/// Carries out all updates or none, together with the configs that the new levels need. The first refusal is the response.
+pub fn finalize(
+    scene: &Scene<'_>,
+    supported: &Supported,
+    updates: &[Update],
+    validate_only: bool,
+) -> Decision<Result<(), Refusal>> {
+    let mut decision = update(
+        scene.image,
+        supported,
+        scene.node_id,
+        updates,
+        validate_only,
+    );
+    let enables = |it: &Update| it.feature == ELIGIBLE_LEADER_REPLICAS && 0 < it.level;
+    if !decision.records.is_empty() && updates.iter().any(enables) {
+        let configs = config::unify_min_isr(scene.image, scene.rules);
+        decision.records.splice(..0, configs);
+    }
+    decision
+}
+
+/// The part of [`finalize`] that checks and records the levels. It is not enough to enable eligible leader replicas.
 pub fn update(
     image: &ClusterImage,
     supported: &Supported,
@@ -208,6 +230,60 @@ mod tests {
              feature metadata.version 32 safe => InvalidUpdateVersion: Unsupported metadata.version downgrade from 33 to 32. Refusing to perform the requested downgrade because it might delete metadata information.
              feature metadata.version 32 unsafe => InvalidUpdateVersion: Unsupported metadata.version downgrade from 33 to 32. Unsafe metadata downgrade is not supported in this version.
              feature metadata.version 33 upgrade",
+        );
+    }
+
+    #[test]
+    fn enabling_eligible_leader_replicas_leaves_one_min_isr_for_all_brokers() {
+        check(
+            "broker 1
+             feature eligible.leader.replicas.version 0 safe
+             set broker:1 min.insync.replicas=3
+             feature eligible.leader.replicas.version 1 upgrade
+             show broker: => min.insync.replicas=1
+             show broker:1 =>
+             feature eligible.leader.replicas.version 0 safe
+             set broker: min.insync.replicas=2
+             feature eligible.leader.replicas.version 1 upgrade
+             show broker: => min.insync.replicas=2",
+        );
+    }
+
+    /// Broker 1 commits alone from the moment when the minimum is 1.
+    #[test]
+    fn an_eligible_replica_does_not_lead_after_the_feature_was_disabled() {
+        let disabled = "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders min.insync.replicas=2
+             isr 1 orders-0 1 => leader 1 epoch 0 isr [1] eligible [2]
+             feature eligible.leader.replicas.version 0 safe
+             set topic:orders min.insync.replicas=1";
+        check(&format!(
+            "{disabled}
+             fence 1
+             show orders-0 => leader -1 epoch 1 isr [1]"
+        ));
+        check(&format!(
+            "{disabled}
+             feature eligible.leader.replicas.version 1 upgrade
+             fence 1
+             show orders-0 => leader -1 epoch 1 isr [] eligible [1] last [1]"
+        ));
+    }
+
+    #[test]
+    fn a_partition_with_an_empty_isr_finds_its_leader_after_the_feature_was_disabled() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1 => 1x1
+             fence 1
+             fence 2
+             feature eligible.leader.replicas.version 0 safe
+             unfence 2
+             unfence 1
+             show orders-0 => leader 1 epoch 2 isr [1]",
         );
     }
 }

@@ -275,7 +275,7 @@ impl Cluster {
                 self.decide(|scene| {
                     let updates = [update];
                     shown(
-                        features::update(scene.image, &supported, 1, &updates, false),
+                        features::finalize(scene, &supported, &updates, false),
                         |()| ok(),
                     )
                 })
