@@ -11,7 +11,10 @@ use protocol::records::metadata::{
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
-use super::{Decision, Scene, leaders};
+use super::{
+    Decision, Scene,
+    leaders::{self, Restart},
+};
 use crate::{
     cluster::{Broker, ClusterImage, Endpoint, METADATA_VERSION},
     error::{Reason, Refusal},
@@ -55,6 +58,32 @@ pub fn register(
         Err(refusal) => Decision::refused(Err(refusal)),
         Ok(()) => registered(scene, registration),
     }
+}
+
+/// Registers a broker in the place of the process with the broker epoch `replaced`, which the caller knows to be gone. `None`
+/// means that the id was free. Of two processes that come at the same time, the second is refused.
+pub fn replace(
+    scene: &mut Scene<'_>,
+    replaced: Option<i64>,
+    registration: &Registration,
+) -> Decision<Result<i64, Refusal>> {
+    let known = scene.image.brokers.get(&registration.broker_id);
+    let is_rival = |known: &Broker| {
+        Some(known.epoch) != replaced && known.incarnation_id != registration.incarnation_id
+    };
+    match known.is_some_and(|known| is_rival(known)) {
+        true => Decision::refused(Err(duplicate())),
+        false => register(scene, registration),
+    }
+}
+
+/// The refusal of a process whose id belongs to a live broker, in Apache Kafka's words.
+pub fn duplicate() -> Refusal {
+    Refusal::new(
+        Reason::DuplicateBrokerRegistration,
+        "Another broker is registered with that broker id. If the broker was recently restarted this should self-resolve once the \
+         heartbeat manager expires the broker's session.",
+    )
 }
 
 fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusal> {
@@ -129,9 +158,13 @@ fn registered(
     let epoch = amended.map_or(scene.next_offset(), |broker| broker.epoch);
 
     let mut records = Vec::new();
-    let killed = before.is_none_or(|broker| broker.epoch != registration.previous_epoch);
-    if amended.is_none() && killed {
-        records.extend(leaders::after_kill(scene, id));
+    if amended.is_none() {
+        let restart = Restart {
+            broker: id,
+            was_killed: before.is_none_or(|broker| broker.epoch != registration.previous_epoch),
+            stays_fenced: !registration.ready,
+        };
+        records.extend(leaders::after_restart(scene, restart));
     }
     records.push(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
         broker_id: id,
@@ -208,14 +241,14 @@ pub fn unfence(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Result<(), Re
     })
 }
 
-/// Stops clients from using a broker, and others take over what it led.
+/// Stops clients from using a broker, and others take over what it led. A broker that is fenced already leaves the ISRs that it
+/// has stayed in since its restart.
 pub fn fence(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
     decide(scene.image, id, epoch, |broker| {
-        if broker.fenced {
-            return Vec::new();
-        }
         let mut records = leaders::after_departure(scene, id);
-        records.push(fencing(id, epoch, FENCE));
+        if !broker.fenced {
+            records.push(fencing(id, epoch, FENCE));
+        }
         records
     })
 }
@@ -367,6 +400,14 @@ mod tests {
              ids 1 => 0..1000
              ids 1 => 1000..2000
              ids 2 => StaleBrokerEpoch: No broker registration found for broker id 2",
+        );
+    }
+
+    #[test]
+    fn of_two_processes_that_found_the_id_free_the_second_is_refused() {
+        check(
+            "claim 1
+             claim 1 => DuplicateBrokerRegistration",
         );
     }
 }

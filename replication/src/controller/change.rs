@@ -4,6 +4,9 @@
 //! `PartitionChangeBuilder`, eligible leader replicas (KIP-966) included: a replica that left the in-sync set below
 //! `min.insync.replicas` in good order has everything that was committed, and may lead when the in-sync set is empty.
 //!
+//! A fenced broker never leads. It can be in the ISR, if it has stopped cleanly and registered again before anything was committed
+//! without it. It leaves the ISR when another member is elected, so that the new leader does not wait for it.
+//!
 //! A reassignment ends with any change that finds the new replicas in sync.
 
 use protocol::records::metadata::PartitionChangeRecord;
@@ -279,8 +282,13 @@ impl<'a> Change<'a> {
         let partition = self.partition;
         let known = &partition.last_known_eligible_leader_replicas;
         let emptied = record.isr.as_ref().is_some_and(Vec::is_empty);
-        if emptied && known[..] != [partition.leader] {
-            return Some(vec![partition.leader]);
+        // An ISR of fenced brokers has no leader. Its last member has everything that the last leader has committed.
+        let last = match partition.isr[..] {
+            [member, ..] if !partition.has_leader() => member,
+            _ => partition.leader,
+        };
+        if emptied && known[..] != [last] {
+            return Some(vec![last]);
         }
         let leads_on = partition.has_leader() && record.leader != NO_LEADER;
         if (0 <= record.leader || leads_on) && !known.is_empty() {

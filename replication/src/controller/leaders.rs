@@ -130,19 +130,42 @@ pub(super) fn after_departure(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRec
     })
 }
 
-/// `broker` was killed and has come back: what it had not written to disk may be gone.
+/// A new process of a broker registers.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Restart {
+    pub(super) broker: i32,
+    /// The previous process did not stop cleanly: records that it had not flushed may be gone.
+    pub(super) was_killed: bool,
+    /// The same decision does not unfence the broker. It may take long to open its logs, or never finish.
+    pub(super) stays_fenced: bool,
+}
+
+/// A killed broker must catch up with the replicas that are in sync or eligible. If there are none, no replica has more: the broker
+/// stays in the ISR, and leads in a new leader epoch, by which consumers see what was lost.
 ///
-/// Where others are in sync or eligible it is out, and must catch up with them. Where it is the only one, nobody
-/// has more: it leads on, under a new leader epoch, by which consumers see what was lost.
-pub(super) fn after_kill(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRecord> {
+/// A broker that stays fenced gives up its leaderships. It still has them if no controller saw its previous process end.
+pub(super) fn after_restart(scene: &Scene<'_>, restart: Restart) -> Vec<MetadataRecord> {
+    let broker = restart.broker;
     changes(scene, |topic, index, partition| {
-        if partition.isr == [broker] && partition.eligible_leader_replicas.is_empty() {
-            return Some(PartitionChangeRecord {
-                leader: partition.leader,
-                ..unchanged(topic.id, index)
-            });
+        let change = || Change::of(scene, topic, index, partition);
+        let is_last = partition.isr == [broker] && partition.eligible_leader_replicas.is_empty();
+        if restart.was_killed && !is_last {
+            return distrust(change(), broker);
         }
-        distrust(Change::of(scene, topic, index, partition), broker)
+        if partition.leader != broker {
+            return None;
+        }
+        if restart.stays_fenced {
+            let change = Change {
+                leaving: Some(broker),
+                ..change()
+            };
+            return change.unclean_if_configured().record();
+        }
+        restart.was_killed.then(|| PartitionChangeRecord {
+            leader: broker,
+            ..unchanged(topic.id, index)
+        })
     })
 }
 
@@ -398,6 +421,67 @@ mod tests {
              elect unclean orders-0 => EligibleLeadersNotAvailable
              elect preferred orders-7 => UnknownTopicOrPartition: No such partition as orders-7
              elect preferred none-0 => UnknownTopicOrPartition: No such topic as none",
+        );
+    }
+
+    #[test]
+    fn a_leader_that_registers_again_hands_over_while_it_is_fenced() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             register 1 clean
+             show orders-0 => leader 2 epoch 1 isr [2]",
+        );
+    }
+
+    /// All brokers have stopped while no controller ran. Broker 1 registers last, and may die before it is unfenced.
+    #[test]
+    fn the_first_broker_that_is_unfenced_leads_in_whatever_order_they_register() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             register 2 clean
+             register 1 clean
+             show orders-0 => leader -1 epoch 1 isr [1, 2]
+             unfence 2
+             show orders-0 => leader 2 epoch 2 isr [2]",
+        );
+    }
+
+    #[test]
+    fn the_last_isr_member_does_not_lead_while_it_recovers_from_a_crash() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             create other 0:1,2 => 1x2
+             isr 1 orders-0 1 => leader 1 epoch 0 isr [1]
+             isr 1 other-0 1 => leader 1 epoch 0 isr [1]
+             register 1 killed
+             show orders-0 => leader -1 epoch 1 isr [1]
+             elect unclean orders-0
+             show orders-0 => leader 2 epoch 2 isr [2] recovering
+             unfence 1
+             show other-0 => leader 1 epoch 2 isr [1]",
+        );
+    }
+
+    #[test]
+    fn a_broker_that_dies_before_it_is_unfenced_leaves_the_isr() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             create alone 0:2 => 1x1
+             register 2 clean
+             show orders-0 => leader 1 epoch 0 isr [1, 2]
+             fence 2
+             show orders-0 => leader 1 epoch 0 isr [1]
+             show alone-0 => leader -1 epoch 1 isr [] eligible [2] last [2]
+             crash 2
+             show alone-0 => leader 2 epoch 2 isr [2] recovering",
         );
     }
 }

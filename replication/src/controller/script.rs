@@ -3,6 +3,8 @@
 //! ```text
 //! broker 1 [RACK | dirs=ID,ID]             a broker registers and may serve
 //! restart 1 [dirs=ID,ID]                   the same after it stopped in good order
+//! register 1 clean|killed                  a new process registers, and stays fenced
+//! claim 1                                  a process registers that has found the id free
 //! place BROKER NAME-INDEX DIR              a broker says where its replica is
 //! online BROKER ID,ID                      the directories a broker has left
 //! cordon BROKER ID,ID|none                 the directories that take no new partitions
@@ -123,6 +125,28 @@ impl Cluster {
                 let epoch = self.image.brokers[&id].epoch;
                 let registration = self.registration(id, epoch, more.first().copied());
                 self.decide(|scene| shown(brokers::register(scene, &registration), |_| ok()))
+            }
+            ["register", id, how] => {
+                let id = number(id);
+                let epoch = match how {
+                    "clean" => self.image.brokers[&id].epoch,
+                    _ => -1,
+                };
+                let registration = Registration {
+                    ready: false,
+                    ..self.registration(id, epoch, None)
+                };
+                self.decide(|scene| shown(brokers::register(scene, &registration), |_| ok()))
+            }
+            ["claim", id] => {
+                let registration = self.registration(number(id), -1, None);
+                self.decide(|scene| {
+                    let Decision { records, answer } = brokers::replace(scene, None, &registration);
+                    (
+                        records,
+                        answer.map_or_else(|it| refused(Refusal::bare(it.reason)), |_| ok()),
+                    )
+                })
             }
             ["offline"] => balance::offline(&self.image).unwrap_or_else(|| "none".to_owned()),
             ["crash", id] => {
