@@ -8,32 +8,28 @@
 mod balance;
 mod firewalls;
 mod observers;
+mod probe;
 
 use std::{
-    io::ErrorKind,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use replication::{
     cluster::{Broker, ClusterImage, Endpoint},
     controller::{
         Controller,
-        brokers::Registration,
-        sessions::{Heartbeat, Sessions, Step},
+        brokers::{self, Registration},
+        sessions::{Heartbeat, Sessions, Step, Succession},
     },
     error::{Reason, Refusal},
-    peer::{self, Peer},
-    stream::{Caller, Security},
+    stream::Security,
 };
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
-use self::{firewalls::Addresses, observers::Observers};
+use self::{firewalls::Searches, observers::Observers, probe::Connection};
 use crate::{api::error::Error, clock, complaints::Complaints, config::Config, internal_topics};
-
-/// How long a broker's address may take to answer before the end of its session is waited for.
-const PROBE_MAX: Duration = Duration::from_secs(1);
 
 /// Between tries to learn whether a process has ended.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
@@ -48,10 +44,10 @@ pub(crate) struct ActiveController {
     node_id: i32,
     controller: Controller,
     session_timeout: Duration,
-    /// The listener at which other brokers are looked after, and how connections to it are secured.
+    /// The inter-broker listener by this node's file, and how connections to it are secured. Brokers' files may name another.
     brokers: (String, Security),
     sessions: Mutex<Sessions>,
-    addresses: Mutex<Addresses>,
+    searches: Mutex<Searches>,
     observers: Mutex<Observers>,
     /// Why brokers were refused. They come again soon.
     complaints: Mutex<Complaints>,
@@ -84,7 +80,7 @@ impl ActiveController {
             session_timeout,
             brokers,
             sessions: Mutex::new(Sessions::new(timeout_ms)),
-            addresses: Mutex::default(),
+            searches: Mutex::default(),
             observers: Mutex::default(),
             complaints: Mutex::default(),
         }
@@ -108,20 +104,18 @@ impl ActiveController {
     /// Registers a broker and returns its epoch.
     pub(crate) async fn register(&self, registration: Registration) -> Result<i64, Error> {
         let id = registration.broker_id;
-        let is_alive = |epoch| -> Result<bool, Error> {
-            let sessions = self.sessions()?;
-            Ok(self.is_own(id) || sessions.is_alive(id, epoch, clock::steady_now()))
-        };
-        if let Some(known) = self.image().brokers.get(&id)
-            && known.incarnation_id != registration.incarnation_id
-            && is_alive(known.epoch)?
+        let known = self.image().brokers.get(&id).cloned();
+        if let Some(known) = &known
+            && !self.may_succeed(known, &registration).await?
         {
             self.tell_of_duplicate(known, &registration);
-            let message = "Another broker is registered with that broker id. If the broker was recently restarted this \
-                           should self-resolve once the heartbeat manager expires the broker's session.";
-            return Err(Refusal::new(Reason::DuplicateBrokerRegistration, message).into());
+            return Err(brokers::duplicate().into());
         }
-        let epoch = self.controller.register_broker(registration).await??;
+        let replaced = known.map(|it| it.epoch);
+        let epoch = self
+            .controller
+            .replace_broker(replaced, registration)
+            .await??;
         let image = self.image();
         if let Some(broker) = image.brokers.get(&id) {
             self.sessions()?
@@ -135,6 +129,23 @@ impl ActiveController {
             ));
         }
         Ok(epoch)
+    }
+
+    /// May the process `next` have the id of the broker `known`?
+    async fn may_succeed(&self, known: &Broker, next: &Registration) -> Result<bool, Error> {
+        let succession = || -> Result<Succession, Error> {
+            Ok(self
+                .sessions()?
+                .succession(known, next, clock::steady_now()))
+        };
+        let is_gone = match succession()? {
+            Succession::Allowed => return Ok(true),
+            Succession::Refused => return Ok(false),
+            Succession::IfEnded => self.has_ended(known).await,
+            Succession::UnlessResponding => !self.responds(known).await,
+        };
+        // A heartbeat may have arrived during the probe.
+        Ok(is_gone && succession()? != Succession::Refused)
     }
 
     fn tell_of_duplicate(&self, known: &Broker, refused: &Registration) {
@@ -186,9 +197,7 @@ impl ActiveController {
         match step {
             Step::Stay => (),
             Step::Stop => {
-                if !broker.fenced {
-                    self.controller.fence_broker(id, epoch).await??;
-                }
+                self.controller.fence_broker(id, epoch).await??;
                 self.sessions()?.end(id, epoch);
             }
             Step::Fence => self.controller.fence_broker(id, epoch).await??,
@@ -239,34 +248,45 @@ impl ActiveController {
         Ok(())
     }
 
-    /// The connection has ended by which a broker sends its heartbeats. If nothing listens any more where the broker did,
-    /// its process is gone, and nobody needs to wait for the end of its session. No answer at all says nothing.
+    /// The connection of a broker's heartbeats has ended. If its process is gone, other brokers take over before its session expires.
     pub(crate) async fn look_after(&self, id: i32, epoch: i64) {
         match self.sessions() {
-            Ok(mut sessions) => sessions.end(id, epoch),
+            Ok(mut sessions) => sessions.disconnect(id, epoch),
             Err(_) => return,
         }
-        let image = self.image();
-        let known = image.brokers.get(&id);
-        if let Some(broker) = known.filter(|it| it.epoch == epoch && !it.fenced)
-            && has_ended(self.looked_at(broker), self.caller()).await
-        {
-            self.bury(id, epoch).await;
+        let known = self.image().brokers.get(&id).cloned();
+        let Some(broker) = known.filter(|it| it.epoch == epoch) else {
+            return;
+        };
+        if broker.fenced && self.is_unheard(&broker) {
+            // It may have died during its start. Leaving the ISRs does no harm if it has not, and its session covers a failure here.
+            let _ = self.controller.fence_broker(id, epoch).await;
+        }
+        // A process that exits closes its sockets one after the other, so its listener may still accept.
+        let deadline = Instant::now() + probe::TIMEOUT;
+        while self.is_unheard(&broker) && Instant::now() < deadline {
+            match self.has_ended(&broker).await {
+                true => return self.bury(&broker).await,
+                false => tokio::time::sleep(PROBE_PAUSE).await,
+            }
         }
     }
 
-    /// Fences a broker whose address has refused a connection, unless it is known to be alive.
-    async fn bury(&self, id: i32, epoch: i64) {
-        let has_spoken = self
-            .sessions()
-            .is_ok_and(|it| it.is_alive(id, epoch, clock::steady_now()));
-        if has_spoken || self.is_behind_firewall(id, epoch) {
-            return;
+    /// Ends the session of a broker whose process is gone and fences it, unless a heartbeat has arrived meanwhile.
+    async fn bury(&self, broker: &Broker) {
+        let (id, epoch) = (broker.id, broker.epoch);
+        match self.sessions() {
+            Ok(mut sessions) if sessions.is_unheard(id, epoch, clock::steady_now()) => {
+                sessions.end(id, epoch);
+            }
+            _ => return,
         }
-        warn!(
-            broker = id,
-            epoch, "a broker's process has ended; other brokers lead its partitions"
-        );
+        if !broker.fenced {
+            warn!(
+                broker = id,
+                epoch, "a broker's process has ended; other brokers lead its partitions"
+            );
+        }
         if let Err(err) = self.controller.fence_broker(id, epoch).await {
             warn!(broker = id, %err, "cannot fence a broker whose process has ended");
         }
@@ -316,36 +336,64 @@ impl ActiveController {
     /// was active before, which may have ended with one of them.
     async fn look_after_unheard(&self) {
         loop {
-            let unheard = self.unheard().into_iter();
-            let look = |broker: Arc<Broker>| {
-                let looking = has_ended(self.looked_at(&broker), self.caller());
-                async move {
-                    let ended = looking.await;
-                    ended.then_some((broker.id, broker.epoch))
-                }
+            let image = self.image();
+            let unheard = image.brokers.values().filter(|it| self.is_unheard(it));
+            let probe = |broker: &Arc<Broker>| {
+                let (has_ended, broker) = (self.has_ended(broker), Arc::clone(broker));
+                async move { has_ended.await.then_some(broker) }
             };
-            let mut looks: JoinSet<_> = unheard.map(look).collect();
-            if looks.is_empty() {
+            let mut probes: JoinSet<_> = unheard.map(probe).collect();
+            if probes.is_empty() {
                 return;
             }
-            while let Some(ended) = looks.join_next().await {
-                if let Ok(Some((id, epoch))) = ended {
-                    self.bury(id, epoch).await;
+            while let Some(ended) = probes.join_next().await {
+                if let Ok(Some(broker)) = ended {
+                    self.bury(&broker).await;
                 }
             }
             tokio::time::sleep(UNHEARD_PAUSE).await;
         }
     }
 
-    /// Brokers that are to serve, and have not sent a heartbeat to this controller.
-    fn unheard(&self) -> Vec<Arc<Broker>> {
-        let Ok(sessions) = self.sessions() else {
-            return Vec::new();
+    fn is_unheard(&self, broker: &Broker) -> bool {
+        self.sessions()
+            .is_ok_and(|it| it.is_unheard(broker.id, broker.epoch, clock::steady_now()))
+    }
+
+    /// Does an address refuse connections that the broker is known to have accepted them on?
+    ///
+    /// The address of a voter is known without a try: a quorum begins only when its voters have reached each other.
+    fn has_ended(&self, broker: &Broker) -> impl Future<Output = bool> + Send + use<> {
+        let address = self.accepted_address(broker);
+        let address = address.or_else(|| self.controller.voter_address(broker.id));
+        async move {
+            match address {
+                Some(address) => probe::connect(&address).await == Connection::Refused,
+                None => false,
+            }
+        }
+    }
+
+    /// Does the registered process respond at one of its addresses? A process that has not registered yet does not.
+    async fn responds(&self, broker: &Broker) -> bool {
+        let (listener, security) = &self.brokers;
+        let client_id = format!("sordini-controller-{}", self.node_id);
+        let probe = |endpoint: Endpoint| {
+            // This node's credentials are meant for one listener only.
+            let caller = match endpoint.name == *listener {
+                true => security.caller(&client_id),
+                false => Security::default().caller(&client_id),
+            };
+            probe::responds(endpoint.address(), caller)
         };
-        let (image, now) = (self.image(), clock::steady_now());
-        let others = image.brokers.values().filter(|it| it.id != self.node_id);
-        let unheard = others.filter(|it| !it.fenced && !sessions.is_alive(it.id, it.epoch, now));
-        unheard.cloned().collect()
+        let endpoints = firewalls::own_endpoints(&self.image(), broker);
+        let mut probes: JoinSet<bool> = endpoints.into_iter().map(probe).collect();
+        while let Some(responds) = probes.join_next().await {
+            if responds.unwrap_or(false) {
+                return true;
+            }
+        }
+        false
     }
 
     async fn fence_silent(&self) {
@@ -364,19 +412,6 @@ impl ActiveController {
                 warn!(broker = id, %err, "cannot fence a silent broker");
                 break;
             }
-        }
-    }
-
-    fn caller(&self) -> Caller {
-        let client_id = format!("sordini-controller-{}", self.node_id);
-        self.brokers.1.caller(&client_id)
-    }
-
-    /// Where a broker listens for others, or everywhere if it has no such listener.
-    fn looked_at(&self, broker: &Broker) -> Vec<String> {
-        match broker.endpoint(&self.brokers.0) {
-            Some(endpoint) => vec![endpoint.address()],
-            None => addresses(&broker.endpoints),
         }
     }
 
@@ -401,55 +436,4 @@ impl ActiveController {
 
 fn addresses(endpoints: &[Endpoint]) -> Vec<String> {
     endpoints.iter().map(Endpoint::address).collect()
-}
-
-/// Does nothing listen any more at any of these addresses?
-async fn has_ended(addresses: Vec<String>, caller: Caller) -> bool {
-    for address in addresses {
-        let refused = tokio::time::timeout(PROBE_MAX, is_refused(&address, &caller));
-        if !refused.await.unwrap_or(false) {
-            return false;
-        }
-    }
-    true
-}
-
-/// Returns when the address has answered, or refuses connections. A process that ends closes what it has open one after the
-/// other: its listener may take a connection after others have ended, and leave it without an answer.
-async fn is_refused(address: &str, caller: &Caller) -> bool {
-    loop {
-        match Peer::connect(address, caller, PROBE_MAX).await {
-            Err(peer::Error::Connect { source, .. })
-                if source.kind() == ErrorKind::ConnectionRefused =>
-            {
-                return true;
-            }
-            Err(
-                peer::Error::Connect { .. } | peer::Error::Closed { .. } | peer::Error::Io { .. },
-            ) => tokio::time::sleep(PROBE_PAUSE).await,
-            // Something listens there, or nobody can say.
-            _ => return false,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::Ipv4Addr;
-
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_process_that_leaves_a_connection_without_an_answer_is_looked_at_again() {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let ending = async move {
-            drop(listener.accept().await.unwrap());
-            drop(listener);
-        };
-        let ((), has_ended) = tokio::join!(ending, has_ended(vec![address], Caller::plain("test")));
-        assert!(has_ended);
-    }
 }

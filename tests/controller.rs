@@ -4,24 +4,29 @@
 
 mod common;
 
-use std::net::TcpListener;
+use std::{net::TcpListener, time::Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use common::{
-    Client, TestBroker,
-    peers::{DIRECTORY, heartbeat, register, register_at},
+    CONTROLLER, Client, TestBroker, batch,
+    nodes::{Nodes, PATIENCE},
+    peers::{DIRECTORY, closed_port, heartbeat, register, register_at, registration},
+    produce_request,
+    roaming::leader,
     topic_name,
 };
 use kafka_protocol::{
     messages::{
         AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest,
         BrokerHeartbeatRequest, BrokerId, CreateTopicsResponse, DescribeClusterRequest,
-        EnvelopeRequest, FetchRequest, FetchSnapshotRequest, MetadataRequest, MetadataResponse,
+        EnvelopeRequest, FetchRequest, FetchSnapshotRequest, IncrementalAlterConfigsRequest,
+        MetadataRequest, MetadataResponse, UnregisterBrokerRequest,
         alter_partition_request::{self, BrokerState},
         assign_replicas_to_dirs_request as assign,
         fetch_request::{FetchPartition, FetchTopic},
         fetch_response::PartitionData,
         fetch_snapshot_request as snapshot,
+        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     },
     protocol::{Decodable, Encodable},
 };
@@ -29,6 +34,11 @@ use protocol::{batch::Batch, error::ErrorCode};
 use uuid::Uuid;
 
 const METADATA: Uuid = Uuid::from_u128(1);
+
+/// No session expires during a test.
+const LONG_SESSION: (&str, &str) = ("broker.session.timeout.ms", "3600000");
+
+const DUPLICATE: i16 = 101;
 
 #[test]
 fn a_broker_registers_catches_up_serves_and_stops() {
@@ -66,6 +76,122 @@ fn another_process_with_the_same_id_is_refused_while_the_first_lives() {
     assert_eq!(register(&mut client, &broker, 1, 2).error_code, refused);
     let again = register(&mut client, &broker, 2, 1);
     assert_eq!(again.broker_epoch, first.broker_epoch, "the same process");
+}
+
+#[test]
+fn a_new_controller_gives_each_registered_broker_a_whole_session() {
+    for is_unfenced in [true, false] {
+        let broker = TestBroker::start_with_controller(&[LONG_SESSION]);
+        let mut client = broker.controller_client();
+        let epoch = register(&mut client, &broker, 2, 1).broker_epoch;
+        heartbeat(&mut client, 2, epoch, 1000, |it| {
+            it.with_want_fence(!is_unfenced)
+        });
+        let broker = restarted(broker);
+        assert_eq!(register_with_empty_disk(&broker), DUPLICATE);
+        let heard = heartbeat(&mut broker.controller_client(), 2, epoch, 1000, |it| it);
+        assert_eq!((heard.error_code, heard.is_fenced), (0, false));
+    }
+}
+
+/// The broker's address has never accepted a connection of the controller, so its refusals prove nothing.
+#[test]
+fn a_broken_connection_neither_fences_a_broker_nor_frees_its_id() {
+    let broker = TestBroker::start_with_controller(&[LONG_SESSION]);
+    let mut client = broker.controller_client();
+    let epoch = register(&mut client, &broker, 2, 1).broker_epoch;
+    heartbeat(&mut client, 2, epoch, 1000, |it| it);
+    client.send_frame(&[0]);
+    assert!(client.is_closed());
+    for _ in 0..20 {
+        assert_eq!(register_with_empty_disk(&broker), DUPLICATE);
+    }
+    assert_eq!(serving(&broker), [1, 2]);
+}
+
+/// A log directory is locked while a process uses it.
+#[test]
+fn a_killed_broker_returns_at_once_with_its_own_directory() {
+    let broker = TestBroker::start_with_controller(&[LONG_SESSION]);
+    register(&mut broker.controller_client(), &broker, 2, 1);
+    let broker = restarted(broker);
+    let again = register(&mut broker.controller_client(), &broker, 2, 2);
+    assert_eq!(again.error_code, 0);
+}
+
+#[test]
+fn a_copy_of_the_disk_does_not_replace_a_broker_that_responds() {
+    let original = TestBroker::start();
+    let broker = TestBroker::start_with_controller(&[LONG_SESSION]);
+    let port = original.address.port();
+    register_at(&mut broker.controller_client(), &broker, 2, 1, port);
+    let broker = restarted(broker);
+    let copy = register(&mut broker.controller_client(), &broker, 2, 2);
+    assert_eq!(copy.error_code, DUPLICATE);
+}
+
+/// Both processes would lead the same partitions in the same leader epoch.
+#[test]
+fn a_broker_fails_when_another_process_has_taken_its_id() {
+    let first = TestBroker::start_with_controller(&[LONG_SESSION]);
+    let second = first.join(&[]);
+    let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(2));
+    assert_eq!(first.client().call(0, &request).error_code, 0);
+    assert_eq!(register_with_empty_disk(&first), 0);
+    let running = second.running.as_ref().expect("it runs");
+    let failed = async { tokio::time::timeout(PATIENCE, running.failed()).await };
+    let failure = second.runtime.block_on(failed).expect("it fails");
+    assert!(failure.to_string().contains("node.id 2"), "{failure}");
+}
+
+/// The broker had stopped while no controller ran, so the metadata still names it as the leader.
+#[test]
+fn another_replica_leads_while_the_last_leader_opens_its_logs() {
+    let broker = TestBroker::start_with_controller(&[LONG_SESSION]);
+    let mut client = broker.controller_client();
+    let epoch = register(&mut client, &broker, 2, 1).broker_epoch;
+    heartbeat(&mut client, 2, epoch, 1000, |it| it);
+    broker.client().create_topic_replicated("t", &[2, 1], &[]);
+    let again = registration(&broker, 2, 2, closed_port()).with_previous_broker_epoch(epoch);
+    assert_eq!(client.call(4, &again).error_code, 0);
+    until(|| {
+        let produced = broker.client().produce("t", 0, batch(&["one"]));
+        produced.responses[0].partition_responses[0].error_code == 0
+    });
+}
+
+/// With its own value of 1 the leader would acknowledge records that an eligible leader replica lacks.
+#[test]
+fn enabling_eligible_leader_replicas_gives_all_brokers_the_controllers_min_isr() {
+    const FEATURE: &str = "eligible.leader.replicas.version";
+    let controller = TestBroker::start_with_controller(&[("min.insync.replicas", "2")]);
+    let mut admin = controller.client();
+    admin.set_feature(FEATURE, 0);
+    alter_min_isr(&mut admin, None);
+    let [second, mut third] = ["2", "3"].map(|id| controller.join(&[("node.id", id)]));
+    admin.create_topic_replicated("t", &[2, 3], &[]);
+    let mut client = second.client();
+    until(|| leader(&mut client, "t") == Some(2));
+
+    admin.set_feature(FEATURE, 1);
+    third.stop();
+    until(|| {
+        let known = client.call(12, &MetadataRequest::default().with_topics(None));
+        known.topics[0].partitions[0].isr_nodes == [BrokerId(2)]
+    });
+    let request = produce_request("t", 0, batch(&["one"])).with_acks(-1);
+    let code = client.call(9, &request).responses[0].partition_responses[0].error_code;
+    assert_eq!(code, ErrorCode::NotEnoughReplicas.code());
+}
+
+#[test]
+fn a_running_broker_warns_when_the_clusters_min_isr_falls_below_that_of_its_file() {
+    let mut nodes = Nodes::new();
+    nodes
+        .ids()
+        .for_each(|id| nodes.start_but(id, &["min.insync.replicas=2"]));
+    alter_min_isr(&mut nodes.client(1), Some("1"));
+    nodes.until_told(&[1], "has no effect, because the cluster's own value is 1");
 }
 
 #[test]
@@ -242,6 +368,42 @@ fn what_a_client_asks_of_its_broker_is_passed_on_and_answered_as_the_client_aske
     let other = Bytes::from_static(&[0, 3, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0, 0, 0, 0]);
     let refused = client.call(0, &envelope.with_request_data(other));
     assert_eq!(refused.error_code, ErrorCode::InvalidRequest.code());
+}
+
+/// Sets or deletes the cluster-wide `min.insync.replicas`.
+fn alter_min_isr(admin: &mut Client, value: Option<&'static str>) {
+    const BROKER: i8 = 4;
+    const SET: i8 = 0;
+    const DELETE: i8 = 1;
+    let config = AlterableConfig::default()
+        .with_name("min.insync.replicas".into())
+        .with_config_operation(value.map_or(DELETE, |_| SET))
+        .with_value(value.map(Into::into));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    assert_eq!(admin.call(1, &request).responses[0].error_code, 0);
+}
+
+fn restarted(broker: TestBroker) -> TestBroker {
+    broker.restart(&[CONTROLLER[0], CONTROLLER[1], LONG_SESSION])
+}
+
+/// Another process registers as broker 2. Returns the error code.
+fn register_with_empty_disk(broker: &TestBroker) -> i16 {
+    let directory = Uuid::from_u128(1 << 81);
+    let request = registration(broker, 2, 2, closed_port()).with_log_dirs(vec![directory]);
+    broker.controller_client().call(4, &request).error_code
+}
+
+#[track_caller]
+fn until(mut is_so: impl FnMut() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !is_so() {
+        assert!(Instant::now() < deadline, "it does not happen");
+        std::thread::yield_now();
+    }
 }
 
 /// The brokers that clients are told of.

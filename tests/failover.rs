@@ -6,7 +6,8 @@ mod common;
 use std::time::Instant;
 
 use common::{
-    nodes::{Nodes, brokers},
+    nodes::{BROKER, Nodes, brokers, quorum},
+    peers::closed_port,
     roaming::{Producer, Reader, are_in_sync, leader},
 };
 use kafka_protocol::messages::MetadataRequest;
@@ -77,4 +78,56 @@ fn the_first_metadata_after_the_end_of_a_leader_names_the_next_one() {
     let mut listed: Vec<i32> = metadata.brokers.iter().map(|it| it.node_id.0).collect();
     listed.sort_unstable();
     assert_eq!(listed, [1, 2, 3]);
+}
+
+/// As in Docker, where PLAINTEXT is advertised with a port of the host. The controllers' files name no inter-broker listener.
+#[test]
+fn only_an_address_that_has_accepted_shows_the_end_of_a_broker() {
+    const ENDED: &str = "process has ended";
+    let mut nodes = Nodes::new();
+    nodes.has_broker_alone = true;
+    nodes.start_all();
+    let [clients, internal] = nodes.addresses(BROKER);
+    let mapped = closed_port();
+    nodes.start_but(
+        BROKER,
+        &[
+            &format!("listeners=PLAINTEXT://{clients},INTERNAL://{internal}"),
+            &format!("advertised.listeners=PLAINTEXT://127.0.0.1:{mapped},INTERNAL://{internal}"),
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
+            "inter.broker.listener.name=INTERNAL",
+            // The next controller gets no heartbeat.
+            "broker.heartbeat.interval.ms=600000",
+        ],
+    );
+    let mut client = nodes.client(BROKER);
+    client.create_topic("first", 1);
+    nodes.until("every controller has the metadata", BROKER, |client| {
+        let quorum = quorum(client);
+        let mut voters = quorum.current_voters.iter();
+        voters.all(|it| it.log_end_offset == quorum.high_watermark)
+    });
+    nodes.kill(quorum(&mut client).leader_id.0);
+    client.create_topic("second", 1);
+    let active = quorum(&mut client).leader_id.0;
+    assert!(!nodes.log(active).contains(ENDED), "{}", nodes.log(active));
+
+    nodes.kill(BROKER);
+    nodes.until_told(&[active], ENDED);
+}
+
+/// No controller has seen the third node run. Its address as a voter has accepted them before.
+#[test]
+fn a_node_that_stays_down_after_all_were_killed_is_fenced_at_once() {
+    let mut nodes = Nodes::new();
+    nodes.start_all();
+    for id in nodes.ids() {
+        nodes.until("three brokers serve", id, |client| {
+            brokers(client) == [1, 2, 3]
+        });
+    }
+    nodes.ids().for_each(|id| nodes.kill(id));
+    nodes.start(1);
+    nodes.start(2);
+    nodes.until("two brokers serve", 1, |client| brokers(client) == [1, 2]);
 }

@@ -344,6 +344,11 @@ impl Controller {
         &self.shared.voters
     }
 
+    /// `host:port` of another voter's controller listener. `None` for this node, and for a node that is no voter.
+    pub fn voter_address(&self, id: i32) -> Option<String> {
+        self.shared.voters.address_of(id)
+    }
+
     /// The way to the active controller.
     pub fn way_to_active(&self) -> Active {
         let (mut leader, mut active) = (self.leader(), self.active());
@@ -480,6 +485,16 @@ impl Controller {
         registration: Registration,
     ) -> Result<Result<i64, Refusal>, Error> {
         self.propose(move |scene| brokers::register(scene, &registration))
+            .await
+    }
+
+    /// The same, unless another process has registered since the caller saw the broker epoch `replaced`, or no registration.
+    pub async fn replace_broker(
+        &self,
+        replaced: Option<i64>,
+        registration: Registration,
+    ) -> Result<Result<i64, Refusal>, Error> {
+        self.propose(move |scene| brokers::replace(scene, replaced, &registration))
             .await
     }
 

@@ -25,7 +25,7 @@ use replication::{
 use storage::directory::Directory;
 use tracing::warn;
 
-use super::Broker;
+use super::{Broker, Failure};
 use crate::{clock, features};
 
 /// Between heartbeats of a broker that still catches up, or that is about to stop.
@@ -192,8 +192,35 @@ impl Broker {
         let _ = self.link.watch().wait_for(is_so).await;
     }
 
-    /// Sends heartbeats until the controller lets this broker stop.
+    /// Sends heartbeats until the controller lets this broker stop. The broker fails if another process gets its id: both would
+    /// lead the same partitions, and acknowledge different records.
     pub(super) async fn keep_alive(&self, interval: Duration) {
+        tokio::select! {
+            () = self.send_heartbeats(interval) => (),
+            Some(()) = self.is_replaced() => self.fail(Failure::Process(format!(
+                "{} has registered with node.id {} in the place of this process. Each node needs an id of its own",
+                self.namesake(),
+                self.node_id
+            ))),
+        }
+    }
+
+    /// Returns when the metadata has a later process with this broker's id; `None` if the metadata is not followed any more.
+    async fn is_replaced(&self) -> Option<()> {
+        let mut images = self.link.watch();
+        let mut own = None;
+        let is_replaced = |image: &Arc<ClusterImage>| {
+            image.brokers.get(&self.node_id).is_some_and(|known| {
+                if known.epoch == self.epoch() {
+                    own = Some(known.incarnation_id);
+                }
+                self.epoch() < known.epoch && own != Some(known.incarnation_id)
+            })
+        };
+        images.wait_for(is_replaced).await.ok().map(drop)
+    }
+
+    async fn send_heartbeats(&self, interval: Duration) {
         let mut served = false;
         let mut is_fenced = true;
         loop {

@@ -1,122 +1,183 @@
-//! Brokers that are alive, and whose addresses refuse this controller all the same.
+//! The address at which this controller reaches each broker.
 //!
-//! A refused connection is taken for the end of a broker's process. A firewall that rejects connections looks the same, and Apache Kafka's
-//! controllers never connect to brokers, so such rules exist. Every controller therefore tries each broker's address, also while it is
-//! not the active one. A broker that refuses it and is not fenced for its silence is alive.
+//! A refused connection shows that a process is gone only if the process has accepted connections there. A firewall refuses too, and
+//! so does an address that is advertised for another network, such as `localhost` of a Docker host. Apache Kafka's controllers never
+//! connect to brokers, so such set-ups are common.
+//!
+//! Every controller searches, also while it is not active: after a failover it may be too late.
 
 use std::{
     collections::BTreeMap,
-    io::ErrorKind,
-    sync::{MutexGuard, PoisonError},
+    net::SocketAddr,
+    sync::{Arc, MutexGuard, OnceLock, PoisonError},
+    time::{Duration, Instant},
 };
 
 use replication::{
-    cluster::Broker,
-    stream::{Failure, Security, Stream},
+    cluster::{Broker, ClusterImage, Endpoint},
+    controller::Controller,
 };
-use tokio::time::timeout;
+use tokio::task::{AbortHandle, JoinSet};
 use tracing::warn;
 
-use super::{ActiveController, PROBE_MAX};
-use crate::clock;
+use super::{
+    ActiveController, addresses,
+    probe::{self, Connection},
+};
 
-/// What the addresses of brokers have answered, by id and epoch.
-pub(super) type Addresses = BTreeMap<(i32, i64), Address>;
+/// The first pause between tries. A broker listens a moment after it was unfenced.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Address {
-    Accepts,
-    /// Since this time (ms of the steady clock). The broker may have ended.
-    Refuses(i64),
-    BehindFirewall,
-}
+/// By broker id.
+pub(super) type Searches = BTreeMap<i32, Search>;
 
-impl Address {
-    /// The address has refused a connection at `now`, and its broker is not fenced.
-    fn after_refusal(before: Option<Self>, now: i64, session_ms: i64) -> Self {
-        match before {
-            // A broker that had ended then would be fenced by now.
-            Some(Self::Refuses(since)) if session_ms <= (now - since) / 2 => Self::BehindFirewall,
-            Some(known @ (Self::Refuses(_) | Self::BehindFirewall)) => known,
-            Some(Self::Accepts) | None => Self::Refuses(now),
-        }
-    }
+/// The search for an address of one process. It begins anew whenever the broker is unfenced, because the network may have changed.
+pub(super) struct Search {
+    broker: Arc<Broker>,
+    accepted: Arc<OnceLock<SocketAddr>>,
+    /// `None` since the broker was fenced.
+    task: Option<AbortHandle>,
 }
 
 impl ActiveController {
-    /// Does a refused connection say nothing about this broker's process?
-    pub(super) fn is_behind_firewall(&self, id: i32, epoch: i64) -> bool {
-        self.addresses().get(&(id, epoch)) == Some(&Address::BehindFirewall)
+    /// An address at which this process of the broker has accepted a connection of this controller.
+    pub(super) fn accepted_address(&self, broker: &Broker) -> Option<String> {
+        let searches = self.searches();
+        let search = searches.get(&broker.id).filter(|it| it.is_of(broker))?;
+        search.accepted.get().map(SocketAddr::to_string)
     }
 
-    /// Tries the addresses of brokers, for as long as it is polled. One that accepts is not tried again in the broker's epoch.
+    /// Searches an address of each unfenced broker, for as long as it is polled.
     pub(crate) async fn look_for_firewalls(&self) {
+        let mut images = self.controller.watch();
+        let mut tasks = JoinSet::new();
         loop {
-            tokio::time::sleep(self.session_timeout / 2).await;
-            if self.controller.quorum().leader < 0 {
-                // No broker is fenced now, whether it is alive or not.
-                self.addresses()
-                    .retain(|_, it| !matches!(it, Address::Refuses(_)));
-                continue;
+            let image = Arc::clone(&images.borrow_and_update());
+            self.update_searches(&image, &mut tasks);
+            while tasks.try_join_next().is_some() {}
+            if images.changed().await.is_err() {
+                return;
             }
-            let image = self.image();
-            let others = image.brokers.values().filter(|it| it.id != self.node_id);
-            let mut found = Addresses::new();
-            for broker in others.filter(|it| !it.fenced) {
-                let address = self.try_address(broker).await;
-                found.extend(address.map(|it| ((broker.id, broker.epoch), it)));
-            }
-            *self.addresses() = found;
         }
     }
 
-    /// What is known of the broker's address after another try.
-    async fn try_address(&self, broker: &Broker) -> Option<Address> {
-        let before = self.addresses().get(&(broker.id, broker.epoch)).copied();
-        if before == Some(Address::Accepts) {
-            return before;
+    fn update_searches(&self, image: &ClusterImage, tasks: &mut JoinSet<()>) {
+        let mut searches = self.searches();
+        searches.retain(|id, search| {
+            let broker = image.brokers.get(id).filter(|it| search.is_of(it));
+            if let Some(task) = search.task.take_if(|_| broker.is_none_or(|it| it.fenced)) {
+                task.abort();
+            }
+            broker.is_some_and(|it| it.fenced || search.task.is_some())
+        });
+        let others = image.brokers.values().filter(|it| it.id != self.node_id);
+        for broker in others.filter(|it| !it.fenced) {
+            searches.entry(broker.id).or_insert_with(|| {
+                let accepted = Arc::new(OnceLock::new());
+                let finding = find_address(
+                    self.controller.clone(),
+                    Arc::clone(broker),
+                    self.brokers.0.clone(),
+                    self.session_timeout,
+                );
+                let found = Arc::clone(&accepted);
+                let task = tasks.spawn(async move {
+                    let address = finding.await;
+                    found.get_or_init(|| address);
+                });
+                Search {
+                    broker: Arc::clone(broker),
+                    accepted,
+                    task: Some(task),
+                }
+            });
         }
-        let addresses = self.looked_at(broker);
-        // A controller may have no certificate and no login for this listener.
-        let plain = Security::default();
-        for address in &addresses {
-            match timeout(PROBE_MAX, Stream::connect(address, &plain)).await {
-                Ok(Ok(_)) => return Some(Address::Accepts),
-                Ok(Err(Failure::Connect(err))) if err.kind() == ErrorKind::ConnectionRefused => (),
-                _ => return before,
+    }
+
+    fn searches(&self) -> MutexGuard<'_, Searches> {
+        self.searches.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Search {
+    fn is_of(&self, broker: &Broker) -> bool {
+        self.broker.epoch == broker.epoch && self.broker.endpoints == broker.endpoints
+    }
+}
+
+/// The endpoints that no other broker has registered. A shared one, such as `localhost:9092`, may lead to the wrong process.
+pub(super) fn own_endpoints(image: &ClusterImage, broker: &Broker) -> Vec<Endpoint> {
+    let others = image.brokers.values().filter(|it| it.id != broker.id);
+    let others = others.flat_map(|it| &it.endpoints);
+    let is_own = |own: &&Endpoint| {
+        others
+            .clone()
+            .all(|it| (it.port, &it.host) != (own.port, &own.host))
+    };
+    broker.endpoints.iter().filter(is_own).cloned().collect()
+}
+
+/// Tries the broker's addresses, that of `listener` first, until one accepts.
+async fn find_address(
+    controller: Controller,
+    broker: Arc<Broker>,
+    listener: String,
+    session_timeout: Duration,
+) -> SocketAddr {
+    let begun = Instant::now();
+    // Since when a controller has been active, which fences a dead broker within a session.
+    let mut watched_since = begun;
+    let mut needs_warning = controller.voter_address(broker.id).is_none();
+    loop {
+        let mut endpoints = own_endpoints(&controller.image(), &broker);
+        endpoints.sort_by_key(|it| it.name != listener);
+        for address in addresses(&endpoints) {
+            if let Connection::Accepted(accepted) = probe::connect(&address).await {
+                return accepted;
             }
         }
-        let session_ms = i64::try_from(self.session_timeout.as_millis()).unwrap_or(i64::MAX);
-        let address = Address::after_refusal(before, clock::steady_now(), session_ms);
-        if address == Address::BehindFirewall && before != Some(address) {
+        if controller.quorum().leader < 0 {
+            watched_since = Instant::now();
+        }
+        if needs_warning && session_timeout <= watched_since.elapsed() / 2 {
+            needs_warning = false;
             warn!(
                 broker = broker.id,
-                address = addresses.join(", "),
-                "a broker is alive, but its address refuses this controller's connections. The end of its process will be noticed \
-                 only after broker.session.timeout.ms. Check its advertised.listeners and the firewall"
+                address = addresses(&broker.endpoints).join(", "),
+                "a broker is alive, but each of its addresses refuses this controller's connections, drops them, or is another broker's \
+                 too. The end of its process will be noticed only after broker.session.timeout.ms. Check its advertised.listeners and \
+                 the firewall"
             );
         }
-        Some(address)
-    }
-
-    fn addresses(&self) -> MutexGuard<'_, Addresses> {
-        self.addresses
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        let pause = (begun.elapsed() / 4).min(session_timeout / 2);
+        tokio::time::sleep(pause.max(PAUSE_MIN)).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::records::metadata::{BrokerEndpoint, RegisterBrokerRecord};
+
     use super::*;
 
     #[test]
-    fn a_broker_counts_as_alive_when_it_has_refused_for_two_sessions() {
-        let mut address = None;
-        let seen = [100, 9_100, 18_099, 18_100, 30_000].map(|now| {
-            address = Some(Address::after_refusal(address, now, 9_000));
-            address == Some(Address::BehindFirewall)
-        });
-        assert_eq!(seen, [false, false, false, true, true]);
+    fn an_address_that_two_brokers_advertise_belongs_to_neither() {
+        let mut image = ClusterImage::empty("cluster");
+        for broker_id in [1, 2] {
+            let endpoint = |host: String| BrokerEndpoint {
+                host,
+                port: 9092,
+                ..BrokerEndpoint::default()
+            };
+            let hosts = ["localhost".to_owned(), format!("kafka{broker_id}")];
+            let record = RegisterBrokerRecord {
+                broker_id,
+                end_points: hosts.map(endpoint).into(),
+                ..RegisterBrokerRecord::default()
+            };
+            image.replay(broker_id.into(), &record.into()).unwrap();
+        }
+        let own = own_endpoints(&image, &image.brokers[&1]);
+        assert_eq!(addresses(&own), ["kafka1:9092"]);
     }
 }

@@ -1,6 +1,6 @@
 //! A broker of another process, played by a test.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::SocketAddr, sync::LazyLock};
 
 use kafka_protocol::{
     messages::{
@@ -10,6 +10,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use tokio::net::TcpSocket;
 use uuid::Uuid;
 
 use super::{Client, TestBroker};
@@ -24,7 +25,18 @@ pub(crate) fn register(
     id: i32,
     process: u128,
 ) -> BrokerRegistrationResponse {
-    register_at(client, broker, id, process, 9)
+    register_at(client, broker, id, process, closed_port())
+}
+
+/// A port of 127.0.0.1 that belongs to this process and refuses connections.
+pub(crate) fn closed_port() -> u16 {
+    static BOUND: LazyLock<TcpSocket> = LazyLock::new(|| {
+        let socket = TcpSocket::new_v4().expect("a socket");
+        let any = SocketAddr::from(([127, 0, 0, 1], 0));
+        socket.bind(any).expect("a port");
+        socket
+    });
+    BOUND.local_addr().expect("it is bound").port()
 }
 
 pub(crate) fn register_at(
@@ -34,6 +46,15 @@ pub(crate) fn register_at(
     process: u128,
     port: u16,
 ) -> BrokerRegistrationResponse {
+    client.call(4, &registration(broker, id, process, port))
+}
+
+pub(crate) fn registration(
+    broker: &TestBroker,
+    id: i32,
+    process: u128,
+    port: u16,
+) -> BrokerRegistrationRequest {
     let cluster = DescribeClusterRequest::default();
     let cluster_id = broker.client().call(2, &cluster).cluster_id;
     let features = BTreeMap::from([
@@ -53,15 +74,14 @@ pub(crate) fn register_at(
         .with_name(StrBytes::from_static_str("PLAINTEXT"))
         .with_host(StrBytes::from_static_str("127.0.0.1"))
         .with_port(port);
-    let request = BrokerRegistrationRequest::default()
+    BrokerRegistrationRequest::default()
         .with_broker_id(BrokerId(id))
         .with_cluster_id(cluster_id)
         .with_incarnation_id(Uuid::from_u128(process))
         .with_listeners(vec![listener])
         .with_features(features.collect())
         .with_log_dirs(vec![DIRECTORY])
-        .with_previous_broker_epoch(-1);
-    client.call(4, &request)
+        .with_previous_broker_epoch(-1)
 }
 
 pub(crate) fn heartbeat(

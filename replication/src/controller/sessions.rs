@@ -1,13 +1,16 @@
 //! Sessions of brokers: who was heard of lately, and what a heartbeat asks for (pure).
 //!
 //! - They are in memory. A controller that becomes active gives every registered broker a whole session, so that a broker
-//!   that died meanwhile is found, too. Until it is heard of, another process may take its place.
+//!   that died meanwhile is found, too.
+//! - Another process gets a broker's id when the session has expired, or on evidence that the broker's process is gone. A broken
+//!   connection or a new controller is no evidence: see [`Succession`].
 //! - Times are milliseconds of a clock that is never set back.
 //! - The steps are those of Apache Kafka's `BrokerHeartbeatManager`.
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{Broker, ClusterImage};
+use super::brokers::Registration;
+use crate::cluster::{Broker, ClusterImage, PartitionInfo};
 
 #[derive(Debug)]
 pub struct Sessions {
@@ -22,8 +25,7 @@ pub struct Sessions {
 struct Session {
     epoch: i64,
     heard_at: i64,
-    /// The connection has ended by which the broker spoke, or it has said that it stops: another process may take its place.
-    is_over: bool,
+    process: Process,
     /// The broker has asked to stop. An earlier heartbeat that arrives late does not take this back.
     wants_shutdown: bool,
     /// The newest metadata that the broker has applied.
@@ -32,6 +34,29 @@ struct Session {
     registered_at: i64,
     /// Its partitions were given to others by this offset. The broker may stop when they know.
     left_at: Option<i64>,
+}
+
+/// What this controller knows of a broker's process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Process {
+    /// It has registered or sent a heartbeat, and that connection is open.
+    Connected,
+    /// It has not contacted this controller yet, or its connection has ended.
+    Unheard,
+    /// It is gone, or has been told that it may stop.
+    Ended,
+}
+
+/// Whether a process may register with the id of a registered broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Succession {
+    Allowed,
+    Refused,
+    /// Allowed if an address that the registered process has accepted connections on refuses them now.
+    IfEnded,
+    /// The new process has a log directory of the registered one, which held a lock on it. Allowed unless the registered process
+    /// responds: the directory may be a copy.
+    UnlessResponding,
 }
 
 /// What a broker says of itself, all the time.
@@ -65,7 +90,8 @@ impl Sessions {
         }
     }
 
-    /// This controller is active in `epoch`, and what was heard in an earlier one is out of date.
+    /// This controller is active in `epoch`, and what was heard in an earlier one is out of date. Each of `brokers` that has no
+    /// session gets a whole one.
     pub fn take_over<'a>(
         &mut self,
         epoch: i32,
@@ -73,14 +99,15 @@ impl Sessions {
         offset: i64,
         now: i64,
     ) {
-        if self.epoch == epoch {
-            return;
+        if self.epoch != epoch {
+            self.epoch = epoch;
+            self.brokers.clear();
         }
-        self.epoch = epoch;
-        self.brokers.clear();
         for broker in brokers {
-            self.begin(broker, offset, now);
-            self.end(broker.id, broker.epoch);
+            if self.session(broker.id, broker.epoch).is_none() {
+                self.begin(broker, offset, now);
+                self.disconnect(broker.id, broker.epoch);
+            }
         }
     }
 
@@ -97,7 +124,7 @@ impl Sessions {
         let session = Session {
             epoch: broker.epoch,
             heard_at: now,
-            is_over: false,
+            process: Process::Connected,
             wants_shutdown: false,
             offset: -1,
             registered_at,
@@ -108,28 +135,74 @@ impl Sessions {
 
     /// Is a broker's session alive that has registered in this epoch?
     pub fn is_alive(&self, id: i32, epoch: i64, now: i64) -> bool {
-        let session = self.brokers.get(&id);
-        session.is_some_and(|it| {
-            it.epoch == epoch && !it.is_over && now - it.heard_at < self.timeout_ms
+        self.process(id, epoch, now)
+            .is_some_and(|it| it != Process::Ended)
+    }
+
+    /// Is the session alive, although the broker has no connection to this controller?
+    pub fn is_unheard(&self, id: i32, epoch: i64, now: i64) -> bool {
+        self.process(id, epoch, now) == Some(Process::Unheard)
+    }
+
+    /// May `next` take the place of `known`? A broker without a session, such as the controller's own, keeps its id.
+    pub fn succession(&self, known: &Broker, next: &Registration, now: i64) -> Succession {
+        let Some(process) = self.process(known.id, known.epoch, now) else {
+            return Succession::Refused;
+        };
+        // A process writes its epoch into its directories as the last step of a clean stop.
+        if next.incarnation_id == known.incarnation_id || next.previous_epoch == known.epoch {
+            return Succession::Allowed;
+        }
+        let has_its_directory = next.log_dirs.iter().any(|it| known.log_dirs.contains(it));
+        match process {
+            Process::Connected => Succession::Refused,
+            Process::Unheard if has_its_directory => Succession::UnlessResponding,
+            Process::Unheard => Succession::IfEnded,
+            Process::Ended => Succession::Allowed,
+        }
+    }
+
+    /// A process whose session has expired counts as ended.
+    fn process(&self, id: i32, epoch: i64, now: i64) -> Option<Process> {
+        let session = self.session(id, epoch)?;
+        let has_expired = self.timeout_ms <= now - session.heard_at;
+        Some(if has_expired {
+            Process::Ended
+        } else {
+            session.process
         })
+    }
+
+    fn session(&self, id: i32, epoch: i64) -> Option<&Session> {
+        self.brokers.get(&id).filter(|it| it.epoch == epoch)
     }
 
     /// Notes a heartbeat. The caller has checked its broker epoch.
     pub fn hear(&mut self, heartbeat: &Heartbeat, now: i64) {
         if let Some(session) = self.brokers.get_mut(&heartbeat.broker_id) {
             session.heard_at = now;
-            session.is_over = false;
+            session.process = Process::Connected;
             session.wants_shutdown |= heartbeat.wants_shutdown;
             session.offset = session.offset.max(heartbeat.offset);
         }
     }
 
-    /// Nothing more is expected of the broker. If it speaks all the same, its session goes on.
+    /// The connection of the broker's heartbeats has ended. The session goes on.
+    pub fn disconnect(&mut self, id: i32, epoch: i64) {
+        if let Some(session) = self.brokers.get_mut(&id)
+            && (session.epoch, session.process) == (epoch, Process::Connected)
+        {
+            session.process = Process::Unheard;
+        }
+    }
+
+    /// The broker's process is gone or may stop, and another may take its place. If it sends a heartbeat all the same, its session
+    /// goes on.
     pub fn end(&mut self, id: i32, epoch: i64) {
         if let Some(session) = self.brokers.get_mut(&id)
             && session.epoch == epoch
         {
-            session.is_over = true;
+            session.process = Process::Ended;
         }
     }
 
@@ -177,18 +250,30 @@ impl Sessions {
     /// Has every active broker that sends heartbeats applied the metadata up to `offset`?
     pub fn all_know(&self, image: &ClusterImage, offset: i64) -> bool {
         let mut sessions = self.brokers.iter();
-        sessions.all(|(id, it)| it.is_over || !image.is_active(*id) || offset <= it.offset)
+        sessions.all(|(id, it)| {
+            it.process != Process::Connected || !image.is_active(*id) || offset <= it.offset
+        })
     }
 
-    /// An active broker that was silent for too long. It is to be fenced, and then the next.
+    /// A broker that was silent for too long, and is unfenced or keeps other replicas waiting. It is to be fenced, and then the next.
     pub fn expired(&self, image: &ClusterImage, now: i64) -> Option<(i32, i64)> {
-        let silent = |session: &Session| self.timeout_ms <= now - session.heard_at;
-        let is_fenced = |id| image.brokers.get(id).is_none_or(|broker| broker.fenced);
+        let is_due = |id: i32, session: &Session| {
+            let broker = image.brokers.get(&id);
+            let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
+            self.timeout_ms <= now - session.heard_at
+                && broker.is_some_and(|it| !it.fenced || partitions.any(|it| waits_for(it, id)))
+        };
         self.brokers
             .iter()
-            .find(|(id, session)| silent(session) && !is_fenced(id))
+            .find(|(id, session)| is_due(**id, session))
             .map(|(id, session)| (*id, session.epoch))
     }
+}
+
+/// Would the partition be better off if this broker left its ISR?
+fn waits_for(partition: &PartitionInfo, id: i32) -> bool {
+    let has_others = 1 < partition.isr.len() || !partition.eligible_leader_replicas.is_empty();
+    partition.isr.contains(&id) && (has_others || partition.leader == id)
 }
 
 #[cfg(test)]
@@ -196,11 +281,12 @@ mod tests {
     use std::sync::Arc;
 
     use protocol::records::metadata::{
-        MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+        MetadataRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
     };
     use uuid::Uuid;
 
     use super::*;
+    use crate::controller::change::unchanged;
 
     const TIMEOUT: i64 = 9_000;
 
@@ -228,6 +314,7 @@ mod tests {
         }));
         records.push(MetadataRecord::Partition(PartitionRecord {
             topic_id,
+            partition_id: 0,
             replicas: vec![1, 2],
             isr: vec![1, 2],
             leader,
@@ -335,7 +422,14 @@ mod tests {
         assert!(sessions.is_alive(1, 5, TIMEOUT));
         assert!(!sessions.is_alive(1, 4, TIMEOUT));
         assert_eq!(sessions.expired(&image, TIMEOUT + 1_000), Some((1, 5)));
-        let fenced = cluster(2, |broker| broker.fenced = true);
+        let mut fenced = cluster(2, |broker| broker.fenced = true);
+        let in_isr = sessions.expired(&fenced, TIMEOUT + 1_000);
+        assert_eq!(in_isr, Some((1, 5)), "the leader waits for it");
+        let shrunk = PartitionChangeRecord {
+            isr: Some(vec![2]),
+            ..unchanged(Uuid::from_u128(1 << 70), 0)
+        };
+        fenced.replay(fenced.offset + 1, &shrunk.into()).unwrap();
         assert_eq!(sessions.expired(&fenced, TIMEOUT + 1_000), Some((2, 5)));
     }
 
@@ -345,14 +439,11 @@ mod tests {
         let brokers = || image.brokers.values().map(|broker| &**broker);
         let mut sessions = Sessions::new(TIMEOUT);
         sessions.take_over(3, brokers(), 10, 0);
-        assert!(
-            !sessions.is_alive(1, 5, 0),
-            "it may be another process by now"
-        );
+        assert!(sessions.is_alive(1, 5, 0) && sessions.is_unheard(1, 5, 0));
         sessions.hear(&beat(10, false, false), 1_000);
         assert!(sessions.is_alive(1, 5, 1_000));
         sessions.take_over(3, brokers(), 10, 2_000);
-        assert!(sessions.is_alive(1, 5, 2_000), "it is the same epoch");
+        assert!(!sessions.is_unheard(1, 5, 2_000), "it is the same epoch");
         sessions.take_over(5, brokers(), 10, 8_000);
         assert_eq!(sessions.expired(&image, 8_000 + TIMEOUT - 1), None);
         assert_eq!(sessions.expired(&image, 8_000 + TIMEOUT), Some((1, 5)));
@@ -370,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_whose_connection_has_ended_may_be_replaced_until_it_speaks_again() {
+    fn a_broker_that_has_ended_may_be_replaced_until_it_speaks_again() {
         let image = cluster(1, |_| ());
         let mut sessions = sessions(&image);
         sessions.end(1, 4);
@@ -379,5 +470,44 @@ mod tests {
         assert!(!sessions.is_alive(1, 5, 0));
         sessions.hear(&beat(10, false, false), 1);
         assert!(sessions.is_alive(1, 5, 1));
+    }
+
+    #[test]
+    fn another_process_needs_evidence_that_the_registered_one_is_gone() {
+        use Succession::{Allowed, IfEnded, Refused, UnlessResponding};
+        let directory = Uuid::from_u128(1 << 80);
+        let image = cluster(1, |broker| broker.log_dirs = vec![directory]);
+        let process = |directory, previous_epoch| Registration {
+            broker_id: 1,
+            cluster_id: "cluster".to_owned(),
+            incarnation_id: Uuid::from_u128(7),
+            endpoints: Vec::new(),
+            features: Vec::new(),
+            rack: None,
+            log_dirs: vec![directory],
+            previous_epoch,
+            ready: false,
+        };
+        // With an empty disk, after a kill, and after a clean stop.
+        let next = [
+            process(Uuid::max(), -1),
+            process(directory, -1),
+            process(directory, 5),
+        ];
+        let verdicts = |sessions: &Sessions, now| {
+            next.each_ref()
+                .map(|it| sessions.succession(&image.brokers[&1], it, now))
+        };
+        let mut sessions = sessions(&image);
+        assert_eq!(verdicts(&sessions, 0), [Refused, Refused, Allowed]);
+        sessions.disconnect(1, 5);
+        assert_eq!(
+            verdicts(&sessions, TIMEOUT - 1),
+            [IfEnded, UnlessResponding, Allowed]
+        );
+        assert_eq!(verdicts(&sessions, TIMEOUT), [Allowed; 3]);
+        sessions.end(1, 5);
+        sessions.disconnect(1, 5);
+        assert_eq!(verdicts(&sessions, 0), [Allowed; 3]);
     }
 }

@@ -1,0 +1,42 @@
+//! Probes of a broker's address.
+
+use std::{io::ErrorKind, net::SocketAddr, time::Duration};
+
+use replication::{
+    peer::{Error, Peer},
+    stream::{Caller, Failure, Security, Stream},
+};
+
+/// How long a probe may take.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Connection {
+    /// At this address. A name may have others, and may move to another host.
+    Accepted(SocketAddr),
+    Refused,
+    /// The host is unknown, unreachable or silent.
+    Failed,
+}
+
+/// Opens a TCP connection and closes it. This needs no certificate and no credentials, which a controller may lack.
+pub(super) async fn connect(address: &str) -> Connection {
+    match tokio::time::timeout(TIMEOUT, Stream::connect(address, &Security::default())).await {
+        Ok(Ok(stream)) => stream
+            .socket()
+            .peer_addr()
+            .map_or(Connection::Failed, Connection::Accepted),
+        Ok(Err(Failure::Connect(err))) if err.kind() == ErrorKind::ConnectionRefused => {
+            Connection::Refused
+        }
+        _ => Connection::Failed,
+    }
+}
+
+/// Does a server send anything, even a rejection? An accepted connection is not enough: a proxy accepts without its backend.
+pub(super) async fn responds(address: String, caller: Caller) -> bool {
+    matches!(
+        Peer::connect(&address, &caller, TIMEOUT).await,
+        Ok(_) | Err(Error::Handshake { .. } | Error::Login { .. } | Error::NotKafka { .. })
+    )
+}
