@@ -3,9 +3,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
     future::Future,
     path::Path,
     pin::Pin,
+    str::FromStr,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicI64, Ordering::SeqCst},
@@ -45,6 +47,7 @@ use uuid::Uuid;
 use crate::{
     CLUSTER, PATIENCE_MS, TOPIC,
     common::NOW,
+    controller::{MIN_ISR, supported},
     faulty::{FaultyDisk, Random},
     network::{Answer, Letter, Peer, Refused, Request, Sender},
 };
@@ -85,11 +88,13 @@ pub(crate) struct Machine {
     /// Some of what was not synced is lost, and the cluster has not heard of that.
     pub(crate) has_lost: bool,
     pub(crate) lie: Option<Lie>,
+    /// `min.insync.replicas` in its file, which a broker reads when it starts.
+    pub(crate) min_isr: usize,
 }
 
 pub(crate) struct Broker {
     pub(crate) process: u64,
-    incarnation_id: Uuid,
+    pub(crate) incarnation_id: Uuid,
     /// Given by the controller.
     pub(crate) epoch: Option<i64>,
     /// The controller has let it serve.
@@ -100,6 +105,8 @@ pub(crate) struct Broker {
     requests: u64,
     registering: Option<Pending>,
     beaten_at: i64,
+    /// The number of the last heartbeat among its requests.
+    heartbeat: u64,
     /// The image that is being applied.
     applying: Option<usize>,
     applied: Option<usize>,
@@ -169,6 +176,7 @@ impl Machine {
             processes: 0,
             has_lost: false,
             lie: None,
+            min_isr: 1,
         }
     }
 
@@ -184,12 +192,13 @@ impl Machine {
         let directory = Directory::open(self.disk.disk(), Path::new(ROOT), &identity, 64, wall);
         let directory = Arc::new(directory.expect("a directory without a fault"));
         let runtime = Builder::new_current_thread().enable_time().build();
+        let min_isr = self.min_isr;
         let partitions = Partitions::new(
             self.id,
             vec![Arc::clone(&directory)],
             Vec::new(),
             1,
-            Box::new(config),
+            Box::new(move |overrides| config(min_isr, overrides)),
             fetchers(self.id),
             wall,
         );
@@ -204,6 +213,7 @@ impl Machine {
             requests: 0,
             registering: None,
             beaten_at: i64::MIN,
+            heartbeat: 0,
             applying: None,
             applied: None,
             sources: BTreeMap::new(),
@@ -347,6 +357,8 @@ impl Machine {
             Answer::Heard(standing) => {
                 broker.may_stop |= standing.is_none_or(|it| it.should_shut_down);
             }
+            // Without a controller it stops all the same.
+            Answer::Lost if broker.heartbeat == id => broker.may_stop |= broker.is_leaving,
             _ if broker.altering.as_ref().is_some_and(|(it, _)| it.0 == id) => {
                 broker.take_decisions(answer, wall);
             }
@@ -377,24 +389,9 @@ impl Broker {
         {
             return;
         }
-        let feature = |name: &str, min, max| SupportedFeature {
-            name: name.to_owned(),
-            min,
-            max,
-        };
         let registration = Registration {
-            broker_id: own,
-            cluster_id: CLUSTER.to_owned(),
-            incarnation_id: self.incarnation_id,
-            endpoints: Vec::new(),
-            features: vec![
-                feature("metadata.version", 7, 33),
-                feature("eligible.leader.replicas.version", 0, 1),
-            ],
-            rack: None,
-            log_dirs: vec![self.directory.id()],
             previous_epoch,
-            ready: false,
+            ..registration(own, self.incarnation_id, self.directory.id())
         };
         let request = Request::Register(registration);
         self.registering = Some(self.send(own, None, request, now, out));
@@ -422,7 +419,7 @@ impl Broker {
             .applied
             .map(|at| self.partitions.misplaced(&images[at]));
         let request = Request::Heartbeat(heartbeat, epoch, places.unwrap_or_default());
-        self.send(own, None, request, now, out);
+        self.heartbeat = self.send(own, None, request, now, out).0;
         "sends a heartbeat"
     }
 
@@ -910,6 +907,24 @@ impl Pending {
     }
 }
 
+/// The registration of a process that finds no marker of a clean stop.
+pub(crate) fn registration(broker_id: i32, incarnation_id: Uuid, directory: Uuid) -> Registration {
+    let features = supported().into_iter();
+    Registration {
+        broker_id,
+        cluster_id: CLUSTER.to_owned(),
+        incarnation_id,
+        endpoints: Vec::new(),
+        features: features
+            .map(|(name, (min, max))| SupportedFeature { name, min, max })
+            .collect(),
+        rack: None,
+        log_dirs: vec![directory],
+        previous_epoch: -1,
+        ready: false,
+    }
+}
+
 pub(crate) fn below(random: &mut Random, bound: usize) -> usize {
     usize::try_from(random.below(bound as u64)).expect("it is below a usize")
 }
@@ -927,18 +942,17 @@ fn wait<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Small segments, so that there are many.
-fn config(overrides: &BTreeMap<String, String>) -> Config {
-    let number = |name: &str, default| {
-        let value = overrides.get(name);
+fn config(min_isr: usize, overrides: &BTreeMap<String, String>) -> Config {
+    fn number<T: FromStr<Err: Debug>>(value: Option<&String>, default: T) -> T {
         value.map_or(default, |value| value.parse().expect("a number"))
-    };
+    }
     Config {
         log: LogConfig {
             segment_bytes: 2000,
             index_interval_bytes: 200,
             retention_ms: -1,
             file_delete_delay_ms: 50,
-            flush_messages: number("flush.messages", i64::MAX),
+            flush_messages: number(overrides.get("flush.messages"), i64::MAX),
             ..LogConfig::default()
         },
         rules: Rules {
@@ -950,7 +964,7 @@ fn config(overrides: &BTreeMap<String, String>) -> Config {
             compression: None,
             keys_required: false,
         },
-        min_insync_replicas: usize::try_from(number("min.insync.replicas", 1)).expect("a count"),
+        min_insync_replicas: number(overrides.get(MIN_ISR), min_isr),
     }
 }
 

@@ -12,10 +12,11 @@ use sordini_replication::{
         config::{self, ConfigRules, Operation, OperationKind},
         dice::Dice,
         directories::{self, Place},
+        features::{self, Direction, Supported, Update},
         isr::{self, Granted, Wish},
         leaders::{self, Election},
         reassignments::{self, Reassignment},
-        sessions::{Heartbeat, Sessions, Step},
+        sessions::{Heartbeat, Sessions, Step, Succession},
         topics::{self, Defaults, NewTopic},
     },
     error::Refusal,
@@ -26,11 +27,42 @@ use crate::{CLUSTER, TOPIC};
 /// `broker.session.timeout.ms`
 pub(crate) const SESSION_MS: i64 = 1_000;
 
+pub(crate) const MIN_ISR: &str = "min.insync.replicas";
+
+pub(crate) const ELIGIBLE_LEADERS: &str = "eligible.leader.replicas.version";
+
 pub(crate) struct Controller {
     /// The metadata after each decision. Brokers hear of it later.
     pub(crate) images: Vec<Arc<ClusterImage>>,
+    /// A majority of the controllers runs.
+    pub(crate) is_up: bool,
+    /// When the last request of each broker came, or this controller took over. A broker that was told to stop is not in here.
+    /// The checker compares the product's sessions with this.
+    pub(crate) contacts: BTreeMap<i32, i64>,
+    epoch: i32,
+    file: File,
+    mistake: Option<Mistake>,
     sessions: Sessions,
     dice: Dice,
+}
+
+/// A planted fault, to see that the checker finds it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mistake {
+    /// Enabling eligible leader replicas writes no `min.insync.replicas`.
+    UpgradeLeavesMinIsrToFiles,
+    /// A new controller gives a broker's id to any process until the broker's first heartbeat.
+    TakeOverEndsSessions,
+    /// A broker that registers after a clean stop keeps its leaderships.
+    RestartKeepsLeaderships,
+}
+
+/// What a probe of a registered broker's address shows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Probe {
+    Responds,
+    HasEnded,
+    Nothing,
 }
 
 /// What a broker is told about itself.
@@ -40,30 +72,68 @@ pub(crate) struct Standing {
 }
 
 impl Controller {
-    pub(crate) fn new(seed: u64, has_eligible_leaders: bool) -> Self {
+    pub(crate) fn new(
+        seed: u64,
+        has_eligible_leaders: bool,
+        file: File,
+        mistake: Option<Mistake>,
+    ) -> Self {
         let mut controller = Self {
             images: vec![Arc::new(ClusterImage::empty(CLUSTER))],
+            is_up: true,
+            contacts: BTreeMap::new(),
+            epoch: 0,
+            file,
+            mistake: None,
             sessions: Sessions::new(SESSION_MS),
             dice: Dice::new(seed),
         };
-        let features = [
-            ("metadata.version", 33),
-            (
-                "eligible.leader.replicas.version",
-                i16::from(has_eligible_leaders),
-            ),
-        ];
-        let records = features.map(|(name, feature_level)| {
-            MetadataRecord::FeatureLevel(FeatureLevelRecord {
-                name: name.to_owned(),
-                feature_level,
-            })
+        let record = MetadataRecord::FeatureLevel(FeatureLevelRecord {
+            name: "metadata.version".to_owned(),
+            feature_level: 33,
         });
         controller.decide(|_| Decision {
-            records: records.into(),
+            records: vec![record],
             answer: (),
         });
-        controller
+        controller.set_eligible_leaders(has_eligible_leaders);
+        Self {
+            mistake,
+            ..controller
+        }
+    }
+
+    /// Another controller becomes active, which has a file of its own.
+    pub(crate) fn take_over(&mut self, file: File, now: i64) {
+        (self.is_up, self.file) = (true, file);
+        self.epoch += 1;
+        let image = Arc::clone(self.image());
+        let brokers = image.brokers.values().map(|it| &**it);
+        self.sessions
+            .take_over(self.epoch, brokers.clone(), image.offset, now);
+        self.contacts = brokers.clone().map(|it| (it.id, now)).collect();
+        if self.mistake == Some(Mistake::TakeOverEndsSessions) {
+            brokers.for_each(|it| self.sessions.end(it.id, it.epoch));
+        }
+    }
+
+    pub(crate) fn set_eligible_leaders(&mut self, is_enabled: bool) {
+        let updates = [Update {
+            feature: ELIGIBLE_LEADERS.to_owned(),
+            level: is_enabled.into(),
+            direction: match is_enabled {
+                true => Direction::Upgrade,
+                false => Direction::SafeDowngrade,
+            },
+        }];
+        let mistake = self.mistake;
+        let updated = self.decide(|scene| match mistake {
+            Some(Mistake::UpgradeLeavesMinIsrToFiles) => {
+                features::update(scene.image, &supported(), scene.node_id, &updates, false)
+            }
+            _ => features::finalize(scene, &supported(), &updates, false),
+        });
+        updated.expect("all nodes support it");
     }
 
     pub(crate) fn image(&self) -> &Arc<ClusterImage> {
@@ -79,7 +149,7 @@ impl Controller {
         let before = Arc::clone(self.image());
         let Decision { records, answer } = decide(&mut Scene {
             image: &before,
-            rules: &Rules,
+            rules: &self.file,
             node_id: 0,
             dice: &mut self.dice,
         });
@@ -94,16 +164,14 @@ impl Controller {
         answer
     }
 
-    pub(crate) fn create(&mut self, assignments: Vec<(i32, Vec<i32>)>, min_in_sync: usize) {
+    pub(crate) fn create(&mut self, assignments: Vec<(i32, Vec<i32>)>, min_isr: Option<usize>) {
+        let config = |count: usize| (MIN_ISR.to_owned(), Some(count.to_string()));
         let topic = NewTopic {
             name: TOPIC.to_owned(),
             partition_count: -1,
             replication_factor: -1,
             assignments,
-            configs: vec![(
-                "min.insync.replicas".to_owned(),
-                Some(min_in_sync.to_string()),
-            )],
+            configs: min_isr.map(config).into_iter().collect(),
         };
         let defaults = Defaults {
             partition_count: 1,
@@ -114,15 +182,36 @@ impl Controller {
     }
 
     /// `None` while another process of this broker may be alive.
-    pub(crate) fn register(&mut self, registration: &Registration, now: i64) -> Option<i64> {
+    pub(crate) fn register(
+        &mut self,
+        registration: &Registration,
+        probe: Probe,
+        now: i64,
+    ) -> Option<i64> {
         let id = registration.broker_id;
-        if let Some(known) = self.image().brokers.get(&id)
-            && known.incarnation_id != registration.incarnation_id
-            && self.sessions.is_alive(id, known.epoch, now)
-        {
-            return None;
+        let known = self.image().brokers.get(&id).cloned();
+        let succession = known
+            .as_ref()
+            .map(|it| self.sessions.succession(it, registration, now));
+        match succession {
+            None | Some(Succession::Allowed) => (),
+            Some(Succession::IfEnded) if probe == Probe::HasEnded => (),
+            Some(Succession::UnlessResponding) if probe != Probe::Responds => (),
+            Some(_) => return None,
         }
-        let registered = self.decide(|scene| brokers::register(scene, registration));
+        let replaced = known.map(|it| it.epoch);
+        let keeps_leaderships = self.mistake == Some(Mistake::RestartKeepsLeaderships)
+            && replaced == Some(registration.previous_epoch);
+        let registered = self.decide(|scene| {
+            let mut decision = brokers::replace(scene, replaced, registration);
+            if keeps_leaderships {
+                decision
+                    .records
+                    .retain(|it| matches!(it, MetadataRecord::RegisterBroker(_)));
+            }
+            decision
+        });
+        self.contacts.insert(id, now);
         let epoch = registered.expect("a valid registration");
         let image = Arc::clone(self.image());
         self.sessions.begin(&image.brokers[&id], image.offset, now);
@@ -143,12 +232,14 @@ impl Controller {
         let image = Arc::clone(self.image());
         let broker = image.brokers.get(&id).filter(|it| it.epoch == epoch)?;
         self.sessions.hear(heartbeat, now);
+        self.contacts.insert(id, now);
         let step = self.sessions.step(&image, broker, heartbeat);
         match step {
             Step::Stay => (),
             Step::Stop => {
                 self.fence(id, epoch);
                 self.sessions.end(id, epoch);
+                self.contacts.remove(&id);
             }
             Step::Fence => self.fence(id, epoch),
             Step::Unfence => {
@@ -171,6 +262,16 @@ impl Controller {
     fn fence(&mut self, id: i32, epoch: i64) {
         let fenced = self.decide(|scene| brokers::fence(scene, id, epoch));
         fenced.expect("the epoch is right");
+    }
+
+    /// The connection of a broker has ended, whether its process lives or not.
+    pub(crate) fn disconnect(&mut self, id: i32) {
+        if let Some(known) = self.image().brokers.get(&id).cloned() {
+            self.sessions.disconnect(id, known.epoch);
+            if known.fenced {
+                self.fence(id, known.epoch);
+            }
+        }
     }
 
     /// The connection of a broker has ended, and nothing listens any more where it did.
@@ -227,25 +328,38 @@ impl Controller {
     }
 
     pub(crate) fn configure(&mut self, name: &str, value: &str) {
-        let resource = Resource {
-            kind: ResourceKind::Topic,
-            name: TOPIC.to_owned(),
-        };
+        let is_set = self.alter(Resource::topic(TOPIC), name, Some(value.to_owned()));
+        assert!(is_set, "{name}={value}");
+    }
+
+    /// Sets a config, or deletes it. May be refused.
+    pub(crate) fn alter(&mut self, resource: Resource, name: &str, value: Option<String>) -> bool {
         let operation = Operation {
             name: name.to_owned(),
-            kind: OperationKind::Set,
-            value: Some(value.to_owned()),
+            kind: match value {
+                Some(_) => OperationKind::Set,
+                None => OperationKind::Delete,
+            },
+            value,
         };
         let changes = [(resource, vec![operation])];
         let altered = self.decide(|scene| config::alter(scene.image, scene.rules, &changes, false));
-        assert!(altered[0].is_ok(), "{altered:?}");
+        altered[0].is_ok()
     }
 }
 
-/// Takes any value.
-struct Rules;
+/// The levels that all nodes support.
+pub(crate) fn supported() -> Supported {
+    let ranges = [("metadata.version", (7, 33)), (ELIGIBLE_LEADERS, (0, 1))];
+    ranges.map(|(name, range)| (name.to_owned(), range)).into()
+}
 
-impl ConfigRules for Rules {
+/// A controller's configuration. It accepts any dynamic value.
+pub(crate) struct File {
+    pub(crate) min_isr: usize,
+}
+
+impl ConfigRules for File {
     fn validate(
         &self,
         _: &Resource,
@@ -260,6 +374,6 @@ impl ConfigRules for Rules {
     }
 
     fn default_value(&self, _: ResourceKind, name: &str) -> Option<String> {
-        (name == "min.insync.replicas").then(|| "1".to_owned())
+        (name == MIN_ISR).then(|| self.min_isr.to_string())
     }
 }

@@ -1,5 +1,5 @@
 //! A cluster in one thread: several brokers, lost, late and repeated messages, crashes that lose what was not synced, full
-//! disks and clocks that jump, all chosen by one seed.
+//! disks and clocks that jump, all chosen by one seed. A second test adds the steps of an operator, and nodes whose files differ.
 //!
 //! Partitions, logs, leaders, followers and the controller's decisions are the product's. Modelled are the network, the disks,
 //! the clocks, and the controllers' agreement: their decisions are one sequential log, of which brokers hear late.
@@ -23,6 +23,7 @@ mod world;
 use std::{collections::VecDeque, panic::AssertUnwindSafe};
 
 use broker::Lie;
+use controller::Mistake;
 use world::World;
 
 const CLUSTER: &str = "cluster";
@@ -36,18 +37,77 @@ const STEPS: usize = 3000;
 
 /// Seeds that have found something once.
 const FOUND: &[u64] = &[3, 158, 162, 408, 513, 1276];
+const FOUND_WITH_OPERATOR: &[u64] = &[];
+
+/// What a run has besides the faults of network, disks and processes.
+#[derive(Debug, Clone, Copy, Default)]
+struct Scenario {
+    has_operator: bool,
+    lie: Option<Lie>,
+    mistake: Option<Mistake>,
+}
+
+const WITH_OPERATOR: Scenario = Scenario {
+    has_operator: true,
+    lie: None,
+    mistake: None,
+};
 
 #[test]
 fn what_is_committed_stays_whatever_happens() {
+    check(Scenario::default(), FOUND);
+}
+
+#[test]
+fn what_is_committed_stays_whatever_an_operator_does() {
+    check(WITH_OPERATOR, FOUND_WITH_OPERATOR);
+}
+
+/// Each of these would lose committed records.
+#[test]
+fn the_checker_finds_brokers_that_lie() {
+    for lie in [Lie::OneMore, Lie::CleanStop] {
+        let scenario = Scenario {
+            lie: Some(lie),
+            ..Scenario::default()
+        };
+        check_is_found(scenario, "committed");
+    }
+}
+
+#[test]
+fn the_checker_finds_mistakes_of_the_controller() {
+    for (mistake, finding) in [
+        (Mistake::UpgradeLeavesMinIsrToFiles, "committed"),
+        (Mistake::TakeOverEndsSessions, "a duplicate has replaced"),
+        (Mistake::RestartKeepsLeaderships, "is fenced and leads"),
+    ] {
+        let scenario = Scenario {
+            mistake: Some(mistake),
+            ..WITH_OPERATOR
+        };
+        check_is_found(scenario, finding);
+    }
+}
+
+fn check_is_found(scenario: Scenario, finding: &str) {
+    let found = (0..500).find_map(|seed| Some((seed, run(seed, scenario, false).err()?)));
+    let (seed, found) = found.unwrap_or_else(|| panic!("{scenario:?} is not found"));
+    let what = found.lines().next_back().unwrap_or_default();
+    eprintln!("{scenario:?}, seed {seed}: {what}");
+    assert!(what.contains(finding), "{scenario:?}: {what}");
+}
+
+fn check(scenario: Scenario, found: &[u64]) {
     let number = |name: &str| std::env::var(name).map(|it| it.parse().expect("a number"));
     if let Ok(seed) = number("SIMULATION_SEED") {
         let _logs = tracing::subscriber::set_default(log::Log);
-        run(seed, None, true).unwrap_or_else(|failure| panic!("{failure}"));
+        run(seed, scenario, true).unwrap_or_else(|failure| panic!("{failure}"));
         return;
     }
     let count = number("PROPTEST_CASES").unwrap_or(100);
-    let seeds = FOUND.iter().copied().chain(0..count);
-    let failures = seeds.filter_map(|seed| Some((seed, run(seed, None, false).err()?)));
+    let seeds = found.iter().copied().chain(0..count);
+    let failures = seeds.filter_map(|seed| Some((seed, run(seed, scenario, false).err()?)));
     let failures: Vec<(u64, String)> = failures.collect();
     if let Some((first, failure)) = failures.first() {
         let summary = failures.iter().map(|(seed, failure)| {
@@ -59,22 +119,11 @@ fn what_is_committed_stays_whatever_happens() {
     }
 }
 
-/// Each of these would lose committed records.
-#[test]
-fn the_checker_finds_brokers_that_lie() {
-    for lie in [Lie::OneMore, Lie::CleanStop] {
-        let found = (0..100).find_map(|seed| run(seed, Some(lie), false).err());
-        let found = found.unwrap_or_else(|| panic!("{lie:?} is not found"));
-        let what = found.lines().next_back().unwrap_or_default();
-        assert!(what.contains("committed"), "{lie:?}: {what}");
-    }
-}
-
 /// An error has the last steps, and says in its last line what is wrong.
-fn run(seed: u64, lie: Option<Lie>, is_loud: bool) -> Result<(), String> {
+fn run(seed: u64, scenario: Scenario, is_loud: bool) -> Result<(), String> {
     let mut steps = VecDeque::new();
     let life = AssertUnwindSafe(|| {
-        let mut world = World::new(seed, lie, is_loud);
+        let mut world = World::new(seed, scenario, is_loud);
         let outcome = world.live(STEPS);
         steps = std::mem::take(&mut world.steps);
         outcome

@@ -1,6 +1,8 @@
 //! The cluster, one step at a time: what happens next is chosen by the seed. After each step the [checker](crate::truth)
 //! looks at it.
 
+mod operator;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
@@ -8,10 +10,11 @@ use std::{
 
 use sordini_replication::{cluster::PartitionInfo, partition::Partition};
 
+use self::operator::Operator;
 use crate::{
-    TOPIC,
-    broker::{Lie, Machine, below},
-    controller::Controller,
+    Scenario, TOPIC,
+    broker::{Machine, below},
+    controller::{Controller, File, Probe},
     faulty::{Fault, Random},
     network::{Answer, Letter, Peer, Refused, Request, Sender},
     producer::Producer,
@@ -40,6 +43,9 @@ pub(crate) struct World {
     truths: BTreeMap<i32, Truth>,
     /// Who has led, by partition and leader epoch.
     leaders: BTreeMap<(i32, i32), i32>,
+    /// How many of the controller's images were checked.
+    checked: usize,
+    operator: Option<Operator>,
     has_faults: bool,
     allows_unclean: bool,
     pub(crate) steps: VecDeque<String>,
@@ -47,17 +53,22 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, lie: Option<Lie>, is_loud: bool) -> Self {
+    pub(crate) fn new(seed: u64, scenario: Scenario, is_loud: bool) -> Self {
         let mut random = Random::new(seed);
         let brokers = 3 + i32::try_from(random.below(3)).expect("few");
         let partitions = 1 + i32::try_from(random.below(2)).expect("few");
         let factor = 2 + below(&mut random, 2);
-        let controller = Controller::new(seed, random.chance(75));
+        let mut operator = scenario.has_operator.then(|| Operator::new(seed));
+        let mut min_isr = || operator.as_mut().map_or(1, Operator::min_isr);
+        let has_eligible_leaders = random.chance(if scenario.has_operator { 40 } else { 75 });
+        let file = File { min_isr: min_isr() };
+        let controller = Controller::new(seed, has_eligible_leaders, file, scenario.mistake);
         let machines =
             (1..=brokers).map(|id| Machine::new(id, seed * 10 + u64::from(id.unsigned_abs())));
         let mut machines: Vec<Machine> = machines.collect();
         for machine in &mut machines {
-            machine.lie = lie;
+            machine.lie = scenario.lie;
+            machine.min_isr = min_isr();
             machine.start(0);
         }
         let mut world = Self {
@@ -69,6 +80,8 @@ impl World {
                 .map(|index| (index, Truth::default()))
                 .collect(),
             leaders: BTreeMap::new(),
+            checked: 0,
+            operator,
             has_faults: false,
             allows_unclean: random.chance(20),
             steps: VecDeque::new(),
@@ -104,8 +117,9 @@ impl World {
         let assignments = (0..partitions)
             .map(|index| (index, replicas(index)))
             .collect();
-        let min_in_sync = 1 + below(&mut self.random, factor);
-        self.controller.create(assignments, min_in_sync);
+        let min_isr = Some(1 + below(&mut self.random, factor));
+        let min_isr = min_isr.filter(|_| self.operator.is_none() || self.random.chance(30));
+        self.controller.create(assignments, min_isr);
         if self.random.chance(20) {
             self.controller.configure("flush.messages", "1");
         }
@@ -115,7 +129,7 @@ impl World {
                 .push(Producer::new(name, index, &mut self.random));
         }
         self.note(format_args!(
-            "{count} brokers, {partitions} partitions, {factor} replicas, min.insync.replicas={min_in_sync}"
+            "{count} brokers, {partitions} partitions, {factor} replicas, min.insync.replicas={min_isr:?}"
         ));
     }
 
@@ -210,9 +224,24 @@ impl World {
             }
             _ => self.interfere(),
         };
+        self.operate()?;
+        self.check_leaders()?;
         let Some(id) = touched else { return Ok(()) };
         self.look_at(id)?;
         self.acknowledge(id)
+    }
+
+    /// No decision leaves a fenced broker as a leader.
+    fn check_leaders(&mut self) -> Result<(), String> {
+        let images = &self.controller.images;
+        for image in &images[std::mem::replace(&mut self.checked, images.len())..] {
+            for (index, it) in image.topics().flat_map(|topic| &topic.partitions) {
+                if it.has_leader() && image.brokers[&it.leader].fenced {
+                    return Err(format!("broker {} is fenced and leads {index}", it.leader));
+                }
+            }
+        }
+        Ok(())
     }
 
     fn machine(&mut self, id: i32) -> &mut Machine {
@@ -303,9 +332,12 @@ impl World {
         };
         let now = self.now;
         match request {
+            _ if !self.controller.is_up => Answer::Lost,
             Request::Register(registration) => {
+                let probe = self.probe(id);
                 let before = self.controller.partitions();
-                let epoch = self.decide(|controller| controller.register(&registration, now));
+                let epoch =
+                    self.decide(|controller| controller.register(&registration, probe, now));
                 let machine = self.machine(id);
                 if machine.has_lost && epoch.is_some() {
                     let is_same = machine
@@ -326,6 +358,21 @@ impl World {
             Request::Fetch(..) | Request::ListOffsets(..) | Request::Produce { .. } => {
                 unreachable!("these go to brokers")
             }
+        }
+    }
+
+    /// What the controller finds at the address of the process that is registered as `id`. It reaches only brokers with even ids.
+    fn probe(&mut self, id: i32) -> Probe {
+        let known = self.controller.image().brokers.get(&id).cloned();
+        let Some(known) = known.filter(|_| id % 2 == 0) else {
+            return Probe::Nothing;
+        };
+        let running = self.machine(id).broker.as_ref();
+        match running.filter(|it| it.incarnation_id == known.incarnation_id) {
+            Some(broker) if broker.serves => Probe::Responds,
+            None if !known.fenced => Probe::HasEnded,
+            // A broker accepts no connections before it serves.
+            _ => Probe::Nothing,
         }
     }
 
@@ -386,6 +433,7 @@ impl World {
     fn let_the_controller_act(&mut self) {
         let now = self.now;
         match self.random.below(10) {
+            _ if !self.controller.is_up => (),
             0 => self.decide(Controller::prefer_leaders),
             1 => self.decide(Controller::find_leaders),
             _ => {
@@ -449,7 +497,8 @@ impl World {
             }
             return Some(id);
         }
-        if !self.has_faults || !self.random.chance(25) {
+        let percent = self.operator.as_ref().map_or(25, |it| it.fault_percent);
+        if !self.has_faults || !self.random.chance(percent) {
             return None;
         }
         let index = i32::try_from(below(&mut self.random, self.truths.len())).expect("few");
@@ -502,7 +551,7 @@ impl World {
                     "the move of partition {index} is taken back: {is_back}"
                 ));
             }
-            16..18 => {
+            16..18 if self.operator.is_none() => {
                 let count = 1 + self.random.below(3);
                 self.decide(|controller| {
                     controller.configure("min.insync.replicas", &count.to_string())
@@ -540,6 +589,7 @@ impl World {
         };
         self.note(format_args!("broker {id} {how}"));
         if let Some(epoch) = epoch
+            && self.controller.is_up
             && self.random.chance(50)
         {
             self.note(format_args!(
