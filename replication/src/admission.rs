@@ -78,6 +78,15 @@ pub struct Admitted {
     pub log_append_time: Option<i64>,
     /// What was decompressed to judge it, in bytes.
     decompressed_size: usize,
+    is_recompressed: bool,
+}
+
+impl Admitted {
+    /// The number of its records, if the batch has another compression than the producer gave it.
+    pub fn recompressed_records(&self) -> Option<u64> {
+        let count = self.batch.header().record_count.unsigned_abs();
+        self.is_recompressed.then_some(count.into())
+    }
 }
 
 /// The most that the records of one batch may decompress to.
@@ -158,27 +167,32 @@ fn admit_within(
         Compression::None => 0,
         _ => summary.records_size,
     };
-    let batch = match rules.compression {
-        Some((codec, level)) if codec != batch.header().compression() => {
+    let other_codec = rules
+        .compression
+        .filter(|(codec, _)| *codec != batch.header().compression());
+    let batch = match other_codec {
+        Some((codec, level)) => {
             let max = rules.max_message_bytes;
             let recompressed = batch
                 .recompressed(codec, level, max)
                 .map_err(Refusal::Malformed)?;
             recompressed.map_err(|size| Refusal::TooLarge { size, max })?
         }
-        _ => batch,
+        None => batch,
     };
     if append_time {
         return Ok(Admitted {
             batch: batch.with_log_append_time(now),
             log_append_time: Some(now),
             decompressed_size,
+            is_recompressed: other_codec.is_some(),
         });
     }
     Ok(Admitted {
         batch: batch.with_create_time(summary.max_timestamp),
         log_append_time: None,
         decompressed_size,
+        is_recompressed: other_codec.is_some(),
     })
 }
 

@@ -44,6 +44,7 @@ mod script;
 pub mod sessions;
 #[cfg(test)]
 mod stage;
+mod status;
 pub mod tokens;
 pub mod topics;
 pub mod voters;

@@ -8,8 +8,10 @@ mod controllers;
 mod copy;
 mod follower;
 mod images;
+mod status;
 
 pub use active::{Active, Way};
 pub use controllers::Address;
 pub use follower::{Followed, Setup, Task, cluster_id, follow};
 pub use images::Images;
+pub use status::{Monitor, Role, Status};

@@ -23,6 +23,7 @@ use super::{
     metadata_log::{MetadataLog, fold, record_batch},
     raft::{Applied, Batches, Raft, fatal},
     raft_log::Closed,
+    status::unclean_elections,
     voters::Leader,
 };
 use crate::{
@@ -286,7 +287,16 @@ impl Proposer {
                 false => Ok(()),
             };
         }
-        self.write(Batches(draft.bytes.freeze())).await
+        let records = (draft.image.offset - self.images.current().offset).unsigned_abs();
+        let proposed = Instant::now();
+        self.write(Batches(draft.bytes.freeze())).await?;
+        self.config.voters.monitor().update(|status| {
+            status.appended_records += records;
+            status.commits += 1;
+            status.commit_time += proposed.elapsed();
+            status.unclean_elections += draft.unclean_elections;
+        });
+        Ok(())
     }
 
     /// Returns when everything that was agreed on before is in the image, and this node leads.
@@ -365,6 +375,7 @@ pub(super) struct Draft {
     pub(super) epoch: i32,
     pub(super) now: i64,
     bytes: BytesMut,
+    unclean_elections: u64,
 }
 
 impl Draft {
@@ -374,12 +385,16 @@ impl Draft {
             epoch,
             now,
             bytes: BytesMut::new(),
+            unclean_elections: 0,
         }
     }
 
     /// Adds records as one batch: all of them or, if they cannot be replayed, none.
     pub(super) fn add_records(&mut self, records: &[MetadataRecord]) -> Result<(), Error> {
-        self.add_records_of(self.image.feature(METADATA_VERSION), records)
+        let unclean = unclean_elections(&self.image, records);
+        self.add_records_of(self.image.feature(METADATA_VERSION), records)?;
+        self.unclean_elections += unclean;
+        Ok(())
     }
 
     /// The same under a metadata.version that is only about to be the cluster's.

@@ -51,7 +51,7 @@ use super::{
     raft::{NodeId, Raft, TypeConfig, Vote, membership_of},
     raft_log::RaftLog,
 };
-use crate::{error::Error, stream::Security};
+use crate::{error::Error, metadata::Monitor, stream::Security};
 
 /// The API keys under which voters talk to each other. Apache Kafka's are far below.
 pub const KEYS: RangeInclusive<i16> = message::ASK..=message::SNAPSHOT;
@@ -108,6 +108,7 @@ struct Shared {
     /// What others have refused, so that it is logged once.
     complaints: Mutex<BTreeSet<String>>,
     has_left: watch::Sender<bool>,
+    monitor: Monitor,
 }
 
 /// What this node can say to the others.
@@ -207,6 +208,7 @@ impl Voters {
                 refusals: watch::Sender::default(),
                 complaints: Mutex::default(),
                 has_left: watch::Sender::default(),
+                monitor: Monitor::default(),
             }),
         })
     }
@@ -254,6 +256,7 @@ impl Voters {
             return Err(Malformed("it ends within its header".to_owned()));
         }
         frame.advance(name);
+        let request_size = frame.len();
         let body = match message::VERSIONS.contains(&version) {
             true => {
                 let letter = Letter::decode(key, frame)?;
@@ -276,6 +279,7 @@ impl Voters {
             // The sender asks again in one of these.
             false => message::known_versions().freeze(),
         };
+        self.monitor().served(request_size, body.len());
         let mut frame = BytesMut::with_capacity(8 + body.len());
         frame.put_u32(u32::try_from(4 + body.len()).unwrap_or(u32::MAX));
         frame.put_i32(correlation_id);
@@ -598,6 +602,11 @@ impl Voters {
 
     pub(super) fn node_id(&self) -> NodeId {
         self.shared.node_id
+    }
+
+    /// Where this controller counts for metrics.
+    pub(super) fn monitor(&self) -> &Monitor {
+        &self.shared.monitor
     }
 
     pub(super) fn timeouts(&self) -> Timeouts {

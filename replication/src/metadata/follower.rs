@@ -15,9 +15,9 @@ use kafka_protocol::{
         fetch_request::{FetchTopic, ReplicaState},
         fetch_snapshot_request as snapshot,
     },
-    protocol::StrBytes,
+    protocol::{Encodable, Request, StrBytes},
 };
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, versions};
 use tokio::{sync::watch, task::JoinHandle};
 use uuid::Uuid;
 
@@ -26,6 +26,7 @@ use super::{
     controllers::{Address, Controllers},
     copy::{Copy, Next},
     images::Images,
+    status::Monitor,
 };
 use crate::{
     controller::{SnapshotId, TOPIC, TOPIC_ID, snapshot_image},
@@ -148,7 +149,9 @@ pub async fn follow(setup: Setup) -> Result<Followed, Error> {
     let controllers = Controllers::new(setup.controllers.clone(), setup.listener.clone());
     let images = Arc::new(Images::new(copy.image().clone()));
     let (active, is_active) = watch::channel(None);
+    let monitor = Monitor::default();
     let mut following = Following {
+        monitor: monitor.clone(),
         setup,
         controllers,
         copy,
@@ -175,7 +178,7 @@ pub async fn follow(setup: Setup) -> Result<Followed, Error> {
     Ok(Followed {
         images,
         active: Active::new(is_active),
-        task: Task(task),
+        task: Task(task, monitor),
     })
 }
 
@@ -187,9 +190,14 @@ pub struct Followed {
 }
 
 /// What follows the metadata.
-pub struct Task(JoinHandle<Option<Error>>);
+pub struct Task(JoinHandle<Option<Error>>, Monitor);
 
 impl Task {
+    /// Shows how far this node has followed, and whom.
+    pub fn monitor(&self) -> Monitor {
+        self.1.clone()
+    }
+
     /// Returns when the metadata cannot be followed any further, with the reason.
     pub async fn failed(self) -> Error {
         match self.0.await {
@@ -208,6 +216,7 @@ struct Following {
     active: watch::Sender<Option<Way>>,
     /// Whom the last question went to.
     asked: Option<Peer>,
+    monitor: Monitor,
     silence: Silence,
 }
 
@@ -240,7 +249,15 @@ impl Silence {
 impl Following {
     /// One question and its answer. Network failures are followed by a pause and another controller.
     async fn step(&mut self) -> Result<(), Error> {
-        match self.ask().await {
+        let asked = self.ask().await;
+        let (leader, is_heard) = (self.copy.leader(), self.asked.is_some() && asked.is_ok());
+        self.monitor.update(|status| {
+            status.leader = (is_heard && 0 <= leader.id).then_some(leader.id);
+            status.epoch = leader.epoch;
+            status.high_watermark = self.copy.image().offset + 1;
+            status.log_end_offset = self.copy.asks().fetch_offset;
+        });
+        match asked {
             Ok(()) => Ok(()),
             Err(Fault::Network(err)) => {
                 self.silence.note(&err);
@@ -275,7 +292,7 @@ impl Following {
                     .with_topic_id(TOPIC_ID)
                     .with_partitions(vec![self.copy.asks()]),
             ]);
-        let answer = peer.call(version, &request, WAIT_MAX + PATIENCE).await?;
+        let answer = call(peer, version, &request, WAIT_MAX + PATIENCE, &self.monitor).await?;
         let known = self.copy.leader();
         let next = self.take(&answer)?;
         let is_news = self.copy.leader() != known;
@@ -364,7 +381,7 @@ impl Following {
                 .with_replica_id(BrokerId(self.setup.node_id))
                 .with_max_bytes(SIZE_MAX)
                 .with_topics(vec![topic]);
-            let answer = peer.call(version, &request, PATIENCE).await?;
+            let answer = call(peer, version, &request, PATIENCE, &self.monitor).await?;
             let part = answer.topics.first().and_then(|it| it.partitions.first());
             // Another snapshot has taken its place, or another controller is active: the next Fetch tells.
             let Some(part) = part.filter(|it| it.error_code == 0) else {
@@ -384,6 +401,21 @@ impl Following {
         self.copy.replace(image);
         Ok(())
     }
+}
+
+/// Sends a request, and counts it and its response.
+async fn call<R: Request>(
+    peer: &mut Peer,
+    version: i16,
+    request: &R,
+    timeout: Duration,
+    monitor: &Monitor,
+) -> Result<R::Response, peer::Error> {
+    let in_codec = versions::in_codec(peer::key::<R>(), version);
+    monitor.sent_request(request.compute_size(in_codec).unwrap_or(0));
+    let response = peer.call(version, request, timeout).await?;
+    monitor.received_response(response.compute_size(in_codec).unwrap_or(0));
+    Ok(response)
 }
 
 /// Why a controller has sent no metadata.

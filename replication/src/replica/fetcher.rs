@@ -11,7 +11,10 @@ use std::{
     collections::HashMap,
     future::Future,
     pin::Pin,
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -62,11 +65,12 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// How long the leader may hold back a Fetch on the second connection. Partitions that are added meanwhile wait as long.
 const APART_WAIT_MS: i32 = 10;
 
-/// Runs until `commands` ends.
+/// Runs until `commands` ends. Counts the responses of its session in `fetches`.
 pub(super) async fn run(
     shared: Arc<Shared>,
     id: FetcherId,
     handover: Handover,
+    fetches: Arc<AtomicU64>,
     mut commands: UnboundedReceiver<Command>,
 ) {
     let FetcherId { broker, lane, .. } = id;
@@ -103,7 +107,10 @@ pub(super) async fn run(
             continue;
         }
         let outcome = fetcher.fetch(&mut commands).await;
-        let Err(end) = outcome else { continue };
+        let Err(end) = outcome else {
+            fetches.fetch_add(1, Ordering::Relaxed);
+            continue;
+        };
         let End::Failed(err) = end else { return };
         fetcher.disconnect();
         if fetcher.pause.is_zero() {

@@ -9,7 +9,7 @@
 //! A broker that leads all of its partitions has no fetcher, and takes no lock here.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     fmt,
     hash::{DefaultHasher, Hash, Hasher},
     sync::{
@@ -158,6 +158,16 @@ pub struct Followed {
     pub has_failed: bool,
 }
 
+/// How much a fetcher has worked.
+#[derive(Debug)]
+pub struct Activity {
+    /// Tells it from the other fetchers of this broker.
+    pub name: String,
+    pub started: Instant,
+    /// Fetch requests that got a response.
+    pub fetches: u64,
+}
+
 pub struct Fetchers {
     shared: Arc<Shared>,
     /// Set when the first partition follows another broker.
@@ -167,6 +177,8 @@ pub struct Fetchers {
 #[derive(Default)]
 struct State {
     running: HashMap<FetcherId, UnboundedSender<Command>>,
+    /// When each has started, and its count of fetches.
+    fetches: HashMap<FetcherId, (Instant, Arc<AtomicU64>)>,
     followed: HashMap<Key, Told>,
     stopped: bool,
 }
@@ -354,6 +366,21 @@ impl Fetchers {
         followed.collect()
     }
 
+    /// The fetchers that have partitions, in no order.
+    pub fn activity(&self) -> Vec<Activity> {
+        let Some(state) = self.known() else {
+            return Vec::new();
+        };
+        let used: HashSet<FetcherId> = state.followed.values().map(|it| it.fetcher).collect();
+        let fetchers = state.fetches.iter().filter(|(id, _)| used.contains(id));
+        let activity = fetchers.map(|(id, (started, fetches))| Activity {
+            name: format!("{}-{}-{:?}", id.broker, id.share, id.lane),
+            started: *started,
+            fetches: fetches.load(Ordering::Relaxed),
+        });
+        activity.collect()
+    }
+
     /// The total size of all fetched record batches.
     pub fn received_bytes(&self) -> u64 {
         self.shared.received_bytes.load(Ordering::Relaxed)
@@ -412,10 +439,14 @@ impl State {
         self.running.entry(told.fetcher).or_insert_with(|| {
             let (sender, commands) = unbounded_channel();
             let handover = Handover(Arc::downgrade(own));
+            let fetches = Arc::<AtomicU64>::default();
+            self.fetches
+                .insert(told.fetcher, (Instant::now(), Arc::clone(&fetches)));
             tokio::spawn(fetcher::run(
                 Arc::clone(shared),
                 told.fetcher,
                 handover,
+                fetches,
                 commands,
             ));
             sender

@@ -28,6 +28,7 @@ use super::{
 };
 use crate::{
     controller::raft::{LogId, NodeId, TypeConfig, Vote},
+    metadata::Monitor,
     peer::wire::Wire,
     stream::{self, Security},
 };
@@ -169,7 +170,7 @@ impl Voters {
         request: Request,
     ) -> io::Result<Reply> {
         let letter = self.letter(id, request);
-        let reply = line.send(&letter).await?;
+        let reply = line.send(&letter, self.monitor()).await?;
         if let Some(why) = self.fault(id, &letter.request, &reply) {
             return Err(invalid(why));
         }
@@ -283,11 +284,14 @@ impl Line {
     }
 
     /// Asks in the newest version that both sides know.
-    async fn send(&mut self, letter: &Letter) -> io::Result<Reply> {
+    async fn send(&mut self, letter: &Letter, monitor: &Monitor) -> io::Result<Reply> {
         let key = letter.key();
         let mut asked_before = false;
         loop {
-            let answer = self.wire.ask(key, self.version, &letter.encode()).await?;
+            let body = letter.encode();
+            monitor.sent_request(body.len());
+            let answer = self.wire.ask(key, self.version, &body).await?;
+            monitor.received_response(answer.len());
             let echo = Echo::decode(key, self.version, answer);
             match echo.map_err(|err| invalid(err.to_string()))? {
                 Echo::Reply(reply) => return Ok(reply),

@@ -1,0 +1,51 @@
+//! What a controller shows of itself in metrics.
+
+use protocol::records::metadata::MetadataRecord;
+
+use super::Controller;
+use crate::{
+    cluster::ClusterImage,
+    metadata::{Role, Status},
+};
+
+impl Controller {
+    /// This node's part in the quorum.
+    pub fn status(&self) -> Status {
+        let quorum = self.quorum();
+        let leader = self.leader().borrow().id;
+        let voted_for = self.shared.raft.borrow().vote.leader_id.voted_for;
+        let own = Some(self.shared.node_id);
+        Status {
+            role: match leader {
+                Some(_) if leader == own => Role::Leader,
+                Some(_) => Role::Follower,
+                None if voted_for == own => Role::Candidate,
+                None => Role::Unattached,
+            },
+            leader,
+            voted_for,
+            epoch: quorum.epoch,
+            high_watermark: quorum.high_watermark,
+            // Only committed records are in the metadata log.
+            log_end_offset: quorum.high_watermark,
+            ..self.shared.voters.monitor().status()
+        }
+    }
+}
+
+/// How many of these records elect a leader that is neither in the ISR nor eligible in `before`.
+pub(super) fn unclean_elections(before: &ClusterImage, records: &[MetadataRecord]) -> u64 {
+    let is_unclean = |record: &MetadataRecord| {
+        let MetadataRecord::PartitionChange(change) = record else {
+            return None;
+        };
+        let topic = before.topic_by_id(change.topic_id)?;
+        let partition = topic.partitions.get(&change.partition_id)?;
+        let mut clean = partition
+            .isr
+            .iter()
+            .chain(&partition.eligible_leader_replicas);
+        Some(0 <= change.leader && !clean.any(|id| *id == change.leader))
+    };
+    records.iter().filter_map(is_unclean).map(u64::from).sum()
+}
