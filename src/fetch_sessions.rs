@@ -186,6 +186,7 @@ pub(crate) struct FetchSessions {
     /// Partitions of all sessions together: what a client may make us remember.
     partitions_max: usize,
     partitions: usize,
+    evictions: u64,
 }
 
 impl FetchSessions {
@@ -195,6 +196,7 @@ impl FetchSessions {
             sessions_max,
             partitions_max,
             partitions: 0,
+            evictions: 0,
         }
     }
 
@@ -205,6 +207,11 @@ impl FetchSessions {
     /// Partitions of all sessions together.
     pub(crate) fn partitions(&self) -> usize {
         self.partitions
+    }
+
+    /// How many sessions have lost their slot to a new one.
+    pub(crate) fn evictions(&self) -> u64 {
+        self.evictions
     }
 
     /// Decides what a request is about. `random` proposes ids for a new session.
@@ -297,6 +304,7 @@ impl FetchSessions {
             let evictable = sessions.filter(|(_, session)| gives_way(session));
             let (&oldest, _) = evictable.min_by_key(|(_, session)| session.used_at)?;
             self.remove(oldest);
+            self.evictions += 1;
         }
         if self.partitions_max < self.partitions + request.wanted.len() {
             return None;

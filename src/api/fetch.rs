@@ -168,17 +168,27 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
     Fetched::Waiting(waiting)
 }
 
-fn limits(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Limits {
-    let max_bytes = usize::try_from(req.max_bytes).unwrap_or(0);
-    let (broker_id, broker_epoch) = match ctx.version {
+/// Does the sender say that it is a broker?
+pub(crate) fn is_from_follower(version: i16, req: &FetchRequest) -> bool {
+    replica(version, req).is_some()
+}
+
+/// The id and the epoch of the broker that sends the request. `None` for a consumer.
+fn replica(version: i16, req: &FetchRequest) -> Option<(i32, i64)> {
+    let (id, epoch) = match version {
         REPLICA_STATE.. => (
             req.replica_state.replica_id,
             req.replica_state.replica_epoch,
         ),
         _ => (req.replica_id, -1),
     };
+    (0 <= id.0).then_some((id.0, epoch))
+}
+
+fn limits(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Limits {
+    let max_bytes = usize::try_from(req.max_bytes).unwrap_or(0);
     let follower =
-        (0 <= broker_id.0).then(|| Follower::new(&broker.image(), broker_id.0, broker_epoch));
+        replica(ctx.version, req).map(|(id, epoch)| Follower::new(&broker.image(), id, epoch));
     let max_bytes = max_bytes.min(broker.config().fetch_max_bytes);
     // More would be thrown away each time.
     let quota = ctx.bill.as_ref().filter(|_| follower.is_none());
@@ -455,13 +465,17 @@ impl Waiting {
                 }
             };
             if let Some(partition) = partition {
-                if self.limits.follower.is_some() {
-                    let size = data.records.size();
-                    throttled::sent(&self.broker, &partition, size);
-                }
-                let metrics = self.broker.metrics();
+                let (metrics, size) = (self.broker.metrics(), data.records.size());
+                let consumed = match self.limits.follower {
+                    None => size,
+                    Some(_) => {
+                        throttled::sent(&self.broker, &partition, size);
+                        metrics.replicated(size);
+                        0
+                    }
+                };
                 metrics.count(&partition.name().topic, |counts| {
-                    count(counts, data.error_code, data.records.size());
+                    count(counts, data.error_code, consumed);
                 });
             }
             match topics.last_mut() {
@@ -590,12 +604,12 @@ fn leader_endpoints(
 }
 
 /// What the metrics of a topic are to know of a partition's part in an answer.
-fn count(counts: &Counts, error_code: i16, size: usize) {
+fn count(counts: &Counts, error_code: i16, consumed_bytes: usize) {
     counts.fetch_requests.fetch_add(1, Relaxed);
-    if error_code == 0 {
-        counts.bytes_out.fetch_add(size as u64, Relaxed);
-    } else {
+    if error_code != 0 {
         counts.fetch_failures.fetch_add(1, Relaxed);
+    } else if 0 < consumed_bytes {
+        counts.bytes_out.fetch_add(consumed_bytes as u64, Relaxed);
     }
 }
 

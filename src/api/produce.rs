@@ -57,7 +57,7 @@ use crate::{
             verification::{self, Client},
         },
     },
-    metrics::Counts,
+    metrics::{Counts, Metrics},
     rights::Forbidden,
     server::Context,
     topic_name,
@@ -348,7 +348,7 @@ impl Request {
         let topics = self.topics.into_iter().map(|topic| {
             let writes = topic.batches.into_iter();
             let writes: Vec<Write> = writes
-                .map(|batch| Write::append(batch, acks, now))
+                .map(|batch| Write::append(batch, acks, now, broker.metrics()))
                 .collect();
             let name = match &topic.found {
                 Ok(partitions) => {
@@ -573,7 +573,7 @@ impl Batch {
 }
 
 impl Write {
-    fn append(batch: Batch, acks: Acks, now: i64) -> Self {
+    fn append(batch: Batch, acks: Acks, now: i64, metrics: &Metrics) -> Self {
         let Batch {
             index,
             records,
@@ -593,6 +593,11 @@ impl Write {
         };
         let size = records.len();
         let judged = judged.unwrap_or_else(|| admission::admit(records, &partition.rules(), now));
+        if let Ok(admitted) = &judged
+            && let Some(records) = admitted.recompressed_records()
+        {
+            metrics.recompressed(records);
+        }
         let appended = judged
             .map_err(PartitionError::Refused)
             .and_then(|admitted| partition.append(&admitted, origin, acks == Acks::All, now));

@@ -282,6 +282,7 @@ async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError
     };
     let mut tasks = serve(&broker, controllers);
     tasks.extend(scrapes);
+    gauges::register_quorum(&broker, followed.as_ref());
     tasks.extend(followed.map(|task| fail_with_metadata(&broker, task)));
     if let Some(controller) = broker.link.own() {
         tasks.push(fail_with_controller(&broker, controller));

@@ -15,8 +15,8 @@ use crate::{
     },
 };
 
-/// Looks at the replicas here that are in sync, and asks the leaders of the other partitions. One whose leader does not answer is
-/// left out.
+/// Asks the leaders: a follower learns the high watermark only with its next fetch, and a consumer may have committed it by then.
+/// If a leader does not respond, an in-sync replica on this broker stands in. Without one the partition is left out.
 ///
 /// Blocks while other brokers are asked: a scrape has a thread of its own.
 pub(super) fn extents(
@@ -24,21 +24,25 @@ pub(super) fn extents(
     runtime: &Handle,
     places: impl Iterator<Item = Place>,
 ) -> Extents {
-    let (mut extents, mut elsewhere) = (Extents::new(), BTreeSet::new());
-    for place in places {
+    let (mut extents, mut remote) = (Extents::new(), BTreeSet::new());
+    for place in places.collect::<BTreeSet<_>>() {
         let topic = broker.partitions().topic_by_id(place.topic_id);
-        let here = topic.and_then(|topic| topic.get(place.index).ok());
-        if let Some(partition) = here.filter(|it| it.leadership().isr.contains(&broker.node_id())) {
-            extents.insert(place, lag::extent(&partition));
-        } else {
-            elsewhere.insert(place);
+        if let Some(partition) = topic.and_then(|topic| topic.get(place.index).ok()) {
+            let leadership = partition.leadership();
+            if leadership.isr.contains(&broker.node_id()) {
+                extents.insert(place, lag::extent(&partition));
+            }
+            if leadership.leader == broker.node_id() {
+                continue;
+            }
         }
+        remote.insert(place);
     }
-    if !elsewhere.is_empty() {
-        let (sender, answer) = mpsc::channel();
+    if !remote.is_empty() {
+        let (sender, response) = mpsc::channel();
         let broker = Arc::clone(broker);
-        runtime.spawn(async move { sender.send(lag::extents(&broker, elsewhere).await) });
-        extents.extend(answer.recv_timeout(2 * lag::PATIENCE).unwrap_or_default());
+        runtime.spawn(async move { sender.send(lag::extents(&broker, remote).await) });
+        extents.extend(response.recv_timeout(2 * lag::PATIENCE).unwrap_or_default());
     }
     extents
 }

@@ -6,13 +6,20 @@ use std::{
 };
 
 use replication::{
-    cluster::ClusterImage,
+    metadata::Task,
     partition::{Leadership, Partition},
 };
 
 use storage::producers::Ongoing;
 
-use super::{Scrape, fetchers, groups, list, quotas, shares, transactions};
+use super::{
+    Scrape, cluster, exporter,
+    fetchers::{self, FetchRates},
+    groups, list,
+    quorum::Quorum,
+    quotas, shares, transactions,
+    workers::Workers,
+};
 use crate::{broker::Broker, clock};
 
 /// By how much a transaction outlives `transaction.max.timeout.ms` before Kafka counts it as late (ms).
@@ -22,11 +29,29 @@ const LATE_TRANSACTION_BUFFER_MS: i64 = 5 * 60 * 1000;
 pub(crate) fn register(broker: &Arc<Broker>) {
     let weak = Arc::downgrade(broker);
     let runtime = tokio::runtime::Handle::current();
+    let (workers, fetch_rates) = (Workers::of(&runtime), FetchRates::default());
     broker.metrics().on_scrape(move |to| {
         if let Some(broker) = weak.upgrade() {
+            workers.scrape(to);
             scrape(&broker, to);
+            fetchers::scrape(&broker, &fetch_rates, to);
             groups::scrape(&broker, &runtime, to);
             shares::scrape(&broker, &runtime, to);
+        }
+    });
+}
+
+/// Has the node's part in the quorum read at every scrape. A node without a controller has `following` instead.
+pub(crate) fn register_quorum(broker: &Arc<Broker>, following: Option<&Task>) {
+    let (weak, observer) = (Arc::downgrade(broker), following.map(Task::monitor));
+    let status = move || match &observer {
+        Some(observer) => Some(observer.status()),
+        None => Some(weak.upgrade()?.link().own()?.decisions().status()),
+    };
+    let quorum = Quorum::since(&status().unwrap_or_default());
+    broker.metrics().on_scrape(move |to| {
+        if let Some(status) = status() {
+            quorum.scrape(&status, to);
         }
     });
 }
@@ -40,9 +65,9 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
         );
     }
     scrape_partitions(broker, to);
-    fetchers::scrape(broker, to);
     scrape_cleaner(broker, to);
-    scrape_cluster(broker, to);
+    cluster::scrape(broker, to);
+    exporter::scrape(broker, to);
     if let Some(authorization) = broker.authorization() {
         to.gauge(&list::ACLS, &[], broker.image().acls.len() as f64);
         let counts = [
@@ -67,6 +92,8 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
         &[],
         sessions.partitions() as f64,
     );
+    let evictions = sessions.evictions() as f64;
+    to.counter(&list::FETCH_SESSION_EVICTIONS, &[], evictions);
 }
 
 fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
@@ -90,7 +117,7 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
         let leadership = partition.leadership();
         if leadership.leader == broker.node_id() {
             led += 1;
-            scrape_led(&image, partition, &leadership, to);
+            scrape_led(partition, &leadership, to);
             // A replica that a reassignment adds is not missing.
             let name = partition.name();
             let info = image.partition(&name.topic, name.index);
@@ -98,12 +125,15 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
             let in_sync = leadership.isr.len();
             under_replicated += usize::from(in_sync + adding < leadership.replicas.len());
             under_min_isr += usize::from(leadership.is_under_min_isr());
-            at_min_isr += usize::from(leadership.isr.len() == leadership.required());
+            at_min_isr += usize::from(is_at_min_isr(&leadership));
             late += usize::from(is_late(partition.log().oldest_transaction(), late_before));
         }
     }
     to.gauge(&list::PARTITION_COUNT, &[], partitions.len() as f64);
-    to.gauge(&list::LEADER_COUNT, &[], led as f64);
+    // Dashboards take the number of these series for the number of brokers.
+    if broker.config().is_broker {
+        to.gauge(&list::LEADER_COUNT, &[], led as f64);
+    }
     for (metric, count) in [
         (&list::UNDER_REPLICATED_PARTITIONS, under_replicated),
         (&list::UNDER_MIN_ISR_PARTITION_COUNT, under_min_isr),
@@ -165,40 +195,27 @@ fn scrape_log(partition: &Partition, to: &mut Scrape<'_>) {
     to.gauge(&list::LOG_END_OFFSET, &labels, log.end_offset() as f64);
 }
 
-/// What `kafka_exporter` shows of a partition; of all brokers the leader does.
-fn scrape_led(
-    image: &ClusterImage,
-    partition: &Partition,
-    leadership: &Leadership,
-    to: &mut Scrape<'_>,
-) {
+fn scrape_led(partition: &Partition, leadership: &Leadership, to: &mut Scrape<'_>) {
     let name = partition.name();
     let index = name.index.to_string();
     let labels = [("topic", &*name.topic), ("partition", &*index)];
-    let info = image.partition(&name.topic, name.index);
-    let first = info.and_then(|info| info.replicas.first().copied());
-    let in_sync = leadership.isr.len();
     for (metric, value) in [
-        (&list::TOPIC_CURRENT_OFFSET, partition.high_watermark()),
-        (&list::TOPIC_OLDEST_OFFSET, partition.log().start_offset()),
-    ] {
-        to.gauge(metric, &labels, value as f64);
-    }
-    for (metric, value) in [
-        (&list::TOPIC_LEADER, f64::from(leadership.leader)),
-        (&list::TOPIC_REPLICAS, leadership.replicas.len() as f64),
-        (&list::TOPIC_IN_SYNC_REPLICAS, in_sync as f64),
+        (&list::PARTITION_REPLICAS, leadership.replicas.len() as f64),
         (
-            &list::TOPIC_LEADER_IS_PREFERRED,
-            f64::from(first == Some(leadership.leader)),
+            &list::PARTITION_AT_MIN_ISR,
+            is_at_min_isr(leadership).into(),
         ),
         (
-            &list::TOPIC_UNDER_REPLICATED,
-            f64::from(in_sync < leadership.replicas.len()),
+            &list::PARTITION_UNDER_MIN_ISR,
+            leadership.is_under_min_isr().into(),
         ),
     ] {
         to.gauge(metric, &labels, value);
     }
+}
+
+fn is_at_min_isr(leadership: &Leadership) -> bool {
+    leadership.isr.len() == leadership.required()
 }
 
 fn scrape_cleaner(broker: &Broker, to: &mut Scrape<'_>) {
@@ -246,63 +263,6 @@ fn scrape_cleaner(broker: &Broker, to: &mut Scrape<'_>) {
         to.gauge(&list::UNCLEANABLE_PARTITIONS_COUNT, &labels, count as f64);
         to.gauge(&list::UNCLEANABLE_BYTES, &labels, bytes as f64);
     }
-}
-
-fn scrape_cluster(broker: &Broker, to: &mut Scrape<'_>) {
-    let image = broker.image();
-    let fenced = image
-        .brokers
-        .values()
-        .filter(|broker| broker.fenced)
-        .count();
-    let (mut topics, mut partitions, mut leaderless) = (0, 0, 0);
-    for topic in image.topics() {
-        topics += 1;
-        let labels = [("topic", &*topic.name)];
-        to.gauge(
-            &list::TOPIC_PARTITIONS,
-            &labels,
-            topic.partitions.len() as f64,
-        );
-        partitions += topic.partitions.len();
-        leaderless += topic
-            .partitions
-            .values()
-            .filter(|partition| partition.leader < 0)
-            .count();
-    }
-    // `kafka_exporter` knows only the brokers that clients are told of.
-    to.gauge(&list::BROKERS, &[], (image.brokers.len() - fenced) as f64);
-    for broker in image.brokers.values().filter(|it| !it.fenced) {
-        let Some(endpoint) = broker.endpoints.first() else {
-            continue;
-        };
-        let (id, address) = (
-            broker.id.to_string(),
-            format!("{}:{}", endpoint.host, endpoint.port),
-        );
-        to.gauge(
-            &list::BROKER_INFO,
-            &[("id", &id), ("address", &address)],
-            1.0,
-        );
-    }
-    let is_active = broker.link().active().is_some();
-    to.gauge(
-        &list::ACTIVE_CONTROLLER_COUNT,
-        &[],
-        f64::from(u8::from(is_active)),
-    );
-    to.gauge(
-        &list::ACTIVE_BROKER_COUNT,
-        &[],
-        (image.brokers.len() - fenced) as f64,
-    );
-    to.gauge(&list::FENCED_BROKER_COUNT, &[], fenced as f64);
-    to.gauge(&list::GLOBAL_TOPIC_COUNT, &[], topics as f64);
-    to.gauge(&list::GLOBAL_PARTITION_COUNT, &[], partitions as f64);
-    to.gauge(&list::OFFLINE_PARTITIONS_COUNT, &[], leaderless as f64);
-    to.gauge(&list::LAST_APPLIED_RECORD_OFFSET, &[], image.offset as f64);
 }
 
 #[cfg(test)]

@@ -1,23 +1,22 @@
 //! Groups, their lag and what they read, as `kafka_exporter` (danielqsj) and Kafka name it.
 //!
-//! - Everything is computed when Prometheus asks. The coordinators are looked at for the time of a copy; the ends of
-//!   partitions are read afterwards, so a lag is a little too large rather than negative.
-//! - What one scrape shows of single groups is bounded ([`ROWS_MAX`]); how many groups were left out is shown.
-//! - The leaders of partitions that are elsewhere are asked. A partition whose leader does not answer has no lag.
+//! - Everything is computed during a scrape. The coordinators are locked for the time of a copy. The ends of partitions are read
+//!   afterwards, so a lag is rather a little too large than too small.
+//! - The copy is bounded ([`ROWS_MAX`]), and so is the text. The sums of all groups come before the series of any partition, because
+//!   alerts need the sums.
 
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
-use super::{Scrape, extents::extents, list};
+use super::{Scrape, extents::extents, label::shortened, list};
 use crate::{
     broker::Broker,
     coordinator::group::figures::{GroupView, View},
     share::session::Place,
 };
 
-/// Groups, their topics and their partitions, all counted together. A row for a partition makes two lines of 150
-/// bytes.
+/// Groups, their topics and their partitions, all counted together.
 const ROWS_MAX: usize = 200_000;
 
 /// Kafka's states of groups, all of which are shown, also when no group is in one.
@@ -39,9 +38,6 @@ const STREAMS_STATES: [&str; 6] = [
     "Dead",
 ];
 
-/// No offset: the group has committed that it has none.
-const NO_OFFSET: i64 = -1;
-
 pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {
     let mut view = View::default();
     let mut room = ROWS_MAX;
@@ -57,7 +53,9 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
     }
     scrape_counts(&view, to);
     scrape_figures(broker, to);
-    to.gauge(&list::GROUPS_LEFT_OUT, &[], view.left_out as f64);
+    // The same groups are left out in each scrape, and those without members first.
+    view.groups
+        .sort_unstable_by(|a, b| (a.member_count == 0, &a.id).cmp(&(b.member_count == 0, &b.id)));
 
     let image = broker.image();
     let place = |topic: &str, index| {
@@ -71,10 +69,22 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
             .filter_map(|(index, _)| place(&it.name, *index))
     });
     let extents = extents(broker, runtime, places);
-    let end_of = |topic: &str, index| Some(extents.get(&place(topic, index)?)?.end);
-    for group in &view.groups {
-        scrape_group(group, end_of, to);
+    let lag_of = |topic: &str, index, offset| lag(offset, extents.get(&place(topic, index)?)?.end);
+    let mut is_cut = vec![false; view.groups.len()];
+    for scrape in [scrape_sums, scrape_partitions] {
+        for (group, is_cut) in view.groups.iter().zip(&mut is_cut) {
+            let before = to.series_left_out();
+            scrape(group, &lag_of, to);
+            *is_cut |= before < to.series_left_out();
+        }
     }
+    let left_out = view.left_out + is_cut.iter().filter(|it| **it).count();
+    to.gauge(&list::GROUPS_LEFT_OUT, &[], left_out as f64);
+}
+
+/// `None` for a negative offset, by which a group commits that it has none. A group may also commit an offset beyond the end.
+fn lag(offset: i64, end: i64) -> Option<i64> {
+    (0 <= offset).then(|| end.saturating_sub(offset).max(0))
 }
 
 fn scrape_counts(view: &View, to: &mut Scrape<'_>) {
@@ -124,31 +134,39 @@ fn scrape_figures(broker: &Broker, to: &mut Scrape<'_>) {
     }
 }
 
-fn scrape_group(group: &GroupView, end_of: impl Fn(&str, i32) -> Option<i64>, to: &mut Scrape<'_>) {
-    let id = ("consumergroup", &*group.id);
+/// The lag of a topic's partition at an offset, if it is known.
+type LagOf<'a> = &'a dyn Fn(&str, i32, i64) -> Option<i64>;
+
+fn scrape_sums(group: &GroupView, lag_of: LagOf<'_>, to: &mut Scrape<'_>) {
+    let id = shortened(&group.id);
+    let id = ("consumergroup", &*id);
     to.gauge(&list::GROUP_MEMBERS, &[id], group.member_count as f64);
     for read in &group.topics {
-        let topic = ("topic", &*read.name);
-        let (mut offset_sum, mut lag_sum) = (0_i64, 0_i64);
+        let (mut offsets, mut lags) = (0_i64, 0_i64);
         for &(index, offset) in &read.offsets {
-            let name = index.to_string();
-            let labels = [id, topic, ("partition", &*name)];
-            to.gauge(&list::GROUP_OFFSET, &labels, offset as f64);
-            offset_sum = offset_sum.saturating_add(offset);
-            let Some(end) = end_of(topic.1, index) else {
-                continue;
-            };
-            let lag = match offset {
-                NO_OFFSET => NO_OFFSET,
-                _ => {
-                    let lag = end.saturating_sub(offset);
-                    lag_sum = lag_sum.saturating_add(lag);
-                    lag
-                }
-            };
-            to.gauge(&list::GROUP_LAG, &labels, lag as f64);
+            offsets = offsets.saturating_add(offset);
+            lags = lags.saturating_add(lag_of(&read.name, index, offset).unwrap_or(0));
         }
-        to.gauge(&list::GROUP_OFFSET_SUM, &[id, topic], offset_sum as f64);
-        to.gauge(&list::GROUP_LAG_SUM, &[id, topic], lag_sum as f64);
+        let labels = [id, ("topic", &*read.name)];
+        to.gauge(&list::GROUP_OFFSET_SUM, &labels, offsets as f64);
+        to.gauge(&list::GROUP_LAG_SUM, &labels, lags as f64);
+    }
+}
+
+fn scrape_partitions(group: &GroupView, lag_of: LagOf<'_>, to: &mut Scrape<'_>) {
+    let id = shortened(&group.id);
+    for read in &group.topics {
+        for &(index, offset) in &read.offsets {
+            let partition = index.to_string();
+            let labels = [
+                ("consumergroup", &*id),
+                ("topic", &*read.name),
+                ("partition", &*partition),
+            ];
+            to.gauge(&list::GROUP_OFFSET, &labels, offset as f64);
+            if let Some(lag) = lag_of(&read.name, index, offset) {
+                to.gauge(&list::GROUP_LAG, &labels, lag as f64);
+            }
+        }
     }
 }

@@ -31,19 +31,37 @@ impl Default for Histogram {
 impl Histogram {
     pub fn record(&self, value: u64) {
         self.counts[bucket(value)].fetch_add(1, Relaxed);
-        self.sum.fetch_add(value, Relaxed);
+        // Most requests spend no time in most stages.
+        if value != 0 {
+            self.sum.fetch_add(value, Relaxed);
+        }
     }
 
     pub(super) fn sum(&self) -> u64 {
         self.sum.load(Relaxed)
     }
-
-    fn counts(&self) -> Counts {
-        array::from_fn(|bucket| self.counts[bucket].load(Relaxed))
-    }
 }
 
 type Counts = [u64; BUCKET_COUNT];
+
+/// What some histograms have recorded together.
+pub(super) struct Snapshot {
+    counts: Counts,
+    pub(super) sum: u64,
+}
+
+impl Snapshot {
+    pub(super) fn of<'a>(histograms: impl IntoIterator<Item = &'a Histogram>) -> Snapshot {
+        let (mut counts, mut sum) = ([0; BUCKET_COUNT], 0_u64);
+        for histogram in histograms {
+            for (total, count) in counts.iter_mut().zip(&histogram.counts) {
+                *total += count.load(Relaxed);
+            }
+            sum = sum.wrapping_add(histogram.sum());
+        }
+        Snapshot { counts, sum }
+    }
+}
 
 /// What the scraper remembers of a histogram: its counts at the last two turns of the window.
 pub(super) struct Window {
@@ -71,11 +89,11 @@ impl Window {
     /// The quantiles of what was recorded in this and the last turn. With `turn`, a new turn begins afterwards.
     pub(super) fn look<const N: usize>(
         &mut self,
-        histogram: &Histogram,
+        histogram: &Snapshot,
         wanted: [f64; N],
         turn: bool,
     ) -> Shown<N> {
-        let now = histogram.counts();
+        let now = histogram.counts;
         let recent: Counts = array::from_fn(|bucket| now[bucket] - self.older[bucket]);
         if turn {
             std::mem::swap(&mut self.older, &mut self.newer);
@@ -162,7 +180,7 @@ mod tests {
     }
 
     fn median(window: &mut Window, histogram: &Histogram, turn: bool) -> (Option<u64>, u64) {
-        let shown = window.look(histogram, [0.5], turn);
+        let shown = window.look(&Snapshot::of([histogram]), [0.5], turn);
         (shown.quantiles.map(|[median]| median), shown.count)
     }
 }

@@ -4,6 +4,8 @@
 //! `kafka-kraft-3_0_0.yml`) publishes Apache Kafka's MBean, so that dashboards and alerts made for those find what
 //! they look for. Lag, and what else `kafka_exporter` (danielqsj) tells of topics and groups, has the names and labels
 //! that it has there. What neither has begins with `sordini_`; `process_` is what every Prometheus client says.
+//!
+//! Strimzi's and Confluent's rules spell some names differently. Such a name is an alias: a metric of its own with the same series.
 
 /// One row of the list.
 #[derive(Debug)]
@@ -14,6 +16,13 @@ pub struct Metric {
     pub meaning: &'static str,
     /// Its place in [`ALL`].
     pub(super) index: usize,
+    aliases: &'static [&'static Metric],
+}
+
+impl Metric {
+    pub(super) fn with_aliases(&'static self) -> impl Iterator<Item = &'static Metric> {
+        std::iter::once(self).chain(self.aliases.iter().copied())
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +50,9 @@ pub enum Unit {
     Seconds,
     Milliseconds,
     Percent,
+    /// From 0 to 1.
+    Ratio,
+    PerSecond,
 }
 
 impl Unit {
@@ -51,72 +63,123 @@ impl Unit {
             Unit::Seconds => "seconds",
             Unit::Milliseconds => "milliseconds",
             Unit::Percent => "percent",
+            Unit::Ratio => "ratio from 0 to 1",
+            Unit::PerSecond => "per second",
         }
     }
 }
 
 macro_rules! metrics {
-    ($($id:ident = $name:literal, $kind:ident, $unit:ident; $meaning:literal;)*) => {
+    ($($id:ident = $name:literal, $kind:ident, $unit:ident; $meaning:literal; $(+ $alias:ident = $alias_name:literal;)*)*) => {
         /// In the order of the answer to a scrape.
-        pub static ALL: &[&Metric] = &[$(&$id),*];
+        pub static ALL: &[&Metric] = &[$(&$id, $(&$alias,)*)*];
 
         /// Only for numbering the rows.
         #[allow(non_camel_case_types, clippy::upper_case_acronyms)]
-        enum Index { $($id),* }
+        enum Index { $($id, $($alias,)*)* }
 
-        $(#[doc = $meaning]
+        $(
+            metrics!(@one $id, $name, $kind, $unit, $meaning, [$($alias)*]);
+            $(metrics!(@one $alias, $alias_name, $kind, $unit, $meaning, []);)*
+        )*
+    };
+    (@one $id:ident, $name:literal, $kind:ident, $unit:ident, $meaning:literal, [$($alias:ident)*]) => {
+        #[doc = $meaning]
         pub static $id: Metric = Metric {
             name: $name,
             kind: Kind::$kind,
             unit: Unit::$unit,
             meaning: $meaning,
             index: Index::$id as usize,
-        };)*
+            aliases: &[$(&$alias),*],
+        };
     };
 }
 
 metrics! {
     BYTES_IN = "kafka_server_brokertopicmetrics_bytesin_total", Counter, Bytes;
         "Bytes of record batches appended for producers; without a topic, over all of them.";
+        + BYTES_IN_PERSEC = "kafka_server_brokertopicmetrics_bytesinpersec";
     BYTES_OUT = "kafka_server_brokertopicmetrics_bytesout_total", Counter, Bytes;
         "Bytes of record batches sent to consumers.";
+        + BYTES_OUT_PERSEC = "kafka_server_brokertopicmetrics_bytesoutpersec";
     BYTES_REJECTED = "kafka_server_brokertopicmetrics_bytesrejected_total", Counter, Bytes;
         "Bytes of record batches refused for their size.";
     MESSAGES_IN = "kafka_server_brokertopicmetrics_messagesin_total", Counter, Count;
         "Records appended for producers.";
+        + MESSAGES_IN_PERSEC = "kafka_server_brokertopicmetrics_messagesinpersec";
     PRODUCE_REQUESTS = "kafka_server_brokertopicmetrics_totalproducerequests_total", Counter, Count;
         "Partitions in Produce requests.";
+        + PRODUCE_REQUESTS_PERSEC = "kafka_server_brokertopicmetrics_totalproducerequestspersec";
     PRODUCE_FAILURES = "kafka_server_brokertopicmetrics_failedproducerequests_total", Counter, Count;
         "Partitions in Produce requests that were answered with an error.";
     FETCH_REQUESTS = "kafka_server_brokertopicmetrics_totalfetchrequests_total", Counter, Count;
         "Partitions in answers to Fetch requests.";
+        + FETCH_REQUESTS_PERSEC = "kafka_server_brokertopicmetrics_totalfetchrequestspersec";
     FETCH_FAILURES = "kafka_server_brokertopicmetrics_failedfetchrequests_total", Counter, Count;
         "Partitions in answers to Fetch requests that carried an error.";
 
     REPLICATION_BYTES_IN = "kafka_server_brokertopicmetrics_replicationbytesin_total", Counter, Bytes;
         "Bytes of record batches that were fetched from leading brokers.";
+    REPLICATION_BYTES_OUT = "kafka_server_brokertopicmetrics_replicationbytesout_total", Counter, Bytes;
+        "Bytes of record batches sent to followers.";
+    PRODUCE_CONVERSIONS = "kafka_server_brokertopicmetrics_producemessageconversionspersec", Counter, Count;
+        "Records that were compressed anew because of a topic's compression.type. There is no other conversion.";
+    FETCH_CONVERSIONS = "kafka_server_brokertopicmetrics_fetchmessageconversionspersec", Counter, Count;
+        "Always 0, as in Apache Kafka 4: batches are sent as they are stored.";
 
     REQUESTS = "kafka_network_requestmetrics_requests_total", Counter, Count;
-        "Requests answered, by API and version.";
+        "Requests served, by API and version. Fetch is the sum of FetchConsumer and FetchFollower.";
+        + REQUESTS_PERSEC = "kafka_network_requestmetrics_requestspersec";
     REQUEST_ERRORS = "kafka_network_requestmetrics_errors_total", Counter, Count;
         "Answers by API and error, NONE included.";
+        + REQUEST_ERRORS_PERSEC = "kafka_network_requestmetrics_errorspersec";
     TOTAL_TIME = "kafka_network_requestmetrics_totaltimems", Summary, Milliseconds;
         "Time from the last byte of a request until the last byte of its answer is given to the socket.";
+    REQUEST_QUEUE_TIME = "kafka_network_requestmetrics_requestqueuetimems", Summary, Milliseconds;
+        "There is no request queue. This is the time from reading a request's last byte until its handler begins: decoding, and \
+         waiting behind earlier requests of its connection.";
     LOCAL_TIME = "kafka_network_requestmetrics_localtimems", Summary, Milliseconds;
-        "The part of the total time that was spent serving the request.";
+        "The part of the total time that was spent in the handler of the request.";
     REMOTE_TIME = "kafka_network_requestmetrics_remotetimems", Summary, Milliseconds;
         "The part of the total time that was spent waiting for replicas or for new records.";
+    RESPONSE_QUEUE_TIME = "kafka_network_requestmetrics_responsequeuetimems", Summary, Milliseconds;
+        "There is no shared response queue. This is the time that a finished response has waited behind earlier ones of its \
+         connection.";
+    RESPONSE_SEND_TIME = "kafka_network_requestmetrics_responsesendtimems", Summary, Milliseconds;
+        "The part of the total time that was spent writing the response to the socket.";
     REQUEST_BYTES = "kafka_network_requestmetrics_requestbytes", Summary, Bytes;
         "The size of requests.";
     RESPONSE_BYTES = "sordini_network_requestmetrics_responsebytes", Summary, Bytes;
         "The size of answers.";
+    REQUEST_QUEUE_SIZE = "kafka_network_requestchannel_requestqueuesize", Gauge, Count;
+        "There is no request queue. This is the recent mean number of requests that were read and had not reached their handler.";
+    RESPONSE_QUEUE_SIZE = "kafka_network_requestchannel_responsequeuesize", Gauge, Count;
+        "There is no shared response queue. This is the recent mean number of finished responses that waited behind earlier ones of \
+         their connection.";
+    WORKERS_IDLE = "kafka_network_socketserver_networkprocessoravgidlepercent", Gauge, Ratio;
+        "There are no separate network threads and request handlers. This is the recent idle share of the worker threads, which do \
+         both.";
+        + WORKERS_IDLE_PERCENT = "kafka_network_socketserver_networkprocessoravgidle_percent";
+        + HANDLERS_IDLE_PERCENT = "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent";
+        + HANDLERS_IDLE_RATE = "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_oneminuterate";
 
     CONNECTION_COUNT = "kafka_server_socketservermetrics_connection_count", Gauge, Count;
         "Connections open now, by listener.";
+        + SOCKET_SERVER_CONNECTION_COUNT = "kafka_server_socket_server_metrics_connection_count";
+    CONNECTIONS_BY_SOFTWARE = "kafka_server_socketservermetrics_connections", Gauge, Count;
+        "Connections open now, by listener and by the software that their clients have named in ApiVersions.";
     CONNECTIONS_CREATED = "kafka_server_socketservermetrics_connection_creation_total", Counter, Count;
         "Connections accepted.";
     CONNECTIONS_CLOSED = "kafka_server_socketservermetrics_connection_close_total", Counter, Count;
         "Connections closed, by either side.";
+    CONNECTION_CREATION_RATE = "kafka_server_socketservermetrics_connection_creation_rate", Gauge, PerSecond;
+        "The recent rate of accepted connections.";
+    CONNECTION_CLOSE_RATE = "kafka_server_socketservermetrics_connection_close_rate", Gauge, PerSecond;
+        "The recent rate of closed connections.";
+    ACCEPTOR_BLOCKED = "kafka_network_acceptor_acceptorblockedpercent", Gauge, Percent;
+        "The recent share of time in which a listener waited because of max.connection.creation.rate. max.connections does not block \
+         it: further connections are refused.";
     CONNECTIONS_EXPIRED = "kafka_server_socketservermetrics_expired_connections_killed_count", Counter, Count;
         "Connections closed because the client was silent for connections.max.idle.ms.";
     CONNECTIONS_REFUSED = "sordini_server_connections_refused_total", Counter, Count;
@@ -145,10 +208,18 @@ metrics! {
         "Partitions led here with fewer replicas in sync than min.insync.replicas.";
     AT_MIN_ISR_PARTITION_COUNT = "kafka_server_replicamanager_atminisrpartitioncount", Gauge, Count;
         "Partitions led here with exactly as many replicas in sync as min.insync.replicas asks for.";
+    PARTITION_REPLICAS = "kafka_cluster_partition_replicascount", Gauge, Count;
+        "Replicas of a partition led here.";
+    PARTITION_UNDER_MIN_ISR = "kafka_cluster_partition_underminisr", Gauge, Count;
+        "1 if the ISR of a partition led here is smaller than min.insync.replicas.";
+    PARTITION_AT_MIN_ISR = "kafka_cluster_partition_atminisr", Gauge, Count;
+        "1 if the ISR of a partition led here is exactly as large as min.insync.replicas.";
     ISR_SHRINKS = "kafka_server_replicamanager_isrshrinks_total", Counter, Count;
         "In-sync sets of partitions led here that have become smaller.";
+        + ISR_SHRINKS_PERSEC = "kafka_server_replicamanager_isrshrinkspersec";
     ISR_EXPANDS = "kafka_server_replicamanager_isrexpands_total", Counter, Count;
         "In-sync sets of partitions led here that have become larger.";
+        + ISR_EXPANDS_PERSEC = "kafka_server_replicamanager_isrexpandspersec";
     FAILED_ISR_UPDATES = "kafka_server_replicamanager_failedisrupdates_total", Counter, Count;
         "Changes of in-sync sets that the controller has refused.";
     PARTITIONS_WITH_LATE_TRANSACTIONS = "kafka_server_replicamanager_partitionswithlatetransactionscount", Gauge, Count;
@@ -156,6 +227,8 @@ metrics! {
          restart a partition counts after its next write, or its next read with read_committed.";
     FETCHERS_MAX_LAG = "kafka_server_replicafetchermanager_maxlag", Gauge, Count;
         "The largest number of committed records that a partition on this broker is behind its leader.";
+    FETCHERS_MIN_RATE = "kafka_server_replicafetchermanager_minfetchrate", Gauge, PerSecond;
+        "The recent rate of Fetch requests of the slowest fetcher; 0 if this broker follows no partition.";
     FETCHERS_FAILED_PARTITIONS = "kafka_server_replicafetchermanager_failedpartitionscount", Gauge, Count;
         "Partitions that do not follow their leader any more. The broker's log says why.";
     FETCHERS_DEAD = "kafka_server_replicafetchermanager_deadthreadcount", Gauge, Count;
@@ -166,6 +239,8 @@ metrics! {
         "Incremental fetch sessions.";
     FETCH_SESSION_PARTITION_COUNT = "kafka_server_fetchsessioncache_numincrementalfetchpartitionscached", Gauge, Count;
         "Partitions in incremental fetch sessions.";
+    FETCH_SESSION_EVICTIONS = "kafka_server_fetchsessioncache_incrementalfetchsessionevictionspersec", Counter, Count;
+        "Incremental fetch sessions that lost their slot to a new one.";
     BROKER_STATE = "kafka_server_kafkaserver_brokerstate", Gauge, Count;
         "1 starting, 2 recovering, 3 running, 6 stopping, as Kafka numbers them.";
 
@@ -214,8 +289,42 @@ metrics! {
         "Partitions in the cluster.";
     OFFLINE_PARTITIONS_COUNT = "kafka_controller_kafkacontroller_offlinepartitionscount", Gauge, Count;
         "Partitions without a leader.";
+    PREFERRED_REPLICA_IMBALANCE = "kafka_controller_kafkacontroller_preferredreplicaimbalancecount", Gauge, Count;
+        "On the active controller, partitions that their preferred replica does not lead; 0 elsewhere.";
+    UNCLEAN_ELECTIONS = "kafka_controller_controllerstats_uncleanleaderelections_total", Counter, Count;
+        "Leaders that this controller has elected although they were neither in the ISR nor eligible.";
+        + UNCLEAN_ELECTIONS_PERSEC = "kafka_controller_controllerstats_uncleanleaderelectionspersec";
     LAST_APPLIED_RECORD_OFFSET = "kafka_controller_kafkacontroller_lastappliedrecordoffset", Gauge, Count;
         "The last offset of the metadata log that was applied.";
+
+    RAFT_STATE = "kafka_server_raftmetrics_current_state", Gauge, Count;
+        "1, with this node's role in the quorum: leader, follower, candidate, unattached or observer.";
+    RAFT_LEADER = "kafka_server_raftmetrics_current_leader", Gauge, Count;
+        "The id of the quorum's leader; -1 if this node knows none.";
+    RAFT_VOTE = "kafka_server_raftmetrics_current_vote", Gauge, Count;
+        "The id of the controller that this node has voted for, or follows, in the current epoch; -1 if there is none.";
+    RAFT_EPOCH = "kafka_server_raftmetrics_current_epoch", Gauge, Count;
+        "The quorum's epoch, as far as this node knows it.";
+    RAFT_HIGH_WATERMARK = "kafka_server_raftmetrics_high_watermark", Gauge, Count;
+        "The offset up to which this node knows the metadata log to be committed.";
+    RAFT_LOG_END_OFFSET = "kafka_server_raftmetrics_log_end_offset", Gauge, Count;
+        "The end of this node's metadata log. On a controller it equals the high watermark: records enter that log when they are \
+         committed.";
+    RAFT_APPEND_RATE = "kafka_server_raftmetrics_append_records_rate", Gauge, PerSecond;
+        "The recent rate of metadata records that this node has committed as the leader.";
+    RAFT_FETCH_RATE = "kafka_server_raftmetrics_fetch_records_rate", Gauge, PerSecond;
+        "The recent rate of metadata records that this node has received from the leader. Controllers do not fetch them: the leader \
+         sends them.";
+    RAFT_COMMIT_LATENCY = "kafka_server_raftmetrics_commit_latency_avg", Gauge, Milliseconds;
+        "The recent mean time from a proposal of this leader until it is committed and applied; NaN without a recent one.";
+    RAFT_REQUESTS = "kafka_server_raftchannelmetrics_request_total", Counter, Count;
+        "Requests of Raft, and fetches of the metadata log, that this node has sent. Among controllers the leader sends most of them.";
+    RAFT_RESPONSES = "kafka_server_raftchannelmetrics_response_total", Counter, Count;
+        "Responses that this node has received to these requests.";
+    RAFT_BYTES_IN = "kafka_server_raftchannelmetrics_incoming_byte_total", Counter, Bytes;
+        "Bodies of Raft's messages from other controllers. On a broker, of responses to its fetches of the metadata log.";
+    RAFT_BYTES_OUT = "kafka_server_raftchannelmetrics_outgoing_byte_total", Counter, Bytes;
+        "Bodies of Raft's messages to other controllers. On a broker, of its fetches of the metadata log.";
 
     ACLS = "kafka_server_authorizer_metrics_acls_total_count", Gauge, Count;
         "Entries of access control lists in the cluster.";
@@ -266,7 +375,7 @@ metrics! {
         "New epochs of groups of the consumer protocol.";
 
     GROUP_LAG = "kafka_consumergroup_lag", Gauge, Count;
-        "Records between what a group has committed and the end of the partition.";
+        "Records between what a group has committed and the high watermark of the partition. Never negative.";
     GROUP_LAG_SUM = "kafka_consumergroup_lag_sum", Gauge, Count;
         "The lag of a group over all partitions of a topic.";
     GROUP_OFFSET = "kafka_consumergroup_current_offset", Gauge, Count;
@@ -276,11 +385,10 @@ metrics! {
     GROUP_MEMBERS = "kafka_consumergroup_members", Gauge, Count;
         "Members of a group.";
     GROUPS_LEFT_OUT = "sordini_consumergroups_left_out", Gauge, Count;
-        "Groups without metrics of their own, because there are too many groups.";
+        "Groups that lack some or all of their series, because the limit of a scrape is reached.";
 
     SHARE_LAG = "sordini_sharegroup_lag", Gauge, Count;
-        "The length of the queue: records of a topic that a share group has not finished. It is there when the first record has \
-         been acknowledged or has come back.";
+        "The length of the queue: records of a partition that a share group has not finished.";
     SHARE_ACQUIRED = "sordini_sharegroup_acquired_records", Gauge, Count;
         "Records that consumers of a share group work on.";
     SHARE_REDELIVERIES = "sordini_sharegroup_redeliveries_total", Counter, Count;
@@ -305,7 +413,7 @@ metrics! {
     TOPIC_OLDEST_OFFSET = "kafka_topic_partition_oldest_offset", Gauge, Count;
         "The first offset of a partition that this broker leads.";
     TOPIC_LEADER = "kafka_topic_partition_leader", Gauge, Count;
-        "The leader's id.";
+        "The id of a partition's leader; -1 if it has none.";
     TOPIC_REPLICAS = "kafka_topic_partition_replicas", Gauge, Count;
         "Replicas of a partition.";
     TOPIC_IN_SYNC_REPLICAS = "kafka_topic_partition_in_sync_replica", Gauge, Count;
@@ -329,4 +437,11 @@ metrics! {
         "Threads.";
     PROCESS_START_TIME = "process_start_time_seconds", Gauge, Seconds;
         "When the process was started, since the epoch.";
+    DISK_READ_BYTES = "kafka_server_kafkaserver_linux_disk_read_bytes", Counter, Bytes;
+        "Bytes that the process has read from storage, without hits in the page cache.";
+    DISK_WRITE_BYTES = "kafka_server_kafkaserver_linux_disk_write_bytes", Counter, Bytes;
+        "Bytes that the process has caused to be written to storage.";
+
+    SERIES_LEFT_OUT = "sordini_metrics_series_left_out", Gauge, Count;
+        "Series that this scrape lacks because their subject has reached its limit in bytes.";
 }

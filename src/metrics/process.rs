@@ -8,6 +8,17 @@ pub(super) fn scrape(to: &mut Scrape<'_>) {
     if let Ok(stat) = fs::read_to_string("/proc/self/stat") {
         scrape_stat(to, &stat);
     }
+    if let Ok(io) = fs::read_to_string("/proc/self/io") {
+        for (metric, field) in [
+            (&list::DISK_READ_BYTES, "read_bytes: "),
+            (&list::DISK_WRITE_BYTES, "write_bytes: "),
+        ] {
+            let value = io.lines().find_map(|line| line.strip_prefix(field));
+            if let Some(bytes) = value.and_then(|value| value.parse().ok()) {
+                to.counter(metric, &[], bytes);
+            }
+        }
+    }
     if let Ok(files) = fs::read_dir("/proc/self/fd") {
         to.gauge(&list::PROCESS_OPEN_FILES, &[], files.count() as f64);
     }

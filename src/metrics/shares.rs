@@ -1,29 +1,24 @@
 //! Share groups as queues: how long they are, and what becomes of their records.
 //!
 //! - How many records wait is known without consumers too: it follows from what the share coordinator has stored, and from the
-//!   ends of partitions. A scrape asks the leaders of partitions that this broker does not have.
+//!   ends of partitions. Each partition of a group has its own share coordinator, so each has its own series.
 //! - The other metrics are of the broker that leads the partitions.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::Ordering::Relaxed},
-};
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use tokio::runtime::Handle;
 
-use super::{Scrape, extents::extents, list};
+use super::{Scrape, extents::extents, label::shortened, list};
 use crate::{
     broker::Broker,
     coordinator::share::Key,
-    share::{figures, lag, session::Place},
+    share::{lag, session::Place},
 };
 
 pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {
-    for ((group, topic), lag) in lags(broker, runtime) {
-        let labels = [("group", &*group), ("topic", &*topic)];
-        to.gauge(&list::SHARE_LAG, &labels, lag as f64);
-    }
+    scrape_lags(broker, runtime, to);
     for ((group, topic), (acquired, counts)) in broker.shares().figures() {
+        let group = shortened(&group);
         let labels = [("group", &*group), ("topic", &*topic)];
         to.gauge(&list::SHARE_ACQUIRED, &labels, acquired as f64);
         for (metric, count) in [
@@ -47,8 +42,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
     }
 }
 
-/// Records that are not finished, over all partitions of a topic.
-fn lags(broker: &Arc<Broker>, runtime: &Handle) -> BTreeMap<figures::Place, i64> {
+fn scrape_lags(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {
     let mut positions = Vec::new();
     let coordinator = broker.shares().coordinator();
     coordinator.each(|states| positions.extend(states.positions()));
@@ -58,15 +52,18 @@ fn lags(broker: &Arc<Broker>, runtime: &Handle) -> BTreeMap<figures::Place, i64>
     };
     let extents = extents(broker, runtime, positions.iter().map(|(key, _)| place(key)));
     let image = broker.image();
-    let mut lags = BTreeMap::new();
     for (key, position) in positions {
         if let Some(topic) = image.topic_by_id(key.topic_id)
             && let Some(extent) = extents.get(&place(&key))
             && let Some(lag) = lag::lag(position, extent)
         {
-            let row = (key.group_id, Arc::clone(&topic.name));
-            *lags.entry(row).or_default() += lag;
+            let (group, partition) = (shortened(&key.group_id), key.partition.to_string());
+            let labels = [
+                ("group", &*group),
+                ("topic", &*topic.name),
+                ("partition", &*partition),
+            ];
+            to.gauge(&list::SHARE_LAG, &labels, lag as f64);
         }
     }
-    lags
 }

@@ -17,7 +17,7 @@ use std::{
     io,
     net::SocketAddr,
     pin::pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     task::Poll,
     time::{Duration, Instant},
 };
@@ -26,6 +26,7 @@ use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
 use protocol::{
     ApiKey,
     frame::Inbox,
+    messages::ApiVersionsRequest,
     request::{self, Body, Header, Request},
     response,
 };
@@ -47,10 +48,11 @@ use super::{
     voters,
 };
 use crate::{
+    api::fetch,
     broker::Broker,
     clock,
     config::Sasl,
-    metrics::Served,
+    metrics::SoftwareToken,
     quotas::{Bill, Receipt},
 };
 
@@ -63,6 +65,9 @@ const BUFFER_KEPT: Duration = Duration::from_secs(2);
 
 /// The longest time between two looks at a connection, however long it may be silent.
 const RING_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// Stands for no timeout, where a deadline is needed.
+const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
 /// How long a request waits for what it waits for when its client has closed its end. One that only reads from then on
 /// looks the same.
@@ -98,6 +103,10 @@ pub(super) struct Connection {
     /// As its last request said.
     client_id: Option<StrBytes>,
     software: Software,
+    /// Set when the client first names its software.
+    software_token: OnceLock<SoftwareToken>,
+    /// When bytes were last read. Each whole request in the inbox was completed then, because all are served before the next read.
+    read_at: Instant,
     inbox: Inbox,
     outbox: Outbox,
     idle_max: Duration,
@@ -131,6 +140,8 @@ impl Connection {
             session: None,
             client_id: None,
             software: Software::default(),
+            software_token: OnceLock::new(),
+            read_at: Instant::now(),
             inbox: Inbox::default(),
             outbox: Outbox::default(),
             heartbeats_of: None,
@@ -165,7 +176,10 @@ impl Connection {
         let entrance = Entrance {
             sasl: &sasl,
             patience: self.idle_max,
-            versions: &|header, asked| dispatch::versions(&broker, &context, header, asked),
+            versions: &|header, asked| {
+                count_software(&broker, &self.listener, &asked, &self.software_token);
+                dispatch::versions(&broker, &context, header, asked)
+            },
             take: &|exchange, message| {
                 let (image, config) = (broker.image(), broker.config());
                 let tokens = config.delegation_tokens.as_ref().map(|it| &it.key);
@@ -290,6 +304,7 @@ impl Connection {
         let stopping = self.broker.stopping();
         tokio::pin!(idle, stopping);
         let mut active_at = Instant::now();
+        self.read_at = active_at;
         let mut is_stopping = false;
         loop {
             self.serve_buffered().await?;
@@ -308,9 +323,12 @@ impl Connection {
                 continue;
             }
             self.stream.anticipate(self.inbox.missing())?;
-            tokio::select! {
+            active_at = tokio::select! {
                 biased;
-                (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,
+                (meter, reply) = self.outbox.next() => {
+                    self.write(meter, reply).await?;
+                    Instant::now()
+                }
                 // What has been asked is answered, nothing more is read: from a client that never pauses there
                 // is always more.
                 () = &mut stopping, if !is_stopping => {
@@ -322,6 +340,8 @@ impl Connection {
                     if !self.read().await? {
                         return Ok(());
                     }
+                    self.read_at = Instant::now();
+                    self.read_at
                 }
                 // The timer is not moved on every request: when it rings it looks how long it has
                 // really been and sets itself anew.
@@ -336,8 +356,7 @@ impl Connection {
                     idle.as_mut().reset(next_ring(active_at, silent, self.idle_max).into());
                     continue;
                 }
-            }
-            active_at = Instant::now();
+            };
             if BUFFER_KEPT < idle.deadline().duration_since(active_at.into()) {
                 let next = next_ring(active_at, Duration::ZERO, self.idle_max);
                 idle.as_mut().reset(next.into());
@@ -411,6 +430,7 @@ impl Connection {
         self.note_client_id(&mut request.header);
         if let Body::ApiVersions(said) = &request.body {
             self.software = Software::of(said);
+            count_software(&self.broker, &self.listener, said, &self.software_token);
         }
         if !self.role.serves(api_key) {
             return Err(Fault::Protocol(format!(
@@ -431,9 +451,16 @@ impl Connection {
             api_key: request.header.api_key,
             version: ctx.version,
             size,
-            received_at: ctx.received_at,
+            is_follower_fetch: match &request.body {
+                Body::Codec(RequestKind::Fetch(fetch)) => {
+                    self.role == Role::Controller || fetch::is_from_follower(ctx.version, fetch)
+                }
+                _ => false,
+            },
+            read_at: self.read_at,
+            handled_at: ctx.received_at,
             parked_at: None,
-            waited: Duration::ZERO,
+            queued_at: None,
         };
         if let Body::Codec(RequestKind::BrokerHeartbeat(beat)) = &request.body
             && ctx.rights.has_cluster(Operation::CLUSTER_ACTION)
@@ -452,7 +479,10 @@ impl Connection {
         };
         match charged(answer, bill) {
             Answer::Ready(reply) if self.outbox.is_empty() => self.write(meter, reply).await?,
-            Answer::Ready(reply) => self.outbox.push(meter, reply),
+            Answer::Ready(reply) => {
+                meter.queued_at = Some(Instant::now());
+                self.outbox.push(meter, reply);
+            }
             Answer::InOrder(pending) => {
                 // The next request may not be looked at before this one is done, but answers that
                 // were waiting before it may leave meanwhile.
@@ -500,31 +530,25 @@ impl Connection {
 
     async fn write(&mut self, meter: Meter, reply: Reply) -> Result<(), Fault> {
         let response_size = reply.size();
+        let mut began = None;
         // A client that does not read its answers is as silent as one that does not ask.
+        let mut begin = || (*began.insert(Instant::now()) + self.idle_max.min(NEVER)).into();
         let written = match reply {
             Reply::None => Ok(Ok(())),
             Reply::Close(reason) => return Err(Fault::Protocol(reason)),
             Reply::Charged(reply, receipt) => {
                 return Box::pin(self.write_charged(meter, *reply, receipt)).await;
             }
-            Reply::Bytes(bytes) => {
-                tokio::time::timeout(self.idle_max, self.stream.send(&bytes)).await
-            }
+            Reply::Bytes(bytes) => tokio::time::timeout_at(begin(), self.stream.send(&bytes)).await,
             Reply::Files(encoded, slices) => {
                 let files = files::send(&mut self.stream, encoded, &slices);
-                tokio::time::timeout(self.idle_max, files).await
+                tokio::time::timeout_at(begin(), files).await
             }
         };
         written.map_err(|_| Fault::Idle)??;
-        if let Some(api) = self.broker.metrics().api(meter.api_key) {
-            api.served(Served {
-                version: meter.version,
-                total: meter.received_at.elapsed(),
-                waited: meter.waited,
-                request_size: meter.size,
-                response_size,
-            });
-        }
+        let ended = Instant::now();
+        let sending = began.unwrap_or(ended)..ended;
+        meter.record(self.broker.metrics(), sending, response_size);
         Ok(())
     }
 
@@ -543,6 +567,24 @@ impl Connection {
             self.muted_until = self.muted_until.max(until);
         }
         Ok(())
+    }
+}
+
+/// Counts a connection under its client's software, unless `token` shows that it is counted.
+fn count_software(
+    broker: &Broker,
+    listener: &str,
+    said: &ApiVersionsRequest,
+    token: &OnceLock<SoftwareToken>,
+) {
+    let (name, version) = (&said.client_software_name, &said.client_software_version);
+    if token.get().is_none()
+        && let Some(new) = broker
+            .metrics()
+            .listener(listener)
+            .count_software(name, version)
+    {
+        token.get_or_init(|| new);
     }
 }
 

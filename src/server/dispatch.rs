@@ -395,19 +395,35 @@ fn finished(broker: &Broker, header: &Header, bill: Option<&Arc<Bill>>, outcome:
 }
 
 fn fetched(broker: &Arc<Broker>, ctx: &Context, header: Header, req: FetchRequest) -> Answer {
+    let is_follower = fetch::is_from_follower(ctx.version, &req);
+    let encode = move |broker: &Broker, answer: fetch::Answer| {
+        let api = match is_follower {
+            true => Some(broker.metrics().follower_fetches()),
+            false => broker.metrics().api(ApiKey::Fetch),
+        };
+        if let Some(api) = api {
+            api.answered_with_fetch(&answer.response);
+        }
+        encode_files(&header, answer)
+    };
     match fetch::start(broker, ctx, req) {
-        Fetched::Ready(answer) => Answer::Ready(encode_files(broker, &header, answer)),
+        Fetched::Ready(answer) => Answer::Ready(encode(broker, answer)),
         Fetched::Waiting(waiting) => {
             let broker = Arc::clone(broker);
-            Answer::InOrder(Box::pin(async move {
-                encode_files(&broker, &header, waiting.wait().await)
-            }))
+            Answer::InOrder(Box::pin(
+                async move { encode(&broker, waiting.wait().await) },
+            ))
         }
     }
 }
 
 fn encode(broker: &Broker, header: &Header, bill: Option<&Arc<Bill>>, mut body: Res) -> Reply {
-    if let Some(api) = broker.metrics().api(header.api_key) {
+    let api = match header.api_key {
+        // Of the metadata log, which only nodes fetch.
+        ApiKey::Fetch => Some(broker.metrics().follower_fetches()),
+        key => broker.metrics().api(key),
+    };
+    if let Some(api) = api {
         api.answered_with(&body);
     }
     let receipt = bill.map(|bill| {
@@ -482,10 +498,7 @@ fn encode_log_dirs(broker: &Broker, header: &Header, body: &DescribeLogDirsRespo
     }
 }
 
-fn encode_files(broker: &Broker, header: &Header, answer: fetch::Answer) -> Reply {
-    if let Some(api) = broker.metrics().api(header.api_key) {
-        api.answered_with_fetch(&answer.response);
-    }
+fn encode_files(header: &Header, answer: fetch::Answer) -> Reply {
     match response::encode_fetch(header, &answer.response) {
         Ok(encoded) => Reply::Files(encoded, answer.slices).charged(answer.receipt),
         Err(err) => Reply::Close(format!("cannot encode the answer: {err}")),

@@ -111,7 +111,7 @@ impl Listener {
             let pause = self.pause(&broker, &mut rate);
             if !pause.is_zero() {
                 tokio::select! {
-                    () = tokio::time::sleep(pause) => (),
+                    () = tokio::time::sleep(pause) => counts.blocked(pause),
                     () = &mut stopping => return,
                 }
             }

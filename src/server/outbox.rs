@@ -6,6 +6,7 @@
 use std::{
     collections::VecDeque,
     future::{Future, poll_fn},
+    ops::Range,
     pin::Pin,
     task::Poll,
     time::{Duration, Instant},
@@ -14,6 +15,7 @@ use std::{
 use protocol::ApiKey;
 
 use super::dispatch::Reply;
+use crate::metrics::{Metrics, Served, Stages};
 
 /// An answer that is not there yet.
 pub(super) type Pending = Pin<Box<dyn Future<Output = Reply> + Send>>;
@@ -29,11 +31,41 @@ pub(super) struct Meter {
     pub(super) api_key: ApiKey,
     pub(super) version: i16,
     pub(super) size: usize,
-    pub(super) received_at: Instant,
+    pub(super) is_follower_fetch: bool,
+    /// When its last byte was read.
+    pub(super) read_at: Instant,
+    /// When its handler began.
+    pub(super) handled_at: Instant,
     /// Since when the answer waits for something to happen, if it does.
     pub(super) parked_at: Option<Instant>,
-    /// How long it has waited.
-    pub(super) waited: Duration,
+    /// When the response was finished, if it had to wait behind others then.
+    pub(super) queued_at: Option<Instant>,
+}
+
+impl Meter {
+    /// Records a request whose response was written during `sending`.
+    pub(super) fn record(&self, metrics: &Metrics, sending: Range<Instant>, response_size: usize) {
+        let api = match self.is_follower_fetch {
+            true => Some(metrics.follower_fetches()),
+            false => metrics.api(self.api_key),
+        };
+        let Some(api) = api else { return };
+        let until_sending =
+            |at: Option<Instant>| at.map_or(Duration::ZERO, |at| sending.start - at);
+        let served = Served {
+            version: self.version,
+            total: sending.end - self.read_at,
+            waited: until_sending(self.parked_at),
+            request_size: self.size,
+            response_size,
+        };
+        let stages = Stages {
+            request_queue: self.handled_at - self.read_at,
+            response_queue: until_sending(self.queued_at),
+            response_send: sending.end - sending.start,
+        };
+        api.served_in(served, stages);
+    }
 }
 
 #[derive(Default)]
@@ -66,11 +98,8 @@ impl Outbox {
             let reply = match self.slots.front_mut() {
                 None => return Poll::Pending,
                 Some((_, Slot::Ready(_))) => None,
-                Some((meter, Slot::Waiting(pending))) => match pending.as_mut().poll(cx) {
-                    Poll::Ready(reply) => {
-                        meter.waited = meter.parked_at.map_or(Duration::ZERO, |at| at.elapsed());
-                        Some(reply)
-                    }
+                Some((_, Slot::Waiting(pending))) => match pending.as_mut().poll(cx) {
+                    Poll::Ready(reply) => Some(reply),
                     Poll::Pending => return Poll::Pending,
                 },
             };
@@ -100,9 +129,11 @@ mod tests {
             api_key: ApiKey::Produce,
             version: 13,
             size: 0,
-            received_at: Instant::now(),
+            is_follower_fetch: false,
+            read_at: Instant::now(),
+            handled_at: Instant::now(),
             parked_at: None,
-            waited: Duration::ZERO,
+            queued_at: None,
         }
     }
 

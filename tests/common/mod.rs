@@ -280,7 +280,7 @@ impl Client {
         self.send_frame(&body);
     }
 
-    fn encode<R: Request>(&mut self, version: i16, request: &R) -> BytesMut {
+    pub(crate) fn encode<R: Request>(&mut self, version: i16, request: &R) -> BytesMut {
         self.correlation_id += 1;
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)

@@ -1,0 +1,29 @@
+//! The cluster as this node knows it, under the names of Apache Kafka's controller.
+
+use super::{Scrape, list};
+use crate::broker::Broker;
+
+pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
+    let image = broker.image();
+    let is_active = broker.link().active().is_some();
+    let fenced = image.brokers.values().filter(|it| it.fenced).count();
+    let (mut partitions, mut leaderless, mut imbalanced) = (0, 0, 0);
+    for partition in image.topics().flat_map(|topic| topic.partitions.values()) {
+        partitions += 1;
+        leaderless += usize::from(!partition.has_leader());
+        // Dashboards add this up over all controllers.
+        imbalanced += usize::from(is_active && partition.leader != partition.preferred_leader());
+    }
+    for (metric, count) in [
+        (&list::ACTIVE_CONTROLLER_COUNT, usize::from(is_active)),
+        (&list::ACTIVE_BROKER_COUNT, image.brokers.len() - fenced),
+        (&list::FENCED_BROKER_COUNT, fenced),
+        (&list::GLOBAL_TOPIC_COUNT, image.topic_count()),
+        (&list::GLOBAL_PARTITION_COUNT, partitions),
+        (&list::OFFLINE_PARTITIONS_COUNT, leaderless),
+        (&list::PREFERRED_REPLICA_IMBALANCE, imbalanced),
+    ] {
+        to.gauge(metric, &[], count as f64);
+    }
+    to.gauge(&list::LAST_APPLIED_RECORD_OFFSET, &[], image.offset as f64);
+}
