@@ -29,6 +29,9 @@ use crate::{broker::Broker, clock};
 /// The pause before what has failed is asked for again.
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// Partitions in one AlterPartition request. With their replicas they stay far below the elements that a request may have.
+const PARTITIONS_MAX: usize = 10_000;
+
 #[derive(Default)]
 pub(crate) struct InSync {
     /// Partitions that want another in-sync set.
@@ -53,7 +56,13 @@ impl InSync {
     }
 
     fn take(&self) -> Wanting {
-        std::mem::take(&mut self.wanting.lock().unwrap_or_else(PoisonError::into_inner))
+        let mut wanting = self.wanting.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = std::iter::from_fn(|| wanting.pop_first());
+        let taken = first.take(PARTITIONS_MAX).collect();
+        if !wanting.is_empty() {
+            self.news.notify_one();
+        }
+        taken
     }
 }
 

@@ -3,6 +3,8 @@
 //! The broker runs in this process, so the tests take turns.
 
 mod common;
+#[path = "memory/elements.rs"]
+mod elements;
 
 use std::{
     sync::Mutex,

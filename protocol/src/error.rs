@@ -95,6 +95,7 @@ pub fn sentence(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::InvalidRecord => "A record breaks the topic's rules.",
         ErrorCode::GroupMaxSizeReached => "The consumer group has reached its max size.",
         ErrorCode::TransactionalIdAuthorizationFailed => "Transactional Id authorization failed.",
+        ErrorCode::InvalidRegularExpression => "The regular expression is not valid.",
         ErrorCode::SecurityDisabled => "Security features are disabled.",
         ErrorCode::IllegalSaslState => "Request is not valid given the current SASL state.",
         ErrorCode::SaslAuthenticationFailed => "SASL Authentication failed.",

@@ -22,6 +22,8 @@ use crate::{
     versions,
 };
 
+pub use crate::shape::ELEMENTS_MAX;
+
 /// Who sent what is in the frame, and what to call the answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
@@ -63,6 +65,8 @@ pub enum Body {
 /// Bytes after the request are passed over, as Apache Kafka 4.4.0 does.
 ///
 /// Strings and record batches in the result are views into the frame.
+///
+/// A request with more than [`ELEMENTS_MAX`] elements is an error, and nothing is allocated for it.
 pub fn decode(mut frame: Bytes) -> Result<Request, DecodeError> {
     // Key, version and correlation id have the same place in every header.
     if frame.len() < 8 {
@@ -103,7 +107,8 @@ pub fn decode(mut frame: Bytes) -> Result<Request, DecodeError> {
         let skipped = frame.len() - rest.len();
         frame.advance(skipped);
     }
-    let nulls = shape::check(api_key, version, &frame)?;
+    let nulls = shape::check(api_key, version, &frame)
+        .map_err(|err| DecodeError::new(format!("{api_key:?} request v{version}: {err}")))?;
     if !nulls.is_empty() {
         frame = shape::with_nulls(&frame, &nulls);
     }

@@ -2,8 +2,8 @@
 //!
 //! The codec reserves memory for as many elements as an array claims to have before it looks at
 //! how many bytes are left: twenty bytes could ask for hundreds of gigabytes. So counts are
-//! checked here, against the bytes that are there and against Kafka's own limits (a million
-//! elements, ten thousand tagged fields), without building anything.
+//! checked here, against the bytes that are there and against [`ELEMENTS_MAX`] for the whole request,
+//! without building anything.
 //!
 //! Kafka takes any negative size for null; the codec knows only -1. The walk tells where such sizes are.
 //!
@@ -17,10 +17,18 @@ use bytes::{Bytes, BytesMut};
 
 use crate::{ApiKey, error::DecodeError, varint, varint::Malformed, versions::Range};
 
-/// Kafka since 4.4 refuses larger arrays, wherever they are.
-const ELEMENTS_MAX: usize = 1_000_000;
+/// The elements that one request may have: those of all its arrays at any depth, its unknown tagged fields, and one for each 128 bytes
+/// of its strings. A string counts once for itself and once for each element that it names, as a topic's name does for its partitions.
+///
+/// An element takes a few bytes on the wire, but up to about 1 KiB while it is decoded, served and put into the response. Apache Kafka
+/// limits only each array, to a million.
+pub const ELEMENTS_MAX: usize = 500_000;
 
-/// The same for the tagged fields of one struct.
+/// Handlers copy strings into keys and error messages, and a topic's name once for each of its partitions. So many bytes cost about as much
+/// as an element.
+const STRING_BYTES_PER_ELEMENT: usize = 128;
+
+/// Kafka since 4.4 refuses more tagged fields in one struct.
 const TAGGED_FIELDS_MAX: u32 = 10_000;
 
 /// Sizes below -1 in one request. No client sends any.
@@ -47,6 +55,7 @@ pub(crate) fn check(key: ApiKey, version: i16, body: &[u8]) -> Result<Vec<Negati
         version,
         flexible: version >= shape.flexible,
         size: body.len(),
+        count: Count::default(),
         negative: Vec::new(),
     };
     walk.fields(&shape.fields)?;
@@ -69,6 +78,7 @@ pub(crate) fn skip_tagged_fields(rest: &mut &[u8]) -> Result<(), DecodeError> {
         version: 0,
         flexible: true,
         size: rest.len(),
+        count: Count::default(),
         negative: Vec::new(),
     };
     walk.tagged(&[])?;
@@ -102,22 +112,49 @@ enum Kind {
     Array(Box<Kind>),
 }
 
+/// What counts towards [`ELEMENTS_MAX`].
+#[derive(Debug, Clone, Copy, Default)]
+struct Count {
+    elements: usize,
+    string_bytes: usize,
+}
+
+impl Count {
+    fn add(&mut self, elements: usize, string_bytes: usize) -> Result<(), DecodeError> {
+        self.elements = self.elements.saturating_add(elements);
+        self.string_bytes = self.string_bytes.saturating_add(string_bytes);
+        let for_strings = self.string_bytes / STRING_BYTES_PER_ELEMENT;
+        match self.elements.saturating_add(for_strings) <= ELEMENTS_MAX {
+            true => Ok(()),
+            false => Err(too_many()),
+        }
+    }
+}
+
 struct Walk<'a> {
     rest: &'a [u8],
     version: i16,
     flexible: bool,
     /// Of the whole body.
     size: usize,
+    count: Count,
     negative: Vec<Negative>,
 }
 
 impl Walk<'_> {
     fn fields(&mut self, fields: &[Field]) -> Result<(), DecodeError> {
+        let elements_before = self.count.elements;
+        let mut own_string_bytes = 0;
         for field in fields {
             if field.tag.is_none() && field.versions.contains(self.version) {
-                self.value(field.name, &field.kind)?;
+                match field.kind {
+                    Kind::String => own_string_bytes += self.string(field.name)?,
+                    _ => self.value(field.name, &field.kind)?,
+                }
             }
         }
+        let named = self.count.elements - elements_before;
+        self.count.add(0, named.saturating_mul(own_string_bytes))?;
         if self.flexible {
             self.tagged(fields)
         } else {
@@ -128,14 +165,7 @@ impl Walk<'_> {
     fn value(&mut self, name: &str, kind: &Kind) -> Result<(), DecodeError> {
         match kind {
             Kind::Fixed(size) => self.skip(name, *size),
-            Kind::String => {
-                let size = self.size(name, 2)?.unwrap_or(0);
-                // A compact string could be longer, but Kafka reads none that is.
-                if size > i16::MAX as usize {
-                    return Err(DecodeError::new(format!("{name} is {size} bytes long")));
-                }
-                self.skip(name, size)
-            }
+            Kind::String => self.string(name).map(drop),
             Kind::Bytes => {
                 let size = self.size(name, 4)?;
                 self.skip(name, size.unwrap_or(0))
@@ -153,12 +183,13 @@ impl Walk<'_> {
             Kind::Array(element) => {
                 let count = self.size(name, 4)?.unwrap_or(0);
                 // An element takes at least a byte.
-                if count > self.rest.len() || count > ELEMENTS_MAX {
+                if count > self.rest.len() {
                     return Err(DecodeError::new(format!(
                         "{name} claims {count} elements, {} bytes are left",
                         self.rest.len()
                     )));
                 }
+                self.count.add(count, 0)?;
                 (0..count).try_for_each(|_| self.value(name, element))
             }
         }
@@ -190,6 +221,7 @@ impl Walk<'_> {
                     version: self.version,
                     flexible: self.flexible,
                     size: value.len(),
+                    count: self.count,
                     // Only what is not flexible has any, and that has no tagged fields.
                     negative: Vec::new(),
                 };
@@ -200,10 +232,26 @@ impl Walk<'_> {
                         field.name
                     )));
                 }
+                self.count = walk.count;
+            } else {
+                // The codec keeps it in a map.
+                self.count.add(1, 0)?;
             }
             self.rest = rest;
         }
         Ok(())
+    }
+
+    /// Returns its size in bytes.
+    fn string(&mut self, name: &str) -> Result<usize, DecodeError> {
+        let size = self.size(name, 2)?.unwrap_or(0);
+        // A compact string could be longer, but Kafka reads none that is.
+        if size > i16::MAX as usize {
+            return Err(DecodeError::new(format!("{name} is {size} bytes long")));
+        }
+        self.skip(name, size)?;
+        self.count.add(0, size)?;
+        Ok(size)
     }
 
     /// A size or count, of `width` bytes where it is not a varint; `None` is null.
@@ -249,6 +297,14 @@ impl Walk<'_> {
         self.rest = self.rest.get(size..).ok_or_else(|| too_short(name))?;
         Ok(())
     }
+}
+
+#[cold]
+fn too_many() -> DecodeError {
+    DecodeError::new(format!(
+        "more than {ELEMENTS_MAX} elements (topics, partitions and the like, and one for each {STRING_BYTES_PER_ELEMENT} bytes of \
+         names): send them in several requests"
+    ))
 }
 
 fn too_short(name: &str) -> DecodeError {
@@ -392,6 +448,66 @@ mod tests {
             let refused = check(ApiKey::Metadata, 1, &body).unwrap_err();
             assert!(refused.to_string().contains("Topics claims"), "{refused}");
         }
+    }
+
+    /// Produce v3 with topics of a name of this size, and these numbers of empty partitions.
+    fn is_produce_accepted(name_size: u16, partitions: &[usize]) -> bool {
+        let count = |count: usize| u32::try_from(count).unwrap().to_be_bytes();
+        let mut body = b"\xff\xff\0\x01\0\0\0\0".to_vec();
+        body.extend(count(partitions.len()));
+        for &partitions in partitions {
+            body.extend(name_size.to_be_bytes());
+            body.resize(body.len() + usize::from(name_size), b't');
+            body.extend(count(partitions));
+            body.resize(body.len() + 8 * partitions, 0);
+        }
+        check(ApiKey::Produce, 3, &body).is_ok()
+    }
+
+    #[test]
+    fn the_elements_of_all_arrays_count_together() {
+        let half = ELEMENTS_MAX / 2 - 1;
+        assert!(is_produce_accepted(0, &[half, half]));
+        assert!(!is_produce_accepted(0, &[half, half + 1]));
+    }
+
+    #[test]
+    fn a_name_counts_for_itself_and_for_each_element_that_it_names() {
+        assert!(is_produce_accepted(128, &[ELEMENTS_MAX / 2 - 1]));
+        assert!(!is_produce_accepted(128, &[ELEMENTS_MAX / 2]));
+        assert!(is_produce_accepted(32_767, &[1000]));
+        assert!(!is_produce_accepted(32_767, &[2000]));
+        assert!(!is_produce_accepted(32_767, &[0; 2000]));
+    }
+
+    #[test]
+    fn unknown_tagged_fields_and_arrays_in_known_ones_count() {
+        let compact = |body: &mut Vec<u8>, size: usize| {
+            varint::put_unsigned(body, u32::try_from(size).unwrap());
+        };
+        // Metadata v9: topics with an empty name and an unknown tagged field.
+        let metadata = |topics: usize| {
+            let mut body = Vec::new();
+            compact(&mut body, topics + 1);
+            body.extend(b"\x01\x01\x07\0".repeat(topics));
+            body.extend([0; 4]);
+            check(ApiKey::Metadata, 9, &body).is_ok()
+        };
+        assert!(metadata(ELEMENTS_MAX / 2) && !metadata(ELEMENTS_MAX / 2 + 1));
+        // BrokerHeartbeat v2: offline and cordoned directories.
+        let heartbeat = |each: usize| {
+            let mut ids = Vec::new();
+            compact(&mut ids, each + 1);
+            ids.resize(ids.len() + 16 * each, 0);
+            let mut body = [&[0; 22][..], &[2]].concat();
+            for tag in [0, 1] {
+                body.push(tag);
+                compact(&mut body, ids.len());
+                body.extend(&ids);
+            }
+            check(ApiKey::BrokerHeartbeat, 2, &body).is_ok()
+        };
+        assert!(heartbeat(ELEMENTS_MAX / 2) && !heartbeat(ELEMENTS_MAX / 2 + 1));
     }
 
     /// Found by fuzzing: the codec takes it for a negative tag, counts it when it encodes and then

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use bytes::{Buf, Bytes};
+use protocol::request::ELEMENTS_MAX;
 
 /// Adds the topics in `metadata` to `topics`; `None` if it is something else.
 pub(super) fn add_topics(metadata: &Bytes, topics: &mut BTreeSet<Box<str>>) -> Option<()> {
@@ -14,7 +15,9 @@ pub(super) fn add_topics(metadata: &Bytes, topics: &mut BTreeSet<Box<str>>) -> O
     if version < 0 {
         return None;
     }
-    let count = rest.try_get_i32().ok().filter(|count| *count >= 0)?;
+    // To the request this is one field of bytes, so its limit on elements has not seen them.
+    let count = usize::try_from(rest.try_get_i32().ok()?).ok();
+    let count = count.filter(|count| *count <= ELEMENTS_MAX)?;
     for _ in 0..count {
         let size = usize::try_from(rest.try_get_i16().ok()?).ok()?;
         let (name, after) = rest.split_at_checked(size)?;
@@ -43,6 +46,13 @@ mod tests {
         );
         assert_eq!(topics(b"\0\x03\0\0\0\x02\0\x02bc\0\x01a and more"), two);
         assert_eq!(topics(b"\0\x01\0\0\0\0"), Some(vec![]));
+    }
+
+    #[test]
+    fn a_subscription_has_no_more_topics_than_a_request_has_elements() {
+        let count = u32::try_from(ELEMENTS_MAX + 1).unwrap().to_be_bytes();
+        let metadata = [&[0, 0], &count[..], &vec![0; 2 * (ELEMENTS_MAX + 1)]].concat();
+        assert_eq!(add_topics(&metadata.into(), &mut BTreeSet::new()), None);
     }
 
     #[test]

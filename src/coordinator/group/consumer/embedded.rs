@@ -4,6 +4,7 @@
 //! A later version begins as an earlier one does, so one that is not known is read as the newest that is.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use protocol::request::ELEMENTS_MAX;
 
 const NEWEST: i16 = 3;
 
@@ -99,11 +100,12 @@ fn topic_partitions(rest: &mut &[u8]) -> Option<Vec<(String, Vec<i32>)>> {
     })
 }
 
-/// Nothing is reserved for elements that have only been announced.
+/// Nothing is reserved for elements that have only been announced. To a request all this is one field of bytes, so its limit on
+/// elements has not seen them.
 fn array<T>(rest: &mut &[u8], mut element: impl FnMut(&mut &[u8]) -> Option<T>) -> Option<Vec<T>> {
-    let count = rest.try_get_i32().ok()?;
+    let count = usize::try_from(rest.try_get_i32().ok()?).ok();
     let mut elements = Vec::new();
-    for _ in 0..usize::try_from(count).ok()? {
+    for _ in 0..count.filter(|count| *count <= ELEMENTS_MAX)? {
         elements.push(element(rest)?);
     }
     Some(elements)
@@ -165,6 +167,13 @@ mod tests {
             assert_eq!(Subscription::decode(bytes), None, "{bytes:?}");
         }
         assert_eq!(Assignment::decode(b"zz"), None);
+    }
+
+    #[test]
+    fn a_subscription_has_no_more_topics_than_a_request_has_elements() {
+        let count = u32::try_from(ELEMENTS_MAX + 1).unwrap().to_be_bytes();
+        let bytes = [&[0, 0], &count[..], &vec![0; 2 * (ELEMENTS_MAX + 1) + 4]].concat();
+        assert!(Subscription::decode(&bytes).is_none());
     }
 
     #[test]
