@@ -12,6 +12,7 @@ pub mod config;
 mod controller;
 mod coordinator;
 pub mod descriptors;
+mod escape;
 mod features;
 mod fetch_sessions;
 mod in_sync;

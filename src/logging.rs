@@ -4,18 +4,29 @@
 //! `KAFKA_LOG4J_ROOT_LOGLEVEL`. Without any of them it is `info`, without openraft: what matters of it is said by who uses it.
 //! `SORDINI_LOG_FORMAT=json` writes an object per line.
 //!
+//! An event is always one line. Control characters in its message and its fields are escaped here, so no caller has to.
+//!
 //! Clients can change the levels while the process runs ([`change_levels`]). A restart forgets that, as Kafka does.
 
 pub(crate) mod levels;
 mod modules;
 
 use std::{
+    fmt,
     io::{self, IsTerminal},
     sync::{LazyLock, Mutex, MutexGuard, PoisonError},
 };
 
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::{
+    EnvFilter,
+    field::RecordFields,
+    fmt::{
+        FormatFields,
+        format::{DefaultFields, Writer},
+    },
+};
 
+use crate::escape::Escaping;
 use levels::Levels;
 
 const DEFAULT: &str = "info,openraft=off";
@@ -63,7 +74,7 @@ pub fn init() {
             builder.init();
             Box::new(move |filter| _ = handle.reload(filter))
         } else {
-            let builder = builder.with_filter_reloading();
+            let builder = builder.fmt_fields(EscapedFields).with_filter_reloading();
             let handle = builder.reload_handle();
             builder.init();
             Box::new(move |filter| _ = handle.reload(filter))
@@ -74,6 +85,15 @@ pub fn init() {
     };
     if let Some(refused) = refused {
         tracing::warn!("{refused}, logging at level info");
+    }
+}
+
+/// The usual format of a message and its fields, escaped. The JSON format has the escapes of JSON.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, writer: Writer<'w>, fields: R) -> fmt::Result {
+        DefaultFields::new().format_fields(Writer::new(&mut Escaping(writer)), fields)
     }
 }
 

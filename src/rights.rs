@@ -5,6 +5,8 @@
 //! [`Broker::ask_group_for`](crate::broker::Broker::ask_group_for) and the like ask here first. Without an authorizer
 //! everything is allowed, and asking costs a comparison with nothing.
 
+mod audit;
+
 use std::{
     collections::HashMap,
     fmt,
@@ -19,19 +21,13 @@ use protocol::{ApiKey, error::ErrorCode};
 use security::{
     acl::{
         Acl, CLUSTER_NAME, Operation, ResourceType,
-        authorizer::{Authorizer, Client, Rule},
+        authorizer::{Authorizer, Client},
         list::Acls,
     },
     principal::Principal,
 };
-use tracing::{debug, info, trace};
 
-/// The name of Apache Kafka's logger for this.
-macro_rules! audit {
-    ($level:ident, $($line:tt)+) => {
-        $level!(target: "kafka::authorizer::logger", $($line)+)
-    };
-}
+use audit::{Audit, Level};
 
 /// The authorizer of this node, and what it has decided so far.
 #[derive(Debug, Default)]
@@ -55,6 +51,9 @@ struct Owned {
 const OWNERS_MAX: usize = 10_000;
 
 /// What the sender of one request may do, by the access control lists of the moment when it came.
+///
+/// The request's lines of the audit log are written when the last clone is dropped. State that outlives the request keeps
+/// [`Rights::detached`].
 #[derive(Clone, Default)]
 pub(crate) struct Rights(Option<Arc<Asked>>);
 
@@ -64,6 +63,8 @@ struct Asked {
     principal: Principal,
     host: IpAddr,
     api_key: ApiKey,
+    /// `None` until a decision is to be logged, so that an allowed request takes no lock and no memory for it.
+    audit: Mutex<Option<Box<Audit>>>,
 }
 
 /// Whether the audit log hears of a denial.
@@ -131,11 +132,21 @@ impl Authorization {
             principal,
             host: host.to_canonical(),
             api_key,
+            audit: Mutex::default(),
         })))
     }
 }
 
 impl Rights {
+    /// The same permissions, with lines of their own in the audit log.
+    pub(crate) fn detached(&self) -> Rights {
+        let Some(asked) = &self.0 else {
+            return Rights(None);
+        };
+        let (acls, principal) = (Arc::clone(&asked.acls), asked.principal.clone());
+        (asked.authorization).rights(acls, principal, asked.host, asked.api_key)
+    }
+
     /// Is there an authorizer?
     pub(crate) fn are_guarded(&self) -> bool {
         self.0.is_some()
@@ -266,50 +277,26 @@ impl Asked {
         let is_allowed = rule.allows();
         let count = if is_allowed { allowed } else { denied };
         count.fetch_add(1, Relaxed);
-        let line = Line {
-            asked: self,
-            operation,
-            kind,
-            name,
-            rule,
+        let level = match (aim, is_allowed) {
+            (Aim::Access, false) => Level::Denied,
+            (Aim::Access, true) => Level::Allowed,
+            (Aim::Choice, _) => Level::Filtered,
         };
-        match (aim, is_allowed) {
-            (Aim::Access, false) => audit!(info, "{line}"),
-            (Aim::Access, true) => audit!(debug, "{line}"),
-            (Aim::Choice, _) => audit!(trace, "{line}"),
+        if level.is_enabled() {
+            let mut audit = self.audit.lock().unwrap_or_else(PoisonError::into_inner);
+            let audit = audit.get_or_insert_default();
+            audit.record(level, operation, kind, name, rule);
         }
         is_allowed
     }
 }
 
-/// A line of the audit log, in Apache Kafka's words.
-struct Line<'a> {
-    asked: &'a Asked,
-    operation: Operation,
-    kind: ResourceType,
-    name: &'a str,
-    rule: Rule<'a>,
-}
-
-impl fmt::Display for Line<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let outcome = match self.rule.allows() {
-            true => "Allowed",
-            false => "Denied",
-        };
-        write!(
-            f,
-            "Principal = {} is {outcome} operation = {} from host = {} on resource = {}:LITERAL:{} for request = {:?} with \
-             resourceRefCount = 1 based on rule {}",
-            self.asked.principal.as_str().replace(char::is_control, " "),
-            self.operation,
-            self.asked.host,
-            self.kind.word(),
-            // A client chooses it, and must not write lines of its own.
-            self.name.escape_debug(),
-            self.asked.api_key,
-            self.rule
-        )
+impl Drop for Asked {
+    fn drop(&mut self) {
+        let audit = self.audit.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if let Some(audit) = audit.take() {
+            audit.write(&self.principal, self.host, self.api_key);
+        }
     }
 }
 

@@ -403,6 +403,40 @@ fn a_level_that_is_changed_holds_at_once() {
     assert!(!has("SIGTERM received"), "{said:#?}");
 }
 
+#[test]
+fn text_of_clients_forges_no_line_of_the_log() {
+    const AUTHORIZER: &str =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = broker_in(dir.path())
+        .args(["--override", AUTHORIZER])
+        .args(["--override", "allow.everyone.if.no.acl.found=true"])
+        .args(["--override", "unknown\nFORGED=1"])
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let (mut said, address, rest) = serving(&mut broker);
+    let group = "g\nFORGED\r\u{9b}2J\u{2028}";
+    let tool = |words: &str| {
+        let words: Vec<&str> = words.split(' ').collect();
+        sordini(&[&words[..], &["-b", &address]].concat(), &[])
+    };
+    tool(&format!(
+        "acls --add --deny-principal User:* --deny-principal User:a\nFORGED --group {group}"
+    ));
+    tool(&format!("groups --describe --group {group}"));
+    send(&broker, Signal::SIGTERM);
+    said.extend(rest.map_while(Result::ok));
+    broker.wait().unwrap();
+    for line in &said {
+        let is_raw = line.contains(['\r', '\u{9b}', '\u{2028}']);
+        assert!(!line.starts_with("FORGED") && !is_raw, "{said:#?}");
+    }
+    for escaped in [r"unknown\nFORGED", r"name=g\nFORGED\r\u009b2J\u2028"] {
+        assert!(said.iter().any(|it| it.contains(escaped)), "{said:#?}");
+    }
+}
+
 /// The exit code tells a supervisor not to start the broker again.
 #[test]
 fn a_damaged_journal_of_the_controller_is_a_directory_that_cannot_be_used() {

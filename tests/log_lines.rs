@@ -14,10 +14,17 @@ use std::{
 use common::{TestBroker, batch, produce_request, topic_name};
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, FindCoordinatorRequest, InitProducerIdRequest,
-    MetadataRequest, ProducerId, TransactionalId, metadata_request::MetadataRequestTopic,
+    ListOffsetsRequest, MetadataRequest, ProducerId, TransactionalId,
+    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+    metadata_request::MetadataRequestTopic,
     metadata_response::MetadataResponseTopic,
 };
 use protocol::batch::Builder;
+
+const AUTHORIZER: (&str, &str) = (
+    "authorizer.class.name",
+    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+);
 
 #[test]
 fn why_a_connection_is_closed_is_said_in_one_line_with_its_address() {
@@ -297,13 +304,11 @@ fn it_is_said_who_has_fenced_the_producers_of_a_transactional_id() {
     }
 }
 
-/// The lines with this client's address so far. A closed connection has been told of before it was closed.
 /// In the words of Apache Kafka 4.4.0.
 #[test]
 fn what_was_denied_is_said_with_the_rule_that_denies_it() {
     listen();
-    let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let broker = TestBroker::start_with(&[("authorizer.class.name", class)]);
+    let broker = TestBroker::start_with(&[AUTHORIZER]);
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name("denied")));
     let metadata = MetadataRequest::default().with_topics(Some(vec![topic]));
     let answer = broker.client().call(12, &metadata);
@@ -314,6 +319,46 @@ fn what_was_denied_is_said_with_the_rule_that_denies_it() {
     assert!(matches!(&*said, [one] if one.ends_with(line)), "{said:#?}");
 }
 
+#[test]
+fn a_resource_of_a_request_has_one_short_line_with_a_count() {
+    listen();
+    let broker = TestBroker::start_with(&[AUTHORIZER]);
+    let topics = [
+        ("counted".repeat(4500), 1000),
+        ("counted-too".to_owned(), 3),
+    ];
+    broker.client().call(7, &list_offsets(topics));
+    let said = said_with("Topic:LITERAL:counted");
+    let sizes: Vec<usize> = said.iter().map(String::len).collect();
+    assert!(matches!(sizes[..], [..2000, ..2000]), "{}", sizes.len());
+    assert!(said[0].contains("resourceRefCount = 1000 "), "{}", said[0]);
+    assert!(said[0].contains("... (31500 bytes)"), "{}", said[0]);
+    assert!(said[1].contains("resourceRefCount = 3 "), "{}", said[1]);
+}
+
+#[test]
+fn resources_beyond_a_thousand_in_a_request_are_only_counted() {
+    listen();
+    let broker = TestBroker::start_with(&[AUTHORIZER]);
+    let topics = (0..5000).map(|at| (format!("many-{at}"), 2));
+    broker.client().call(7, &list_offsets(topics));
+    assert_eq!(said_with("Topic:LITERAL:many-").len(), 1000);
+    let rest = said_with("is Denied 8000 more times from host = 127.0.0.1");
+    assert_eq!(rest.len(), 1);
+}
+
+/// For topics with these names and numbers of partitions.
+fn list_offsets(topics: impl IntoIterator<Item = (String, i32)>) -> ListOffsetsRequest {
+    let partition = |index| ListOffsetsPartition::default().with_partition_index(index);
+    let topics = topics.into_iter().map(|(name, count)| {
+        ListOffsetsTopic::default()
+            .with_name(topic_name(&name))
+            .with_partitions((0..count).map(partition).collect())
+    });
+    ListOffsetsRequest::default().with_topics(topics.collect())
+}
+
+/// The lines with this client's address so far. A closed connection has been told of before it was closed.
 fn said_of(address: SocketAddr) -> Vec<String> {
     let peer = format!("peer={address}");
     let mut lines = all_lines();

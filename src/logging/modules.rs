@@ -47,6 +47,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini::metrics::endpoint",
     "sordini::own_token",
     "sordini::resident",
+    "sordini::rights::audit",
     "sordini::server::connection",
     "sordini::server::door",
     "sordini::server::listener",

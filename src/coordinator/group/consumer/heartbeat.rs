@@ -130,7 +130,7 @@ impl GroupCoordinator {
         let member_id: Arc<str> = group.member_id(&request.member_id);
         let speaker = group.speaker(&group_id, &member_id, request, owned.as_ref(), env)?;
         let about = about(&speaker.member.about, client, request);
-        let rights = (!about.topic_regex.is_empty()).then(|| client.rights.clone());
+        let rights = (!about.topic_regex.is_empty()).then(|| client.rights.detached());
         let was_classic = speaker.member.is_classic();
         let is_itself = speaker.is_itself();
         let watched = speaker.watched();

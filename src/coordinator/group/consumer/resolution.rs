@@ -115,7 +115,7 @@ impl GroupCoordinator {
             group_id: Arc::clone(group_id),
             patterns: patterns.into_iter().cloned().collect(),
             image: Arc::clone(env.image),
-            rights: group.looked.rights.clone(),
+            rights: group.looked.rights.detached(),
             now: env.now,
             round: Round {
                 pass,
