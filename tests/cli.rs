@@ -416,7 +416,7 @@ fn text_of_clients_forges_no_line_of_the_log() {
         .spawn()
         .unwrap();
     let (mut said, address, rest) = serving(&mut broker);
-    let group = "g\nFORGED\r\u{9b}2J\u{2028}";
+    let group = "g\nFORGED\r\u{2028}\u{9b}2J";
     let tool = |words: &str| {
         let words: Vec<&str> = words.split(' ').collect();
         sordini(&[&words[..], &["-b", &address]].concat(), &[])
@@ -432,7 +432,7 @@ fn text_of_clients_forges_no_line_of_the_log() {
         let is_raw = line.contains(['\r', '\u{9b}', '\u{2028}']);
         assert!(!line.starts_with("FORGED") && !is_raw, "{said:#?}");
     }
-    for escaped in [r"unknown\nFORGED", r"name=g\nFORGED\r\u009b2J\u2028"] {
+    for escaped in [r"unknown\nFORGED", r"name=g\nFORGED\r\u2028\u009b2J"] {
         assert!(said.iter().any(|it| it.contains(escaped)), "{said:#?}");
     }
 }
