@@ -14,6 +14,7 @@ use clap_complete::Shell;
 
 use crate::{
     config::{Config, Error, Sources},
+    escape::Escaped,
     tools::{self, Tool},
 };
 
@@ -210,6 +211,7 @@ fn completions(shell: Shell) -> ExitCode {
 fn show(config: &Config) -> Exit {
     let mut text = String::new();
     for (key, value, origin) in config.effective() {
+        let value = Escaped(value);
         match origin {
             Some(origin) => text.push_str(&format!("{key}={value}  ({origin})\n")),
             None => text.push_str(&format!("{key}={value}  (default)\n")),
@@ -231,6 +233,6 @@ fn print(text: &[u8]) -> Exit {
 
 fn prefixed(word: &str, text: &str) -> String {
     text.lines()
-        .map(|line| format!("{word}: {line}\n"))
+        .map(|line| format!("{word}: {}\n", Escaped(line)))
         .collect()
 }

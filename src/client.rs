@@ -15,6 +15,7 @@ mod settings;
 mod share;
 mod streams;
 mod topics;
+mod transactions;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,6 +39,7 @@ pub(crate) use error::{Error, Refusal};
 pub(crate) use groups::{Assignment, Committed, Committer, Group, Member, decode_assignment};
 pub(crate) use settings::{Settings, literal_properties, resolved_properties};
 pub(crate) use topics::{Listed, Partition, leaderless, unknown_partition};
+pub(crate) use transactions::Abort;
 
 /// Between two attempts at what may pass.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -3,13 +3,20 @@
 //! A byte order mark is left out at the start of every line: files are also put together from others. A file in UTF-16
 //! is refused with a sentence that says so.
 
-use std::{fs, io, path::Path};
+use std::{
+    fs,
+    io::{self, Read},
+    path::Path,
+};
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
+/// A larger file was named by mistake, like a log segment or a device without an end.
+const SIZE_MAX: usize = 64 << 20;
+
 /// A file in UTF-8. Other bytes are an error that names their line: what they mean would be a guess.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
-    let bytes = fs::read(path)?;
+    let bytes = read_bytes(path)?;
     refuse_utf16(&bytes)?;
     match std::str::from_utf8(&bytes) {
         Ok(text) => Ok(text.split_inclusive('\n').map(without_mark).collect()),
@@ -26,7 +33,7 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
 /// Java reads such files as ISO 8859-1, and editors save them as UTF-8. A line that is valid UTF-8 is read as that, any
 /// other as Java does.
 pub(crate) fn read_properties(path: &Path) -> io::Result<String> {
-    let bytes = fs::read(path)?;
+    let bytes = read_bytes(path)?;
     refuse_utf16(&bytes)?;
     let mut text = String::with_capacity(bytes.len());
     for line in lines(&bytes) {
@@ -42,6 +49,18 @@ pub(crate) fn utf8_or_latin1(bytes: &[u8]) -> String {
         Ok(text) => text.to_owned(),
         Err(_) => bytes.iter().copied().map(char::from).collect(),
     }
+}
+
+fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    fs::File::open(path)?
+        .take(SIZE_MAX as u64 + 1)
+        .read_to_end(&mut bytes)?;
+    if SIZE_MAX < bytes.len() {
+        let why = format!("the file is larger than {} MiB", SIZE_MAX >> 20);
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
+    }
+    Ok(bytes)
 }
 
 fn without_mark(line: &str) -> &str {

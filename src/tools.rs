@@ -32,6 +32,7 @@ mod streams_groups;
 mod table;
 mod topic_filter;
 mod topics;
+mod transactions;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -70,6 +71,8 @@ pub(crate) enum Tool {
     DeleteRecords(delete_records::Options),
     /// Create, renew, expire and describe delegation tokens (kafka-delegation-tokens.sh)
     DelegationTokens(delegation_tokens::Options),
+    /// List and describe transactions; find and abort hanging ones (kafka-transactions.sh)
+    Transactions(transactions::Options),
     /// Print the sizes of partitions in log directories (kafka-log-dirs.sh)
     LogDirs(log_dirs::Options),
     /// Elect the leaders of partitions (kafka-leader-election.sh)
@@ -146,6 +149,8 @@ struct Manner {
 #[derive(Debug, Clone, Copy)]
 enum Stream {
     Out,
+    /// Standard output, after a blank line.
+    OutParagraph,
     Err,
 }
 
@@ -154,16 +159,16 @@ impl Tool {
         let (prefix, stream) = match self {
             Self::Topics(_) => ("Error while executing topic command : ", Stream::Out),
             Self::Groups(_) => (
-                "\nError: Executing consumer group command failed due to ",
-                Stream::Out,
+                "Error: Executing consumer group command failed due to ",
+                Stream::OutParagraph,
             ),
             Self::ShareGroups(_) => (
-                "\nError: Executing share group command failed due to ",
-                Stream::Out,
+                "Error: Executing share group command failed due to ",
+                Stream::OutParagraph,
             ),
             Self::StreamsGroups(_) => (
-                "\nError: Executing streams group command failed due to ",
-                Stream::Out,
+                "Error: Executing streams group command failed due to ",
+                Stream::OutParagraph,
             ),
             Self::Configs(_) => ("Error while executing config command: ", Stream::Err),
             Self::Acls(_) => ("Error while executing ACL command: ", Stream::Out),
@@ -196,6 +201,7 @@ impl Tool {
             Self::GetOffsets(_) => "get-offsets",
             Self::DeleteRecords(_) => "delete-records",
             Self::DelegationTokens(_) => "delegation-tokens",
+            Self::Transactions(_) => "transactions",
             Self::LogDirs(_) => "log-dirs",
             Self::LeaderElection(_) => "leader-election",
             Self::ReassignPartitions(_) => "reassign-partitions",
@@ -246,6 +252,7 @@ async fn dispatch(tool: Tool, console: &mut Console) -> Result<(), Failure> {
         Tool::GetOffsets(options) => get_offsets::run(options, console).await,
         Tool::DeleteRecords(options) => delete_records::run(options, console).await,
         Tool::DelegationTokens(options) => delegation_tokens::run(options, console).await,
+        Tool::Transactions(options) => transactions::run(options, console).await,
         Tool::LogDirs(options) => log_dirs::run(options, console).await,
         Tool::LeaderElection(options) => leader_election::run(options, console).await,
         Tool::ReassignPartitions(options) => reassign_partitions::run(options, console).await,
@@ -290,6 +297,7 @@ fn conclude(
     match manner.stream {
         // Nobody is left to tell if standard output is closed.
         Stream::Out => drop(console.line(&text).and_then(|()| console.flush())),
+        Stream::OutParagraph => drop(console.paragraph(&text).and_then(|()| console.flush())),
         Stream::Err => console.complain(&text),
     }
     code

@@ -18,6 +18,12 @@
 //! prints what is expected: what the first one does takes its time.
 
 mod common;
+#[path = "tools/input.rs"]
+mod input;
+#[path = "tools/names.rs"]
+mod names;
+#[path = "tools/transactions.rs"]
+mod transactions;
 
 use std::{
     cell::RefCell,
@@ -958,7 +964,7 @@ fn outcome(command: &str, input: &str, asked: &Asked, dir: &Path) -> String {
         "tables are as wide as with a port of five digits"
     );
     let text = asked
-        .without_token(without_epochs(&text))
+        .without_token(without_epochs(&without_durations(&text)))
         .replace(port, "PPPPP")
         .replace(&asked.data, "DATA")
         .replace(asked.second.as_deref().unwrap_or("?"), "DATA2")
@@ -983,6 +989,29 @@ fn without_epochs(text: &str) -> String {
             None => writeln!(lines, "{line}"),
         }
         .expect("memory");
+    }
+    lines
+}
+
+/// In a table with tabs, the numbers that depend on the clock become N.
+fn without_durations(text: &str) -> String {
+    const TIMED: [&str; 3] = [
+        "CurrentTransactionStartTimeMs",
+        "TransactionDurationMs",
+        "Duration(min)",
+    ];
+    let headings = text.lines().next().unwrap_or_default().split('\t');
+    let headings: Vec<&str> = headings.collect();
+    let mut lines = String::new();
+    for line in text.lines() {
+        let cells = line.split('\t').enumerate().map(|(at, cell)| {
+            let is_timed = headings.get(at).is_some_and(|it| TIMED.contains(it));
+            match is_timed && cell.trim().parse::<u64>().is_ok() {
+                true => format!("{:<1$}", "N", cell.len()),
+                false => cell.to_owned(),
+            }
+        });
+        writeln!(lines, "{}", cells.collect::<Vec<_>>().join("\t")).expect("memory");
     }
     lines
 }

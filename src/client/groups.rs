@@ -75,15 +75,27 @@ const GROUPED: i16 = 8;
 /// From this version on a FindCoordinator names many groups; this client still asks for one at a time.
 const BATCHED: i16 = 4;
 
+/// What a coordinator is looked up for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Key {
+    Group = 0,
+    Transaction = 1,
+}
+
 impl Client {
     /// The broker that coordinates a group. It is waited for: the first question about a group makes the cluster
     /// create `__consumer_offsets`.
     pub(crate) async fn coordinator(&mut self, group: &str) -> Result<i32, Error> {
-        let key: StrBytes = group.to_owned().into();
+        self.find_coordinator(Key::Group, group).await
+    }
+
+    pub(super) async fn find_coordinator(&mut self, kind: Key, key: &str) -> Result<i32, Error> {
+        let key: StrBytes = key.to_owned().into();
         let request = match self.version::<FindCoordinatorRequest>(BATCHED).await? {
             BATCHED => FindCoordinatorRequest::default().with_coordinator_keys(vec![key]),
             _ => FindCoordinatorRequest::default().with_key(key),
         };
+        let request = request.with_key_type(kind as i8);
         loop {
             let response = self.any(BATCHED, &request).await?;
             let (code, message, node) = match response.coordinators.first() {

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
+    io::{self, BufRead, Read},
 };
 
 use clap::Args;
@@ -19,7 +19,10 @@ use security::{
 };
 
 use super::{EitherConnection, Failure, console::Console};
-use crate::client::{Client, refused};
+use crate::{
+    client::{Client, refused},
+    escape::Escaped,
+};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -333,7 +336,8 @@ async fn add(client: &mut Client, lists: &Lists, console: &mut Console) -> Resul
     let mut creations = Vec::new();
     for (resource, entries) in lists {
         console.line(&format!("Adding ACLs for resource `{}`: ", shown(resource)))?;
-        console.line(&format!(" {}\n", lines(entries)))?;
+        print_entries(" ", entries, console)?;
+        console.line("")?;
         creations.extend(entries.iter().map(|entry| {
             AclCreation::default()
                 .with_resource_type(resource.kind.0)
@@ -359,18 +363,7 @@ async fn remove(
     console: &mut Console,
 ) -> Result<(), Failure> {
     for (resource, entries) in lists {
-        let question = match entries.is_empty() {
-            true => format!(
-                "Are you sure you want to delete all ACLs for resource filter `{}`? (y/n)",
-                shown(resource)
-            ),
-            false => format!(
-                "Are you sure you want to remove ACLs: \n {}\n from resource filter `{}`? (y/n)",
-                lines(entries),
-                shown(resource)
-            ),
-        };
-        if !is_forced && !is_confirmed(&question, console)? {
+        if !is_forced && !is_confirmed(resource, entries, console)? {
             continue;
         }
         let filter = DeleteAclsFilter::default()
@@ -401,13 +394,33 @@ async fn remove(
     Ok(())
 }
 
-fn is_confirmed(question: &str, console: &mut Console) -> Result<bool, Failure> {
-    console.line(question)?;
+fn is_confirmed(
+    resource: &Resource,
+    entries: &BTreeSet<Entry>,
+    console: &mut Console,
+) -> Result<bool, Failure> {
+    /// Bytes of the reply that are kept.
+    const REPLY_MAX: u64 = 1024;
+    let filter = shown(resource);
+    if entries.is_empty() {
+        console.line(&format!(
+            "Are you sure you want to delete all ACLs for resource filter `{filter}`? (y/n)"
+        ))?;
+    } else {
+        console.line("Are you sure you want to remove ACLs: ")?;
+        print_entries(" ", entries, console)?;
+        console.line(&format!(" from resource filter `{filter}`? (y/n)"))?;
+    }
     console.flush()?;
-    let mut answer = String::new();
-    // Without a word it is not confirmed.
-    let _ = io::stdin().read_line(&mut answer);
-    Ok(answer.trim().eq_ignore_ascii_case("y"))
+    let (mut stdin, mut reply) = (io::stdin().lock(), Vec::new());
+    // Input that cannot be read confirms nothing.
+    let _ = (&mut stdin).take(REPLY_MAX).read_until(b'\n', &mut reply);
+    if reply.len() as u64 == REPLY_MAX {
+        return Err(Failure::Refused(
+            "y or n is expected on standard input".to_owned(),
+        ));
+    }
+    Ok(reply.trim_ascii().eq_ignore_ascii_case(b"y"))
 }
 
 async fn list(
@@ -470,7 +483,8 @@ async fn list(
 fn print(lists: &Lists, console: &mut Console) -> Result<(), Failure> {
     for (resource, entries) in lists {
         console.line(&format!("Current ACLs for resource `{}`:", shown(resource)))?;
-        console.line(&format!("{}\n", lines(entries)))?;
+        print_entries("", entries, console)?;
+        console.line("")?;
     }
     Ok(())
 }
@@ -484,14 +498,23 @@ fn shown(resource: &Resource) -> String {
     )
 }
 
-fn lines(entries: &BTreeSet<Entry>) -> String {
-    let lines = entries.iter().map(|entry| {
-        format!(
-            "\t(principal={}, host={}, operation={}, permissionType={})",
-            entry.principal, entry.host, entry.operation, entry.permission
-        )
-    });
-    lines.collect::<Vec<_>>().join("\n")
+/// A line for each entry. Kafka's tool puts `indent` before the first one only.
+fn print_entries(
+    mut indent: &str,
+    entries: &BTreeSet<Entry>,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    for entry in entries {
+        console.tabbed(&format!(
+            "{}\t(principal={}, host={}, operation={}, permissionType={})",
+            std::mem::take(&mut indent),
+            Escaped(&entry.principal),
+            Escaped(&entry.host),
+            entry.operation,
+            entry.permission
+        ))?;
+    }
+    Ok(())
 }
 
 fn text(text: &str) -> StrBytes {

@@ -26,7 +26,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         ))?;
         let versions = client.peer(broker.node_id.0).await?.versions();
         for line in lines(versions) {
-            console.line(&line)?;
+            console.tabbed(&line)?;
         }
         console.line(")")?;
     }

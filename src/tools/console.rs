@@ -1,10 +1,14 @@
-//! What a tool prints: answers on standard output, complaints on standard error.
+//! What a tool prints: results on standard output, errors and warnings on standard error.
+//!
+//! Names of groups, principals and the like are chosen by clients, so control characters in every line are escaped here. A line feed in a
+//! text therefore never ends a line. Only [`Console::bytes`] prints data as it is.
 
 #![allow(clippy::print_stdout, reason = "this is where the tools speak")]
 
 use std::io::{self, BufWriter, Stderr, Stdout, Write};
 
 use super::Failure;
+use crate::escape::Escaped;
 
 /// Standard output behind a buffer, and standard error.
 ///
@@ -23,13 +27,24 @@ impl Console {
         }
     }
 
-    /// Prints a line of the answer.
+    /// Prints a line of the result.
     pub(super) fn line(&mut self, text: &str) -> Result<(), Failure> {
-        self.bytes(text.as_bytes())?;
-        self.bytes(b"\n")
+        writeln!(self.out, "{}", Escaped(text)).map_err(|err| failed(&err))
     }
 
-    /// Prints bytes as they are.
+    /// Prints a blank line, and then a line.
+    pub(super) fn paragraph(&mut self, text: &str) -> Result<(), Failure> {
+        self.line("")?;
+        self.line(text)
+    }
+
+    /// Prints a line that is laid out with tabs.
+    pub(super) fn tabbed(&mut self, text: &str) -> Result<(), Failure> {
+        let cells = text.split('\t').map(|cell| Escaped(cell).to_string());
+        writeln!(self.out, "{}", cells.collect::<Vec<_>>().join("\t")).map_err(|err| failed(&err))
+    }
+
+    /// Prints the content of records as it is.
     pub(super) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.out.write_all(bytes).map_err(|err| failed(&err))
     }
@@ -42,7 +57,15 @@ impl Console {
     pub(super) fn complain(&mut self, text: &str) {
         // Nobody is left to tell when neither can be written to.
         let _ = self.out.flush();
-        let _ = self.err.write_all(format!("{text}\n").as_bytes());
+        let _ = self
+            .err
+            .write_all(format!("{}\n", Escaped(text)).as_bytes());
+    }
+
+    /// Prints a blank line on standard error, and then a line.
+    pub(super) fn complain_in_paragraph(&mut self, text: &str) {
+        self.complain("");
+        self.complain(text);
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let lines = delete(&wanted, &mut client).await?;
     console.line("Records delete operation completed:")?;
     for line in lines.into_values() {
-        console.line(&line)?;
+        console.tabbed(&line)?;
     }
     Ok(())
 }

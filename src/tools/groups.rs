@@ -4,6 +4,7 @@ mod csv;
 mod delete;
 mod describe;
 mod list;
+mod offsets_file;
 pub(super) mod reset;
 pub(super) mod scope;
 pub(super) mod time;

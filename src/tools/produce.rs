@@ -11,6 +11,7 @@ mod writer;
 use std::{
     io::{IsTerminal, Write},
     path::PathBuf,
+    sync::Arc,
     time::Duration,
 };
 
@@ -18,7 +19,7 @@ use clap::Args;
 use input::Input;
 use lines::Format;
 use protocol::compression::Compression;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use writer::{Acks, Writer};
 
 use super::{Connection, Failure, console::Console, required};
@@ -26,6 +27,12 @@ use crate::client::{Settings, literal_properties, resolved_properties};
 
 /// Lines that have been read and not been taken yet.
 const LINES_WAITING: usize = 1024;
+
+/// Their bytes. A longer line waits alone.
+const BYTES_WAITING: u32 = 8 << 20;
+
+/// Bytes of a line unless `max.request.size` is set. It is the default of Kafka's `buffer.memory`, so up to here the topic decides.
+const LINE_SIZE_MAX: usize = 32 << 20;
 
 /// How long Kafka's producer tries to deliver a batch.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -99,6 +106,7 @@ struct Sending {
     idempotent: bool,
     compression: Compression,
     batch_bytes: usize,
+    line_size_max: usize,
     linger: Duration,
     /// How many times to retry a batch that a leader has refused or may have received. A batch that could not be sent does not
     /// count: the producer waits for a broker that restarts, for as long as `delivery_timeout` says.
@@ -130,9 +138,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let client = super::connect(servers, settings, console).await?;
     let mut writer = Writer::new(client, topic, sending.clone());
 
-    let mut lines = read_lines();
+    let mut lines = read_lines(sending.line_size_max);
     let mut number = 0;
-    let mut next: Option<std::io::Result<Vec<u8>>> = None;
+    let mut next: Option<Result<Line, input::Error>> = None;
     loop {
         let line = match next.take() {
             Some(line) => line,
@@ -142,9 +150,15 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             },
         };
         number += 1;
-        let line =
-            line.map_err(|err| Failure::Refused(format!("cannot read standard input: {err}")))?;
-        let record = match format.parse(&line, number) {
+        let record = match line {
+            Ok(line) => format.parse(&line.text, number),
+            Err(input::Error::TooLong) => Err(format!(
+                "Record too large: line {number} has more than {} bytes (max.request.size). The rest of the input was not read.",
+                sending.line_size_max
+            )),
+            Err(input::Error::Io(err)) => Err(format!("cannot read standard input: {err}")),
+        };
+        let record = match record {
             Ok(record) => record,
             Err(wrong) => {
                 writer.flush(console).await?;
@@ -170,13 +184,22 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
 }
 
+/// A line that has been read.
+struct Line {
+    text: Vec<u8>,
+    /// Its share of [`BYTES_WAITING`].
+    _room: Option<OwnedSemaphorePermit>,
+}
+
 /// Reads lines until the end of standard input, asking for them if a person types.
-fn read_lines() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
+fn read_lines(size_max: usize) -> mpsc::Receiver<Result<Line, input::Error>> {
+    let room = Arc::new(Semaphore::new(BYTES_WAITING as usize));
+    let runtime = tokio::runtime::Handle::current();
     let (sender, receiver) = mpsc::channel(LINES_WAITING);
     std::thread::spawn(move || {
         let stdin = std::io::stdin();
         let is_person = stdin.is_terminal();
-        let mut input = Input::new(stdin.lock());
+        let mut input = Input::new(stdin.lock(), size_max);
         loop {
             if is_person {
                 // A prompt that cannot be shown is missed by nobody.
@@ -187,6 +210,14 @@ fn read_lines() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
             let Some(read) = input.line().transpose() else {
                 return;
             };
+            let read = read.map(|text| {
+                let size = u32::try_from(text.len()).unwrap_or(u32::MAX);
+                let share = Arc::clone(&room).acquire_many_owned(size.min(BYTES_WAITING));
+                Line {
+                    text,
+                    _room: runtime.block_on(share).ok(),
+                }
+            });
             let failed = read.is_err();
             if sender.blocking_send(read).is_err() || failed {
                 return;
@@ -218,6 +249,7 @@ fn sending(options: &Options, settings: &mut Settings) -> Result<Sending, Failur
         idempotent: true,
         compression: Compression::None,
         batch_bytes: 16_384,
+        line_size_max: LINE_SIZE_MAX,
         linger: Duration::from_millis(1000),
         retries: 3,
         max_block: Duration::from_millis(options.max_block_ms),
@@ -322,6 +354,7 @@ impl Sending {
             }
             "enable.idempotence" => self.idempotent = value == "true",
             "batch.size" => self.batch_bytes = number()? as usize,
+            "max.request.size" => self.line_size_max = number()? as usize,
             "linger.ms" => self.linger = Duration::from_millis(number()?.into()),
             "retries" => self.retries = number()?,
             "delivery.timeout.ms" => {

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
-use super::{EitherConnection, Failure, console::Console};
+use super::{EitherConnection, Failure, console::Console, table};
 use crate::{
     client::{refused, topic_name},
     clock,
@@ -75,7 +75,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     refused(quorum.error_code, quorum.error_message.as_ref())?;
     if replication {
         for line in replication_lines(&quorum, human_readable, clock::now()) {
-            console.line(&line)?;
+            console.tabbed(&line)?;
         }
         return Ok(());
     }
@@ -152,7 +152,6 @@ fn voter_text(voter: &ReplicaState, nodes: &[Node]) -> String {
     format!("{{{}}}", fields.join(", "))
 }
 
-/// Columns as wide as their widest cell, each with a tab after it.
 fn replication_lines(
     quorum: &describe_quorum_response::PartitionData,
     human_readable: bool,
@@ -189,18 +188,9 @@ fn replication_lines(
         "LastCaughtUpTimestamp",
         "Status",
     ];
-    let mut rows = vec![headings.map(str::to_owned)];
+    let mut rows = Vec::new();
     rows.extend(leader.map(|state| row(state, "Leader")));
     rows.extend(followers.map(|state| row(state, "Follower")));
     rows.extend(quorum.observers.iter().map(|state| row(state, "Observer")));
-    let widths: Vec<usize> = (0..headings.len())
-        .map(|at| rows.iter().map(|row| row[at].len()).max().unwrap_or(0))
-        .collect();
-    let line = |row: &[String; 7]| {
-        let cells = row.iter().zip(&widths);
-        cells
-            .map(|(cell, width)| format!("{cell:<width$}\t"))
-            .collect()
-    };
-    rows.iter().map(line).collect()
+    table::tabbed(headings, rows)
 }

@@ -132,8 +132,8 @@ async fn delete(
             Err(refusal) => {
                 failed = true;
                 let why = refusal.with_exception();
-                console.line(&format!(
-                    "\nError: Deletion of share group '{id}' failed: {why}"
+                console.paragraph(&format!(
+                    "Error: Deletion of share group '{id}' failed: {why}"
                 ))?;
             }
         }

@@ -93,7 +93,7 @@ pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure
 
 fn load(file: PathBuf) -> Result<Config, Failure> {
     Config::load(&Sources::of_process(Some(file), Vec::new()))
-        .map_err(|err| Failure::Refused(err.to_string()))
+        .map_err(|err| Failure::Refused(err.to_string().replace('\n', "; ")))
 }
 
 fn format_directories(options: &Format, console: &mut Console) -> Result<(), Failure> {

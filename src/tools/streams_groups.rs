@@ -150,7 +150,7 @@ async fn delete(
         }
     }
     if !failures.is_empty() {
-        console.line("\nError: Deletion of some streams groups failed:")?;
+        console.paragraph("Error: Deletion of some streams groups failed:")?;
         for failure in &failures {
             console.line(failure)?;
         }

@@ -1,4 +1,8 @@
 //! Tables in columns of a least width, the way Kafka's tools lay them out (pure).
+//!
+//! Cells are escaped before they are measured, so that columns stay aligned and a tab in a name begins no column.
+
+use crate::escape::Escaped;
 
 /// A column: its heading, and how wide it is at least.
 #[derive(Debug, Clone, Copy)]
@@ -31,6 +35,10 @@ pub(super) const fn growing(heading: &'static str, width: usize) -> Column {
 ///
 /// The last column is filled up too where it has a width; Kafka's tools leave such blanks at the ends of lines.
 pub(super) fn lines(columns: &[Column], rows: &[Vec<String>]) -> Vec<String> {
+    let rows: Vec<Vec<String>> = rows
+        .iter()
+        .map(|row| row.iter().map(|cell| Escaped(cell).to_string()).collect())
+        .collect();
     let widths: Vec<usize> = columns
         .iter()
         .enumerate()
@@ -44,9 +52,7 @@ pub(super) fn lines(columns: &[Column], rows: &[Vec<String>]) -> Vec<String> {
         })
         .collect();
     let lay = |cells: &mut dyn Iterator<Item = &str>| {
-        let cells = cells
-            .zip(&widths)
-            .map(|(cell, width)| format!("{cell:<width$}"));
+        let cells = cells.zip(&widths).map(|(cell, width)| padded(cell, *width));
         cells.collect::<Vec<String>>().join(" ")
     };
     let headings = lay(&mut columns.iter().map(|column| column.heading));
@@ -54,6 +60,35 @@ pub(super) fn lines(columns: &[Column], rows: &[Vec<String>]) -> Vec<String> {
         .iter()
         .map(|row| lay(&mut row.iter().map(String::as_str)));
     std::iter::once(headings).chain(rows).collect()
+}
+
+/// Lays out rows under their headings in columns as wide as their widest cell, each with a tab after it.
+pub(super) fn tabbed<const N: usize>(
+    headings: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> Vec<String> {
+    let rows = rows
+        .into_iter()
+        .map(|row| row.map(|cell| Escaped(cell).to_string()));
+    let rows: Vec<[String; N]> = std::iter::once(headings.map(str::to_owned))
+        .chain(rows)
+        .collect();
+    let widths: [usize; N] = std::array::from_fn(|at| {
+        let cells = rows.iter().map(|row| row[at].chars().count());
+        cells.max().unwrap_or(0)
+    });
+    let line = |row: &[String; N]| {
+        let cells = row.iter().zip(widths);
+        cells
+            .map(|(cell, width)| padded(cell, width) + "\t")
+            .collect()
+    };
+    rows.iter().map(line).collect()
+}
+
+/// `format!` panics at a width above 65,535, which an escaped name can reach.
+fn padded(cell: &str, width: usize) -> String {
+    cell.to_owned() + &" ".repeat(width.saturating_sub(cell.chars().count()))
 }
 
 #[cfg(test)]
@@ -71,5 +106,13 @@ mod tests {
             lines(&columns, &rows),
             ["A     B   C", "1     2   3", "first second third"]
         );
+    }
+
+    #[test]
+    fn a_cell_is_as_wide_as_its_escaped_text_however_long_that_is() {
+        let rows = [["\0".repeat(30_000)]];
+        assert_eq!(tabbed(["A"], rows.clone())[0].len(), 180_001);
+        let rows = rows.map(Vec::from);
+        assert_eq!(lines(&[growing("A", 0)], &rows)[0].len(), 180_000);
     }
 }

@@ -308,7 +308,11 @@ async fn list(
     console: &mut Console,
 ) -> Result<(), Failure> {
     let names = matching(options, client).await?;
-    console.line(&names.join("\n"))
+    if names.is_empty() {
+        // As Kafka's tool does.
+        return console.line("");
+    }
+    names.iter().try_for_each(|name| console.line(name))
 }
 
 async fn alter(options: &Options, client: &mut Client) -> Result<(), Failure> {

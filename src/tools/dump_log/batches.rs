@@ -10,7 +10,10 @@ use protocol::{
 };
 
 use super::{Options, Problems, absolute, base_offset, optional, unreadable};
-use crate::tools::{Failure, console::Console};
+use crate::{
+    escape::Escaped,
+    tools::{Failure, console::Console},
+};
 
 /// Offset, length, leader epoch or CRC, and magic: as much of a batch as all formats have in common.
 const PREFIX_SIZE: usize = 17;
@@ -264,7 +267,7 @@ fn metadata(header: &Header, record: &Record) -> Result<String, Failure> {
         record.timestamp,
         size(&record.key),
         size(&record.value),
-        names.join(","),
+        Escaped(names.join(",")),
     ))
 }
 

@@ -2,19 +2,48 @@
 //! spreadsheets write them.
 //!
 //! A group's id may hold anything, so a field may stand between quotes, in which a quote is written twice.
+//!
+//! A spreadsheet would run some names as formulas, and a terminal would obey the control characters in others. Such a name is written
+//! behind an apostrophe, which marks text in spreadsheets, and with escape sequences. Reading undoes both. All other names are written as
+//! Kafka's tool writes them.
+
+use crate::escape;
+
+/// A spreadsheet takes a cell that begins so for a formula.
+const FORMULA_STARTS: [char; 4] = ['=', '+', '-', '@'];
 
 /// Kafka's tool puts a longer field between quotes without looking at it (UTF-16 units).
 const UNQUOTED_MAX: usize = 24;
 
-/// A line without its end, quoted exactly where Kafka's tool does it.
-pub(super) fn line(fields: &[&str]) -> String {
-    let fields: Vec<String> = fields.iter().map(|field| quoted(field)).collect();
+/// A line without its end: names, and then numbers.
+pub(super) fn line(names: &[&str], numbers: &[i64]) -> String {
+    let names = names.iter().map(|name| match needs_guard(name) {
+        true => quoted(&format!("'{}", escape::reversibly(name))),
+        false => quoted(name),
+    });
+    let fields: Vec<String> = names.chain(numbers.iter().map(i64::to_string)).collect();
     fields.join(",")
 }
 
+/// Is the name unsafe as it is, or could it be taken for a guarded one?
+fn needs_guard(name: &str) -> bool {
+    name.trim_start_matches(['\'', ' '])
+        .starts_with(FORMULA_STARTS)
+        || name.contains(escape::is_special)
+        || name.starts_with('\'') && name.contains('\\')
+}
+
+fn unguarded(field: String) -> String {
+    let name = field.strip_prefix('\'').and_then(escape::unescape);
+    name.filter(|name| needs_guard(name)).unwrap_or(field)
+}
+
+/// Quotes where Kafka's tool does it. Also where a reader would trim the field, or split a formula off it at a semicolon.
 fn quoted(field: &str) -> String {
-    let is_plain = |c: char| ',' < c && c != '\\';
-    if field.encode_utf16().count() <= UNQUOTED_MAX && field.chars().all(is_plain) {
+    let is_plain = |c: char| ',' < c && c != '\\' && !c.is_whitespace();
+    let hides_formula = field.contains(';') && field.contains(FORMULA_STARTS);
+    if field.encode_utf16().count() <= UNQUOTED_MAX && field.chars().all(is_plain) && !hides_formula
+    {
         return field.to_owned();
     }
     format!("\"{}\"", field.replace('"', "\"\""))
@@ -41,7 +70,7 @@ pub(super) fn rows(text: &str) -> Vec<Row> {
         let mut fields = Vec::new();
         loop {
             let (field, after) = field(rest, separator);
-            fields.push(field);
+            fields.push(unguarded(field));
             let mut after = after.chars();
             let end = after.next();
             rest = after.as_str();
@@ -111,18 +140,44 @@ mod tests {
             (r#"q"x"#, r#""q""x""#),
             (r"q\x", r#""q\x""#),
             (r"q\\x", r#""q\\x""#),
-            ("tab\tx", "\"tab\tx\""),
-            ("nl\nx", "\"nl\nx\""),
-            ("cr\rx", "\"cr\rx\""),
             ("123456789012345678901234", "123456789012345678901234"),
             (
                 "1234567890123456789012345",
                 r#""1234567890123456789012345""#,
             ),
         ] {
-            let text = line(&[group, "t", "0", "5"]);
+            let text = line(&[group, "t"], &[0, 5]);
             assert_eq!(text, format!("{written},t,0,5"));
             assert_eq!(read(&text), [format!("1: {group}|t|0|5")], "{text}");
+        }
+    }
+
+    #[test]
+    fn formulas_and_control_characters_are_written_as_text() {
+        for (name, written) in [
+            ("=1+1", r#""'=1+1""#),
+            ("-t", r#""'-t""#),
+            (" @x", r#""' @x""#),
+            ("'=x", r#""''=x""#),
+            ("'x", r#""'x""#),
+            ("x;=A1", r#""x;=A1""#),
+            ("a\\n\n\x1b", r#""'a\\n\n\u001b""#),
+        ] {
+            assert_eq!(line(&[name], &[-1]), format!("{written},-1"));
+        }
+    }
+
+    #[test]
+    fn control_characters_as_kafka_exports_them_are_read() {
+        assert_eq!(read("\"a\tb\nc\rd\",t"), ["1: a\tb\nc\rd|t"]);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn every_name_reads_back(name in r#"[an'"=,; \\\r\n\x00\u{a0}\u{feff}-]{0,6}"#) {
+            let text = line(&[&name], &[0]);
+            assert!(!text.contains(escape::is_special), "{text:?}");
+            assert_eq!(read(&text), [format!("1: {name}|0")], "{text:?}");
         }
     }
 

@@ -39,13 +39,13 @@ pub(super) async fn groups(
             deleted.join(", ")
         ));
     }
-    console.line("\nError: Deletion of some consumer groups failed:")?;
+    console.paragraph("Error: Deletion of some consumer groups failed:")?;
     for line in &kept {
         console.line(line)?;
     }
     if !deleted.is_empty() {
-        console.line(&format!(
-            "\nThese consumer groups were deleted successfully: {}",
+        console.paragraph(&format!(
+            "These consumer groups were deleted successfully: {}",
             deleted.join(", ")
         ))?;
     }
@@ -114,16 +114,17 @@ pub(super) async fn offsets(
             }
         }
     }
-    console.line(&match &whole {
+    match &whole {
         Some(refusal) if refusal.code == ErrorCode::GroupIdNotFound => {
-            "\nError: The group id does not exist.".to_owned()
+            console.paragraph("Error: The group id does not exist.")
         }
-        Some(refusal) => format!("\nError: {refusal}"),
-        None if partial => {
-            "\nError: Encountered some partition-level error, see the follow-up details.".to_owned()
-        }
-        None => format!("Request succeeded for deleting offsets from group {group}."),
-    })?;
+        Some(refusal) => console.paragraph(&format!("Error: {refusal}")),
+        None if partial => console
+            .paragraph("Error: Encountered some partition-level error, see the follow-up details."),
+        None => console.line(&format!(
+            "Request succeeded for deleting offsets from group {group}."
+        )),
+    }?;
     rows.sort();
     let columns = [
         growing("TOPIC", 15),

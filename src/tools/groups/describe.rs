@@ -55,11 +55,14 @@ pub(super) async fn run(
 fn tell_state(group: &Group, console: &mut Console) -> Result<(), Failure> {
     let id = &group.id;
     match &*group.state {
-        "Empty" => console.complain(&format!("\nConsumer group '{id}' has no active members.")),
-        "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => {
-            console.complain(&format!("\nWarning: Consumer group '{id}' is rebalancing."));
+        "Empty" => {
+            console.complain_in_paragraph(&format!("Consumer group '{id}' has no active members."))
         }
-        "Dead" => console.line(&format!("\nError: Consumer group '{id}' does not exist."))?,
+        "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => {
+            console
+                .complain_in_paragraph(&format!("Warning: Consumer group '{id}' is rebalancing."));
+        }
+        "Dead" => console.paragraph(&format!("Error: Consumer group '{id}' does not exist."))?,
         _ => (),
     }
     Ok(())

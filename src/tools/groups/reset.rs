@@ -1,21 +1,18 @@
 //! `--reset-offsets`: where a group's offsets are moved, and moving them.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
 use protocol::error::ErrorCode;
 
 use super::{
-    Options, chosen, csv,
+    Options, chosen, csv, offsets_file,
     scope::{self, Scope},
     time,
 };
 use crate::{
     client::{Client, Committed, Committer, Error, Partition},
-    clock, text_file,
+    clock,
     tools::{
         Failure,
         console::Console,
@@ -145,7 +142,7 @@ pub(super) async fn run(
     console: &mut Console,
 ) -> Result<(), Failure> {
     let groups = chosen(options, client).await?;
-    let file = plan.file(&groups)?;
+    let file = plan.file(&groups, client).await?;
     let mut planned: BTreeMap<String, Offsets> = BTreeMap::new();
     for group in groups {
         let state = match client.describe_group(&group).await {
@@ -157,8 +154,8 @@ pub(super) async fn run(
             Err(err) => return Err(err.into()),
         };
         if !matches!(&*state, "Empty" | "Dead") {
-            console.line(&format!(
-                "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
+            console.paragraph(&format!(
+                "Error: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
             ))?;
             continue;
         }
@@ -186,12 +183,15 @@ type Named = BTreeMap<String, Offsets>;
 
 impl Plan {
     /// What the file says that the plan is in, if it is in one.
-    pub(in crate::tools) fn file(&self, groups: &[String]) -> Result<Option<Named>, Failure> {
+    pub(in crate::tools) async fn file(
+        &self,
+        groups: &[String],
+        client: &mut Client,
+    ) -> Result<Option<Named>, Failure> {
         let Goal::File(path) = &self.goal else {
             return Ok(None);
         };
-        let single = groups.first().filter(|_| groups.len() == 1);
-        read(path, single.map(String::as_str)).map(Some)
+        offsets_file::read(path, groups, client).await.map(Some)
     }
 
     /// Where the group is to go on; `None` if the file has nothing about it.
@@ -208,7 +208,7 @@ impl Plan {
         if let Some(wanted) = file.get(group) {
             return clamp(wanted, client, console).await.map(Some);
         }
-        console.line(&format!("\nError: No reset plan for group {group} found"))?;
+        console.paragraph(&format!("Error: No reset plan for group {group} found"))?;
         Ok(None)
     }
 }
@@ -268,9 +268,9 @@ pub(in crate::tools) fn export(
 ) -> Result<(), Failure> {
     for (group, offsets) in planned {
         for ((topic, index), offset) in offsets {
-            let (index, offset) = (index.to_string(), offset.to_string());
-            let fields: [&str; 4] = [group, topic, &index, &offset];
-            console.line(&csv::line(&fields[usize::from(single)..]))?;
+            let names: [&str; 2] = [group, topic];
+            let numbers = [i64::from(*index), *offset];
+            console.line(&csv::line(&names[usize::from(single)..], &numbers))?;
         }
     }
     console.line("")
@@ -358,8 +358,8 @@ async fn by_time(
         .map(|(partition, _)| (partition.clone(), LATEST))
         .collect();
     for (topic, index) in none.keys() {
-        console.line(&format!(
-            "\nWarn: Partition {index} from topic {topic} is empty. Falling back to latest known offset."
+        console.paragraph(&format!(
+            "Warn: Partition {index} from topic {topic} is empty. Falling back to latest known offset."
         ))?;
     }
     offsets.extend(listed(&none, client).await?);
@@ -398,32 +398,4 @@ async fn clamp(
         offsets.insert(partition.clone(), offset.clamp(start, end.max(start)));
     }
     Ok(offsets)
-}
-
-/// `topic,partition,offset` lines, or `group,topic,partition,offset`, of which the former mean the only group.
-fn read(path: &Path, single: Option<&str>) -> Result<BTreeMap<String, Offsets>, Failure> {
-    let text = text_file::read(path).map_err(|err| {
-        Failure::Refused(format!("Unable to read file {}: {err}", path.display()))
-    })?;
-    let mut groups: BTreeMap<String, Offsets> = BTreeMap::new();
-    for row in csv::rows(&text) {
-        let wrong = || {
-            Failure::Refused(format!(
-                "{}:{}: topic,partition,offset or group,topic,partition,offset is expected, not {}",
-                path.display(),
-                row.line,
-                row.fields.join(",")
-            ))
-        };
-        let (group, topic, index, offset) = match (&row.fields[..], single) {
-            ([topic, index, offset], Some(group)) => (group, topic, index, offset),
-            ([group, topic, index, offset], _) => (&**group, topic, index, offset),
-            _ => return Err(wrong()),
-        };
-        let index: i32 = index.parse().map_err(|_| wrong())?;
-        let offset: i64 = offset.parse().map_err(|_| wrong())?;
-        let offsets = groups.entry(group.to_owned()).or_default();
-        offsets.insert((topic.clone(), index), offset);
-    }
-    Ok(groups)
 }

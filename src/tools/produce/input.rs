@@ -2,29 +2,40 @@
 
 use std::io::{self, BufRead, ErrorKind};
 
+/// Why there is no next line.
+#[derive(Debug)]
+pub(super) enum Error {
+    /// The line is longer than allowed. Its rest has not been read, since it may have no end.
+    TooLong,
+    Io(io::Error),
+}
+
 pub(super) struct Input<R> {
     bytes: R,
+    /// Bytes that a line may have, without its end.
+    size_max: usize,
     /// The last line ended with CR: a LF that follows belongs to it. It is not waited for, since a person may have typed
     /// the line.
     after_cr: bool,
 }
 
 impl<R: BufRead> Input<R> {
-    pub(super) fn new(bytes: R) -> Input<R> {
+    pub(super) fn new(bytes: R, size_max: usize) -> Input<R> {
         Input {
             bytes,
+            size_max,
             after_cr: false,
         }
     }
 
     /// The next line without its end; `None` when there is no more.
-    pub(super) fn line(&mut self) -> io::Result<Option<Vec<u8>>> {
+    pub(super) fn line(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let mut line: Option<Vec<u8>> = None;
         loop {
             let buffer = match self.bytes.fill_buf() {
                 Ok(buffer) => buffer,
                 Err(err) if err.kind() == ErrorKind::Interrupted => continue,
-                Err(err) => return Err(err),
+                Err(err) => return Err(Error::Io(err)),
             };
             let Some(first) = buffer.first() else {
                 return Ok(line);
@@ -35,7 +46,11 @@ impl<R: BufRead> Input<R> {
             }
             let end = buffer.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
             let text = &buffer[..end.unwrap_or(buffer.len())];
-            line.get_or_insert_default().extend_from_slice(text);
+            let read = line.get_or_insert_default();
+            if self.size_max < read.len() + text.len() {
+                return Err(Error::TooLong);
+            }
+            read.extend_from_slice(text);
             let size = text.len();
             match end {
                 Some(end) => {
@@ -60,7 +75,7 @@ mod tests {
     fn lines_end_with_lf_cr_or_both() {
         let text = "one\rtwo\r\nthree\n\rfive\r\r\nsix";
         for buffer_size in [1, 2, 3, 100] {
-            let mut input = Input::new(BufReader::with_capacity(buffer_size, text.as_bytes()));
+            let mut input = Input::new(BufReader::with_capacity(buffer_size, text.as_bytes()), 5);
             let lines = std::iter::from_fn(|| input.line().expect("text"));
             let lines: Vec<String> = lines
                 .map(|line| String::from_utf8(line).expect("text"))

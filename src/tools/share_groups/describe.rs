@@ -46,7 +46,7 @@ async fn offsets(
 ) -> Result<(), Failure> {
     let progress = client.share_progress(id).await?;
     if progress.is_empty() {
-        return console.line(&format!("\nShare group '{id}' has no offset information."));
+        return console.paragraph(&format!("Share group '{id}' has no offset information."));
     }
     let mut columns = vec![
         growing("GROUP", 15),
@@ -71,7 +71,7 @@ async fn offsets(
 fn members(group: &DescribedGroup, verbose: bool, console: &mut Console) -> Result<(), Failure> {
     let id = group.group_id.to_string();
     if group.members.is_empty() {
-        console.complain(&format!("\nShare group '{id}' has no active members."));
+        console.complain_in_paragraph(&format!("Share group '{id}' has no active members."));
         return Ok(());
     }
     let mut columns = vec![
@@ -121,7 +121,7 @@ async fn state(
 ) -> Result<(), Failure> {
     let id = group.group_id.to_string();
     if group.members.is_empty() {
-        console.complain(&format!("\nShare group '{id}' has no active members."));
+        console.complain_in_paragraph(&format!("Share group '{id}' has no active members."));
     }
     let coordinator = client.coordinator(&id).await?;
     let brokers = client.brokers().await?;

@@ -39,8 +39,8 @@ pub(super) async fn of(
         .into_iter()
         .partition(|topic| is_own(topic, id));
     for topic in others {
-        console.line(&format!(
-            "\nError: The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{id}'."
+        console.paragraph(&format!(
+            "Error: The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{id}'."
         ))?;
     }
     Ok(own)

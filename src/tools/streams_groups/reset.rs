@@ -47,15 +47,15 @@ pub(super) async fn run(
     let all = options.all_input_topics;
     let mut plan = Plan::new(&options.goals, &options.input_topic, all)?;
     let groups = chosen(options, client).await?;
-    let file = plan.file(&groups)?;
+    let file = plan.file(&groups, client).await?;
     let mut planned: BTreeMap<String, Offsets> = BTreeMap::new();
     for id in groups {
         let group = client.describe_streams_group(&id).await;
         let group = group.map_err(|err| Failure::Refused(err.with_exception()))?;
         let state = &*group.group_state;
         if !matches!(state, "Empty" | "Dead") {
-            console.line(&format!(
-                "\nError: Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
+            console.paragraph(&format!(
+                "Error: Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
             ))?;
             continue;
         }
@@ -80,8 +80,8 @@ pub(super) async fn run(
             continue;
         };
         if file.is_none() && !offsets.keys().all(|it| committed.contains_key(it)) {
-            console.line(&format!(
-                "\nError: One or more topics are not part of the group '{id}'."
+            console.paragraph(&format!(
+                "Error: One or more topics are not part of the group '{id}'."
             ))?;
             continue;
         }
@@ -93,8 +93,8 @@ pub(super) async fn run(
             };
             if let Err(err) = topics::delete_named(&own, client).await {
                 let why = err.with_exception();
-                console.line(&format!(
-                    "\nError: Deleting internal topics for group '{id}' failed due to {why}"
+                console.paragraph(&format!(
+                    "Error: Deleting internal topics for group '{id}' failed due to {why}"
                 ))?;
             }
         }

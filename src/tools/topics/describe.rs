@@ -72,7 +72,7 @@ pub(super) async fn run(
         let (set, min_isr) = configs.get(&name).cloned().unwrap_or_default();
         let is_left_out = options.topics_with_overrides && set.is_empty();
         if !(narrowed || is_left_out) {
-            console.line(&topic_line(topic, &name, &set, &moves))?;
+            console.tabbed(&topic_line(topic, &name, &set, &moves))?;
         }
         if options.topics_with_overrides {
             continue;
@@ -80,7 +80,7 @@ pub(super) async fn run(
         for partition in &topic.partitions {
             let moving = moves.get(&(name.clone(), partition.partition_index));
             if is_shown(partition, options, moving, min_isr, &alive) {
-                console.line(&partition_line(partition, &name, moving))?;
+                console.tabbed(&partition_line(partition, &name, moving))?;
             }
         }
     }
