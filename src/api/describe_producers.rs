@@ -1,7 +1,7 @@
 //! DescribeProducers (key 61), v0: who writes to a partition idempotently, and how far they are (KIP-664).
 //!
-//! Asked of the leader, by people who look for a transaction that hangs: it is the one with an old
-//! `current_txn_start_offset`.
+//! Operators send it to find a hanging transaction: the one with an old `current_txn_start_offset`. Followers respond too, since
+//! `find-hanging --broker-id` asks one broker about all its replicas.
 
 use std::collections::HashSet;
 
@@ -9,6 +9,7 @@ use kafka_protocol::messages::{
     DescribeProducersRequest, DescribeProducersResponse, ProducerId,
     describe_producers_response::{PartitionResponse, ProducerState, TopicResponse},
 };
+use replication::partition::Source;
 use security::acl::Operation;
 use storage::producers::Producer;
 
@@ -56,7 +57,7 @@ fn producers(
     index: i32,
 ) -> Result<Vec<ProducerState>, Error> {
     let partition = broker.partition_for(ctx, Operation::READ, topic, index)?;
-    partition.check_epoch(NOT_KNOWN)?;
+    partition.check_epoch_at(NOT_KNOWN, Source::AnyReplica)?;
     let log = partition.log();
     let producers = log
         .producers(ctx.now)
