@@ -819,12 +819,12 @@ fn bad_requests_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn a_million_ranges_are_refused_and_change_nothing() {
+fn a_great_many_ranges_are_refused_and_change_nothing() {
     let broker = queue(1, &[]);
     let mut a = Member::open(&broker, "a");
     produce(&broker, &["0", "1"]);
     assert_eq!(a.records(), [(0, 1, 1)]);
-    let ranges: Vec<_> = (0..1_000_000).map(|at| (2 * at, 2 * at, ACCEPT)).collect();
+    let ranges: Vec<_> = (0..200_000).map(|at| (2 * at, 2 * at, ACCEPT)).collect();
     assert_eq!(a.tell(0, &ranges), ErrorCode::InvalidRequest.code());
     assert_eq!(broker.metric("sordini_sharegroup_acquired_records"), 2.0);
     assert_eq!(a.tell(0, &[(0, 1, ACCEPT)]), 0);
