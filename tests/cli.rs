@@ -432,7 +432,10 @@ fn text_of_clients_forges_no_line_of_the_log() {
         let is_raw = line.contains(['\r', '\u{9b}', '\u{2028}']);
         assert!(!line.starts_with("FORGED") && !is_raw, "{said:#?}");
     }
-    for escaped in [r"unknown\nFORGED", r"name=g\nFORGED\r\u2028\u009b2J"] {
+    for escaped in [
+        r"unknown\nFORGED",
+        r"resourceName=g\nFORGED\r\u2028\u009b2J",
+    ] {
         assert!(said.iter().any(|it| it.contains(escaped)), "{said:#?}");
     }
 }
