@@ -10,6 +10,7 @@ mod opening;
 mod pace;
 mod placing;
 mod relocation;
+mod tiered;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -126,7 +127,7 @@ impl Partitions {
                     }
                     State::Stray => {
                         let dir = directory.path().display();
-                        warn!(name, %dir, "this folder belongs to no partition, and takes space until you remove it");
+                        warn!(name, %dir, "this folder belongs to no partition. It is kept, because it may have the only copy of its records");
                     }
                 }
             }
@@ -206,7 +207,7 @@ impl Partitions {
             .collect()
     }
 
-    /// Partitions whose log is missing or could not be opened, or whose directory has failed.
+    /// Partitions whose log is missing or could not be opened, whose directory has failed, or whose topic is tiered.
     pub fn offline_count(&self) -> usize {
         let index = self.index.load();
         index
@@ -222,7 +223,7 @@ impl Partitions {
         let mut gone = Vec::new();
         let failed = |slot: &Slot| match slot {
             Slot::Here(partition) => partition.home().directory.is_offline(),
-            Slot::Offline | Slot::Lost => false,
+            Slot::Offline | Slot::Lost | Slot::Tiered(_) => false,
         };
         let topics = index.by_id.values();
         let hit: Vec<Arc<TopicPartitions>> = topics
@@ -399,20 +400,8 @@ mod tests {
         let partitions = partitions(dir.path());
         let image = followed_topic();
         partitions.apply(&Arc::new(image.clone()), 0);
-        let with_min_isr = |image: &ClusterImage, value: &str| {
-            let mut image = image.clone();
-            let config = ConfigRecord {
-                resource_type: ResourceKind::Topic.id(),
-                resource_name: "t".to_owned(),
-                name: "min.insync.replicas".to_owned(),
-                value: Some(value.to_owned()),
-            };
-            let record = MetadataRecord::Config(config);
-            image.replay(image.offset + 1, &record).expect("it fits");
-            image
-        };
-        let older = with_min_isr(&image, "1");
-        partitions.switch(&with_min_isr(&older, "2"), 0);
+        let older = with_config(&image, "min.insync.replicas", "1");
+        partitions.switch(&with_config(&older, "min.insync.replicas", "2"), 0);
         partitions.apply(&Arc::new(older), 0);
         let partition = partitions.partition("t", 0).expect("it is here");
         assert_eq!(partition.leadership().min_insync_replicas, 2);
@@ -451,6 +440,44 @@ mod tests {
         assert_eq!(places.len(), 1);
         assert_eq!(places[0].directory, partitions.directories()[0].id());
         assert_eq!(partitions.misplaced(&image), places);
+    }
+
+    /// Apache Kafka's controllers can turn tiering on and off while this broker runs.
+    #[tokio::test]
+    async fn a_replica_is_offline_while_its_topic_is_tiered() {
+        let dir = tempfile::tempdir().unwrap();
+        let partitions = partitions(dir.path());
+        let mut image = followed_topic();
+        image.features.insert(METADATA_VERSION.to_owned(), 17);
+        partitions.apply(&Arc::new(image.clone()), 0);
+        let partition = partitions.partition("t", 0).expect("it is here");
+        let (batch, _) = crate::partition::tests::MARKER.batch(0);
+        partition.log().append(&batch, 0, 0).expect("appended");
+
+        let tiered = with_config(&image, "remote.storage.enable", "true");
+        partitions.apply(&Arc::new(tiered.clone()), 0);
+        assert!(partitions.fetchers().followed().is_empty());
+        assert_eq!(partitions.partition("t", 0).err(), Some(Missing::Offline));
+        let reported = partitions.misplaced(&tiered)[0].directory;
+        assert_eq!(reported, crate::cluster::LOST_DIRECTORY);
+
+        let local = with_config(&tiered, "remote.storage.enable", "false");
+        partitions.apply(&Arc::new(local), 0);
+        let partition = partitions.partition("t", 0).expect("it is back");
+        assert_eq!(partition.log().end_offset(), 1);
+        assert_eq!(partitions.fetchers().followed().len(), 1);
+    }
+
+    fn with_config(image: &ClusterImage, name: &str, value: &str) -> ClusterImage {
+        let mut image = image.clone();
+        let record = MetadataRecord::Config(ConfigRecord {
+            resource_type: ResourceKind::Topic.id(),
+            resource_name: "t".to_owned(),
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+        });
+        image.replay(image.offset + 1, &record).expect("it fits");
+        image
     }
 
     /// Node 2 leads the only partition.

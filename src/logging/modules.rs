@@ -75,6 +75,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini_replication::partitions::applying",
     "sordini_replication::partitions::opening",
     "sordini_replication::partitions::relocation",
+    "sordini_replication::partitions::tiered",
     "sordini_replication::replica::fetcher",
     "sordini_replication::replica::fetchers",
     "storage::directory::positions",

@@ -17,6 +17,7 @@ use super::{
     Applied, Doomed, Partitions,
     index::{Index, Slot, TopicPartitions},
     opening::{Opened, Opening, set_aside},
+    tiered::is_tiered,
 };
 use crate::{
     cluster::{Broker, ClusterImage, PartitionInfo, Resource, ResourceKind, Topic},
@@ -70,8 +71,12 @@ impl Partitions {
             set_aside_deleted(&mut state, &partition, now);
         }
         let is_first = previous.is_none();
-        if is_first {
-            self.note_lost(&mut state, &mut index, image);
+        for topic in &changed {
+            if is_tiered(image, topic) {
+                self.hold_tiered(&mut state, &mut index, topic);
+            } else if is_first || self.release_tiered(&mut state, &mut index, topic) {
+                self.note_lost(&mut state, &mut index, image, topic);
+            }
         }
         let todo = self.to_open(&mut state, &index, image, &changed);
         let is_begun = |it: &Opening| it.found.is_empty() && 1 < it.leadership.replicas.len();
@@ -150,12 +155,7 @@ impl Partitions {
 
     /// Every log that was there at the start has been opened, unless one could not be. A lost log has nothing to recover.
     fn note_recovered(&self) {
-        if self
-            .index
-            .load()
-            .slots()
-            .any(|slot| matches!(slot, Slot::Offline))
-        {
+        if self.index.load().slots().any(Slot::has_unopened_log) {
             return;
         }
         for directory in &self.directories {
@@ -277,27 +277,31 @@ impl Partitions {
     }
 
     /// Finds the replicas whose logs are gone. A partition with one replica just begins again.
-    fn note_lost(&self, state: &mut Applied, index: &mut Index, image: &ClusterImage) {
-        for topic in image.topics() {
-            let mut slots = Vec::new();
-            for (&at, info) in topic
-                .partitions
-                .iter()
-                .filter(|(_, it)| 1 < it.replicas.len())
-            {
-                let name = format!("{}-{at}", topic.name);
-                let found = state.unclaimed.get(&name).map_or(&[][..], Vec::as_slice);
-                if !self.has_lost(&name, info, found) {
-                    continue;
-                }
-                if !self.may_replace(image, info) {
-                    error!(partition = %name, "the partition's log is missing: this replica is offline until another one leads");
-                }
-                state.unclaimed.remove(&name);
-                slots.push((at, Slot::Lost));
+    fn note_lost(
+        &self,
+        state: &mut Applied,
+        index: &mut Index,
+        image: &ClusterImage,
+        topic: &Arc<Topic>,
+    ) {
+        let mut slots = Vec::new();
+        for (&at, info) in topic
+            .partitions
+            .iter()
+            .filter(|(_, it)| 1 < it.replicas.len())
+        {
+            let name = format!("{}-{at}", topic.name);
+            let found = state.unclaimed.get(&name).map_or(&[][..], Vec::as_slice);
+            if !self.has_lost(&name, info, found) {
+                continue;
             }
-            index.extend(topic, slots);
+            if !self.may_replace(image, info) {
+                error!(partition = %name, "the partition's log is missing: this replica is offline until another one leads");
+            }
+            state.unclaimed.remove(&name);
+            slots.push((at, Slot::Lost));
         }
+        index.extend(topic, slots);
     }
 
     /// The partitions of `changed` topics that should be here and are not.
@@ -393,6 +397,10 @@ impl Partitions {
     fn update(&self, index: &Index, image: &ClusterImage, topic: &Arc<Topic>, now: i64) {
         let told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         if image.offset < told.offset {
+            return;
+        }
+        if is_tiered(image, topic) {
+            // Its partitions are about to be closed, and must not begin to lead before that.
             return;
         }
         let Some(known) = index.by_id.get(&topic.id) else {

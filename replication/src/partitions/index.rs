@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use storage::directory::Directory;
 use uuid::Uuid;
 
 use crate::{cluster::Topic, partition::Partition};
@@ -23,18 +24,29 @@ pub(super) enum Slot {
     Offline,
     /// Its log was missing at the start, and no empty log may replace it yet.
     Lost,
+    /// Its topic is [tiered](super::tiered). These directories have a log of its name.
+    Tiered(Vec<Arc<Directory>>),
 }
 
 impl Slot {
     pub(super) fn partition(&self) -> Option<&Arc<Partition>> {
         match self {
             Self::Here(partition) => Some(partition),
-            Self::Offline | Self::Lost => None,
+            Self::Offline | Self::Lost | Self::Tiered(_) => None,
         }
     }
 
     pub(super) fn is_lost(&self) -> bool {
         matches!(self, Self::Lost)
+    }
+
+    /// May there be files that this broker has not recovered?
+    pub(super) fn has_unopened_log(&self) -> bool {
+        match self {
+            Self::Here(_) | Self::Lost => false,
+            Self::Offline => true,
+            Self::Tiered(found) => !found.is_empty(),
+        }
     }
 }
 
@@ -45,7 +57,7 @@ pub enum Missing {
     Unknown,
     /// It has replicas on other brokers only. `leader` is -1 while there is none.
     Elsewhere { leader: i32, epoch: i32 },
-    /// Its log directory has failed.
+    /// Its log directory has failed, its log is lost, or its topic is tiered.
     Offline,
 }
 
@@ -61,7 +73,7 @@ impl TopicPartitions {
     pub fn get(&self, index: i32) -> Result<Arc<Partition>, Missing> {
         match self.slots.get(&index) {
             Some(Slot::Here(partition)) => Ok(Arc::clone(partition)),
-            Some(Slot::Offline | Slot::Lost) => Err(Missing::Offline),
+            Some(Slot::Offline | Slot::Lost | Slot::Tiered(_)) => Err(Missing::Offline),
             None => Err(match self.topic.partitions.get(&index) {
                 Some(info) => Missing::Elsewhere {
                     leader: info.leader,
