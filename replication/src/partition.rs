@@ -16,7 +16,7 @@ pub mod readers;
 
 use std::sync::{
     Arc, Mutex, MutexGuard, PoisonError,
-    atomic::{AtomicI32, Ordering},
+    atomic::{AtomicI32, AtomicI64, Ordering},
 };
 
 use arc_swap::{ArcSwap, Guard};
@@ -30,6 +30,7 @@ use storage::{
 };
 use uuid::Uuid;
 
+pub use self::deleting::checkpoint_start_offsets;
 use self::{
     marker::Marker,
     readers::{Change, Readers},
@@ -262,6 +263,8 @@ pub struct Partition {
     high_watermark: Watermark,
     /// Up to where followers may read. Only the leader of others moves it.
     log_end: Watermark,
+    /// The log starts at least here after a crash.
+    durable_start: AtomicI64,
     readers: Readers,
 }
 
@@ -280,6 +283,7 @@ impl Partition {
             // Until it is known who leads, nothing more is known to be on all replicas.
             high_watermark: Watermark::new(home.log.start_offset()),
             log_end: Watermark::new(home.log.end_offset()),
+            durable_start: AtomicI64::new(home.log.start_offset()),
             home: ArcSwap::from_pointee(home),
             leadership: ArcSwap::from_pointee(leadership),
             changing: Mutex::new(Role::Follower),

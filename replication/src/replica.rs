@@ -7,4 +7,5 @@ pub mod fetchers;
 pub mod follower;
 pub mod leader;
 pub mod sender;
+mod starts;
 pub mod throttle;

@@ -6,7 +6,7 @@
 //!   broker that is killed before has the deleted records again.
 //! - A topic that is only compacted keeps the newest record of each key for good: POLICY_VIOLATION. The
 //!   coordinators' topics are not for clients to cut.
-//! - The client is answered when all replicas on living brokers begin there, or with REQUEST_TIMED_OUT.
+//! - The client is answered when all replicas on living brokers have the new start on disk, or with REQUEST_TIMED_OUT.
 //! - The files go when whole segments are below the new start, at the next round of retention.
 
 use std::{sync::Arc, time::Duration};
@@ -16,9 +16,8 @@ use kafka_protocol::messages::{
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
     delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
 };
-use replication::partition::Partition;
+use replication::partition::{Partition, checkpoint_start_offsets};
 use security::acl::Operation;
-use storage::directory::Directory;
 
 use super::error::Error;
 use crate::{broker::Broker, server::Context, topic_name};
@@ -84,36 +83,27 @@ fn delete_all(
         let partitions = topic.partitions.iter();
         partitions.map(|asked| delete(broker, ctx, &topic.name, asked))
     });
-    let deleted: Vec<Result<(Deleted, Arc<Directory>), Error>> = partitions.collect();
-    // One write for each directory, however many of its partitions were asked for.
-    let mut written: Vec<(Arc<Directory>, bool)> = Vec::new();
-    let mut is_written = |directory: &Arc<Directory>| {
-        let known = written
-            .iter()
-            .find(|(known, _)| Arc::ptr_eq(known, directory));
-        if let Some((_, is_written)) = known {
-            return *is_written;
+    let deleted: Vec<Result<Deleted, Error>> = partitions.collect();
+    let changed = deleted.iter().flatten();
+    let changed: Vec<_> = changed.map(|it| Arc::clone(&it.partition)).collect();
+    let mut written = checkpoint_start_offsets(&changed).into_iter();
+    let outcomes = deleted.into_iter().map(|deleted| {
+        let deleted = deleted?;
+        match written.next() {
+            Some(Ok(())) => Ok(deleted),
+            // The failure is in the log, and has taken the directory offline.
+            _ => Err(Error::Offline),
         }
-        let is_written = directory.checkpoint_start_offsets().is_ok();
-        written.push((Arc::clone(directory), is_written));
-        is_written
-    };
-    let outcomes = deleted.into_iter().map(|deleted| match deleted {
-        Ok((deleted, directory)) if is_written(&directory) => Ok(deleted),
-        // The failure is in the log, and has taken the directory offline.
-        Ok(_) => Err(Error::Offline),
-        Err(err) => Err(err),
     });
     outcomes.collect()
 }
 
-/// What is deleted, and the directory that is to keep that in mind.
 fn delete(
     broker: &Broker,
     ctx: &Context,
     topic: &str,
     asked: &DeleteRecordsPartition,
-) -> Result<(Deleted, Arc<Directory>), Error> {
+) -> Result<Deleted, Error> {
     let partition = broker.partition_for(ctx, Operation::DELETE, topic, asked.partition_index)?;
     if topic_name::is_internal(topic) {
         return Err(Error::InternalTopic);
@@ -122,12 +112,11 @@ fn delete(
         return Err(Error::DeletionIsNotThePolicy);
     }
     let start = partition.delete_records(asked.offset)?;
-    let directory = Arc::clone(&partition.home().directory);
     let start = match asked.offset {
         0.. => asked.offset.min(start),
         _ => start,
     };
-    Ok((Deleted { partition, start }, directory))
+    Ok(Deleted { partition, start })
 }
 
 fn result(index: i32, outcome: Result<i64, Error>) -> DeleteRecordsPartitionResult {

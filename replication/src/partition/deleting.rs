@@ -1,6 +1,31 @@
 //! Deleting records from the front of a partition's log.
 
+use std::sync::{Arc, atomic::Ordering};
+
 use super::{Error, Partition, readers::Change};
+
+/// Makes the log start offsets of these partitions durable, with one write for each log directory. Returns an outcome for each
+/// partition, in their order. Waits for the disk.
+pub fn checkpoint_start_offsets(partitions: &[Arc<Partition>]) -> Vec<Result<(), Error>> {
+    let starts = partitions.iter().map(|partition| {
+        // Under the lock, the directory knows of every start offset that the log has.
+        let _held = partition.lock();
+        let home = partition.home();
+        (Arc::clone(&home.directory), home.log.start_offset())
+    });
+    let starts: Vec<_> = starts.collect();
+    let mut written = Vec::new();
+    let outcomes = partitions.iter().zip(starts);
+    let outcomes = outcomes.map(|(partition, (directory, start))| {
+        if !written.contains(&directory.id()) {
+            directory.checkpoint_start_offsets()?;
+            written.push(directory.id());
+        }
+        partition.durable_start.store(start, Ordering::Relaxed);
+        Ok(())
+    });
+    outcomes.collect()
+}
 
 impl Partition {
     /// Moves the log's start to `before` (-1: the high watermark), as DeleteRecords asks.

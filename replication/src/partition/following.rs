@@ -3,7 +3,7 @@
 //! Every change names the request that the leader has answered. It is refused if this broker follows in another leader epoch
 //! by now. It does nothing if the log ends elsewhere by now, because the answer then does not fit the log.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::atomic::Ordering};
 
 use protocol::batch::Batch;
 use storage::{error::Error as StorageError, log::Log};
@@ -20,9 +20,21 @@ pub struct LeaderState {
 }
 
 impl Partition {
-    /// What the leader is told about the log.
+    /// What the leader is told about the log. Its start offset is one that survives a crash: see
+    /// [`checkpoint_start_offsets`](super::checkpoint_start_offsets).
     pub fn position(&self) -> Position {
-        position(&self.log())
+        self.position_of(&self.log())
+    }
+
+    fn position_of(&self, log: &Log) -> Position {
+        let start = log.start_offset();
+        // A truncation can lower the start offset.
+        let durable = self.durable_start.fetch_min(start, Ordering::Relaxed);
+        Position {
+            offset: log.end_offset(),
+            last_epoch: log.latest_epoch().unwrap_or(-1),
+            log_start_offset: durable.min(start),
+        }
     }
 
     /// Does no other broker have a replica?
@@ -144,11 +156,11 @@ impl Partition {
     ) -> Result<Position, Error> {
         let _held = self.lock();
         let log = self.followed_log(asked.leader_epoch)?;
-        let (here, then) = (position(&log), asked.position);
+        let (here, then) = (self.position_of(&log), asked.position);
         if (here.offset, here.last_epoch) == (then.offset, then.last_epoch) {
             change(&log)?;
         }
-        Ok(position(&log))
+        Ok(self.position_of(&log))
     }
 
     fn truncate_followed(
@@ -219,14 +231,6 @@ impl Error {
                 StorageError::UnexpectedOffset { .. } | StorageError::InvalidRecord { .. }
             )
         )
-    }
-}
-
-fn position(log: &Log) -> Position {
-    Position {
-        offset: log.end_offset(),
-        last_epoch: log.latest_epoch().unwrap_or(-1),
-        log_start_offset: log.start_offset(),
     }
 }
 

@@ -38,6 +38,7 @@ use super::{
     cache::Releaser,
     fetchers::{Command, FetcherId, Handover, Lane, Progress, Settings, Shared},
     follower::{Key, Position, Source, Wanted},
+    starts::StartOffsets,
 };
 use crate::{
     partition::{Error as PartitionError, Partition},
@@ -65,6 +66,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// How long the leader may hold back a Fetch on the second connection. Partitions that are added meanwhile wait as long.
 const APART_WAIT_MS: i32 = 10;
 
+/// How long the leader may hold back a Fetch while start offsets are being checkpointed. DeleteRecords waits for the Fetch after it.
+const CHECKPOINT_WAIT_MS: i32 = 10;
+
 /// Runs until `commands` ends. Counts the responses of its session in `fetches`.
 pub(super) async fn run(
     shared: Arc<Shared>,
@@ -83,6 +87,7 @@ pub(super) async fn run(
         handover,
         source: Source::default(),
         partitions: HashMap::new(),
+        starts: StartOffsets::default(),
         connection: None,
         second: None,
         pause: Duration::ZERO,
@@ -201,6 +206,7 @@ struct Fetcher {
     releaser: Releaser,
     source: Source,
     partitions: HashMap<Key, (Arc<Partition>, Arc<Progress>)>,
+    starts: StartOffsets,
     /// `None` before the first request, and after a failure.
     connection: Option<Peer>,
     /// For partitions that are added while a Fetch waits on the first connection.
@@ -250,11 +256,19 @@ impl Fetcher {
 
     /// Sends the session's next request and applies the answer.
     async fn fetch(&mut self, commands: &mut UnboundedReceiver<Command>) -> Result<(), End> {
+        for key in self.starts.poll() {
+            if let Some((partition, _)) = self.partitions.get(&key) {
+                self.source.moved(key, partition.position());
+            }
+        }
         let ask = self.source.ask(self.shared.now());
-        let request = request(&self.shared.settings, ask.wanted)
+        let mut request = request(&self.shared.settings, ask.wanted)
             .with_session_id(ask.session_id)
             .with_session_epoch(ask.session_epoch)
             .with_forgotten_topics_data(forgotten(ask.forgotten));
+        if self.starts.is_writing() {
+            request.max_wait_ms = request.max_wait_ms.min(CHECKPOINT_WAIT_MS);
+        }
         let connection = self.connection.take();
         let call = self.call(connection, request);
         tokio::pin!(call);
@@ -392,6 +406,9 @@ impl Fetcher {
                         self.releaser
                             .appended(&partition, &progress.unreleased, size);
                         self.source.moved(key, position);
+                        if position.log_start_offset < partition.home().log.start_offset() {
+                            self.starts.add(key, &partition);
+                        }
                         // A replica that has everything may be in sync. It must not slow producers down.
                         if let Some(until) = throttled_until.filter(|_| 0 < lag) {
                             self.source.throttle(key, until);
