@@ -1,7 +1,8 @@
 //! How the topics are made in which coordinators keep their state (pure).
 //!
 //! Kafka gives them three replicas unless told otherwise. A node that is the whole cluster can hold one, and a topic that
-//! cannot be made leaves every group and every transactional producer waiting. So what nobody has set is 1 there.
+//! cannot be made leaves every group and every transactional producer waiting. So the keys default to 1 there, unless the node's
+//! configuration shows that other brokers are to come: a topic keeps the replicas that it was created with.
 
 use replication::{cluster::ClusterImage, controller::topics::NewTopic};
 
@@ -10,7 +11,8 @@ use crate::{config::Config, topic_name};
 pub(crate) const OFFSETS_REPLICATION_FACTOR: &str = "offsets.topic.replication.factor";
 pub(crate) const STATE_LOG_REPLICATION_FACTOR: &str = "transaction.state.log.replication.factor";
 pub(crate) const STATE_LOG_MIN_ISR: &str = "transaction.state.log.min.isr";
-const SHARE_STATE_REPLICATION_FACTOR: &str = "share.coordinator.state.topic.replication.factor";
+pub(crate) const SHARE_STATE_REPLICATION_FACTOR: &str =
+    "share.coordinator.state.topic.replication.factor";
 const SHARE_STATE_MIN_ISR: &str = "share.coordinator.state.topic.min.isr";
 
 /// How many replicas the topics get, and how many of them must be in sync.
@@ -54,11 +56,32 @@ impl Replicas {
     }
 }
 
-/// Nodes that start together need time to find each other, and the first of them may be asked for a topic before. A node
-/// that is to come is known as a voter.
+/// A client may need a topic before the other brokers have registered. They are expected if the quorum has other voters, or if the
+/// operator has set a replication factor that one broker cannot meet.
 fn is_whole_cluster(config: &Config, image: &ClusterImage) -> bool {
+    let factors = [
+        (
+            "default.replication.factor",
+            config.default_replication_factor,
+        ),
+        (
+            OFFSETS_REPLICATION_FACTOR,
+            config.groups.offsets_topic_replication_factor,
+        ),
+        (
+            STATE_LOG_REPLICATION_FACTOR,
+            config.transactions.state_log_replication_factor,
+        ),
+        (
+            SHARE_STATE_REPLICATION_FACTOR,
+            config.share.state_topic_replication_factor,
+        ),
+    ];
+    let expects_others = factors
+        .iter()
+        .any(|(key, factor)| 1 < *factor && config.is_set(key));
     let mut brokers = image.brokers.keys();
-    config.is_whole_quorum() && brokers.all(|id| *id == config.node_id)
+    config.is_whole_quorum() && !expects_others && brokers.all(|id| *id == config.node_id)
 }
 
 /// The key that nobody has set, if `topic` has fewer replicas for it than Kafka's default.
@@ -178,8 +201,11 @@ mod tests {
                 "TRANSACTION_STATE_LOG_REPLICATION_FACTOR=2",
             ],
             &[1],
-            (3, 2, 1),
+            (3, 2, 2),
         );
+        check(&["DEFAULT_REPLICATION_FACTOR=1"], &[1], (1, 1, 1));
+        check(&["DEFAULT_REPLICATION_FACTOR=3"], &[1], (3, 3, 2));
+        check(&["OFFSETS_TOPIC_REPLICATION_FACTOR=3"], &[1], (3, 3, 2));
         check(&[], &[1, 2], (3, 3, 2));
         check(&["OFFSETS_TOPIC_REPLICATION_FACTOR=2"], &[1, 2], (2, 3, 2));
     }

@@ -7,7 +7,8 @@ use replication::cluster::{ClusterImage, ResourceKind};
 use crate::{
     config::Config,
     internal_topics::{
-        OFFSETS_REPLICATION_FACTOR, Replicas, STATE_LOG_MIN_ISR, STATE_LOG_REPLICATION_FACTOR,
+        OFFSETS_REPLICATION_FACTOR, Replicas, SHARE_STATE_REPLICATION_FACTOR, STATE_LOG_MIN_ISR,
+        STATE_LOG_REPLICATION_FACTOR,
     },
     topic_name,
 };
@@ -15,7 +16,7 @@ use crate::{
 /// How many topics a warning names.
 const NAMES_MAX: usize = 10;
 
-/// Topics that cannot be made as the configuration says, or not be written to. Their clients only wait.
+/// Topics that cannot be created as the configuration says, or that have fewer replicas than it asks for.
 pub(crate) fn of_replication(config: &Config, image: &ClusterImage) -> Vec<String> {
     // Brokers on other nodes may still be starting. A topic that cannot be created then is told of when a client asks for it.
     let is_alone = config.is_whole_quorum();
@@ -43,6 +44,11 @@ pub(crate) fn of_factor(config: &Config, image: &ClusterImage, topic: &str) -> O
             replicas.state_log,
             "__transaction_state cannot be created, and transactional producers wait for it",
         ),
+        topic_name::SHARE_STATE => (
+            SHARE_STATE_REPLICATION_FACTOR,
+            replicas.share_state,
+            "__share_group_state cannot be created, and share groups wait for it",
+        ),
         _ => (
             "default.replication.factor",
             config.default_replication_factor,
@@ -55,7 +61,8 @@ pub(crate) fn of_factor(config: &Config, image: &ClusterImage, topic: &str) -> O
         return None;
     }
     Some(format!(
-        "{key} is {factor} ({}), and the cluster has fewer brokers: {consequence}. Set it to {brokers}",
+        "{key} is {factor} ({}), and the cluster has fewer brokers: {consequence}. Set it to {brokers} only if no more \
+         brokers will join",
         origin(config, key)
     ))
 }
@@ -67,14 +74,14 @@ fn of_state_log_min_isr(config: &Config, image: &ClusterImage) -> Option<String>
     let is_there = image.topic(topic_name::TRANSACTIONS).is_some();
     (!is_there && factor < min_isr).then(|| {
         format!(
-            "{STATE_LOG_MIN_ISR} is {min_isr} ({}), and __transaction_state will have fewer replicas: transactional producers \
-             will wait for ever. Set it to {factor}",
+            "{STATE_LOG_MIN_ISR} is {min_isr} ({}), and __transaction_state will have fewer replicas: it is written \
+             with {factor} in sync",
             origin(config, STATE_LOG_MIN_ISR)
         )
     })
 }
 
-/// Topics that can have no more replicas in sync than they need.
+/// Topics that have fewer replicas than their `min.insync.replicas`. A partition requires no more replicas than it has.
 fn of_min_isr(config: &Config, image: &ClusterImage) -> Option<String> {
     const KEY: &str = "min.insync.replicas";
     let inherited = config.topic(&BTreeMap::new()).min_insync_replicas;
@@ -90,8 +97,8 @@ fn of_min_isr(config: &Config, image: &ClusterImage) -> Option<String> {
     let names: Vec<&str> = short.map(|topic| &*topic.name).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "{} topics have fewer replicas than {KEY}: producers with acks=all are refused. `sordini configs --alter --topic \
-             NAME --add-config {KEY}=1` lets them write: {}",
+            "{} topics have fewer replicas than {KEY}, and acknowledge writes with acks=all with the replicas that they have. \
+             `sordini reassign-partitions` adds replicas: {}",
             names.len(),
             listed(&names)
         )
@@ -177,17 +184,18 @@ mod tests {
         let three = config(&[
             ("default.replication.factor", "3"),
             ("offsets.topic.replication.factor", "3"),
+            ("transaction.state.log.replication.factor", "1"),
             ("transaction.state.log.min.isr", "2"),
         ]);
         assert_eq!(
             of_replication(&three, &image),
             [
                 "offsets.topic.replication.factor is 3 (--override), and the cluster has fewer brokers: __consumer_offsets \
-                 cannot be created, and consumer groups wait for it. Set it to 1",
+                 cannot be created, and consumer groups wait for it. Set it to 1 only if no more brokers will join",
                 "default.replication.factor is 3 (--override), and the cluster has fewer brokers: topics cannot be created \
-                 automatically. Set it to 1",
-                "transaction.state.log.min.isr is 2 (--override), and __transaction_state will have fewer replicas: \
-                 transactional producers will wait for ever. Set it to 1",
+                 automatically. Set it to 1 only if no more brokers will join",
+                "transaction.state.log.min.isr is 2 (--override), and __transaction_state will have fewer replicas: it is \
+                 written with 1 in sync",
             ]
         );
         let one_of_three = config(&[

@@ -364,7 +364,8 @@ fn a_replication_factor_that_one_node_cannot_reach_is_told_with_what_to_set() {
         "Set it to 1",
     ];
     assert!(
-        matches!(*warnings, [one] if where_and_what.iter().all(|words| one.contains(words))),
+        matches!(*warnings, [one, other] if where_and_what.iter().all(|words| one.contains(words))
+            && other.contains("transaction.state.log.replication.factor is 3 (default)")),
         "{said:#?}"
     );
 }

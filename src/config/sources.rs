@@ -18,19 +18,32 @@ use super::{
 };
 use crate::text_file;
 
-/// What one node does when nobody has told it anything: Kafka's defaults, in `./data`, with internal topics that
-/// a single broker can hold.
+/// What one node does when nobody has told it anything: Kafka's defaults, in `./data`.
 const SINGLE_NODE: &[(&str, &str)] = &[
     ("controller.listener.names", "CONTROLLER"),
     ("log.dirs", "./data"),
     ("node.id", "1"),
-    ("offsets.topic.replication.factor", "1"),
     ("process.roles", "broker,controller"),
+];
+
+/// Its internal topics, which a single broker can hold.
+const UNREPLICATED: &[(&str, &str)] = &[
+    ("offsets.topic.replication.factor", "1"),
     ("share.coordinator.state.topic.min.isr", "1"),
     ("share.coordinator.state.topic.replication.factor", "1"),
     ("transaction.state.log.min.isr", "1"),
     ("transaction.state.log.replication.factor", "1"),
 ];
+
+/// Do these overrides show that the node is part of a cluster that is meant to replicate?
+fn expect_replicas(overrides: &[(String, String)]) -> bool {
+    overrides.iter().any(|(key, value)| match &**key {
+        "controller.quorum.voters" => 3 <= value.split(',').count(),
+        _ => {
+            key.ends_with(".replication.factor") && value.trim().parse().is_ok_and(|it: i16| 1 < it)
+        }
+    })
+}
 
 /// Where the configuration is to be read from.
 #[derive(Debug, Default)]
@@ -91,7 +104,8 @@ impl Config {
             fixed.insert(key, Setting::new(&value, Origin::Environment(variable)));
         }
         if !from_file && !from_environment {
-            for (key, value) in SINGLE_NODE {
+            let unreplicated = UNREPLICATED.iter().filter(|_| !expect_replicas(overrides));
+            for (key, value) in SINGLE_NODE.iter().chain(unreplicated) {
                 fixed
                     .entry((*key).to_owned())
                     .or_insert(Setting::new(value, Origin::BuiltIn));
