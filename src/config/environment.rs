@@ -24,7 +24,7 @@ const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
 /// What start scripts keep for themselves: those of `kafka.docker.Constants` of 4.4.0, then those of the other images.
-const NOT_PROPERTIES: [&str; 29] = [
+const NOT_PROPERTIES: [&str; 30] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
     "KAFKA_LOG4J_OPTS",
@@ -50,6 +50,7 @@ const NOT_PROPERTIES: [&str; 29] = [
     "KAFKA_CREATE_TOPICS_SEPARATOR",
     "KAFKA_ENABLE_KRAFT",
     "KAFKA_EXTRA_FLAGS",
+    "KAFKA_INITIAL_CONTROLLERS",
     "KAFKA_INTER_BROKER_PASSWORD",
     "KAFKA_INTER_BROKER_USER",
     "KAFKA_KRAFT_CLUSTER_ID",

@@ -1,4 +1,4 @@
-//! What only `bitnami/kafka` has: users and passwords as lists, and certificates with fixed names.
+//! What only `bitnami/kafka` has: users and passwords as lists, certificates with fixed names, and initial controllers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -47,6 +47,20 @@ pub(super) fn read(
     all.jaas_file = mounted("kafka_jaas.conf", read_file);
     logins(all, variables);
     certificates(all, variables, read_file);
+    initial_controllers(all, variables);
+}
+
+/// The image formats a dynamic quorum of these `id@host:port:directory`. Here they are the static voters. Otherwise each of them
+/// would begin a cluster of its own.
+fn initial_controllers(all: &mut Environment, variables: &Variables<'_>) {
+    const VARIABLE: &str = "KAFKA_INITIAL_CONTROLLERS";
+    let Some(controllers) = variables.get(VARIABLE) else {
+        return;
+    };
+    let voters = controllers.split(',');
+    let voters = voters.map(|it| it.rsplit_once(':').map_or(it, |(voter, _)| voter));
+    let voters = voters.collect::<Vec<_>>().join(",");
+    all.derive("controller.quorum.voters", &voters, VARIABLE);
 }
 
 /// The path of a file that is in one of the image's directories, be it a text or not.

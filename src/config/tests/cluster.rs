@@ -63,3 +63,24 @@ fn a_controller_without_voters_does_not_seem_to_join_another_one() {
         assert!(warnings.contains("a cluster of its own"), "{warnings}");
     }
 }
+
+#[test]
+fn the_initial_controllers_of_the_bitnami_image_are_the_voters() {
+    let node = |id: &str| {
+        let variables = [
+            &format!("KAFKA_CFG_NODE_ID={id}"),
+            "KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093",
+            "KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+            "KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=localhost:9093",
+            "KAFKA_INITIAL_CONTROLLERS=0@a:9093:bPG9t1NuQ4uWNG9vQKm9xA,1@b:9093:riwMfNd6L9HO0GOxa0zNcw",
+        ];
+        load("", &variables, &[])
+    };
+    let voters = node("1").expect("a voter").controller_quorum_voters;
+    let voters: Vec<_> = voters
+        .iter()
+        .map(|it| (it.id, &*it.host, it.port))
+        .collect();
+    assert_eq!(voters, [(0, "a", 9093), (1, "b", 9093)]);
+    assert!(node("2").is_err(), "it would be a cluster of its own");
+}
