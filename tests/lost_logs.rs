@@ -1,6 +1,10 @@
 //! A broker returns without a log that it had. No other replica deletes its records to follow an empty one.
 
 mod common;
+#[path = "lost_logs/metadata.rs"]
+mod metadata;
+#[path = "lost_logs/tiered.rs"]
+mod tiered;
 
 use std::{
     collections::BTreeMap,
@@ -12,9 +16,10 @@ use std::{
 
 use common::{CONTROLLER, TestBroker, batch, nodes::PATIENCE, roaming::leader, topic_name, values};
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, DeleteTopicsRequest, ElectLeadersRequest,
-    MetadataRequest, UnregisterBrokerRequest,
+    AlterPartitionReassignmentsRequest, BrokerId, DeleteRecordsRequest, DeleteTopicsRequest,
+    ElectLeadersRequest, MetadataRequest, UnregisterBrokerRequest,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+    delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
     elect_leaders_request::TopicPartitions,
     metadata_response::MetadataResponsePartition,
 };
@@ -29,6 +34,7 @@ const LOG: &str = "data/t-0";
 const SEGMENT: &str = "data/t-0/00000000000000000000.log";
 const CLEAN_STOP: &str = "data/.kafka_cleanshutdown";
 const HIGH_WATERMARKS: &str = "data/replication-offset-checkpoint";
+const START_OFFSETS: &str = "data/log-start-offset-checkpoint";
 const RECOVERY_POINTS: &str = "data/recovery-point-offset-checkpoint";
 
 #[test]
@@ -251,6 +257,32 @@ fn a_follower_keeps_the_committed_records_that_its_leader_lacks() {
         let printed = String::from_utf8_lossy(&dumped.stdout);
         assert!(printed.contains("payload: a"), "{dumped:?}");
     }
+}
+
+#[test]
+fn deleted_records_stay_deleted_when_a_killed_follower_leads() {
+    let mut cluster = Cluster::running("2");
+    let partition = DeleteRecordsPartition::default().with_offset(1);
+    let topic = DeleteRecordsTopic::default()
+        .with_name(topic_name("t"))
+        .with_partitions(vec![partition]);
+    let request = DeleteRecordsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(15_000);
+    let deleted = cluster.brokers[&2].client().call(2, &request);
+    assert_eq!(deleted.topics[0].partitions[0].low_watermark, 1);
+
+    // A kill would leave the checkpoint as it is now.
+    let checkpoint = cluster.path(3, START_OFFSETS);
+    let left = fs::read(&checkpoint).unwrap_or_default();
+    cluster.stop(3);
+    cluster.stop(2);
+    fs::write(&checkpoint, left).expect("written");
+    cluster.start(3);
+    let mut client = cluster.brokers[&3].client();
+    cluster.until(|_| leader(&mut client, "t") == Some(3));
+    let fetched = client.fetch("t", 0, 1);
+    assert_eq!(fetched.responses[0].partitions[0].log_start_offset, 1);
 }
 
 /// Brokers 2 and 3 have the replicas of `t-0`.

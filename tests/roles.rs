@@ -3,6 +3,9 @@
 mod common;
 
 use std::{
+    fs,
+    os::unix::fs::FileExt,
+    path::Path,
     process::Command,
     time::{Duration, Instant},
 };
@@ -241,7 +244,7 @@ fn a_new_broker_gets_a_snapshot_if_the_metadata_log_has_lost_its_start() {
         first
             .client()
             .create_topic(&names.next().expect("a name"), 1);
-        std::fs::read_to_string(&starts).is_ok_and(|text| text.contains("__cluster_metadata"))
+        fs::read_to_string(&starts).is_ok_and(|text| text.contains("__cluster_metadata"))
     });
     let second = first.join(&[]);
     assert_eq!(
@@ -250,6 +253,73 @@ fn a_new_broker_gets_a_snapshot_if_the_metadata_log_has_lost_its_start() {
             .len(),
         1
     );
+}
+
+#[test]
+fn a_broker_starts_although_a_metadata_file_of_the_controller_is_damaged() {
+    for (suffix, snapshot_bytes) in [("checkpoint", "1"), ("log", "20000000")] {
+        let key = "metadata.log.max.record.bytes.between.snapshots";
+        let first = TestBroker::start_with_controller(&[(key, snapshot_bytes)]);
+        create(&mut first.client(), 1);
+        let dir = first.dir.path().join("data/__cluster_metadata-0");
+        let newest = || {
+            let files = fs::read_dir(&dir).expect("a metadata log");
+            let files = files.map(|file| file.expect("a file").path());
+            let files = files.filter(|path| path.extension().is_some_and(|it| it == suffix));
+            files.max()
+        };
+        let name_at = |path: &Path| {
+            let bytes = fs::read(path).expect("read");
+            bytes.windows(6).position(|it| it == b"orders")
+        };
+        // A checkpoint is skipped while another one is being written, and each topic asks for one more.
+        let mut names = (0..).map(|count| format!("t{count}"));
+        until(|| {
+            let is_written = newest().is_some_and(|path| name_at(&path).is_some());
+            if !is_written {
+                let name = names.next().expect("a name");
+                first.client().create_topic(&name, 1);
+            }
+            is_written
+        });
+        // No file is written after the damage, unless the controller notices it.
+        let key = [(key, "20000000")];
+        let first = first.restart(&[&common::CONTROLLER[..], &key].concat());
+        let path = newest().expect("a file");
+        let position = name_at(&path).expect("the topic's name");
+        let file = fs::File::options().write(true).open(&path).expect("opened");
+        file.write_all_at(b"b", position as u64).expect("written");
+
+        let second = first.join(&[]);
+        let known = metadata(&mut second.client(), "orders");
+        assert_eq!(known.topics[0].partitions.len(), 1, "{suffix}");
+    }
+}
+
+#[test]
+fn internal_topics_wait_for_the_brokers_that_the_first_node_expects() {
+    let first = TestBroker::start_with_controller(&[
+        ("default.replication.factor", "3"),
+        ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
+    ]);
+    let mut client = first.client();
+    let topics = [
+        "__consumer_offsets",
+        "__transaction_state",
+        "__share_group_state",
+    ];
+    // A request for the metadata of a missing internal topic creates it, as FindCoordinator does.
+    let mut replicas = |topic| {
+        let known = metadata(&mut client, topic);
+        let partition = known.topics[0].partitions.first();
+        partition.map(|it| it.replica_nodes.len())
+    };
+    assert_eq!(topics.map(&mut replicas), [None; 3]);
+    let _others = ["2", "3"].map(|id| first.join(&[("node.id", id)]));
+    until(|| topics.map(&mut replicas).iter().all(Option::is_some));
+    assert_eq!(topics.map(&mut replicas), [Some(3); 3]);
 }
 
 #[test]

@@ -24,7 +24,9 @@ pub mod config;
 pub mod dice;
 pub mod directories;
 mod electorate;
+mod existing_logs;
 pub mod features;
+mod formatted;
 pub mod isr;
 pub mod leaders;
 mod metadata_log;
@@ -74,10 +76,16 @@ use self::{
     topics::{Created, Defaults, Deleted, MorePartitions, NewTopic, TopicRef},
     voters::{Leader, Voters},
 };
-pub(crate) use self::{checkpoint::snapshot_image, metadata_log::fold};
+pub(crate) use self::{
+    checkpoint::{snapshot_damage, snapshot_image},
+    metadata_log::fold,
+};
 pub use self::{
+    existing_logs::check_logs_belong_to,
+    formatted::{format_standalone, formatted_voters},
     metadata_log::{TOPIC, TOPIC_ID},
     opening::{Opening, opening},
+    repair::Fetched,
 };
 use crate::{
     cluster::{ClusterImage, Endpoint, METADATA_VERSION, Resource},
@@ -220,9 +228,18 @@ impl Controller {
     /// Of several, one that has no metadata waits for all others here, and they ask it: [`Voters::answer`] must be served
     /// before this is called.
     pub async fn start(config: ControllerConfig) -> Result<Controller, Error> {
+        let directories = [Arc::clone(&config.directory)];
+        Controller::start_beside(config, &directories).await
+    }
+
+    /// The same on a node with these log directories. No new cluster begins while one of them has a partition's log.
+    pub async fn start_beside(
+        config: ControllerConfig,
+        directories: &[Arc<Directory>],
+    ) -> Result<Controller, Error> {
         let voters = config.voters.clone();
         voters.belong_to(&config.cluster_id)?;
-        let opened = opening::open(&config).await?;
+        let opened = opening::open(&config, directories).await?;
         let (raft_log, closed) = opened.journal;
         let failure = raft_log.failure();
         let state = blocking({

@@ -12,6 +12,6 @@ mod status;
 
 pub use active::{Active, Way};
 pub use controllers::Address;
-pub use follower::{Followed, Setup, Task, cluster_id, follow};
+pub use follower::{Followed, Setup, Task, cluster_at, cluster_id, follow};
 pub use images::Images;
 pub use status::{Monitor, Role, Status};

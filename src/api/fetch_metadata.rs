@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use replication::{
     cluster::ClusterImage,
-    controller::{self, Quorum},
+    controller::{self, Fetched, Quorum},
 };
 use tracing::error;
 
@@ -188,18 +188,21 @@ fn read(
     }
     let offset = asked.fetch_offset;
     if let Some(newest) = decisions.newest_snapshot()?
+        && offset < newest.end_offset
         && (offset == 0 || offset < log.start_offset())
     {
         return Ok(Found::Snapshot(newest));
     }
-    if 0 < offset {
+    if offset != 0 && log.start_offset() <= offset {
         let (epoch, end_offset) = log.end_offset_for_epoch(asked.last_fetched_epoch);
         if epoch != asked.last_fetched_epoch || end_offset < offset {
             return Ok(Found::Divergence { epoch, end_offset });
         }
     }
-    let slice = log.read(offset, size_max, true, quorum.high_watermark);
-    let slice = slice.map_err(replication::error::Error::from)?;
-    let records = slice.read().map_err(replication::error::Error::from)?;
-    Ok(Found::Records(records))
+    Ok(
+        match decisions.fetch(offset, size_max, quorum.high_watermark)? {
+            Fetched::Records(records) => Found::Records(records),
+            Fetched::Snapshot(id) => Found::Snapshot(id),
+        },
+    )
 }

@@ -1,5 +1,5 @@
 //! `sordini storage`: what `kafka-storage.sh` does before a first start. A node also formats its own directories when
-//! it starts, so all that formatting decides is the cluster's id.
+//! it starts, so formatting only decides the cluster's id, its first users, and whether the node is meant to be the only controller.
 
 mod scram;
 
@@ -7,7 +7,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use clap::{Args, Subcommand};
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
-use replication::controller::write_beginning;
+use replication::controller::{format_standalone, write_beginning};
 use storage::{
     directory::{self, Directory},
     disk,
@@ -55,10 +55,11 @@ struct Format {
     /// Skip directories that are formatted already
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
-    /// Make this node the only controller, which is always so here
+    /// Begin a cluster with this node as the only controller, even if controller.quorum.bootstrap.servers has an address that the
+    /// node does not know as its own
     #[arg(short, long)]
     standalone: bool,
-    /// Same as --standalone, because a node is always the only controller here
+    /// For a node that joins a cluster, as without a flag. A controller needs controller.quorum.voters to join one
     #[arg(short = 'N', long, conflicts_with = "standalone")]
     no_initial_controllers: bool,
     /// A feature and its level. It must be the level that a new cluster has anyway; may be repeated
@@ -136,6 +137,10 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
         directory::create(&*disk, path).map_err(failed)?;
         Directory::open(Arc::clone(&disk), path, &identity, FILES_MAX, clock::now())
             .map_err(failed)?;
+    }
+    if options.standalone && config.is_controller {
+        let written = format_standalone(&*disk, &config.metadata_log_dir);
+        written.map_err(|err| Failure::Refused(err.to_string()))?;
     }
     if !users.is_empty() && config.is_controller {
         let levels = features::initial()

@@ -169,6 +169,26 @@ impl Checkpoint {
         Ok(self.read(disk, "")?.is_some())
     }
 
+    /// Can a broker load this file? Cheaper than [`Checkpoint::is_whole`], because no record is decoded.
+    pub(super) fn check(&self, disk: &dyn Disk) -> Result<(), Error> {
+        match snapshot_damage(&self.bytes(disk)?) {
+            None => Ok(()),
+            Some(why) => Err(Error::Corrupt(format!("{}: {why}", self.path.display()))),
+        }
+    }
+
+    /// The ids of the voters in one that says how to begin (`kafka-storage format`).
+    pub(super) fn voters(&self, disk: &dyn Disk) -> Result<Vec<i32>, Error> {
+        let damaged = || Error::Setup(format!("{} is damaged", self.path.display()));
+        let mut image = ClusterImage::empty("");
+        let batches = Batch::split(self.bytes(disk)?).map_err(|_| damaged())?;
+        for batch in batches.iter().filter(|it| it.header().is_control()) {
+            fold(&mut image, batch, 0, 0)?;
+        }
+        let voters = image.quorum.iter().flat_map(|it| &it.voters.voters);
+        Ok(voters.map(|voter| voter.voter_id).collect())
+    }
+
     /// Its records, for one that says how to begin rather than what is (`kafka-storage format`).
     pub(super) fn records(&self, disk: &dyn Disk) -> Result<Vec<MetadataRecord>, Error> {
         let damaged = || Error::Setup(format!("{} is damaged", self.path.display()));
@@ -338,6 +358,28 @@ pub(crate) fn snapshot_image(
     image.offset = id.end_offset - 1;
     image.epoch = id.epoch;
     Some(image)
+}
+
+/// Why these bytes are not the snapshot that was written; `None` if they are.
+pub(crate) fn snapshot_damage(bytes: &Bytes) -> Option<String> {
+    let batches = match Batch::split(bytes.clone()) {
+        Ok(batches) => batches,
+        Err(err) => return Some(err.to_string()),
+    };
+    let last = batches.last().and_then(control_record);
+    if !matches!(last, Some(ControlRecord::SnapshotFooter(_))) {
+        return Some("its end is missing".to_owned());
+    }
+    // The CRC covers neither a batch's base offset nor its epoch.
+    let mut pairs = batches
+        .windows(2)
+        .map(|it| (it[0].header(), it[1].header()));
+    let are_in_sequence = pairs.all(|(one, next)| {
+        let count = i64::from(one.last_offset_delta) + 1;
+        one.base_offset.checked_add(count) == Some(next.base_offset)
+            && one.leader_epoch == next.leader_epoch
+    });
+    (!are_in_sequence).then(|| "its batches are not in sequence".to_owned())
 }
 
 fn decode(bytes: &Bytes, cluster_id: &str) -> Option<ClusterImage> {

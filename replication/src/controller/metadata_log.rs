@@ -25,6 +25,7 @@ use super::{
     History, SnapshotId,
     checkpoint::Checkpoint,
     features::{self, LATEST_METADATA_VERSION},
+    repair::Damage,
 };
 use crate::{cluster::ClusterImage, error::Error};
 
@@ -46,6 +47,7 @@ pub(super) struct MetadataLog {
     history: History,
     /// Bytes that no checkpoint has.
     grown: AtomicU64,
+    damage: Damage,
 }
 
 impl MetadataLog {
@@ -62,6 +64,7 @@ impl MetadataLog {
             dir: dir.to_owned(),
             history,
             grown: AtomicU64::new(0),
+            damage: Damage::default(),
         })
     }
 
@@ -72,6 +75,10 @@ impl MetadataLog {
 
     pub(super) fn begin_checkpoint(&self) {
         self.grown.store(0, Relaxed);
+    }
+
+    pub(super) fn damage(&self) -> &Damage {
+        &self.damage
     }
 
     pub(super) fn log(&self) -> &Arc<Log> {
@@ -106,6 +113,7 @@ impl MetadataLog {
         Ok(newest.map(Checkpoint::id))
     }
 
+    /// A part of a snapshot, and its whole size. The file is checked before its first part: a damaged one counts as missing.
     pub(super) fn read_snapshot(
         &self,
         id: SnapshotId,
@@ -113,9 +121,19 @@ impl MetadataLog {
         size_max: usize,
     ) -> Result<Option<(Bytes, u64)>, Error> {
         let checkpoints = Checkpoint::list(self.disk(), &self.dir)?;
-        let found = checkpoints.iter().find(|it| it.id() == id);
-        let part = found.map(|it| it.part(self.disk(), position, size_max));
-        part.transpose()
+        let Some(found) = checkpoints.iter().find(|it| it.id() == id) else {
+            return Ok(None);
+        };
+        if position == 0
+            && let Err(err) = found.check(self.disk())
+        {
+            // Brokers that ask again are sent to the newest one.
+            if checkpoints.last() == Some(found) {
+                self.damage.report(&err);
+            }
+            return Ok(None);
+        }
+        found.part(self.disk(), position, size_max).map(Some)
     }
 
     /// Appends an agreed batch and says at which offset.
@@ -166,10 +184,14 @@ impl MetadataLog {
         for checkpoint in Checkpoint::list(self.disk(), &self.dir)?.iter().rev() {
             // `kafka-storage format` leaves one at offset 0: how to begin, and no state yet.
             let has_state = 0 < checkpoint.end_offset && checkpoint.end_offset <= end;
-            if has_state && let Some(found) = checkpoint.read(self.disk(), cluster_id)? {
+            if !has_state {
+                continue;
+            }
+            if let Some(found) = checkpoint.read(self.disk(), cluster_id)? {
                 image = found;
                 break;
             }
+            self.damage.report(&checkpoint.name());
         }
         if image.offset + 1 < self.log.start_offset() {
             return Err(Error::Corrupt(format!(

@@ -14,11 +14,16 @@
 
 use std::{fmt, path::Path, sync::Arc};
 
-use storage::disk::{Disk, Mode};
+use storage::{
+    directory::Directory,
+    disk::{Disk, Mode},
+};
 
 use super::{
     ControllerConfig, blocking,
     checkpoint::{BOOTSTRAP, Checkpoint},
+    existing_logs::ExistingLogs,
+    formatted::formatted_voters,
     metadata_log::{MetadataLog, TOPIC_ID, log_config},
     proposer::now,
     raft::{Membership, StoredMembership, Vote, log_id, membership_of},
@@ -31,7 +36,7 @@ use crate::{
     error::Error,
 };
 
-const LOG: &str = "__cluster_metadata-0";
+pub(super) const LOG: &str = "__cluster_metadata-0";
 const QUORUM_STATE: &str = "quorum-state";
 
 /// What starting a controller on a directory will do. Its text says it to the operator.
@@ -125,8 +130,14 @@ impl Opened {
 }
 
 /// Opens log and journal, at the same time where they do not depend on each other.
-pub(super) async fn open(config: &ControllerConfig) -> Result<Opened, Error> {
+pub(super) async fn open(
+    config: &ControllerConfig,
+    directories: &[Arc<Directory>],
+) -> Result<Opened, Error> {
     let found = opening(&*config.disk, config.directory.path())?;
+    if matches!(found, Opening::New | Opening::Formatted) {
+        check_beginning(config, directories).await?;
+    }
     // Of several voters, the others know what begins.
     if found != Opening::New || !config.voters.are_several() {
         tracing::info!(dir = %config.directory.path().display(), "{found}");
@@ -210,6 +221,34 @@ pub(super) async fn open(config: &ControllerConfig) -> Result<Opened, Error> {
     config.voters.widen(&opened.journal.0).await?;
     let membership = membership_of(config.voters.ids());
     blocking(move || opened.widen(membership)).await
+}
+
+/// Returns when this controller, which has no metadata, may go on: to begin a cluster, or to get the metadata from other voters.
+async fn check_beginning(
+    config: &ControllerConfig,
+    directories: &[Arc<Directory>],
+) -> Result<(), Error> {
+    let (home, logs) = (config.directory.path(), ExistingLogs::find(directories)?);
+    if config.voters.are_several() {
+        if let Some(logs) = logs {
+            let why = logs.refusal("no controller has metadata so far");
+            config.voters.wait_for_metadata(&why).await;
+        }
+        return Ok(());
+    }
+    if let Some(logs) = logs {
+        let missing = format!("{} has no metadata", home.display());
+        return Err(Error::Setup(logs.refusal(&missing)));
+    }
+    let formatted = formatted_voters(&*config.disk, home, config.node_id)?;
+    if formatted.iter().any(|id| *id != config.node_id) {
+        return Err(Error::Setup(format!(
+            "{} was formatted for a quorum of the nodes {formatted:?}, and this node would begin a cluster of its own with their \
+             cluster id. Dynamic quorums are not supported: name these nodes in controller.quorum.voters, on each of them",
+            home.display()
+        )));
+    }
+    Ok(())
 }
 
 /// Makes a journal for a log that somebody else has written.
@@ -300,8 +339,9 @@ impl Takeover {
         if self.voters.are_several() {
             return Err(Error::Setup(format!(
                 "the metadata in {} has no journal of this program (raft.journal): Apache Kafka has written it, or the journal was \
-                 lost. Only a quorum of one can go on with it. Move the directory away, and this controller gets the \
-                 metadata from the others; nothing has been changed",
+                 lost. One of several controllers cannot go on with it. Keep this folder: without the metadata, no topic can be \
+                 read. Apache Kafka's controllers can still run on it, and brokers of this program can join them. For a lost \
+                 journal, see \"Damaged metadata\" in docs/storage.md. Nothing has been changed",
                 log.dir().display()
             )));
         }

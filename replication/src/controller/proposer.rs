@@ -167,6 +167,10 @@ impl Proposer {
                     self.checkpoint().await;
                     continue;
                 }
+                () = self.log.damage().reported() => {
+                    self.checkpoint().await;
+                    continue;
+                }
                 Ok(()) = self.leaders.changed(), if are_several => continue,
                 // What another controller has decided makes the log grow, too.
                 Ok(()) = images.changed(), if !is_active => {

@@ -247,6 +247,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let written = tokio::task::spawn_blocking(move || -> Result<Checkpoint, Error> {
             log.flush()?;
             let checkpoint = Checkpoint::write(log.disk(), log.dir(), &image)?;
+            log.damage().repaired();
             raft_log.set_base(&base)?;
             log.retain(super::proposer::now())?;
             Ok(checkpoint)

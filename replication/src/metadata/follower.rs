@@ -10,8 +10,8 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::{
     messages::{
-        BrokerId, DescribeClusterRequest, FetchRequest, FetchResponse, FetchSnapshotRequest,
-        TopicName,
+        BrokerId, DescribeClusterRequest, DescribeClusterResponse, FetchRequest, FetchResponse,
+        FetchSnapshotRequest, TopicName,
         fetch_request::{FetchTopic, ReplicaState},
         fetch_snapshot_request as snapshot,
     },
@@ -29,7 +29,7 @@ use super::{
     status::Monitor,
 };
 use crate::{
-    controller::{SnapshotId, TOPIC, TOPIC_ID, snapshot_image},
+    controller::{SnapshotId, TOPIC, TOPIC_ID, snapshot_damage, snapshot_image},
     error::Error,
     peer::{self, Peer},
     stream::{Caller, Security},
@@ -84,20 +84,13 @@ impl Setup {
 
 /// The id of the controllers' cluster, from the first that answers. Refuses a `node.id` that a controller has.
 pub async fn cluster_id(setup: &Setup, patience: Duration) -> Result<String, Error> {
-    const CONTROLLERS: i8 = 2;
-    let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
     let mut refusals = BTreeMap::new();
     let mut silence = Silence::default();
     let asking = async {
         loop {
             let mut pause = BACKOFF;
             for Address { address, .. } in &setup.controllers {
-                let ask = async {
-                    let mut peer = Peer::connect(address, &setup.caller(), PATIENCE).await?;
-                    let version = peer.version::<DescribeClusterRequest>(2)?;
-                    peer.call(version, &request, PATIENCE).await
-                };
-                let refusal = match ask.await {
+                let refusal = match describe(address, &setup.caller()).await {
                     // A cluster that has just begun.
                     Ok(answer) if answer.error_code == 0 && answer.brokers.is_empty() => {
                         format!("{address} does not know the controllers yet")
@@ -129,6 +122,20 @@ pub async fn cluster_id(setup: &Setup, patience: Duration) -> Result<String, Err
             refusals.join("; ")
         )))
     })
+}
+
+/// The cluster id of the controller at `address` (`host:port`). `None` if no controller responds there within a few seconds.
+pub async fn cluster_at(address: &str, setup: &Setup) -> Option<String> {
+    let described = describe(address, &setup.caller()).await.ok()?;
+    (described.error_code == 0).then(|| described.cluster_id.to_string())
+}
+
+async fn describe(address: &str, caller: &Caller) -> Result<DescribeClusterResponse, peer::Error> {
+    const CONTROLLERS: i8 = 2;
+    let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
+    let mut peer = Peer::connect(address, caller, PATIENCE).await?;
+    let version = peer.version::<DescribeClusterRequest>(2)?;
+    peer.call(version, &request, PATIENCE).await
 }
 
 fn named(code: i16) -> String {
@@ -383,8 +390,9 @@ impl Following {
                 .with_topics(vec![topic]);
             let answer = call(peer, version, &request, PATIENCE, &self.monitor).await?;
             let part = answer.topics.first().and_then(|it| it.partitions.first());
-            // Another snapshot has taken its place, or another controller is active: the next Fetch tells.
+            // Another snapshot takes its place, or another controller is active: the next Fetch tells.
             let Some(part) = part.filter(|it| it.error_code == 0) else {
+                tokio::time::sleep(BACKOFF).await;
                 return Ok(());
             };
             bytes.extend_from_slice(&part.unaligned_records);
@@ -394,6 +402,18 @@ impl Following {
             }
         }
         let bytes: Bytes = bytes.freeze();
+        if let Some(why) = snapshot_damage(&bytes) {
+            // The controller checks its file when a transfer begins, and replaces a damaged one.
+            let controller = peer.address();
+            tracing::warn!(
+                controller,
+                ?id,
+                why,
+                "the controller's snapshot is damaged: fetching it again"
+            );
+            tokio::time::sleep(REFUSED).await;
+            return Ok(());
+        }
         let image = snapshot_image(&bytes, id, &self.setup.cluster_id);
         let image = image.ok_or_else(|| {
             Error::Corrupt(format!("the controllers' snapshot {id:?} cannot be read"))

@@ -116,8 +116,8 @@ impl State {
         let journal = journal.map_err(|err| match err {
             DiskError::Corrupt { .. } => Error::Corrupt(format!(
                 "{err}. If this node is the only controller, move the file away and start again: the \
-                 controller makes a new one from the metadata log beside it. If there are others, move its directory \
-                 away, and this controller gets the metadata from them"
+                 controller makes a new one from the metadata log beside it. If it is one of several, keep all its \
+                 files, and see \"Damaged metadata\" in docs/storage.md"
             )),
             err => err.into(),
         })?;

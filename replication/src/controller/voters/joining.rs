@@ -9,7 +9,7 @@ use std::{
 };
 
 use tokio::task::JoinSet;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::{
     Place, Voters,
@@ -32,6 +32,9 @@ const NEWS: Duration = Duration::from_secs(10);
 
 /// How long a voter may answer and not ask anything itself, before the log says so.
 const ONE_SIDED_MAX: Duration = Duration::from_secs(3);
+
+/// How long voters get to open their metadata, before the log says that none of them has any.
+const OPENING_TIME: Duration = Duration::from_secs(3);
 
 impl Voters {
     /// The cluster that the voters belong to. If none of them knows it, the one with the lowest id gives it this name.
@@ -61,6 +64,31 @@ impl Voters {
             tokio::time::sleep(PAUSE).await;
         };
         Ok(self.shared.cluster_id.get_or_init(|| id).clone())
+    }
+
+    /// Returns when another voter has metadata, and logs `why` it waits meanwhile. Until then this node tells the others that it is
+    /// still starting, so they cannot begin a new cluster either.
+    pub(in crate::controller) async fn wait_for_metadata(&self, why: &str) {
+        let mut next_log = Instant::now() + OPENING_TIME;
+        loop {
+            let mut have_all_responded = true;
+            for id in self.shared.lanes.keys() {
+                let asked = self.ask(*id, Request::Ask(None), self.shared.timeouts.election);
+                match asked.await.map(|reply| reply.answer) {
+                    Ok(Answer::Ask(standing)) => {
+                        if rules::beginning(&[standing]).lost.is_some() {
+                            return;
+                        }
+                    }
+                    _ => have_all_responded = false,
+                }
+            }
+            if have_all_responded && next_log <= Instant::now() {
+                error!("{why}");
+                next_log = Instant::now() + NEWS;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
     }
 
     /// What the first journal of one of several voters begins with.
@@ -101,8 +129,9 @@ impl Voters {
             let is_foreign = !cluster_id.is_empty() && cluster_id != ours;
             if is_foreign || !rules::can_join(&standing, &own) {
                 return Err(Error::Setup(format!(
-                    "node {id}, at {}, has metadata of the cluster {cluster_id}, and this node has its own, of the cluster {ours}. Only \
-                     one of them can bring its metadata: the other one can join it with empty log.dirs. Nothing has been changed",
+                    "node {id}, at {}, has metadata of the cluster {cluster_id}, and this node has its own, of the cluster {ours}. Two \
+                     clusters cannot be merged. Keep the directories of both: a node that joins needs new ones in log.dirs, and \
+                     its records stay behind in the old ones. Nothing has been changed",
                     lane.address()
                 )));
             }
