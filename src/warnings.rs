@@ -132,26 +132,6 @@ fn listed(names: &[&str]) -> String {
     text
 }
 
-/// Topics of which the older part is in a tiered storage, which only a directory that was taken over can have.
-pub(crate) fn of_tiered_topics(image: &ClusterImage) -> Option<String> {
-    let is_tiered = |value: &String| value.trim().eq_ignore_ascii_case("true");
-    let tiered: Vec<&str> = image
-        .configs()
-        .filter(|(resource, _)| resource.kind == ResourceKind::Topic)
-        .filter(|(_, configs)| configs.get("remote.storage.enable").is_some_and(is_tiered))
-        .map(|(resource, _)| &*resource.name)
-        .collect();
-    if tiered.is_empty() {
-        return None;
-    }
-    Some(format!(
-        "{} topics have remote.storage.enable=true, and tiered storage is not supported. Records that are only in remote \
-         storage are not served, and consumers skip them: {}",
-        tiered.len(),
-        listed(&tiered)
-    ))
-}
-
 /// Rules of the cluster that other brokers enforce and this one does not.
 pub(crate) fn of_rules(config: &Config, image: &ClusterImage) -> Option<String> {
     let acls = match config.authorizer {
@@ -168,8 +148,8 @@ pub(crate) fn of_rules(config: &Config, image: &ClusterImage) -> Option<String> 
 #[cfg(test)]
 mod tests {
     use protocol::records::metadata::{
-        AccessControlEntryRecord, ConfigRecord, MetadataRecord, PartitionRecord,
-        RegisterBrokerRecord, TopicRecord,
+        AccessControlEntryRecord, MetadataRecord, PartitionRecord, RegisterBrokerRecord,
+        TopicRecord,
     };
     use uuid::Uuid;
 
@@ -270,24 +250,6 @@ mod tests {
         for record in [topic, partition] {
             image.replay(offset, &record).expect("a topic");
         }
-    }
-
-    #[test]
-    fn topics_that_were_tiered_are_named() {
-        let mut image = image();
-        assert_eq!(of_tiered_topics(&image), None);
-        for (offset, name, value) in [(1, "a", "true"), (2, "b", "false"), (3, "c", "TRUE")] {
-            let config = MetadataRecord::Config(ConfigRecord {
-                resource_type: ResourceKind::Topic.id(),
-                resource_name: name.to_owned(),
-                name: "remote.storage.enable".to_owned(),
-                value: Some(value.to_owned()),
-            });
-            image.replay(offset, &config).expect("a config");
-        }
-        let warning = of_tiered_topics(&image).expect("a warning");
-        assert!(warning.starts_with("2 topics"), "{warning}");
-        assert!(warning.ends_with(": a, c"), "{warning}");
     }
 
     /// A cluster of one broker.

@@ -1,6 +1,8 @@
 //! Nodes that have one role (`process.roles`): brokers whose controller is elsewhere, and controllers alone.
 
 mod common;
+#[path = "roles/new_cluster.rs"]
+mod new_cluster;
 
 use std::{
     fs,

@@ -6,6 +6,8 @@
 mod binding;
 mod coordinators;
 mod error;
+mod metadata_dir;
+mod new_cluster;
 mod tasks;
 
 use std::{
@@ -23,6 +25,7 @@ use replication::{
     controller::{
         Controller, ControllerConfig, History,
         brokers::{Registration, SupportedFeature},
+        check_logs_belong_to,
         scram::credential_record,
         topics::Defaults,
         voters::{Timeouts, Voters},
@@ -102,8 +105,9 @@ pub fn start_on(disk: Arc<dyn Disk>, config: Config) -> Starting {
     Box::pin(open(disk, config))
 }
 
-async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError> {
+async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartError> {
     let now = clock::now();
+    metadata_dir::stay_in_log_dirs(&*disk, &mut config);
     let certificates = Certificates::open(&config)?;
     let bound = async {
         Ok((
@@ -135,6 +139,15 @@ async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError
     let (controllers, listeners): (Vec<_>, Vec<_>) = listeners
         .into_iter()
         .partition(|listener| listener.role() == Role::Controller);
+    let own: Vec<SocketAddr> = controllers.iter().map(|it| it.address()).collect();
+    new_cluster::check(
+        &*disk,
+        &config,
+        known_id.as_deref(),
+        &own,
+        &outgoing.controllers,
+    )
+    .await?;
     let voters = match config.is_controller {
         true => Some(voters(&config, known_id.clone(), &outgoing.controllers)?),
         false => None,
@@ -171,17 +184,19 @@ async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError
     let registration = registration(&config, &cluster_id, brokers_endpoints, &directories);
     let mut followed = None;
     let link = if let Some(voters) = voters {
-        let controller = Controller::start(controller_config(
+        let home = metadata_dir::open(&disk, &config, &cluster_id, &directories, now)?;
+        let setup = controller_config(
             &config,
             voters,
             &cluster_id,
             disk,
-            &directories,
+            home,
             open.endpoints(&config.advertised_controller_listeners),
             Arc::clone(&shared_config),
-        ))
-        .await
-        .map_err(|err| failed_directory(&directories).unwrap_or(err.into()))?;
+        );
+        let controller = Controller::start_beside(setup, &directories)
+            .await
+            .map_err(|err| failed_directory(&directories).unwrap_or(err.into()))?;
         let timeout = config.broker_session_timeout;
         let brokers = (
             config.inter_broker_listener_name.clone(),
@@ -197,6 +212,8 @@ async fn open(disk: Arc<dyn Disk>, config: Config) -> Result<Running, StartError
             task,
         } = metadata::follow(setup)
             .await
+            .map_err(StartError::Metadata)?;
+        check_logs_belong_to(&images.current(), config.node_id, &directories)
             .map_err(StartError::Metadata)?;
         followed = Some(task);
         Link::there(config.node_id, images, active, &outgoing.controllers)
@@ -399,7 +416,7 @@ fn known_cluster_id(disk: &dyn Disk, config: &Config) -> Result<Option<String>, 
     if let Some(id) = &config.cluster_id {
         return Ok(Some(id.clone()));
     }
-    for path in &config.log_dirs {
+    for path in config.all_dirs() {
         match directory::cluster_id(disk, path) {
             Ok(Some(id)) => return Ok(Some(id)),
             Ok(None) => (),
@@ -482,12 +499,7 @@ fn warn_of_metadata(broker: &Broker) {
     if let Some(warning) = warnings::of_overridden_min_isr(&broker.fixed_config, &broker.config()) {
         warn!("{warning}");
     }
-    let image = broker.image();
-    let severe = [
-        warnings::of_tiered_topics(&image),
-        warnings::of_rules(&broker.config(), &image),
-    ];
-    for warning in severe.into_iter().flatten() {
+    if let Some(warning) = warnings::of_rules(&broker.config(), &broker.image()) {
         error!("{warning}");
     }
 }
@@ -540,12 +552,10 @@ fn controller_config(
     voters: Voters,
     cluster_id: &str,
     disk: Arc<dyn Disk>,
-    directories: &[Arc<Directory>],
+    home: Arc<Directory>,
     endpoints: Vec<Endpoint>,
     shared: Arc<ArcSwap<Config>>,
 ) -> ControllerConfig {
-    let is_home = |directory: &&Arc<Directory>| directory.path() == config.metadata_log_dir;
-    let home = directories.iter().find(is_home).unwrap_or(&directories[0]);
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let accounts = config.first_accounts.iter().map(|it| {
         let credential = Credential::new(it.hash, &it.password, new_salt(), *ITERATIONS.start());
@@ -555,7 +565,7 @@ fn controller_config(
         node_id: config.node_id,
         voters,
         cluster_id: cluster_id.to_owned(),
-        directory: Arc::clone(home),
+        directory: home,
         disk,
         log: config.metadata_log(),
         history: History {

@@ -2,7 +2,20 @@
 
 use std::path::PathBuf;
 
-use super::settings::Reader;
+use super::{Config, settings::Reader};
+
+impl Config {
+    /// A controller's `metadata.log.dir`, if it is not one of `log.dirs`.
+    pub(crate) fn separate_metadata_dir(&self) -> Option<&PathBuf> {
+        Some(&self.metadata_log_dir)
+            .filter(|dir| self.is_controller && !self.log_dirs.contains(dir))
+    }
+
+    /// Every directory that belongs to the node's cluster, and has a `meta.properties`.
+    pub(crate) fn all_dirs(&self) -> impl Iterator<Item = &PathBuf> {
+        self.log_dirs.iter().chain(self.separate_metadata_dir())
+    }
+}
 
 pub(super) fn log_dirs(read: &mut Reader<'_>) -> Vec<PathBuf> {
     let older = read.list("log.dir");

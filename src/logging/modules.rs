@@ -26,6 +26,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini::broker::start",
     "sordini::broker::start::binding",
     "sordini::broker::start::coordinators",
+    "sordini::broker::start::metadata_dir",
     "sordini::certificates",
     "sordini::cleaner",
     "sordini::controller",

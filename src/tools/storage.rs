@@ -112,7 +112,7 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
     let config = load(options.config.clone())?;
     let disk = disk::real();
     let mut new = Vec::new();
-    for path in &config.log_dirs {
+    for path in config.all_dirs() {
         match directory::cluster_id(&*disk, path).map_err(failed)? {
             None => new.push(path),
             Some(_) if options.ignore_formatted => (),
@@ -186,7 +186,7 @@ fn check_levels(options: &Format) -> Result<(), Failure> {
 fn info(config: &Config, console: &mut Console) -> Result<(), Failure> {
     let disk = disk::real();
     let mut formatted = true;
-    for path in &config.log_dirs {
+    for path in config.all_dirs() {
         let id =
             directory::cluster_id(&*disk, path).map_err(|err| Failure::Refused(err.to_string()))?;
         formatted &= id.is_some();

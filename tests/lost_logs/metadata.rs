@@ -2,12 +2,53 @@
 
 use std::{fs, path::PathBuf};
 
-use super::common::{
-    nodes::Nodes,
-    roaming::{are_in_sync, leader},
+use super::{
+    Cluster, DISK, LOG,
+    common::{
+        CONTROLLER, TestBroker, batch,
+        nodes::Nodes,
+        roaming::{are_in_sync, leader},
+        values,
+    },
 };
 
 const METADATA: &str = "__cluster_metadata-0";
+
+#[test]
+fn a_single_node_begins_no_cluster_over_its_logs() {
+    // The metadata is beside the log, or on a disk of its own.
+    for home in ["data", "metadata"] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = |name: &str| dir.path().join(name).display().to_string();
+        let (data, home) = (path("data"), path(home));
+        let properties = [("log.dirs", &*data), ("metadata.log.dir", &*home)];
+        let broker = TestBroker::start_with(&properties);
+        broker.client().create_topic("t", 1);
+        broker.client().produce("t", 0, batch(&["a"]));
+        drop(broker);
+
+        let metadata = PathBuf::from(&home).join(METADATA);
+        fs::rename(&metadata, path("away")).expect("renamed");
+        let refused = TestBroker::try_start(&properties).err();
+        let refused = refused.expect("it does not start").to_string();
+        assert!(refused.contains(&path(LOG)), "{refused}");
+
+        fs::rename(path("away"), &metadata).expect("nothing is in its place");
+        let broker = TestBroker::start_with(&properties);
+        let mut fetched = broker.client().fetch("t", 0, 0);
+        let records = fetched.responses[0].partitions[0].records.take();
+        assert_eq!(values(records.expect("records")), [(0, "a".to_owned())]);
+    }
+}
+
+#[test]
+fn metadata_that_is_in_a_log_directory_is_not_looked_for_elsewhere() {
+    let broker = TestBroker::start();
+    broker.client().create_topic("t", 1);
+    let elsewhere = broker.dir.path().join("metadata").display().to_string();
+    let broker = broker.restart(&[("metadata.log.dir", &elsewhere)]);
+    assert_eq!(leader(&mut broker.client(), "t"), Some(1));
+}
 
 #[test]
 fn three_nodes_begin_no_cluster_while_one_of_them_has_logs() {
@@ -53,4 +94,25 @@ fn three_nodes_begin_no_cluster_while_one_of_them_has_logs() {
     nodes.until("the topic is back", 3, |client| {
         leader(client, "t") == Some(3) && are_in_sync(client)
     });
+}
+
+#[test]
+fn a_broker_with_logs_joins_no_cluster_that_has_begun_anew() {
+    let mut cluster = Cluster::stopped("2");
+    cluster.controller.stop();
+    let metadata = cluster.controller.dir.path().join(DISK).join(METADATA);
+    fs::remove_dir_all(metadata).expect("removed");
+    let (disk, log) = (cluster.path(2, DISK), cluster.path(2, LOG));
+    let controller = cluster.controller.restart(&CONTROLLER);
+
+    let mut properties = controller.properties_of_second();
+    properties.push(("log.dirs", disk.display().to_string()));
+    let properties: Vec<_> = properties.iter().map(|(key, it)| (*key, &**it)).collect();
+    // The first attempt must not make the broker known.
+    for _ in 0..2 {
+        let refused = TestBroker::try_start(&properties).err();
+        let refused = refused.expect("it does not start").to_string();
+        assert!(refused.contains(&log.display().to_string()), "{refused}");
+    }
+    assert!(log.exists());
 }
