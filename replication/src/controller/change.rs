@@ -101,8 +101,8 @@ impl<'a> Change<'a> {
                 .collect();
         }
         // An ISR that was empty when the feature was disabled is refilled only from the eligible replicas.
-        let tracks_eligible =
-            config::tracks_eligible_leaders(self.scene.image) || partition.isr.is_empty();
+        let is_enabled = config::tracks_eligible_leaders(self.scene.image);
+        let tracks_eligible = is_enabled || partition.isr.is_empty();
         self.eligible = match tracks_eligible {
             true => self.eligible_leaders(),
             false => Vec::new(),
@@ -137,7 +137,8 @@ impl<'a> Change<'a> {
             record.leader_recovery_state = RECOVERED;
         }
         // With enough replicas in sync, the others miss what is committed from now on.
-        if unclean || self.min_isr() <= self.isr.len() {
+        let enough = if is_enabled { self.min_isr() } else { 1 };
+        if unclean || enough <= self.isr.len() {
             self.eligible.clear();
         }
         if self.eligible != partition.eligible_leader_replicas {

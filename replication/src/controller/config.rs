@@ -136,10 +136,8 @@ pub(super) fn unify_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> Ve
         }
     }
     // Replicas may have become eligible by another value, also before the feature was last disabled.
-    let is_stale = !records.is_empty() || !tracks_eligible_leaders(image);
-    let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
-    if is_stale && partitions.any(|it| !it.eligible_leader_replicas.is_empty()) {
-        records.extend(clear_eligible(image, ""));
+    if !records.is_empty() || !tracks_eligible_leaders(image) {
+        records.extend(clear_all_eligible(image));
     }
     records
 }
@@ -161,6 +159,15 @@ fn written(image: &ClusterImage, configs: Vec<ConfigRecord>) -> Vec<MetadataReco
     }
     let configs = configs.into_iter().map(MetadataRecord::Config);
     configs.chain(cleared).collect()
+}
+
+/// Writes nothing if no replica is eligible: the metadata version may not have the record then.
+pub(super) fn clear_all_eligible(image: &ClusterImage) -> Vec<MetadataRecord> {
+    let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
+    match partitions.any(|it| !it.eligible_leader_replicas.is_empty()) {
+        true => clear_eligible(image, ""),
+        false => Vec::new(),
+    }
 }
 
 /// Clears the eligible leader replicas of a topic, or of all topics if the name is empty.

@@ -51,7 +51,7 @@ pub enum Direction {
     UnsafeDowngrade,
 }
 
-/// Carries out all updates or none, together with the configs that the new levels need. The first refusal is the response.
+/// Carries out all updates or none, together with the changes that the new levels need. The first refusal is the response.
 pub fn finalize(
     scene: &Scene<'_>,
     supported: &Supported,
@@ -65,15 +65,21 @@ pub fn finalize(
         updates,
         validate_only,
     );
-    let enables = |it: &Update| it.feature == ELIGIBLE_LEADER_REPLICAS && 0 < it.level;
-    if !decision.records.is_empty() && updates.iter().any(enables) {
-        let configs = config::unify_min_isr(scene.image, scene.rules);
-        decision.records.splice(..0, configs);
+    let eligible = updates
+        .iter()
+        .rfind(|it| it.feature == ELIGIBLE_LEADER_REPLICAS);
+    if let Some(update) = eligible.filter(|_| !decision.records.is_empty()) {
+        let before = match update.level {
+            // From now on nothing notices when an eligible replica misses committed records.
+            0 => config::clear_all_eligible(scene.image),
+            _ => config::unify_min_isr(scene.image, scene.rules),
+        };
+        decision.records.splice(..0, before);
     }
     decision
 }
 
-/// The part of [`finalize`] that checks and records the levels. It is not enough to enable eligible leader replicas.
+/// The part of [`finalize`] that checks and records the levels. It is not enough to enable or disable eligible leader replicas.
 pub fn update(
     image: &ClusterImage,
     supported: &Supported,
@@ -249,6 +255,25 @@ mod tests {
         );
     }
 
+    #[test]
+    fn disabling_eligible_leader_replicas_clears_them_where_records_can_be_committed() {
+        check(
+            "broker 1
+             broker 2
+             broker 3
+             create led 0:1,2 => 1x2
+             create offline 0:2,3 => 1x2
+             set broker: min.insync.replicas=2
+             fence 2
+             fence 3
+             feature eligible.leader.replicas.version 0 safe
+             show led-0 => leader 1 epoch 0 isr [1]
+             show offline-0 => leader -1 epoch 2 isr [] eligible [2, 3] last [3]
+             unfence 2
+             show offline-0 => leader 2 epoch 3 isr [2]",
+        );
+    }
+
     /// Broker 1 commits alone from the moment when the minimum is 1.
     #[test]
     fn an_eligible_replica_does_not_lead_after_the_feature_was_disabled() {
@@ -257,7 +282,7 @@ mod tests {
              create orders 0:1,2 => 1x2
              set topic:orders min.insync.replicas=2
              isr 1 orders-0 1 => leader 1 epoch 0 isr [1] eligible [2]
-             feature eligible.leader.replicas.version 0 safe
+             feature eligible.leader.replicas.version 0 safe bare
              set topic:orders min.insync.replicas=1";
         check(&format!(
             "{disabled}

@@ -19,7 +19,8 @@
 //!                                          the leader wants this in-sync set; epochs are told off by N
 //! move NAME-INDEX 1,3 [fixed]              replicas go to other brokers; fixed: their number may not change
 //! move NAME-INDEX cancel
-//! feature NAME LEVEL upgrade|safe|unsafe
+//! feature NAME LEVEL upgrade|safe|unsafe [bare]
+//!                                          bare: only the level is written, as by another version
 //! ids BROKER
 //! show NAME-INDEX | replicas NAME-INDEX | show RESOURCE
 //! ```
@@ -285,7 +286,7 @@ impl Cluster {
                     self.image.partition(&topic, index).unwrap().replicas
                 )
             }
-            ["feature", name, level, direction] => {
+            ["feature", name, level, direction, ref more @ ..] => {
                 let update = Update {
                     feature: name.to_owned(),
                     level: number(level),
@@ -298,10 +299,11 @@ impl Cluster {
                 let supported = supported();
                 self.decide(|scene| {
                     let updates = [update];
-                    shown(
-                        features::finalize(scene, &supported, &updates, false),
-                        |()| ok(),
-                    )
+                    let decided = match more {
+                        ["bare"] => features::update(scene.image, &supported, 1, &updates, false),
+                        _ => features::finalize(scene, &supported, &updates, false),
+                    };
+                    shown(decided, |()| ok())
                 })
             }
             ["ids", broker] => {

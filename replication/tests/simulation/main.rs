@@ -37,7 +37,7 @@ const STEPS: usize = 3000;
 
 /// Seeds that have found something once.
 const FOUND: &[u64] = &[3, 158, 162, 408, 513, 1276];
-const FOUND_WITH_OPERATOR: &[u64] = &[];
+const FOUND_WITH_OPERATOR: &[u64] = &[349, 541, 719];
 
 /// What a run has besides the faults of network, disks and processes.
 #[derive(Debug, Clone, Copy, Default)]
