@@ -106,6 +106,7 @@ impl Log {
         }
         let _one = self.removing();
         self.remove_due(now)?;
+        self.expire_producers(now)?;
         let next_offset = self.writer()?.next_offset;
         let (start_offset, segments) = self.snapshot_of_segments();
         // An empty active segment stays, whatever its age. To ask for that would cost each idle log a system call.
