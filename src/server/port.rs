@@ -58,11 +58,13 @@ impl Port {
             socket.set_only_v6(false)?;
         }
         socket.set_nonblocking(true)?;
-        // A restarted broker must get its port back while old connections are still being closed. The option must not stay set:
-        // Linux lets sockets share a port if all have it and none listens.
-        socket.set_reuse_address(true)?;
-        socket.bind(&address.into())?;
-        socket.set_reuse_address(false)?;
+        // A restarted broker must get its port back while old connections are still being closed. Only then is the option used, and
+        // it does not stay set: Linux lets sockets share a port if they were bound with it and none listens.
+        if socket.bind(&address.into()).is_err() {
+            socket.set_reuse_address(true)?;
+            socket.bind(&address.into())?;
+            socket.set_reuse_address(false)?;
+        }
         // Accepted connections inherit both, and the window that is offered to them is fixed when they connect.
         if let Some(size) = sockets.send_buffer_bytes {
             socket.set_send_buffer_size(size)?;
@@ -96,6 +98,20 @@ mod tests {
         let first = Port::reserve("127.0.0.1", 0, SOCKETS).await.unwrap();
         let second = Port::reserve("127.0.0.1", first.address().port(), SOCKETS).await;
         assert_eq!(second.unwrap_err().kind(), io::ErrorKind::AddrInUse);
+    }
+
+    #[tokio::test]
+    async fn a_port_is_reserved_again_while_its_old_connections_are_closing() {
+        let port = Port::reserve("127.0.0.1", 0, SOCKETS).await.unwrap();
+        let (address, listener) = (port.address(), port.listen().unwrap());
+        let _client = TcpStream::connect(address).await.unwrap();
+        drop(listener.accept().await.unwrap());
+        drop(listener);
+
+        let again = || Port::reserve("127.0.0.1", address.port(), SOCKETS);
+        let port = again().await.unwrap();
+        assert_eq!(again().await.unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        port.listen().unwrap();
     }
 
     /// The system doubles what it is asked for, to have room for its own accounts.
