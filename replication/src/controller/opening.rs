@@ -5,7 +5,7 @@
 //!   00000000000000000000.log ...    the metadata log, ours and Apache Kafka's alike
 //!   *.checkpoint  quorum-state      Kafka's; we write checkpoints too, and leave quorum-state
 //!   raft.journal                    ours: the node that wrote it is the controller of this log
-//!   raft/                           the same as version 0.1.0 has it
+//!   raft/                           the same as format version 1 has it
 //! ```
 //!
 //! Taking over a log from Apache Kafka is one rename: the journal is whole and on disk before it gets

@@ -59,7 +59,7 @@ impl Batches {
     /// The batches of an entry of this term, if they count. Every controller comes to the same.
     pub(super) fn of_term(&self, term: u64) -> Result<Option<Vec<Batch>>, BatchError> {
         let batches = Batch::split(self.0.clone())?;
-        // Version 0.1.0 wrote no epoch, and had no other voters.
+        // Format version 1 wrote no epoch, and had no other voters.
         let is_foreign = |batch: &Batch| {
             let epoch = batch.header().leader_epoch;
             0 <= epoch && u64::try_from(epoch) != Ok(term)

@@ -43,7 +43,7 @@ use crate::error::Error;
 
 /// The journal, in the directory of the metadata log.
 pub(super) const JOURNAL: &str = "raft.journal";
-/// What version 0.1.0 has in its place.
+/// What format version 1 has in its place.
 pub(super) const RELEASED: &str = released::DIR;
 
 /// A journal is written anew when this many bytes of it are of no use, and more than are.
@@ -91,7 +91,7 @@ struct Shared {
 }
 
 impl RaftLog {
-    /// The journal of a directory, or that of version 0.1.0 as a journal; `None` if it has neither.
+    /// The journal of a directory, or that of format version 1 as a journal; `None` if it has neither.
     pub(super) fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -103,7 +103,7 @@ impl RaftLog {
                 Some(records) => {
                     tracing::info!(
                         dir = %dir.display(),
-                        "converting the controller's database of version 0.1.0 to {JOURNAL}"
+                        "converting the controller's database of format version 1 to {JOURNAL}"
                     );
                     Some(State::create(&*disk, &path, &records)?)
                 }

@@ -1,4 +1,4 @@
-//! What version 0.1.0 kept Raft's log in: a RocksDB database, in a folder of its own.
+//! What format version 1 kept Raft's log in: a RocksDB database, in a folder of its own.
 //!
 //! It is read once and becomes the journal, which is on disk before anything of the database is
 //! removed. Each pair of the database is a record of the journal: its key and then its value.

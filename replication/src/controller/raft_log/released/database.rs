@@ -22,7 +22,7 @@ struct DeletedRange {
 }
 
 impl Database {
-    /// Takes a change, in any order. `None` if its kind is not one that version 0.1.0 wrote.
+    /// Takes a change, in any order. `None` if its kind is not one that format version 1 wrote.
     pub(super) fn change(
         &mut self,
         sequence: u64,

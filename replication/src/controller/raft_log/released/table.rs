@@ -1,4 +1,4 @@
-//! A table file of RocksDB's, in the only form that version 0.1.0 wrote: `format_version` 7, no
+//! A table file of RocksDB's, in the only form that format version 1 wrote: `format_version` 7, no
 //! compression, XXH3 as checksum.
 //!
 //! ```text

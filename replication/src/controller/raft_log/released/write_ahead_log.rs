@@ -17,7 +17,7 @@ const MIDDLE: u8 = 3;
 const LAST: u8 = 4;
 
 /// Reads up to the first part that does not pass its check, as RocksDB does: what a crash has torn
-/// was never acknowledged. `None` if a batch holds what version 0.1.0 did not write.
+/// was never acknowledged. `None` if a batch holds what format version 1 did not write.
 pub(super) fn read(bytes: &[u8], database: &mut Database) -> Option<()> {
     let mut batch = Vec::new();
     for block in bytes.chunks(BLOCK) {
