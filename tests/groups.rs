@@ -876,7 +876,7 @@ fn prometheus_is_told_of_groups_and_their_lag() {
         "kafka_consumergroup_current_offset_sum{consumergroup=\"g\",topic=\"t\"} 4",
         "kafka_consumergroup_members{consumergroup=\"g\"} 1",
         "kafka_consumergroup_members{consumergroup=\"h\"} 0",
-        "kafka_consumergroup_current_offset{consumergroup=\"h\",topic=\"t\",partition=\"2\"} -1",
+        "kafka_consumergroup_lag{consumergroup=\"h\",topic=\"t\",partition=\"2\"} -1",
         "kafka_consumergroup_lag_sum{consumergroup=\"h\",topic=\"t\"} 0",
         "sordini_consumergroups_left_out 0",
         "kafka_topic_partitions{topic=\"t\"} 3",

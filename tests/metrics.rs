@@ -103,6 +103,8 @@ fn an_offset_beyond_the_end_has_no_lag() {
         series(&broker, "kafka_consumergroup_lag"),
         [
             "kafka_consumergroup_lag{consumergroup=\"g\",topic=\"t\",partition=\"0\"} 0",
+            "kafka_consumergroup_lag{consumergroup=\"g\",topic=\"t\",partition=\"1\"} -1",
+            "kafka_consumergroup_lag{consumergroup=\"g\",topic=\"t\",partition=\"2\"} -1",
             "kafka_consumergroup_lag_sum{consumergroup=\"g\",topic=\"t\"} 0"
         ]
     );
@@ -138,7 +140,7 @@ fn each_series_of_kafka_exporter_exists_once_also_without_a_leader() {
 }
 
 #[test]
-fn the_lag_of_a_share_group_has_one_series_for_each_partition() {
+fn the_lag_of_a_share_group_adds_up_over_the_brokers() {
     use initialize_share_group_state_request::{InitializeStateData, PartitionData};
     let first = TestBroker::start_with_controller(&[
         ("share.coordinator.state.topic.num.partitions", "4"),
@@ -176,13 +178,9 @@ fn the_lag_of_a_share_group_has_one_series_for_each_partition() {
         });
         of_brokers.concat()
     };
-    until_equal(|| lags().len(), 8);
-    let lags = lags();
-    assert_eq!(lags.iter().collect::<BTreeSet<_>>().len(), 8);
-    assert!(lags.iter().all(|line| line.len() < 400));
-    let behind = lags.iter().filter(|line| !line.ends_with(" 0"));
-    let behind: Vec<_> = behind.filter_map(|line| line.rsplit(',').next()).collect();
-    assert_eq!(behind, ["partition=\"5\"} 2"]);
+    let lag = |line: &String| line.rsplit(' ').next()?.parse::<i64>().ok();
+    until_equal(|| lags().iter().filter_map(lag).sum::<i64>(), 2);
+    assert!(lags().iter().all(|line| line.len() < 400));
 }
 
 #[test]

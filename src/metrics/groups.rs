@@ -164,7 +164,8 @@ fn scrape_partitions(group: &GroupView, lag_of: LagOf<'_>, to: &mut Scrape<'_>) 
                 ("partition", &*partition),
             ];
             to.gauge(&list::GROUP_OFFSET, &labels, offset as f64);
-            if let Some(lag) = lag_of(&read.name, index, offset) {
+            // As `kafka_exporter` marks a partition without an offset.
+            if let Some(lag) = lag_of(&read.name, index, offset).or((offset < 0).then_some(-1)) {
                 to.gauge(&list::GROUP_LAG, &labels, lag as f64);
             }
         }

@@ -375,7 +375,7 @@ metrics! {
         "New epochs of groups of the consumer protocol.";
 
     GROUP_LAG = "kafka_consumergroup_lag", Gauge, Count;
-        "Records between what a group has committed and the high watermark of the partition. Never negative.";
+        "Records between what a group has committed and the high watermark of the partition. -1 only if the group has committed -1.";
     GROUP_LAG_SUM = "kafka_consumergroup_lag_sum", Gauge, Count;
         "The lag of a group over all partitions of a topic.";
     GROUP_OFFSET = "kafka_consumergroup_current_offset", Gauge, Count;
@@ -388,7 +388,7 @@ metrics! {
         "Groups that lack some or all of their series, because the limit of a scrape is reached.";
 
     SHARE_LAG = "sordini_sharegroup_lag", Gauge, Count;
-        "The length of the queue: records of a partition that a share group has not finished.";
+        "The length of the queue: records of a topic that a share group has not finished. Each broker shows a part of it.";
     SHARE_ACQUIRED = "sordini_sharegroup_acquired_records", Gauge, Count;
         "Records that consumers of a share group work on.";
     SHARE_REDELIVERIES = "sordini_sharegroup_redeliveries_total", Counter, Count;

@@ -1,10 +1,13 @@
 //! Share groups as queues: how long they are, and what becomes of their records.
 //!
 //! - How many records wait is known without consumers too: it follows from what the share coordinator has stored, and from the
-//!   ends of partitions. Each partition of a group has its own share coordinator, so each has its own series.
+//!   ends of partitions. Each broker shows the sum over the partitions whose share coordinator it is.
 //! - The other metrics are of the broker that leads the partitions.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use tokio::runtime::Handle;
 
@@ -12,11 +15,15 @@ use super::{Scrape, extents::extents, label::shortened, list};
 use crate::{
     broker::Broker,
     coordinator::share::Key,
-    share::{lag, session::Place},
+    share::{figures, lag, session::Place},
 };
 
 pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {
-    scrape_lags(broker, runtime, to);
+    for ((group, topic), lag) in lags(broker, runtime) {
+        let group = shortened(&group);
+        let labels = [("group", &*group), ("topic", &*topic)];
+        to.gauge(&list::SHARE_LAG, &labels, lag as f64);
+    }
     for ((group, topic), (acquired, counts)) in broker.shares().figures() {
         let group = shortened(&group);
         let labels = [("group", &*group), ("topic", &*topic)];
@@ -42,7 +49,8 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
     }
 }
 
-fn scrape_lags(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {
+/// Records that are not finished, over all partitions of a topic.
+fn lags(broker: &Arc<Broker>, runtime: &Handle) -> BTreeMap<figures::Place, i64> {
     let mut positions = Vec::new();
     let coordinator = broker.shares().coordinator();
     coordinator.each(|states| positions.extend(states.positions()));
@@ -52,18 +60,15 @@ fn scrape_lags(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {
     };
     let extents = extents(broker, runtime, positions.iter().map(|(key, _)| place(key)));
     let image = broker.image();
+    let mut lags = BTreeMap::new();
     for (key, position) in positions {
         if let Some(topic) = image.topic_by_id(key.topic_id)
             && let Some(extent) = extents.get(&place(&key))
             && let Some(lag) = lag::lag(position, extent)
         {
-            let (group, partition) = (shortened(&key.group_id), key.partition.to_string());
-            let labels = [
-                ("group", &*group),
-                ("topic", &*topic.name),
-                ("partition", &*partition),
-            ];
-            to.gauge(&list::SHARE_LAG, &labels, lag as f64);
+            let row = (key.group_id, Arc::clone(&topic.name));
+            *lags.entry(row).or_default() += lag;
         }
     }
+    lags
 }
