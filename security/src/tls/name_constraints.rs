@@ -30,11 +30,21 @@ enum Name {
     Other(Tag),
 }
 
+/// Which common names are taken for the name of a host.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hosts {
+    /// Also a single word, as in Java.
+    Any,
+    /// A single word is the name of a user.
+    WithDot,
+}
+
 /// Checks the certificates below a CA against its constraints.
 pub(super) fn check(
     ca: &Certificate,
     leaf: &Certificate,
     intermediates: &[&Certificate],
+    hosts: Hosts,
 ) -> Result<(), Error> {
     let Some(constraints) = ca.extension::<NameConstraints>(NAME_CONSTRAINTS)? else {
         return Ok(());
@@ -44,7 +54,7 @@ pub(super) fn check(
     let excluded = read(constraints.excluded_subtrees)?;
 
     let mut names = names_of(leaf)?;
-    names.extend(common_names_as_hosts(leaf, &names));
+    names.extend(common_names_as_hosts(leaf, &names, hosts));
     // A CA's certificate for its own new key is exempt.
     for intermediate in intermediates.iter().filter(|it| !it.is_self_issued()) {
         names.extend(names_of(intermediate)?);
@@ -91,10 +101,11 @@ fn names_of(certificate: &Certificate) -> Result<Vec<Name>, Error> {
 }
 
 /// A common name that looks like a host stands in for one, unless an alternative name has that form.
-fn common_names_as_hosts(leaf: &Certificate, names: &[Name]) -> Vec<Name> {
+fn common_names_as_hosts(leaf: &Certificate, names: &[Name], hosts: Hosts) -> Vec<Name> {
     let as_host = |text: String| match text.parse() {
         Ok(IpAddr::V4(address)) => Some(Name::Address(address.octets().into())),
         Ok(IpAddr::V6(address)) => Some(Name::Address(address.octets().into())),
+        Err(_) if hosts == Hosts::WithDot && !text.contains('.') => None,
         Err(_) => is_host(text.trim_start_matches("*.")).then(|| Name::Dns(lower(&text))),
     };
     let hosts = leaf.subject_values(COMMON_NAME).filter_map(as_host);

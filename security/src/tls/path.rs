@@ -12,7 +12,7 @@ use x509_cert::{
 
 use super::{
     certificate::{ALTERNATIVE_NAMES, Certificate, Purpose},
-    name_constraints::{self, NAME_CONSTRAINTS},
+    name_constraints::{self, Hosts, NAME_CONSTRAINTS},
 };
 
 const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
@@ -59,8 +59,13 @@ pub(super) fn check(
     if !(trusted.is_version_1() && trusted.is_self_issued()) {
         check_ca(trusted)?;
     }
+    // Java accepts the client `CN=alice` of a trusted CA that is constrained to a domain.
+    let hosts = match purpose {
+        Purpose::Client => Hosts::WithDot,
+        Purpose::Server => Hosts::Any,
+    };
     // From the top, so that a certificate is evaluated only once its issuer is known to be a CA.
-    name_constraints::check(trusted, leaf, intermediates)?;
+    name_constraints::check(trusted, leaf, intermediates, hosts)?;
     for (index, ca) in intermediates.iter().enumerate().rev() {
         let below = &intermediates[..index];
         let length = below.iter().filter(|it| !it.is_self_issued()).count();
@@ -68,7 +73,7 @@ pub(super) fn check(
             return Err(ca.refusal("has more CAs below it than its path length allows"));
         }
         check_any(ca, purpose, now)?;
-        name_constraints::check(ca, leaf, below)?;
+        name_constraints::check(ca, leaf, below, Hosts::Any)?;
     }
     check_any(leaf, purpose, now)?;
     check_leaf(leaf, purpose)?;

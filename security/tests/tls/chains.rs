@@ -88,6 +88,9 @@ fn name_constraints_hold_for_a_common_name_that_stands_in_for_a_host() {
             "cn-address-outside",
         ],
     );
+    // A client's single word is a user. A server's stands in for a host, and Java accepts that too.
+    let outcomes = outcomes("cn-one-word-of-root").map(|it| it.is_ok());
+    assert_eq!(outcomes, [true, false]);
 }
 
 #[test]

@@ -59,12 +59,16 @@ fn a_certificate_that_is_commented_out_is_not_trusted() {
     let joined = |rest: &str| (every_line("#") + rest).replace('\n', " ");
     assert_eq!(trusts(joined(&other).as_bytes()), Ok([false; 2]));
     assert_eq!(trusts(joined(&ca).as_bytes()), Ok([true; 2]));
+    let first_line = format!("#{ca}{other}").replace('\n', " ");
+    assert_eq!(trusts(first_line.as_bytes()), Ok([false; 2]));
 }
 
 #[test]
-fn a_trusted_certificate_does_not_count_for_a_purpose_that_it_rejects() {
-    let file = text("trusted-not-for-clients.pem") + &text("stranger.pem");
-    assert_eq!(trusts(file.as_bytes()), Ok([false, true]));
+fn a_trusted_certificate_does_not_count_for_a_purpose_that_it_rejects_or_omits() {
+    for name in ["trusted-not-for-clients.pem", "trusted-for-servers.pem"] {
+        let file = text(name) + &text("stranger.pem");
+        assert_eq!(trusts(file.as_bytes()), Ok([false, true]), "{name}");
+    }
 }
 
 #[test]

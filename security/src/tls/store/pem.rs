@@ -75,7 +75,8 @@ pub(super) fn trusted(text: &str) -> Result<Vec<Trusted>, Flaw> {
     }
 }
 
-/// openssl's `-addtrust` and `-addreject` append a sequence to the certificate. Its field 0 lists the rejected purposes.
+/// openssl's `-addtrust` and `-addreject` append a sequence to the certificate. Its plain list has the only trusted purposes, and
+/// its field 0 the rejected ones.
 fn with_rejections(der: &[u8]) -> Option<Trusted> {
     const REJECTED: Tag = Tag::ContextSpecific {
         constructed: true,
@@ -85,13 +86,17 @@ fn with_rejections(der: &[u8]) -> Option<Trusted> {
     let mut trusted = Trusted::from(der[..der.len() - appended.len()].to_vec());
     if !appended.is_empty() {
         let fields = Vec::<AnyRef<'_>>::from_der(appended).ok()?;
-        for field in fields.iter().filter(|it| it.tag() == REJECTED) {
+        for field in fields {
+            let rejects_listed = match field.tag() {
+                Tag::Sequence => false,
+                REJECTED => true,
+                _ => continue,
+            };
             let list = AnyRef::new(Tag::Sequence, field.value()).ok()?;
             let ids: Vec<AnyRef<'_>> = list.decode_as().ok()?;
             let purposes = [Purpose::Client, Purpose::Server].into_iter();
-            trusted
-                .rejected
-                .extend(purposes.filter(|it| it.is_among(&ids)));
+            let rejected = purposes.filter(|it| it.is_among(&ids) == rejects_listed);
+            trusted.rejected.extend(rejected);
         }
     }
     Some(trusted)
@@ -107,15 +112,16 @@ fn without_comments(text: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Text between sections is ignored, and so is a section whose body is commented out.
+/// Text between sections is ignored, and so is a section whose beginning or body is commented out.
 fn sections(text: &str) -> Result<Vec<Section<'_>>, Flaw> {
     let mut sections = Vec::new();
-    for begun in text.split("-----BEGIN ").skip(1) {
+    let parts = text.split("-----BEGIN ");
+    for (before, begun) in parts.clone().zip(parts.skip(1)) {
         let number = sections.len() + 1;
         let (label, rest) = begun.split_once("-----").ok_or_else(|| broken(number))?;
         let whole = rest.split_once(&format!("-----END {label}-----"));
         let body = whole.ok_or_else(|| broken(number))?.0.trim();
-        if !body.is_empty() && !body.starts_with('#') {
+        if !body.is_empty() && !body.starts_with('#') && !before.ends_with('#') {
             sections.push(Section {
                 number,
                 label,
