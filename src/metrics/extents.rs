@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     sync::{Arc, mpsc},
+    time::Duration,
 };
 
 use tokio::runtime::Handle;
@@ -14,6 +15,10 @@ use crate::{
         session::Place,
     },
 };
+
+/// How long a scrape waits for leaders if this broker has a replica in the ISR of each partition. A frozen broker delays every scrape
+/// until it is fenced.
+const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Asks the leaders: a follower learns the high watermark only with its next fetch, and a consumer may have committed it by then.
 /// If a leader does not respond, an in-sync replica on this broker stands in. Without one the partition is left out.
@@ -39,10 +44,14 @@ pub(super) fn extents(
         remote.insert(place);
     }
     if !remote.is_empty() {
+        let timeout = match remote.iter().all(|place| extents.contains_key(place)) {
+            true => LEADER_TIMEOUT,
+            false => 2 * lag::PATIENCE,
+        };
         let (sender, response) = mpsc::channel();
         let broker = Arc::clone(broker);
         runtime.spawn(async move { sender.send(lag::extents(&broker, remote).await) });
-        extents.extend(response.recv_timeout(2 * lag::PATIENCE).unwrap_or_default());
+        extents.extend(response.recv_timeout(timeout).unwrap_or_default());
     }
     extents
 }
