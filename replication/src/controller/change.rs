@@ -5,7 +5,8 @@
 //! `min.insync.replicas` in good order has everything that was committed, and may lead when the in-sync set is empty.
 //!
 //! A fenced broker never leads. It can be in the ISR, if it has stopped cleanly and registered again before anything was committed
-//! without it. It leaves the ISR when another member is elected, so that the new leader does not wait for it.
+//! without it. It leaves the ISR when another member is unfenced and elected, so that the new leader does not wait for it. It stays
+//! beside any other new leader, which may have stopped unnoticed while no controller ran.
 //!
 //! A reassignment ends with any change that finds the new replicas in sync.
 
@@ -92,7 +93,8 @@ impl<'a> Change<'a> {
     pub(super) fn record(mut self) -> Option<PartitionChangeRecord> {
         self.end_reassignment();
         let partition = self.partition;
-        if !self.may_lead(partition.leader) && self.isr.iter().any(|id| self.is_alive(*id)) {
+        let member_arrives = |id| self.isr.contains(&id) && self.is_alive(id);
+        if !self.may_lead(partition.leader) && self.arriving.is_some_and(member_arrives) {
             self.isr = self
                 .isr
                 .iter()

@@ -160,7 +160,11 @@ pub(super) fn after_restart(scene: &Scene<'_>, restart: Restart) -> Vec<Metadata
                 leaving: Some(broker),
                 ..change()
             };
-            return change.unclean_if_configured().record();
+            // After a clean stop there is nothing to recover, and the broker serves again in a moment.
+            return match restart.was_killed {
+                true => change.unclean_if_configured().record(),
+                false => change.record(),
+            };
         }
         restart.was_killed.then(|| PartitionChangeRecord {
             leader: broker,
@@ -431,7 +435,37 @@ mod tests {
              broker 2
              create orders 0:1,2 => 1x2
              register 1 clean
-             show orders-0 => leader 2 epoch 1 isr [2]",
+             show orders-0 => leader 2 epoch 1 isr [1, 2]",
+        );
+    }
+
+    /// Broker 2 was stopped too, while no controller ran. It is elected because nobody knows that.
+    #[test]
+    fn a_leader_that_registers_again_keeps_its_place_in_the_isr() {
+        for fate in ["fence 2", "register 2 killed", "register 2 clean"] {
+            check(&format!(
+                "broker 1
+                 broker 2
+                 create orders 0:1,2 => 1x2
+                 register 1 clean
+                 {fate}
+                 unfence 1
+                 show orders-0 => leader 1 epoch 3 isr [1]"
+            ));
+        }
+    }
+
+    #[test]
+    fn a_clean_restart_is_no_reason_for_an_unclean_election() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders unclean.leader.election.enable=true
+             isr 1 orders-0 1 => leader 1 epoch 0 isr [1]
+             register 1 clean
+             unfence 1
+             show orders-0 => leader 1 epoch 2 isr [1]",
         );
     }
 
