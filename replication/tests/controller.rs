@@ -68,24 +68,27 @@ async fn a_new_cluster_begins_as_apache_kafkas_does() {
     assert_eq!(found(dir.path()), Opening::Ours);
 }
 
-/// Controller and brokers would each go by their own file.
+/// Controller and brokers would each go by their own file. That is safe only if the controller's says 1, and the brokers' may say more.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_eligible_leader_replicas_gets_the_min_isr_that_it_lacks() {
-    let dir = tempfile::tempdir().unwrap();
-    write_as_kafka(dir.path(), |log| {
-        let features = [
-            feature("metadata.version", 33),
-            feature("eligible.leader.replicas.version", 1),
-        ];
-        log.append(&leader_change(), 3, 0).unwrap();
-        log.append(&records(&features), 3, 0).unwrap();
-    });
-    std::fs::write(metadata(dir.path()).join("quorum-state"), QUORUM_STATE).unwrap();
-    let node = Node::start(dir.path()).await;
-    let image = node.controller.image();
-    let everywhere = image.config(ResourceKind::Broker, "").expect("a value");
-    assert_eq!(everywhere["min.insync.replicas"], "1");
-    node.kill().await;
+    for (in_file, written) in [("2", Some("2")), ("1", None)] {
+        let dir = tempfile::tempdir().unwrap();
+        write_as_kafka(dir.path(), |log| {
+            let features = [
+                feature("metadata.version", 33),
+                feature("eligible.leader.replicas.version", 1),
+            ];
+            log.append(&leader_change(), 3, 0).unwrap();
+            log.append(&records(&features), 3, 0).unwrap();
+        });
+        std::fs::write(metadata(dir.path()).join("quorum-state"), QUORUM_STATE).unwrap();
+        let rules = Arc::new(AnyConfig { min_isr: in_file });
+        let node = Node::start_with(dir.path(), |config| config.rules = rules).await;
+        let image = node.controller.image();
+        let everywhere = image.config(ResourceKind::Broker, "");
+        assert_eq!(everywhere.map(|it| &*it["min.insync.replicas"]), written);
+        node.kill().await;
+    }
 }
 
 /// A broker that was killed leads on under a new epoch, so that consumers can tell what it lost; one
@@ -652,7 +655,7 @@ impl Node {
                 partition_count: 1,
                 replication_factor: 1,
             },
-            rules: Arc::new(AnyConfig),
+            rules: Arc::new(AnyConfig { min_isr: "1" }),
         };
         change(&mut config);
         let controller = Controller::start(config).await?;
@@ -744,7 +747,9 @@ fn now() -> i64 {
     i64::try_from(since.as_millis()).unwrap()
 }
 
-struct AnyConfig;
+struct AnyConfig {
+    min_isr: &'static str,
+}
 
 impl ConfigRules for AnyConfig {
     fn validate(
@@ -761,6 +766,6 @@ impl ConfigRules for AnyConfig {
     }
 
     fn default_value(&self, _: ResourceKind, name: &str) -> Option<String> {
-        (name == "min.insync.replicas").then(|| "1".to_owned())
+        (name == "min.insync.replicas").then(|| self.min_isr.to_owned())
     }
 }

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{
     ControllerConfig,
     checkpoint::Checkpoint,
-    config::{tracks_eligible_leaders, unify_min_isr},
+    config::{cluster_min_isr, tracks_eligible_leaders, unify_min_isr},
     electorate,
     features::ELIGIBLE_LEADER_REPLICAS,
     metadata_log::{control_batch, leader_change},
@@ -41,8 +41,9 @@ pub(super) fn decide(
             &bootstrap(config, &draft.image, beginning),
         )?;
     }
-    // An earlier version may have enabled the feature without this.
-    if tracks_eligible_leaders(&draft.image) {
+    // An earlier version may have enabled the feature without this. A minimum of 1 here is safe whatever the brokers' files say, and
+    // must not replace a higher one there.
+    if tracks_eligible_leaders(&draft.image) && 1 < cluster_min_isr(&draft.image, &*config.rules) {
         draft.add_records(&unify_min_isr(&draft.image, &*config.rules))?;
     }
     for record in electorate::news(config, &draft.image).into_iter().flatten() {

@@ -119,6 +119,14 @@ pub(super) fn alter_new(
     Ok(written(image, records))
 }
 
+/// The `min.insync.replicas` that this controller assumes for a topic without its own.
+pub(super) fn cluster_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> i32 {
+    let dynamic = image.configs_of(&Resource::all_brokers());
+    let dynamic = dynamic.and_then(|it| it.get(MIN_INSYNC_REPLICAS).cloned());
+    let value = dynamic.or_else(|| rules.static_value(MIN_INSYNC_REPLICAS));
+    value.and_then(|it| it.trim().parse().ok()).unwrap_or(1)
+}
+
 /// The records that give all brokers one `min.insync.replicas`: the cluster's, or else the one in this node's file. There are none
 /// if that is so already.
 pub(super) fn unify_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> Vec<MetadataRecord> {
