@@ -8,7 +8,7 @@
 
 use std::{
     collections::BTreeMap,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, MutexGuard, OnceLock, PoisonError},
     time::{Duration, Instant},
 };
@@ -48,7 +48,7 @@ impl ActiveController {
     }
 
     /// Searches an address of each unfenced broker, for as long as it is polled.
-    pub(crate) async fn look_for_firewalls(&self) {
+    pub(crate) async fn find_addresses(&self) {
         let mut images = self.controller.watch();
         let mut tasks = JoinSet::new();
         loop {
@@ -106,6 +106,8 @@ impl Search {
 }
 
 /// The endpoints that no other broker has registered. A shared one, such as `localhost:9092`, may lead to the wrong process.
+///
+/// So may a loopback address of a broker that has others: in a container it leads to this controller's own listeners.
 pub(super) fn own_endpoints(image: &ClusterImage, broker: &Broker) -> Vec<Endpoint> {
     let others = image.brokers.values().filter(|it| it.id != broker.id);
     let others = others.flat_map(|it| &it.endpoints);
@@ -114,7 +116,13 @@ pub(super) fn own_endpoints(image: &ClusterImage, broker: &Broker) -> Vec<Endpoi
             .clone()
             .all(|it| (it.port, &it.host) != (own.port, &own.host))
     };
-    broker.endpoints.iter().filter(is_own).cloned().collect()
+    let is_loopback = |it: &Endpoint| {
+        it.host == "localhost" || it.host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
+    };
+    let is_local = broker.endpoints.iter().all(is_loopback);
+    let own = broker.endpoints.iter().filter(is_own);
+    let own = own.filter(|it| is_local || !is_loopback(it));
+    own.cloned().collect()
 }
 
 /// Tries the broker's addresses, that of `listener` first, until one accepts.
@@ -161,23 +169,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_that_two_brokers_advertise_belongs_to_neither() {
+    fn an_address_that_may_lead_to_another_process_is_no_evidence() {
+        check(
+            &["shared", "kafka1"],
+            &["shared", "kafka2"],
+            &["kafka1:9092"],
+        );
+        check(&["localhost", "kafka1"], &["kafka2"], &["kafka1:9092"]);
+        check(&["127.0.0.1"], &["127.0.0.2"], &["127.0.0.1:9092"]);
+    }
+
+    /// Two brokers advertise these hosts. `expected` are the addresses that count for the first.
+    #[track_caller]
+    fn check(first: &[&str], second: &[&str], expected: &[&str]) {
         let mut image = ClusterImage::empty("cluster");
-        for broker_id in [1, 2] {
-            let endpoint = |host: String| BrokerEndpoint {
-                host,
+        for (broker_id, hosts) in [(1, first), (2, second)] {
+            let endpoint = |host: &&str| BrokerEndpoint {
+                host: (*host).to_owned(),
                 port: 9092,
                 ..BrokerEndpoint::default()
             };
-            let hosts = ["localhost".to_owned(), format!("kafka{broker_id}")];
             let record = RegisterBrokerRecord {
                 broker_id,
-                end_points: hosts.map(endpoint).into(),
+                end_points: hosts.iter().map(endpoint).collect(),
                 ..RegisterBrokerRecord::default()
             };
             image.replay(broker_id.into(), &record.into()).unwrap();
         }
         let own = own_endpoints(&image, &image.brokers[&1]);
-        assert_eq!(addresses(&own), ["kafka1:9092"]);
+        assert_eq!(addresses(&own), expected);
     }
 }

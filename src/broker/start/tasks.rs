@@ -50,7 +50,7 @@ pub(super) fn watch_sessions(broker: &Arc<Broker>) -> JoinHandle<()> {
         };
         tokio::select! {
             () = controller.watch_sessions() => (),
-            () = controller.look_for_firewalls() => (),
+            () = controller.find_addresses() => (),
             () = controller.balance(&broker.fixed_config) => (),
             () = controller.forget_tokens(&broker.fixed_config) => (),
             () = broker.stopping() => (),
