@@ -27,11 +27,10 @@ fn a_node_that_names_a_running_controller_of_its_cluster_does_not_start() {
         let refused = Node::formatted("2", flags).refusal(&[(SERVERS, &address)]);
         assert!(refused.contains(&address), "{flags:?}: {refused}");
     }
-    let copied = [("controller.quorum.voters", &*format!("1@{address}"))];
-    Node::formatted("1", &[]).refusal(&copied);
     Node::new("2").refusal(&[(SERVERS, &address)]);
-    // A node of another cluster may have a wrong address for itself.
-    assert!(Node::new("1").start(&copied).is_ok());
+    // A pod without a volume starts while its service still leads to the pod that it replaces.
+    let voters = [("controller.quorum.voters", &*format!("1@{address}"))];
+    assert!(Node::formatted("1", &[]).start(&voters).is_ok());
 }
 
 #[test]

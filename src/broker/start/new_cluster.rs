@@ -1,14 +1,17 @@
 //! Whether a controller without other voters may begin a cluster.
 //!
 //! In Apache Kafka, such a controller may be waiting to join a dynamic quorum. Here it would begin a cluster of its own, and two
-//! clusters with one id would take writes. So each address that its configuration gives for the quorum is checked at the first
-//! start. An address that is not evidently the node's own may still be, behind NAT or a service's name:
+//! clusters with one id would take writes. So each of its `controller.quorum.bootstrap.servers` is checked at the first start.
+//! An address that is not evidently the node's own may still be, behind NAT or a service's name:
 //!
-//! | at that address                 | formatted `--standalone`, or the only static voter | otherwise                          |
-//! |---------------------------------|----------------------------------------------------|------------------------------------|
-//! | a controller of the same id     | refused                                            | refused                            |
-//! | a controller of another cluster | starts                                             | refused                            |
-//! | no response                     | starts                                             | refused if the cluster id is given |
+//! | at that address                 | formatted `--standalone` | otherwise                          |
+//! |---------------------------------|--------------------------|------------------------------------|
+//! | a controller of the same id     | refused                  | refused                            |
+//! | a controller of another cluster | starts                   | refused                            |
+//! | no response                     | starts                   | refused if the cluster id is given |
+//!
+//! The only voter of `controller.quorum.voters` is not checked, as in Apache Kafka. During a rolling update in Kubernetes, its address
+//! still leads to the pod that it replaces.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -29,11 +32,11 @@ pub(super) async fn check(
     security: &Security,
 ) -> Result<(), StartError> {
     let home = &config.metadata_log_dir;
-    if !config.is_whole_quorum() || has_metadata(disk, home)? {
+    let is_static = !config.controller_quorum_voters.is_empty();
+    if is_static || !config.is_whole_quorum() || has_metadata(disk, home)? {
         return Ok(());
     }
-    let is_standalone = !config.controller_quorum_voters.is_empty()
-        || formatted_voters(disk, home, config.node_id)? == [config.node_id];
+    let is_standalone = formatted_voters(disk, home, config.node_id)? == [config.node_id];
     if is_standalone && cluster_id.is_none() {
         return Ok(());
     }
