@@ -46,6 +46,12 @@ fn metadata_that_is_in_a_log_directory_is_not_looked_for_elsewhere() {
     let broker = TestBroker::start();
     broker.client().create_topic("t", 1);
     let elsewhere = broker.dir.path().join("metadata").display().to_string();
+    let mut broker = broker.restart(&[("metadata.log.dir", &elsewhere)]);
+    assert_eq!(leader(&mut broker.client(), "t"), Some(1));
+
+    broker.stop();
+    let metadata = broker.dir.path().join("data").join(METADATA);
+    fs::remove_file(metadata.join("raft.journal")).expect("it was there");
     let broker = broker.restart(&[("metadata.log.dir", &elsewhere)]);
     assert_eq!(leader(&mut broker.client(), "t"), Some(1));
 }

@@ -28,7 +28,13 @@ pub(super) fn stay_in_log_dirs(disk: &dyn Disk, config: &mut Config) {
     if config.separate_metadata_dir().is_none() {
         return;
     }
-    let is_home = |dir: &&PathBuf| matches!(opening(disk, dir), Ok(Opening::Ours));
+    let is_unused = matches!(has_metadata(disk, &config.metadata_log_dir), Ok(false));
+    let is_home = |dir: &&PathBuf| match opening(disk, dir) {
+        Ok(Opening::Ours) => true,
+        // The operator has moved a damaged journal away, or restored a backup.
+        Ok(Opening::Kafkas) => is_unused,
+        _ => false,
+    };
     if let Some(home) = config.log_dirs.iter().find(is_home) {
         warn!(dir = %home.display(), "metadata.log.dir is not used, because this log directory has the node's metadata");
         config.metadata_log_dir = home.clone();
