@@ -248,7 +248,11 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let done_by = Arc::new(OnceLock::new());
     let groups = coordinators::groups(host(), &group_figures, &done_by);
     let transactions = coordinators::transactions(host(), &done_by);
-    let contact = Arc::new(Contact::new(config.broker_session_timeout));
+    // The session that counts is in the controller's file, and may be longer than the one here.
+    let session = config.broker_session_timeout;
+    let contact = Arc::new(Contact::new(
+        session.max(2 * config.broker_heartbeat_interval),
+    ));
     let share_coordinators = coordinators::shares(host());
     let sessions_max = config.share.max_share_sessions;
     let broker = Arc::new(Broker {
