@@ -68,7 +68,9 @@ fn three_nodes_begin_no_cluster_while_one_of_them_has_logs() {
     let mut nodes = Nodes::new();
     start(&mut nodes, &[1, 2, 3]);
     nodes.client(3).create_topic_on("t", &[3]);
-    nodes.until("node 3 leads", 3, |client| leader(client, "t") == Some(3));
+    for id in nodes.ids() {
+        nodes.until("node 3 leads", id, |client| leader(client, "t") == Some(3));
+    }
     nodes.ids().for_each(|id| nodes.kill(id));
     let metadata = [1, 2, 3].map(|id| data(id).join(METADATA));
     let away = |path: &PathBuf| path.with_file_name("away");
