@@ -153,11 +153,15 @@ fn another_replica_leads_while_the_last_leader_opens_its_logs() {
     heartbeat(&mut client, 2, epoch, 1000, |it| it);
     broker.client().create_topic_replicated("t", &[2, 1], &[]);
     let again = registration(&broker, 2, 2, closed_port()).with_previous_broker_epoch(epoch);
-    assert_eq!(client.call(4, &again).error_code, 0);
-    until(|| {
-        let produced = broker.client().produce("t", 0, batch(&["one"]));
-        produced.responses[0].partition_responses[0].error_code == 0
-    });
+    let epoch = client.call(4, &again).broker_epoch;
+    let opening = heartbeat(&mut client, 2, epoch, -1, |it| it);
+    assert_eq!((opening.error_code, opening.is_fenced), (0, true));
+    until(|| leader(&mut broker.client(), "t") == Some(1));
+
+    // It dies, and the new leader does not wait for it.
+    drop(client);
+    let produced = broker.client().produce("t", 0, batch(&["one"]));
+    assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
 }
 
 /// With its own value of 1 the leader would acknowledge records that an eligible leader replica lacks.
