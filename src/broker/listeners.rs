@@ -25,8 +25,10 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Listeners {
     open: Mutex<BTreeMap<String, Open>>,
-    /// What is bound, and not served yet.
-    bound: mpsc::UnboundedSender<Listener<Port>>,
+    /// Listeners that a dynamic configuration has added during the start. `None` once the broker serves.
+    reserved: Mutex<Option<Vec<Listener<Port>>>>,
+    /// Listeners that accept connections, and are not served yet.
+    bound: mpsc::UnboundedSender<Listener>,
     /// Has something changed that the controller does not know?
     is_changed: AtomicBool,
 }
@@ -49,7 +51,7 @@ impl Listeners {
     /// Also returns where listeners arrive that are to be served.
     pub(super) fn new(
         bound: BTreeMap<String, SocketAddr>,
-    ) -> (Self, mpsc::UnboundedReceiver<Listener<Port>>) {
+    ) -> (Self, mpsc::UnboundedReceiver<Listener>) {
         let open = bound
             .into_iter()
             .map(|(name, address)| (name, Open::at(address)));
@@ -58,6 +60,7 @@ impl Listeners {
         let is_changed = AtomicBool::new(false);
         let listeners = Self {
             open,
+            reserved: Mutex::new(Some(Vec::new())),
             bound,
             is_changed,
         };
@@ -133,13 +136,38 @@ impl Listeners {
                 Ok(bound) => {
                     let open = Open::at(bound.address());
                     self.open().insert(listener.name.clone(), open);
-                    // Nobody takes it if the broker stops.
-                    let _ = self.bound.send(bound);
+                    match &mut *self.reserved() {
+                        Some(reserved) => reserved.push(bound),
+                        None => self.listen(bound),
+                    }
                     self.not_told();
                 }
                 Err(err) => error!(%listener, %err, "the listener cannot be opened"),
             }
         }
+    }
+
+    /// The broker serves: the ports of added listeners are opened, now and as soon as they are added.
+    pub(super) fn begin_serving(&self) {
+        for listener in self.reserved().take().into_iter().flatten() {
+            self.listen(listener);
+        }
+    }
+
+    fn listen(&self, listener: Listener<Port>) {
+        let (name, address) = (listener.name().to_owned(), listener.address());
+        match listener.listen() {
+            Ok(open) => {
+                info!(listener = name, %address, "serving");
+                // Nobody takes it if the broker stops.
+                let _ = self.bound.send(open);
+            }
+            Err(err) => error!(listener = name, %err, "the listener cannot be opened"),
+        }
+    }
+
+    fn reserved(&self) -> MutexGuard<'_, Option<Vec<Listener<Port>>>> {
+        self.reserved.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn open(&self) -> MutexGuard<'_, BTreeMap<String, Open>> {

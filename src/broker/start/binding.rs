@@ -6,7 +6,7 @@ use tokio::{
     sync::{mpsc::UnboundedReceiver, watch},
     task::JoinHandle,
 };
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
 use super::{METRICS_LISTENER, StartError};
 use crate::{
@@ -66,24 +66,17 @@ pub(super) fn serve(broker: &Arc<Broker>, listeners: Vec<Listener>) -> Vec<JoinH
 /// Serves the listeners that a dynamic configuration adds.
 pub(super) fn serve_added(
     broker: &Arc<Broker>,
-    mut added: UnboundedReceiver<Listener<Port>>,
+    mut added: UnboundedReceiver<Listener>,
 ) -> JoinHandle<()> {
+    broker.listeners.begin_serving();
     let broker = Arc::clone(broker);
     tokio::spawn(async move {
         let stopping = broker.stopping();
         tokio::pin!(stopping);
         loop {
-            let listener = tokio::select! {
-                Some(listener) = added.recv() => listener,
+            tokio::select! {
+                Some(listener) = added.recv() => drop(serve(&broker, vec![listener])),
                 () = &mut stopping => return,
-            };
-            let (name, address) = (listener.name().to_owned(), listener.address());
-            match listener.listen() {
-                Ok(open) => {
-                    info!(listener = name, %address, "serving");
-                    serve(&broker, vec![open]);
-                }
-                Err(err) => error!(listener = name, %err, "the listener cannot be opened"),
             }
         }
     })
