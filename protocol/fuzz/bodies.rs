@@ -1,5 +1,5 @@
 //! What must hold for any bytes whatever. Run by cargo-fuzz (`targets/`) and, bounded, by
-//! `tests/fuzz.rs`.
+//! `tests/protocol/fuzz.rs`.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::RequestKind;

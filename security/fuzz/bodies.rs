@@ -1,4 +1,4 @@
-//! What must hold for any bytes whatever. Run by cargo-fuzz (`targets/`) and, bounded, by `tests/fuzz.rs`.
+//! What must hold for any bytes whatever. Run by cargo-fuzz (`targets/`) and, bounded, by `tests/security/fuzz.rs`.
 
 use std::{
     fs,

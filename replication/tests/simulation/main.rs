@@ -12,7 +12,8 @@ mod common {
     pub(crate) const NOW: i64 = 1_700_000_000_000;
 }
 mod controller;
-#[path = "../../../storage/tests/common/faulty.rs"]
+#[path = "../../../storage/tests/storage/faulty.rs"]
+#[allow(dead_code, reason = "a part of it is used here")]
 mod faulty;
 mod log;
 mod network;

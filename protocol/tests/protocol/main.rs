@@ -1,0 +1,4 @@
+//! The wire format through the public API: bytes that Apache Kafka wrote, and arbitrary bytes.
+
+mod fuzz;
+mod kafka;

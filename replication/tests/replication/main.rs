@@ -1,0 +1,8 @@
+//! Controllers and replicas through the public API, on real directories and over loopback.
+
+mod common;
+
+mod apache_kafka;
+mod controller;
+mod following;
+mod quorum;

@@ -1,0 +1,4 @@
+//! TLS handshakes and arbitrary input through the public API.
+
+mod fuzz;
+mod tls;

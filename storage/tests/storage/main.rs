@@ -1,0 +1,16 @@
+//! Logs and directories through the public API, on real and simulated disks.
+
+mod common;
+#[allow(dead_code, reason = "tests of other crates use the rest")]
+mod faulty;
+mod watched;
+
+mod compaction;
+mod crash;
+mod damage;
+mod disks;
+mod format;
+mod log;
+mod model;
+mod readers;
+mod removal;

@@ -1,0 +1,48 @@
+//! Tests of brokers over the wire, in this process or as child processes. They share one program, because each program
+//! links the whole broker.
+//!
+//! The tests run at the same time. A test that measures its process or sets up logging or a panic hook needs a program of its
+//! own, as in `memory.rs`, `log_lines.rs` and `hostile.rs`.
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod authentication;
+mod cli;
+mod cluster;
+mod compaction;
+mod configs;
+mod consumer_groups;
+mod controller;
+mod directories;
+mod dump_log;
+mod failover;
+mod followers;
+mod groups;
+mod licences;
+mod listeners;
+mod lost_logs;
+mod metrics;
+mod nearest;
+mod odd_requests;
+mod produce_fetch;
+mod quorum;
+mod quotas;
+mod replicas;
+mod restarts;
+mod rights;
+mod roles;
+mod sessions;
+mod share_groups;
+mod signed_tokens;
+mod strangers;
+mod streams_groups;
+mod tls;
+mod tools;
+mod topics;
+mod transactions;
+
+use std::sync::Mutex;
+
+/// All brokers of a process share the levels of their loggers. A test holds this lock while it changes them.
+static LOG_LEVELS: Mutex<()> = Mutex::new(());

@@ -1,0 +1,374 @@
+//! Streams groups (KIP-1071) at a broker in this process, in Kafka's own messages.
+
+use std::{
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use kafka_protocol::{
+    messages::{
+        FindCoordinatorRequest, ListGroupsRequest, MetadataRequest, OffsetCommitRequest,
+        offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+    },
+    protocol::StrBytes,
+};
+use protocol::{
+    ApiKey,
+    error::ErrorCode,
+    records::group::{KeyValue, StreamsGroupTopologyValue, Subtopology, TopicInfo},
+    streams::{
+        DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+        StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds,
+    },
+};
+
+use crate::common::{self, Client, TestBroker};
+
+/// How long a busy machine may take.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+const MISSING_INTERNAL_TOPICS: i8 = 3;
+
+fn start() -> TestBroker {
+    TestBroker::start_with(&[
+        ("offsets.topic.num.partitions", "1"),
+        ("group.streams.initial.rebalance.delay.ms", "0"),
+        ("group.streams.assignment.interval.ms", "0"),
+    ])
+}
+
+fn heartbeat(
+    client: &mut Client,
+    request: &StreamsGroupHeartbeatRequest,
+) -> StreamsGroupHeartbeatResponse {
+    let body = request.encode(1).expect("a request");
+    let answer = client.call_own(ApiKey::StreamsGroupHeartbeat, 1, &body);
+    StreamsGroupHeartbeatResponse::decode(answer.expect("an answer"), 1).expect("a heartbeat")
+}
+
+fn member() -> StreamsGroupHeartbeatRequest {
+    StreamsGroupHeartbeatRequest {
+        group_id: "words".into(),
+        member_id: "me".into(),
+        ..StreamsGroupHeartbeatRequest::default()
+    }
+}
+
+fn join(client: &mut Client, topology: StreamsGroupTopologyValue) -> StreamsGroupHeartbeatResponse {
+    let deadline = Instant::now() + PATIENCE;
+    let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["words".into()]);
+    while client.call(4, &find).coordinators[0].error_code != 0 {
+        assert!(Instant::now() < deadline, "no coordinator");
+    }
+    let join = StreamsGroupHeartbeatRequest {
+        rebalance_timeout_ms: 60_000,
+        topology: Some(topology),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        process_id: Some("process".into()),
+        ..member()
+    };
+    loop {
+        let joined = heartbeat(client, &join);
+        // The coordinator has just been found, and may still be loading.
+        match ErrorCode::try_from_code(joined.error_code) {
+            Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator) => {
+                assert!(Instant::now() < deadline, "no coordinator");
+            }
+            _ => break joined,
+        }
+    }
+}
+
+fn status(answer: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
+    let status = answer.status.iter().flatten();
+    status.map(|it| it.status_code).collect()
+}
+
+fn describe(client: &mut Client, group_id: &'static str) -> DescribedGroup {
+    let request = StreamsGroupDescribeRequest {
+        group_ids: vec![StrBytes::from_static_str(group_id)],
+        ..StreamsGroupDescribeRequest::default()
+    };
+    let body = request.encode(1).expect("a request");
+    let answer = client.call_own(ApiKey::StreamsGroupDescribe, 1, &body);
+    let answer = StreamsGroupDescribeResponse::decode(answer.expect("an answer"), 1);
+    answer.expect("groups").groups.remove(0)
+}
+
+/// Counts words: `lines` goes by way of a topic of its own into a store.
+fn words() -> StreamsGroupTopologyValue {
+    let config = |value: &str| {
+        vec![KeyValue {
+            key: "cleanup.policy".to_owned(),
+            value: value.to_owned(),
+        }]
+    };
+    let internal = |name: &str, policy| TopicInfo {
+        name: name.to_owned(),
+        topic_configs: config(policy),
+        ..TopicInfo::default()
+    };
+    let split = Subtopology {
+        subtopology_id: "0".to_owned(),
+        source_topics: vec!["lines".to_owned()],
+        repartition_sink_topics: vec!["words-by-word-repartition".to_owned()],
+        ..Subtopology::default()
+    };
+    let count = Subtopology {
+        subtopology_id: "1".to_owned(),
+        repartition_source_topics: vec![internal("words-by-word-repartition", "delete")],
+        state_changelog_topics: vec![internal("words-counts-changelog", "compact")],
+        ..Subtopology::default()
+    };
+    StreamsGroupTopologyValue {
+        epoch: 0,
+        subtopologies: vec![split, count],
+    }
+}
+
+fn tasks(subtopology_id: &'static str, partitions: &[i32]) -> TaskIds {
+    TaskIds {
+        subtopology_id: StrBytes::from_static_str(subtopology_id),
+        partitions: partitions.to_vec(),
+    }
+}
+
+#[test]
+fn an_application_gets_its_topics_and_its_tasks_and_commits() {
+    let broker = start();
+    let mut client = broker.client();
+    client.create_topic("lines", 2);
+    let deadline = Instant::now() + PATIENCE;
+    let member = member();
+    let joined = join(&mut client, words());
+    assert_eq!(joined.error_code, 0, "{:?}", joined.error_message);
+    assert_eq!(status(&joined), [MISSING_INTERNAL_TOPICS]);
+
+    let mut epoch = joined.member_epoch;
+    let active = loop {
+        assert!(Instant::now() < deadline, "no tasks");
+        let next = StreamsGroupHeartbeatRequest {
+            member_epoch: epoch,
+            ..member.clone()
+        };
+        let next = heartbeat(&mut client, &next);
+        assert_eq!(next.error_code, 0, "{:?}", next.error_message);
+        epoch = next.member_epoch;
+        match next.active_tasks {
+            Some(tasks) if !tasks.is_empty() => break tasks,
+            _ => (),
+        }
+    };
+    assert_eq!(active, [tasks("0", &[0, 1]), tasks("1", &[0, 1])]);
+
+    let partition = OffsetCommitRequestPartition::default().with_committed_offset(5);
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(common::topic_name("lines"))
+        .with_partitions(vec![partition]);
+    let commit = OffsetCommitRequest::default()
+        .with_group_id(StrBytes::from_static_str("words").into())
+        .with_member_id("me".into())
+        .with_generation_id_or_member_epoch(epoch)
+        .with_topics(vec![topic]);
+    let code = |client: &mut Client, commit: &OffsetCommitRequest| {
+        let answer = client.call(9, commit);
+        answer.topics[0].partitions[0].error_code
+    };
+    assert_eq!(code(&mut client, &commit), 0);
+    let fenced = commit.with_generation_id_or_member_epoch(epoch + 1);
+    assert_eq!(code(&mut client, &fenced), 113);
+
+    // A list needs all partitions of the coordinator, and not only that of this group.
+    let listed = loop {
+        assert!(Instant::now() < deadline, "the coordinator is not loaded");
+        let listed = client.call(5, &ListGroupsRequest::default());
+        if listed.error_code == 0 {
+            break listed;
+        }
+    };
+    assert_eq!(&*listed.groups[0].group_type, "streams");
+    let broker = broker.restart(&[]);
+    let mut client = broker.client();
+    let described = loop {
+        assert!(Instant::now() < deadline, "the group is not loaded");
+        let described = describe(&mut client, "words");
+        if described.error_code == 0 {
+            break described;
+        }
+    };
+    assert_eq!(&*described.group_state, "Stable");
+    assert_eq!(described.members[0].assignment.active_tasks, active);
+
+    // The application is stopped, and is to begin anew.
+    let reset =
+        "--reset-offsets --all-input-topics --to-earliest --delete-all-internal-topics --execute";
+    let refused = tool(&broker, reset);
+    assert!(refused.contains("the current state is Stable"), "{refused}");
+    let leave = StreamsGroupHeartbeatRequest {
+        member_epoch: -1,
+        ..member
+    };
+    assert_eq!(heartbeat(&mut client, &leave).error_code, 0);
+    let row = ["words", "lines", "0", "0"];
+    let moved = tool(&broker, reset);
+    let last = moved.lines().last().unwrap_or_default();
+    assert_eq!(last.split_whitespace().collect::<Vec<_>>(), row, "{moved}");
+    let topics = || {
+        let metadata = broker
+            .client()
+            .call(12, &MetadataRequest::default().with_topics(None));
+        let names = metadata.topics.iter().filter_map(|it| it.name.as_deref());
+        let own = names.filter(|name| name.starts_with("words-"));
+        own.count()
+    };
+    assert_eq!(topics(), 0);
+    let deleted = tool(&broker, "--delete");
+    assert_eq!(
+        deleted,
+        "Deletion of requested streams groups ('words') was successful.\n"
+    );
+}
+
+/// What `sordini streams-groups` prints of this application.
+fn tool(broker: &TestBroker, options: &str) -> String {
+    let address = broker.address.to_string();
+    let output = Command::new(env!("CARGO_BIN_EXE_sordini"))
+        .args(["streams-groups", "--group", "words", "--bootstrap-server"])
+        .arg(address)
+        .args(options.split(' '))
+        .env_clear()
+        .output();
+    let output = output.expect("the program runs");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+#[test]
+fn topologies_may_not_use_the_brokers_topics() {
+    let broker = start();
+    let mut client = broker.client();
+    let mut topology = words();
+    topology.subtopologies[0].source_topics = vec!["__consumer_offsets".to_owned()];
+    let join = StreamsGroupHeartbeatRequest {
+        group_id: "words".into(),
+        member_id: "me".into(),
+        topology: Some(topology),
+        ..StreamsGroupHeartbeatRequest::default()
+    };
+    let refused = heartbeat(&mut client, &join);
+    assert_eq!(
+        (refused.error_code, refused.status),
+        (130, Some(Vec::new()))
+    );
+}
+
+/// As Apache Kafka 4.4.0 responds.
+#[test]
+fn a_refused_heartbeat_has_an_empty_status() {
+    let broker = start();
+    let mut client = broker.client();
+    join(&mut client, reading(vec!["lines".to_owned()]));
+    for (group_id, member_epoch, code, message) in [
+        ("", 1, ErrorCode::InvalidRequest, "GroupId can't be empty."),
+        (
+            "other",
+            1,
+            ErrorCode::GroupIdNotFound,
+            "Streams group other not found.",
+        ),
+        (
+            "other",
+            -1,
+            ErrorCode::GroupIdNotFound,
+            "Group other not found.",
+        ),
+    ] {
+        let request = StreamsGroupHeartbeatRequest {
+            group_id: group_id.into(),
+            member_epoch,
+            ..member()
+        };
+        let refused = StreamsGroupHeartbeatResponse {
+            error_code: code.code(),
+            error_message: Some(message.into()),
+            status: Some(Vec::new()),
+            ..StreamsGroupHeartbeatResponse::default()
+        };
+        assert_eq!(heartbeat(&mut client, &request), refused);
+    }
+}
+
+/// Reads these topics, and has no state.
+fn reading(source_topics: Vec<String>) -> StreamsGroupTopologyValue {
+    let subtopology = Subtopology {
+        subtopology_id: "0".to_owned(),
+        source_topics,
+        ..Subtopology::default()
+    };
+    StreamsGroupTopologyValue {
+        epoch: 0,
+        subtopologies: vec![subtopology],
+    }
+}
+
+#[test]
+fn an_upgrade_turns_streams_groups_on_without_a_restart() {
+    let broker = start();
+    let mut client = broker.client();
+    client.create_topic("lines", 1);
+    client.set_feature("streams.version", 0);
+    let topology = reading(vec!["lines".to_owned()]);
+    let refused = join(&mut client, topology.clone());
+    assert_eq!(refused.error_code, ErrorCode::UnsupportedVersion.code());
+    client.set_feature("streams.version", 1);
+    let joined = join(&mut client, topology);
+    assert_eq!(joined.active_tasks, Some(vec![tasks("0", &[0])]));
+}
+
+#[test]
+fn the_tool_describes_the_lag_the_state_and_the_members_of_a_group() {
+    let broker = start();
+    let mut client = broker.client();
+    client.create_topic("lines", 2);
+    client.produce("lines", 1, common::batch(&["a", "b", "c"]));
+    join(&mut client, reading(vec!["lines".to_owned()]));
+    let table = |options| -> Vec<String> {
+        let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+        tool(&broker, options).trim().lines().map(words).collect()
+    };
+    let lags = [
+        "GROUP TOPIC PARTITION OFFSET-LAG",
+        "words lines 0 0",
+        "words lines 1 3",
+    ];
+    assert_eq!(table("--describe"), lags);
+    let state = format!("words {} (1) Stable 1", broker.address);
+    assert_eq!(table("--describe --state")[1], state);
+    let member = "words me process ACTIVE: 0:[0,1];";
+    assert_eq!(table("--describe --members")[1], member);
+}
+
+#[test]
+fn a_member_is_told_a_few_of_ten_thousand_missing_topics() {
+    let broker = start();
+    let names = (0..10_000).map(|at| format!("t{at}")).collect();
+    let joined = join(&mut broker.client(), reading(names));
+    let detail = &joined.status.expect("a status")[0].status_detail;
+    assert!(detail.ends_with("additional topics are missing."));
+    assert!(detail.len() < 200, "{detail}");
+}
+
+/// A look at each sink for each source would take longer than the client waits.
+#[test]
+fn a_topology_with_very_many_sources_and_sinks_is_answered() {
+    let broker = start();
+    let mut client = broker.client();
+    client.create_topic("t", 1);
+    let mut topology = reading(vec!["t".to_owned(); 100_000]);
+    let sinks = (0..50_000).map(|at| format!("r{at}"));
+    topology.subtopologies[0].repartition_sink_topics = sinks.collect();
+    let joined = join(&mut client, topology);
+    assert_eq!(joined.active_tasks, Some(vec![tasks("0", &[0])]));
+}
