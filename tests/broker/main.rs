@@ -26,6 +26,7 @@ mod metrics;
 mod nearest;
 mod odd_requests;
 mod produce_fetch;
+mod public_paths;
 mod quorum;
 mod quotas;
 mod replicas;
