@@ -15,12 +15,12 @@ pub mod descriptors;
 mod escape;
 mod features;
 mod fetch_sessions;
+mod http;
 mod in_sync;
 mod internal_topics;
 mod issuer_url;
 mod jwks;
 pub mod logging;
-pub mod metrics;
 mod own_token;
 mod quotas;
 mod random;
@@ -36,6 +36,20 @@ mod turns;
 mod upkeep;
 mod warnings;
 pub mod workers;
+
+/// A node's metrics, and the HTTP endpoint that serves them to Prometheus.
+pub mod metrics {
+    pub use crate::{
+        http::{Access, Endpoint},
+        internal::metrics::*,
+    };
+}
+
+/// Loads `src/metrics.rs` under another path. It must not import `http`, which the public `metrics` includes.
+#[path = "."]
+mod internal {
+    pub(crate) mod metrics;
+}
 
 pub use broker::{Failure, Running, StartError, start, start_on};
 pub use config::Config;

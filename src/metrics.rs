@@ -11,7 +11,6 @@
 
 mod cluster;
 pub(crate) mod codes;
-mod endpoint;
 mod exporter;
 mod extents;
 mod fetchers;
@@ -40,7 +39,6 @@ use std::{
 
 use protocol::ApiKey;
 
-pub use endpoint::{Access, Endpoint};
 pub use histogram::Histogram;
 pub use list::Metric;
 pub use listeners::Listener;

@@ -174,34 +174,44 @@ fn every_api_asks_for_a_right() {
     }
 }
 
+/// The logger of each line that a file logs: its constant `LOG` where the line names it, and otherwise its module path.
+fn loggers(path: &Path) -> Vec<String> {
+    const MACROS: [&str; 5] = ["trace!(", "debug!(", "info!(", "warn!(", "error!("];
+    let text = code(path);
+    let module = name(&path.with_extension(""))
+        .replacen("replication/src", "sordini_replication", 1)
+        .replacen("/src", "", 1)
+        .replacen("src", "sordini", 1)
+        .replace("/main", "")
+        .replace('/', "::");
+    let constant = text.split_once("const LOG: &str = \"");
+    let constant = constant.and_then(|(_, rest)| rest.split('"').next());
+    let lines = MACROS.iter().flat_map(|name| text.match_indices(name));
+    let lines = lines.filter(|(at, _)| !text[..*at].ends_with(is_in_word));
+    let logger = |(at, name): (usize, &str)| match constant {
+        Some(logger)
+            if text[at + name.len()..]
+                .trim_start()
+                .starts_with("target: LOG") =>
+        {
+            logger.to_owned()
+        }
+        _ => module.clone(),
+    };
+    lines.map(logger).collect()
+}
+
+fn is_in_word(c: char) -> bool {
+    c.is_alphanumeric() || c == '_'
+}
+
 /// Clients change the levels of these by name.
 #[test]
 fn every_module_that_logs_has_a_logger() {
-    const MACROS: [&str; 5] = ["trace!(", "debug!(", "info!(", "warn!(", "error!("];
-    let logs = |path: &PathBuf| {
-        let text = code(path);
-        let starts_word =
-            |at: usize| !text[..at].ends_with(|c: char| c.is_alphanumeric() || c == '_');
-        let mut uses = MACROS.iter().flat_map(|name| text.match_indices(name));
-        uses.any(|(at, _)| starts_word(at))
-    };
-    let crates = [
-        ("storage/src", "storage"),
-        ("replication/src", "sordini_replication"),
-        ("src", "sordini"),
-    ];
-    let mut modules: Vec<String> = Vec::new();
-    for (dir, name) in crates {
-        for path in sources(dir).iter().filter(|path| logs(path)) {
-            let path = path.strip_prefix(root().join(dir)).expect("under it");
-            let module = path.with_extension("").display().to_string();
-            modules.push(match &*module {
-                "main" | "lib" => name.to_owned(),
-                _ => format!("{name}::{}", module.replace('/', "::")),
-            });
-        }
-    }
+    let files = SOURCES.iter().flat_map(|dir| sources(dir));
+    let mut modules: Vec<String> = files.flat_map(|path| loggers(&path)).collect();
     modules.sort();
+    modules.dedup();
     let list = "src/logging/modules.rs";
     let text = read(&root().join(list));
     let listed = text
@@ -219,7 +229,7 @@ fn only_the_edges_touch_sockets_and_files() {
     for path in SOURCES.iter().flat_map(|dir| sources(dir)) {
         let (text, name) = (code(&path), name(&path));
         let may_connect = name.starts_with("src/server/")
-            || name.starts_with("src/metrics")
+            || name == "src/http.rs"
             || name.starts_with("replication/src/peer")
             || name.starts_with("replication/src/stream");
         for word in sockets.iter().filter(|_| !may_connect) {

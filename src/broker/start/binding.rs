@@ -13,7 +13,8 @@ use crate::{
     broker::{Broker, health::Health},
     certificates::Certificates,
     config::{self, Config},
-    metrics::{self, Metrics},
+    http,
+    metrics::Metrics,
     server::{Listener, Port, Role},
 };
 
@@ -84,11 +85,11 @@ pub(super) fn serve_added(
 
 /// Nobody has asked for the default address: it may belong to another node on this machine, and is no reason not to
 /// start.
-pub(super) async fn bind_metrics(config: &Config) -> Result<Option<metrics::Endpoint>, StartError> {
+pub(super) async fn bind_metrics(config: &Config) -> Result<Option<http::Endpoint>, StartError> {
     let Some(address) = config.metrics_listener else {
         return Ok(None);
     };
-    match metrics::Endpoint::bind(address).await {
+    match http::Endpoint::bind(address).await {
         Ok(endpoint) => Ok(Some(endpoint)),
         Err(err) if !config.is_set(METRICS_LISTENER) => {
             warn!(
@@ -101,8 +102,8 @@ pub(super) async fn bind_metrics(config: &Config) -> Result<Option<metrics::Endp
     }
 }
 
-pub(super) fn metrics_access(config: &Config, certificates: &Certificates) -> metrics::Access {
-    metrics::Access {
+pub(super) fn metrics_access(config: &Config, certificates: &Certificates) -> http::Access {
+    http::Access {
         tls: certificates.server(config::METRICS),
         readers: config.metrics_readers.clone(),
     }
@@ -110,8 +111,8 @@ pub(super) fn metrics_access(config: &Config, certificates: &Certificates) -> me
 
 /// Serves scrapes and probes until the broker stops, or until its start fails and drops `stopping`.
 pub(super) fn serve_metrics(
-    endpoint: metrics::Endpoint,
-    access: metrics::Access,
+    endpoint: http::Endpoint,
+    access: http::Access,
     metrics: &Arc<Metrics>,
     health: &Arc<Health>,
     stopping: &watch::Sender<bool>,
@@ -121,8 +122,9 @@ pub(super) fn serve_metrics(
         "metrics are served"
     );
     let health = Arc::clone(health);
-    let readiness = Box::new(move || health.readiness());
-    let scrapes = endpoint.serve_with(Arc::clone(metrics), access, readiness);
+    let readiness = move || health.readiness();
+    let routes = http::monitoring::routes(Arc::clone(metrics), access.readers, readiness);
+    let scrapes = endpoint.serve_routes(routes, access.tls);
     let mut stopping = stopping.subscribe();
     tokio::spawn(async move {
         tokio::select! {

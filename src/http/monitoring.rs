@@ -1,0 +1,104 @@
+//! The routes for monitoring: `/metrics` for Prometheus, and two probes, which need no credentials.
+
+use std::sync::Arc;
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    http::{HeaderValue, Method, StatusCode, header},
+    middleware::{Next, from_fn_with_state},
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use bytes::Bytes;
+use security::http::Allowed;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::metrics::Metrics;
+
+const LIVE: &str = "/health/live";
+const READY: &str = "/health/ready";
+
+/// Each scrape holds its whole response in memory. Further scrapes wait.
+const SCRAPES_MAX: usize = 8;
+
+const TEXT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+
+/// The body of a scrape. It counts against [`SCRAPES_MAX`] until its last byte is written.
+struct Page {
+    text: String,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Page {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
+    }
+}
+
+/// The error of `readiness` is one line that says why the node does not serve.
+pub(crate) fn routes(
+    metrics: Arc<Metrics>,
+    readers: Allowed,
+    readiness: impl Fn() -> Result<(), &'static str> + Clone + Send + Sync + 'static,
+) -> Router {
+    let ready = move || async move {
+        let unavailable = |why| (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"));
+        readiness().map(|()| "ready\n").map_err(unavailable)
+    };
+    Router::new()
+        .route("/metrics", get(scrape))
+        .route(LIVE, get("live\n"))
+        .route(READY, get(ready))
+        .fallback((StatusCode::NOT_FOUND, "metrics are at /metrics\n"))
+        .layer(from_fn_with_state(Arc::new(readers), authenticate))
+        .with_state((metrics, Arc::new(Semaphore::new(SCRAPES_MAX))))
+}
+
+/// Passes on only GET requests, and without credentials only those for a probe.
+async fn authenticate(readers: State<Arc<Allowed>>, request: Request, next: Next) -> Response {
+    let is_get = request.method() == Method::GET;
+    let is_probe = is_get && [LIVE, READY].contains(&request.uri().path());
+    let credentials = request.headers().get(header::AUTHORIZATION);
+    let credentials = credentials.map_or(&[][..], HeaderValue::as_bytes);
+    let mut response = if !is_probe && !readers.admits(&[b"Authorization:", credentials].concat()) {
+        let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"metrics\"")];
+        let text = "a password or a token is needed\n";
+        (StatusCode::UNAUTHORIZED, challenge, text).into_response()
+    } else if !is_get {
+        let (allow, text) = ([(header::ALLOW, "GET")], "only GET is served\n");
+        (StatusCode::METHOD_NOT_ALLOWED, allow, text).into_response()
+    } else {
+        next.run(request).await
+    };
+    response.headers_mut().insert(header::CONTENT_TYPE, TEXT);
+    response
+}
+
+async fn scrape(
+    State((metrics, permits)): State<(Arc<Metrics>, Arc<Semaphore>)>,
+) -> Result<Bytes, StatusCode> {
+    let failed = StatusCode::INTERNAL_SERVER_ERROR;
+    let _permit = permits.acquire_owned().await.or(Err(failed))?;
+    // With ten thousand partitions this takes milliseconds that no other task should wait for. The thread keeps the permit,
+    // because it goes on when the connection is closed.
+    let page = tokio::task::spawn_blocking(move || {
+        let text = metrics.render();
+        Bytes::from_owner(Page { text, _permit })
+    });
+    page.await.or(Err(failed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_scrape_holds_its_permit_until_its_body_is_dropped() {
+        let permits = Arc::new(Semaphore::new(1));
+        let body = scrape(State((Arc::default(), Arc::clone(&permits)))).await;
+        assert_eq!(permits.available_permits(), 0);
+        drop(body);
+        assert_eq!(permits.available_permits(), 1);
+    }
+}
