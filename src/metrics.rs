@@ -5,9 +5,8 @@
 //! - State is not counted: collectors that are registered with [`Metrics::on_scrape`] read it during a scrape.
 //! - [`list`] has every metric's name, unit and meaning. Only [`Scrape`] knows the text format, and it bounds the size of the text.
 //!
-//! The crate `metrics-exporter-prometheus` is not used. It keeps every sample of a histogram until somebody scrapes, and
-//! every label ever seen for good, where a broker serves 100,000 requests a second and topics come and go. It also writes
-//! some different labels as one.
+//! Requests do not count through the crate `metrics`. Its Prometheus recorder keeps every sample of a histogram until the next
+//! scrape, and a broker serves 100,000 requests a second.
 
 mod cluster;
 pub(crate) mod codes;
@@ -302,12 +301,41 @@ mod tests {
             ("q\r\tä{},=", "q\r\tä{},="),
         ] {
             let metrics = Metrics::default();
-            metrics.on_scrape(move |scrape| {
-                scrape.gauge(&list::GROUP_MEMBERS, &[("consumergroup", value)], 1.0);
-            });
-            let line = format!("kafka_consumergroup_members{{consumergroup=\"{written}\"}} 1\n");
-            let text = metrics.render();
-            assert!(text.contains(&line), "{value:?} in {text}");
+            // Only the second goes through the recorder.
+            for (metric, label) in [
+                (&list::GROUP_MEMBERS, "consumergroup"),
+                (&list::LOG_DIRECTORY_OFFLINE, "logDirectory"),
+            ] {
+                metrics.on_scrape(move |scrape| scrape.gauge(metric, &[(label, value)], 1.0));
+                let line = format!("{}{{{label}=\"{written}\"}} 1\n", metric.name);
+                let text = metrics.render();
+                assert!(text.contains(&line), "{value:?} in {text}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_metric_has_one_heading_and_exact_values_whichever_way_its_series_take() {
+        let metrics = Metrics::default();
+        metrics.on_scrape(|scrape| {
+            scrape.counter(&list::ISR_SHRINKS, &[], 2.0);
+            scrape.counter(&list::THROTTLE_TIME, &[], 0.25);
+            scrape.gauge(&list::RAFT_COMMIT_LATENCY, &[], f64::NAN);
+            scrape.gauge(&list::LOG_SIZE, &[], 1.0);
+            scrape.gauge(&list::LOG_SIZE, &[("topic", "t")], 1.0);
+        });
+        let text = metrics.render();
+        assert!(!text.contains("\n\n"), "{text}");
+        for (metric, value) in [
+            (&list::ISR_SHRINKS, "2"),
+            (&list::THROTTLE_TIME, "0.25"),
+            (&list::RAFT_COMMIT_LATENCY, "NaN"),
+            (&list::LOG_SIZE, "1"),
+        ] {
+            let (name, help, kind) = (metric.name, metric.help(), metric.kind.name());
+            let heading = format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
+            assert_eq!(text.matches(&heading).count(), 1, "{name} in {text}");
+            shows(&metrics, &format!("{name} {value}"));
         }
     }
 

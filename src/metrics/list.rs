@@ -23,6 +23,10 @@ impl Metric {
     pub(super) fn with_aliases(&'static self) -> impl Iterator<Item = &'static Metric> {
         std::iter::once(self).chain(self.aliases.iter().copied())
     }
+
+    pub(super) fn help(&self) -> String {
+        format!("{} Unit: {}.", self.meaning, self.unit.name())
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +75,7 @@ impl Unit {
 
 macro_rules! metrics {
     ($($id:ident = $name:literal, $kind:ident, $unit:ident; $meaning:literal; $(+ $alias:ident = $alias_name:literal;)*)*) => {
-        /// In the order of the answer to a scrape.
+        /// Every metric, each followed by its aliases.
         pub static ALL: &[&Metric] = &[$(&$id, $(&$alias,)*)*];
 
         /// Only for numbering the rows.

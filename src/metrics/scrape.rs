@@ -2,13 +2,25 @@
 //!
 //! Clients choose the names of topics and groups, and how many there are. Each [`Subject`] therefore has a limit in bytes. Series
 //! beyond it are left out and counted, and the other subjects stay complete.
+//!
+//! Each scrape has a recorder of `metrics-exporter-prometheus` to itself, so several nodes can share a process and a deleted topic
+//! leaves no series behind. A metric bypasses the recorder, and is written with the exporter's `formatting` functions, if
+//!
+//! - clients choose its labels: it can have 100,000 series, and the recorder takes many times the time and memory of their text;
+//! - the recorder cannot hold it: its summaries take single samples and write `0.5` for `0.50`, and its counters are whole numbers.
 
 use std::{collections::BTreeMap, fmt::Write, time::Instant};
+
+use metrics::{Key, Label, Level, Metadata, Recorder};
+use metrics_exporter_prometheus::{
+    PrometheusBuilder,
+    formatting::{sanitize_label_value, write_help_line, write_type_line},
+};
 
 use super::{
     Metric,
     histogram::{Snapshot, Window},
-    list,
+    list::{self, Kind},
 };
 
 /// As `jmx_exporter` writes Kafka's percentiles.
@@ -27,12 +39,22 @@ pub(super) type Windows = BTreeMap<(usize, String), Window>;
 /// One scrape as it is being written.
 pub struct Scrape<'a> {
     now: Instant,
-    /// By metric: in the text format, all lines of one stand together.
+    /// The series that bypass the recorder, by metric: in the text format, all lines of one stand together.
     lines: Vec<String>,
+    /// The series that suit the recorder. They wait for the end of the scrape, because their metric may yet bypass it.
+    pending: Vec<Series>,
     /// By subject.
     usage: [Usage; Subject::ALL.len()],
     windows: &'a mut Windows,
     turn: bool,
+}
+
+struct Series {
+    metric: &'static Metric,
+    key: Key,
+    value: f64,
+    /// The text that has counted against the limit.
+    line: String,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -99,6 +121,7 @@ impl<'a> Scrape<'a> {
         Scrape {
             now,
             lines: vec![String::new(); list::ALL.len()],
+            pending: Vec::new(),
             usage: Default::default(),
             windows,
             turn,
@@ -117,7 +140,7 @@ impl<'a> Scrape<'a> {
 
     pub fn gauge(&mut self, metric: &'static Metric, labels: &[(&str, &str)], value: f64) {
         for metric in metric.with_aliases() {
-            self.line(metric, "", labels, None, value);
+            self.add(metric, "", labels, value);
         }
     }
 
@@ -162,36 +185,26 @@ impl<'a> Scrape<'a> {
             let value = shown
                 .quantiles
                 .map_or(f64::NAN, |values| values[place] as f64 / per_unit);
-            self.line(metric, "", labels, Some(("quantile", name)), value);
+            self.add(metric, "", &[labels, &[("quantile", name)]].concat(), value);
         }
-        self.line(
-            metric,
-            "_sum",
-            labels,
-            None,
-            histogram.sum as f64 / per_unit,
-        );
-        self.line(metric, "_count", labels, None, shown.count as f64);
+        self.add(metric, "_sum", labels, histogram.sum as f64 / per_unit);
+        self.add(metric, "_count", labels, shown.count as f64);
     }
 
-    /// Adds a line if its subject has room for it.
-    fn line(
-        &mut self,
-        metric: &'static Metric,
-        suffix: &str,
-        labels: &[(&str, &str)],
-        more: Option<(&str, &str)>,
-        value: f64,
-    ) {
+    /// Adds a series if its subject has room for it.
+    fn add(&mut self, metric: &'static Metric, suffix: &str, labels: &[(&str, &str)], value: f64) {
         let subject = Subject::of(labels);
         let usage = &mut self.usage[subject as usize];
         if usage.series_left_out == 0 {
             let lines = &mut self.lines[metric.index];
             let before = lines.len();
-            let labels = labels.iter().copied().chain(more);
             push_line(lines, [metric.name, suffix], labels, value);
             usage.bytes += lines.len() - before;
             if usage.bytes <= subject.bytes_max() {
+                if matches!(subject, Subject::Node) && recorder_holds(metric, value) {
+                    let line = lines.split_off(before);
+                    self.pending.push(Series::new(metric, labels, value, line));
+                }
                 return;
             }
             lines.truncate(before);
@@ -200,63 +213,89 @@ impl<'a> Scrape<'a> {
     }
 
     pub(super) fn finish(mut self) -> String {
-        let metric = &list::SERIES_LEFT_OUT;
         for (subject, usage) in Subject::ALL.into_iter().zip(self.usage) {
-            // Outside of the limits: these lines matter most when a limit is reached.
-            let (lines, labels) = (&mut self.lines[metric.index], [("subject", subject.name())]);
-            push_line(
-                lines,
-                [metric.name, ""],
-                labels,
+            // Outside of the limits: these series matter most when a limit is reached.
+            self.usage = Default::default();
+            let labels = [("subject", subject.name())];
+            self.gauge(
+                &list::SERIES_LEFT_OUT,
+                &labels,
                 usage.series_left_out as f64,
             );
         }
-        let size = self.lines.iter().map(|lines| lines.len() + 256).sum();
-        let mut text = String::with_capacity(size);
-        for (metric, lines) in list::ALL.iter().zip(&self.lines) {
+        let recorder = PrometheusBuilder::new().build_recorder();
+        for series in self.pending {
+            match &mut self.lines[series.metric.index] {
+                lines if lines.is_empty() => series.record(&recorder),
+                lines => lines.push_str(&series.line),
+            }
+        }
+        // The recorder ends each metric with an empty line.
+        let mut text = recorder.handle().render().replace("\n\n", "\n");
+        text.reserve(self.lines.iter().map(|lines| lines.len() + 256).sum());
+        for (metric, lines) in list::ALL.iter().zip(self.lines) {
             if !lines.is_empty() {
-                let (name, unit, kind) = (metric.name, metric.unit.name(), metric.kind.name());
-                // Writing to a string cannot fail.
-                let _ = writeln!(text, "# HELP {name} {} Unit: {unit}.", metric.meaning);
-                let _ = writeln!(text, "# TYPE {name} {kind}");
-                text.push_str(lines);
+                write_help_line(&mut text, metric.name, None, None, &metric.help());
+                write_type_line(&mut text, metric.name, None, None, metric.kind.name());
+                text.push_str(&lines);
             }
         }
         text
     }
 }
 
-fn push_line<'a>(
-    text: &mut String,
-    name: [&str; 2],
-    labels: impl IntoIterator<Item = (&'a str, &'a str)>,
-    value: f64,
-) {
-    text.extend(name);
-    let mut separator = '{';
-    for (name, value) in labels {
-        text.push(separator);
-        text.push_str(name);
-        text.push_str("=\"");
-        push_escaped(text, value);
-        text.push('"');
-        separator = ',';
-    }
-    if separator == ',' {
-        text.push('}');
-    }
-    // Writing to a string cannot fail.
-    let _ = writeln!(text, " {value}");
-}
-
-/// A label's value as Prometheus reads it: a group's id may hold anything, and two of them must not become one series.
-fn push_escaped(text: &mut String, value: &str) {
-    for c in value.chars() {
-        match c {
-            '\\' => text.push_str(r"\\"),
-            '"' => text.push_str("\\\""),
-            '\n' => text.push_str(r"\n"),
-            c => text.push(c),
+impl Series {
+    fn new(metric: &'static Metric, labels: &[(&str, &str)], value: f64, line: String) -> Series {
+        let label = |&(name, value): &(&str, &str)| Label::new(name.to_owned(), doubled(value));
+        Series {
+            metric,
+            key: Key::from_parts(metric.name, labels.iter().map(label).collect::<Vec<_>>()),
+            value,
+            line,
         }
     }
+
+    #[allow(clippy::cast_possible_truncation)] // `recorder_holds` has checked the value.
+    fn record(&self, recorder: &impl Recorder) {
+        let (name, help) = (self.metric.name.into(), self.metric.help().into());
+        let metadata = Metadata::new("", Level::INFO, None);
+        if self.metric.kind == Kind::Counter {
+            recorder.describe_counter(name, None, help);
+            let counter = recorder.register_counter(&self.key, &metadata);
+            counter.absolute(self.value as u64);
+        } else {
+            recorder.describe_gauge(name, None, help);
+            let gauge = recorder.register_gauge(&self.key, &metadata);
+            gauge.set(self.value);
+        }
+    }
+}
+
+fn recorder_holds(metric: &Metric, value: f64) -> bool {
+    match metric.kind {
+        Kind::Gauge => true,
+        Kind::Counter => value.fract() == 0.0 && (0.0..u64::MAX as f64).contains(&value),
+        Kind::Summary => false,
+    }
+}
+
+/// The exporter's `write_metric_line` copies each label several times, which makes a large scrape five times as slow.
+fn push_line(text: &mut String, name: [&str; 2], labels: &[(&str, &str)], value: f64) {
+    text.extend(name);
+    let mut separator = "{";
+    for (name, value) in labels {
+        let is_plain = !value.contains(['\\', '"', '\n']);
+        let escaped = (!is_plain).then(|| sanitize_label_value(&doubled(value)));
+        let value = escaped.as_deref().unwrap_or(value);
+        text.extend([separator, name, "=\"", value, "\""]);
+        separator = ",";
+    }
+    let end = if labels.is_empty() { "" } else { "}" };
+    // Writing to a string cannot fail.
+    let _ = writeln!(text, "{end} {value}");
+}
+
+/// Doubles each backslash. The exporter takes a pair for one that is escaped already, and would write `a\b` and `a\\b` alike.
+fn doubled(value: &str) -> String {
+    value.replace('\\', r"\\")
 }
