@@ -21,6 +21,7 @@ mod internal_topics;
 mod issuer_url;
 mod jwks;
 pub mod logging;
+mod node;
 mod own_token;
 mod quotas;
 mod random;

@@ -8,27 +8,15 @@
 //! Requests do not count through the crate `metrics`. Its Prometheus recorder keeps every sample of a histogram until the next
 //! scrape, and a broker serves 100,000 requests a second.
 
-mod cluster;
 pub(crate) mod codes;
-mod exporter;
-mod extents;
-mod fetchers;
-pub(crate) mod gauges;
-mod groups;
 mod histogram;
-mod label;
 pub mod list;
 mod listeners;
 mod process;
-mod quorum;
-mod quotas;
 mod rate;
 mod requests;
 mod scrape;
-mod shares;
 mod topics;
-mod transactions;
-mod workers;
 
 use std::{
     collections::BTreeMap,
@@ -42,6 +30,7 @@ pub use histogram::Histogram;
 pub use list::Metric;
 pub use listeners::Listener;
 pub(crate) use listeners::SoftwareToken;
+pub(crate) use rate::Rate;
 pub(crate) use requests::Stages;
 pub use requests::{Api, Served};
 pub use scrape::Scrape;
@@ -151,7 +140,7 @@ fn micros(time: Duration) -> u64 {
 }
 
 /// Counters stay true whatever panicked beside them.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

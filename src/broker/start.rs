@@ -75,7 +75,8 @@ use crate::{
     fetch_sessions::FetchSessions,
     in_sync::InSync,
     jwks,
-    metrics::{Metrics, gauges},
+    metrics::Metrics,
+    node::collectors,
     quotas::Quotas,
     rights::Authorization,
     rules::Rules,
@@ -303,14 +304,14 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     };
     let mut tasks = serve(&broker, controllers);
     tasks.extend(scrapes);
-    gauges::register_quorum(&broker, followed.as_ref());
+    collectors::register_quorum(&broker, followed.as_ref());
     tasks.extend(followed.map(|task| fail_with_metadata(&broker, task)));
     if let Some(controller) = broker.link.own() {
         tasks.push(fail_with_controller(&broker, controller));
         tasks.push(watch_sessions(&broker));
     }
     // What follows can take long: the controllers may lack a majority, and logs may need recovery.
-    gauges::register(&broker);
+    collectors::register(&broker);
     tokio::select! {
         joined = join_cluster(&broker, registration, &health, &mut tasks) => joined?,
         why = broker.failure() => return Err(StartError::Failed(why)),

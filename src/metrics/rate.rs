@@ -15,7 +15,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The last two samples of a total, the older one first.
 #[derive(Debug)]
-pub(super) struct Rate(Mutex<[(Instant, f64); 2]>);
+pub(crate) struct Rate(Mutex<[(Instant, f64); 2]>);
 
 impl Default for Rate {
     /// For a total that is 0 now.
@@ -25,12 +25,12 @@ impl Default for Rate {
 }
 
 impl Rate {
-    pub(super) fn starting(at: Instant, total: f64) -> Rate {
+    pub(crate) fn starting(at: Instant, total: f64) -> Rate {
         Rate(Mutex::new([(at, total); 2]))
     }
 
     /// By how much the total has lately grown in a second. Never negative.
-    pub(super) fn per_second(&self, now: Instant, total: f64) -> f64 {
+    pub(crate) fn per_second(&self, now: Instant, total: f64) -> f64 {
         let mut samples = lock(&self.0);
         if SAMPLE_INTERVAL <= now.saturating_duration_since(samples[1].0) {
             *samples = [samples[1], (now, total)];

@@ -129,12 +129,12 @@ impl<'a> Scrape<'a> {
     }
 
     /// When the scrape began.
-    pub(super) fn now(&self) -> Instant {
+    pub(crate) fn now(&self) -> Instant {
         self.now
     }
 
     /// How many series have not fitted so far.
-    pub(super) fn series_left_out(&self) -> usize {
+    pub(crate) fn series_left_out(&self) -> usize {
         self.usage.iter().map(|it| it.series_left_out).sum()
     }
 

@@ -1,8 +1,11 @@
 //! Transactional ids, by what their transactions are doing: many that are `PrepareCommit` or `PrepareAbort` for long
 //! have a partition that cannot be told how they have ended.
 
-use super::{Scrape, list};
-use crate::{broker::Broker, coordinator::transaction::state::Status};
+use crate::{
+    broker::Broker,
+    coordinator::transaction::state::Status,
+    metrics::{Scrape, list},
+};
 
 const STATUSES: [(&str, Status); 6] = [
     ("Empty", Status::Empty),

@@ -1,7 +1,9 @@
 //! The cluster as this node knows it, under the names of Apache Kafka's controller.
 
-use super::{Scrape, list};
-use crate::broker::Broker;
+use crate::{
+    broker::Broker,
+    metrics::{Scrape, list},
+};
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     let image = broker.image();

@@ -1,5 +1,17 @@
 //! What is not counted but read off the broker at every scrape.
 
+mod cluster;
+mod exporter;
+mod extents;
+mod fetchers;
+mod groups;
+mod label;
+mod quorum;
+mod quotas;
+mod shares;
+mod transactions;
+mod workers;
+
 use std::{
     collections::HashSet,
     sync::{Arc, PoisonError, atomic::Ordering::Relaxed},
@@ -12,15 +24,12 @@ use replication::{
 
 use storage::producers::Ongoing;
 
-use super::{
-    Scrape, cluster, exporter,
-    fetchers::{self, FetchRates},
-    groups, list,
-    quorum::Quorum,
-    quotas, shares, transactions,
-    workers::Workers,
+use self::{fetchers::FetchRates, quorum::Quorum, workers::Workers};
+use crate::{
+    broker::Broker,
+    clock,
+    metrics::{Scrape, list},
 };
-use crate::{broker::Broker, clock};
 
 /// By how much a transaction outlives `transaction.max.timeout.ms` before Kafka counts it as late (ms).
 const LATE_TRANSACTION_BUFFER_MS: i64 = 5 * 60 * 1000;

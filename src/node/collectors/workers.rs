@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use tokio::runtime::{Handle, RuntimeMetrics};
 
-use super::{Scrape, list, rate::Rate};
+use crate::metrics::{Rate, Scrape, list};
 
 pub(super) struct Workers {
     runtime: RuntimeMetrics,

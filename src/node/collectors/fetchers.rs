@@ -4,8 +4,10 @@ use std::{collections::HashMap, sync::Mutex};
 
 use replication::replica::fetchers::Fetchers;
 
-use super::{Scrape, list, lock, rate::Rate};
-use crate::broker::Broker;
+use crate::{
+    broker::Broker,
+    metrics::{Rate, Scrape, list, lock},
+};
 
 /// Apache Kafka's label for all fetchers of a broker.
 const ALL: [(&str, &str); 1] = [("clientId", "Replica")];

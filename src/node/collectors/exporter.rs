@@ -5,8 +5,10 @@
 
 use replication::cluster::{ClusterImage, PartitionInfo};
 
-use super::{Scrape, list};
-use crate::broker::Broker;
+use crate::{
+    broker::Broker,
+    metrics::{Scrape, list},
+};
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     let (image, own) = (broker.applied_image(), broker.node_id());

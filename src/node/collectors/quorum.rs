@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use replication::metadata::{Role, Status};
 
-use super::{Scrape, list, rate::Rate};
+use crate::metrics::{Rate, Scrape, list};
 
 pub(super) struct Quorum {
     appended: Rate,

@@ -2,8 +2,10 @@
 
 use security::quotas::key::Key;
 
-use super::{Scrape, list};
-use crate::broker::Broker;
+use crate::{
+    broker::Broker,
+    metrics::{Scrape, list},
+};
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     let waited = broker.quotas().waited();

@@ -11,10 +11,11 @@ use std::{
 
 use tokio::runtime::Handle;
 
-use super::{Scrape, extents::extents, label::shortened, list};
+use super::{extents::extents, label::shortened};
 use crate::{
     broker::Broker,
     coordinator::share::Key,
+    metrics::{Scrape, list},
     share::{figures, lag, session::Place},
 };
 

@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
-use super::{Scrape, extents::extents, label::shortened, list};
+use super::{extents::extents, label::shortened};
 use crate::{
     broker::Broker,
     coordinator::group::figures::{GroupView, View},
+    metrics::{Metric, Scrape, list},
     share::session::Place,
 };
 
@@ -20,7 +21,7 @@ use crate::{
 const ROWS_MAX: usize = 200_000;
 
 /// Kafka's states of groups, all of which are shown, also when no group is in one.
-const CLASSIC_STATES: [(&str, &super::Metric); 5] = [
+const CLASSIC_STATES: [(&str, &Metric); 5] = [
     ("PreparingRebalance", &list::GROUPS_PREPARING),
     ("CompletingRebalance", &list::GROUPS_COMPLETING),
     ("Stable", &list::GROUPS_STABLE),

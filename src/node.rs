@@ -1,0 +1,3 @@
+//! A node: the layer above the broker and its servers.
+
+pub(crate) mod collectors;
