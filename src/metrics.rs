@@ -1,4 +1,4 @@
-//! What the broker counts, and how Prometheus reads it.
+//! A node's counters and histograms, which a scrape renders for Prometheus.
 //!
 //! - Counting is an addition to an atomic: of an API, found by its number; of a listener, whose counters its
 //!   connections hold; of a topic, found by its name.
@@ -46,11 +46,11 @@ pub struct Metrics {
     requests: Requests,
     topics: Topics,
     listeners: Mutex<BTreeMap<String, Arc<Listener>>>,
-    gauges: Mutex<Vec<Gauges>>,
+    collectors: Mutex<Vec<Collector>>,
     scraper: Mutex<Scraper>,
 }
 
-type Gauges = Box<dyn Fn(&mut Scrape<'_>) + Send + Sync>;
+type Collector = Box<dyn Fn(&mut Scrape<'_>) + Send + Sync>;
 
 /// What is left from one scrape for the next.
 struct Scraper {
@@ -104,9 +104,9 @@ impl Metrics {
         Arc::clone(lock(&self.listeners).entry(name.to_owned()).or_default())
     }
 
-    /// Has `gauges` asked at every scrape for what is to be shown then.
-    pub fn on_scrape(&self, gauges: impl Fn(&mut Scrape<'_>) + Send + Sync + 'static) {
-        lock(&self.gauges).push(Box::new(gauges));
+    /// Registers a collector, which every scrape calls to add its series.
+    pub fn on_scrape(&self, collector: impl Fn(&mut Scrape<'_>) + Send + Sync + 'static) {
+        lock(&self.collectors).push(Box::new(collector));
     }
 
     /// Everything, in Prometheus' text format.
@@ -122,8 +122,8 @@ impl Metrics {
         }
         let mut scrape = Scrape::new(now, &mut scraper.windows, turn);
         // First, because it is then that topics that are gone are forgotten.
-        for gauges in lock(&self.gauges).iter() {
-            gauges(&mut scrape);
+        for collector in lock(&self.collectors).iter() {
+            collector(&mut scrape);
         }
         self.topics.scrape(&mut scrape);
         self.requests.scrape(&mut scrape);
@@ -249,10 +249,10 @@ mod tests {
     }
 
     #[test]
-    fn gauges_are_asked_at_every_scrape_and_stand_under_their_own_heading() {
+    fn collectors_run_at_every_scrape_and_each_metric_has_its_own_heading() {
         let metrics = Metrics::default();
-        let asked = Arc::new(AtomicU64::new(0));
-        let counter = Arc::clone(&asked);
+        let calls = Arc::new(AtomicU64::new(0));
+        let counter = Arc::clone(&calls);
         metrics.on_scrape(move |scrape| {
             let size = counter.fetch_add(1, Relaxed) as f64;
             for partition in ["0", "1"] {

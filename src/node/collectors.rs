@@ -1,4 +1,4 @@
-//! What is not counted but read off the broker at every scrape.
+//! The collectors, which read the state of a broker into metrics at every scrape.
 
 mod cluster;
 mod exporter;
@@ -34,7 +34,7 @@ use crate::{
 /// By how much a transaction outlives `transaction.max.timeout.ms` before Kafka counts it as late (ms).
 const LATE_TRANSACTION_BUFFER_MS: i64 = 5 * 60 * 1000;
 
-/// Has the broker's gauges read at every scrape, for as long as there is a broker.
+/// Registers the broker's collectors. They do not keep the broker alive.
 pub(crate) fn register(broker: &Arc<Broker>) {
     let weak = Arc::downgrade(broker);
     let runtime = tokio::runtime::Handle::current();
@@ -50,7 +50,7 @@ pub(crate) fn register(broker: &Arc<Broker>) {
     });
 }
 
-/// Has the node's part in the quorum read at every scrape. A node without a controller has `following` instead.
+/// Registers the collector of the node's part in the quorum. On a node without a controller it reads `following`.
 pub(crate) fn register_quorum(broker: &Arc<Broker>, following: Option<&Task>) {
     let (weak, observer) = (Arc::downgrade(broker), following.map(Task::monitor));
     let status = move || match &observer {
@@ -83,9 +83,9 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
             ("allowed", &authorization.allowed),
             ("denied", &authorization.denied),
         ];
-        for (answer, count) in counts {
+        for (decision, count) in counts {
             let count = count.load(Relaxed) as f64;
-            to.counter(&list::AUTHORIZATIONS, &[("answer", answer)], count);
+            to.counter(&list::AUTHORIZATIONS, &[("answer", decision)], count);
         }
     }
     transactions::scrape(broker, to);
@@ -131,8 +131,8 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
             let name = partition.name();
             let info = image.partition(&name.topic, name.index);
             let adding = info.map_or(0, |info| info.adding_replicas.len());
-            let in_sync = leadership.isr.len();
-            under_replicated += usize::from(in_sync + adding < leadership.replicas.len());
+            let isr_size = leadership.isr.len();
+            under_replicated += usize::from(isr_size + adding < leadership.replicas.len());
             under_min_isr += usize::from(leadership.is_under_min_isr());
             at_min_isr += usize::from(is_at_min_isr(&leadership));
             late += usize::from(is_late(partition.log().oldest_transaction(), late_before));
@@ -150,11 +150,11 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
     ] {
         to.gauge(metric, &[], count as f64);
     }
-    let in_sync = broker.in_sync();
+    let updates = broker.in_sync();
     for (metric, count) in [
-        (&list::ISR_SHRINKS, &in_sync.shrinks),
-        (&list::ISR_EXPANDS, &in_sync.expands),
-        (&list::FAILED_ISR_UPDATES, &in_sync.failed_updates),
+        (&list::ISR_SHRINKS, &updates.shrinks),
+        (&list::ISR_EXPANDS, &updates.expands),
+        (&list::FAILED_ISR_UPDATES, &updates.failed_updates),
     ] {
         to.counter(metric, &[], count.load(Relaxed) as f64);
     }
@@ -189,7 +189,7 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
     to.gauge(&list::CORDONED_LOG_DIRECTORY_COUNT, &[], cordoned as f64);
 }
 
-/// By Kafka's rule, which goes by what the producer has written last, and knows of no record without a time.
+/// Kafka's rule: the timestamp of the producer's last record decides, and a record without one is never late.
 fn is_late(oldest: Option<Ongoing>, late_before: i64) -> bool {
     oldest.is_some_and(|oldest| (1..late_before).contains(&oldest.last_timestamp))
 }

@@ -20,10 +20,11 @@ use crate::{
 /// until it is fenced.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Asks the leaders: a follower learns the high watermark only with its next fetch, and a consumer may have committed it by then.
-/// If a leader does not respond, an in-sync replica on this broker stands in. Without one the partition is left out.
+/// Requests the offsets from the leaders: a follower learns the high watermark only with its next fetch, and a consumer may have
+/// committed it by then. If a leader does not respond, a replica of the ISR on this broker stands in. Without one the partition is
+/// left out.
 ///
-/// Blocks while other brokers are asked: a scrape has a thread of its own.
+/// Blocks until other brokers respond: a scrape has a thread of its own.
 pub(super) fn extents(
     broker: &Arc<Broker>,
     runtime: &Handle,

@@ -53,7 +53,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
         to.gauge(&list::GROUP_PARTITIONS, &[("state", state)], count as f64);
     }
     scrape_counts(&view, to);
-    scrape_figures(broker, to);
+    scrape_stats(broker, to);
     // The same groups are left out in each scrape, and those without members first.
     view.groups
         .sort_unstable_by(|a, b| (a.member_count == 0, &a.id).cmp(&(b.member_count == 0, &b.id)));
@@ -122,14 +122,14 @@ fn scrape_counts(view: &View, to: &mut Scrape<'_>) {
     to.gauge(&list::GROUP_OFFSETS, &[], view.offset_count as f64);
 }
 
-fn scrape_figures(broker: &Broker, to: &mut Scrape<'_>) {
-    let figures = broker.group_figures();
+fn scrape_stats(broker: &Broker, to: &mut Scrape<'_>) {
+    let stats = broker.group_figures();
     for (metric, count) in [
-        (&list::OFFSET_COMMITS, &figures.offset_commits),
-        (&list::OFFSET_EXPIRATIONS, &figures.offset_expirations),
-        (&list::OFFSET_DELETIONS, &figures.offset_deletions),
-        (&list::COMPLETED_REBALANCES, &figures.completed_rebalances),
-        (&list::CONSUMER_REBALANCES, &figures.consumer_rebalances),
+        (&list::OFFSET_COMMITS, &stats.offset_commits),
+        (&list::OFFSET_EXPIRATIONS, &stats.offset_expirations),
+        (&list::OFFSET_DELETIONS, &stats.offset_deletions),
+        (&list::COMPLETED_REBALANCES, &stats.completed_rebalances),
+        (&list::CONSUMER_REBALANCES, &stats.consumer_rebalances),
     ] {
         to.counter(metric, &[], count.value() as f64);
     }

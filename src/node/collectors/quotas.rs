@@ -1,4 +1,4 @@
-//! Clients that had to wait because of their quotas.
+//! Clients that their quotas have throttled.
 
 use security::quotas::key::Key;
 

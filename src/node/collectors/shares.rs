@@ -1,6 +1,6 @@
-//! Share groups as queues: how long they are, and what becomes of their records.
+//! Share groups as queues: their lag, and the outcomes of their records.
 //!
-//! - How many records wait is known without consumers too: it follows from what the share coordinator has stored, and from the
+//! - The lag is known without consumers too: it follows from the share coordinator's state, and from the
 //!   ends of partitions. Each broker shows the sum over the partitions whose share coordinator it is.
 //! - The other metrics are of the broker that leads the partitions.
 

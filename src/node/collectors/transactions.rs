@@ -1,5 +1,5 @@
-//! Transactional ids, by what their transactions are doing: many that are `PrepareCommit` or `PrepareAbort` for long
-//! have a partition that cannot be told how they have ended.
+//! Transactional ids, by the state of their transactions. A transaction that stays in `PrepareCommit` or `PrepareAbort` has a
+//! partition to which its marker cannot be written.
 
 use crate::{
     broker::Broker,
