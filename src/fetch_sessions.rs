@@ -21,6 +21,7 @@ use std::{
 };
 
 use kafka_protocol::messages::TopicName;
+use protocol::topic_name;
 use replication::{
     partition::{
         Isolation,
@@ -29,8 +30,6 @@ use replication::{
     replica::sender::Follower,
 };
 use uuid::Uuid;
-
-use crate::topic_name;
 
 /// How long a session must have been silent before a new one may take its slot when all are taken
 /// (Kafka's `min.incremental.fetch.session.eviction.ms`, which is not settable there).

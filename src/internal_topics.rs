@@ -4,9 +4,10 @@
 //! cannot be made leaves every group and every transactional producer waiting. So the keys default to 1 there, unless the node's
 //! configuration shows that other brokers are to come: a topic keeps the replicas that it was created with.
 
+use protocol::topic_name;
 use replication::{cluster::ClusterImage, controller::topics::NewTopic};
 
-use crate::{config::Config, topic_name};
+use crate::config::Config;
 
 pub(crate) const OFFSETS_REPLICATION_FACTOR: &str = "offsets.topic.replication.factor";
 pub(crate) const STATE_LOG_REPLICATION_FACTOR: &str = "transaction.state.log.replication.factor";

@@ -32,7 +32,6 @@ mod server;
 mod share;
 mod text_file;
 mod tools;
-mod topic_name;
 mod turns;
 mod upkeep;
 mod warnings;

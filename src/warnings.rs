@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::topic_name;
 use replication::cluster::{ClusterImage, ResourceKind};
 
 use crate::{
@@ -10,7 +11,6 @@ use crate::{
         OFFSETS_REPLICATION_FACTOR, Replicas, SHARE_STATE_REPLICATION_FACTOR, STATE_LOG_MIN_ISR,
         STATE_LOG_REPLICATION_FACTOR,
     },
-    topic_name,
 };
 
 /// How many topics a warning names.

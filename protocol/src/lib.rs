@@ -19,6 +19,7 @@ pub mod response;
 pub mod schema;
 pub mod share;
 pub mod streams;
+pub mod topic_name;
 pub mod validate;
 pub mod versions;
 

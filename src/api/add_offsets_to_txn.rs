@@ -10,14 +10,13 @@ use std::{
 };
 
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, topic_name};
 use security::acl::Operation;
 
 use crate::{
     broker::Broker,
     coordinator::{Producer, transaction::request::Request},
     server::Context,
-    topic_name,
 };
 
 /// First version whose clients know PRODUCER_FENCED.

@@ -21,7 +21,7 @@ use kafka_protocol::messages::{
         AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
     },
 };
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, topic_name};
 use replication::cluster::ClusterImage;
 use security::acl::Operation;
 
@@ -36,7 +36,6 @@ use crate::{
     },
     rights::Forbidden,
     server::Context,
-    topic_name,
 };
 
 /// First version in which leaders ask for many transactions.

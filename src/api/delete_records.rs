@@ -16,11 +16,12 @@ use kafka_protocol::messages::{
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
     delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
 };
+use protocol::topic_name;
 use replication::partition::{Partition, checkpoint_start_offsets};
 use security::acl::Operation;
 
 use super::error::Error;
-use crate::{broker::Broker, server::Context, topic_name};
+use crate::{broker::Broker, server::Context};
 
 /// What `low_watermark` says when nothing was moved.
 const NO_WATERMARK: i64 = -1;

@@ -19,12 +19,12 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, topic_name};
 use replication::cluster::{ClusterImage, PartitionInfo};
 use security::acl::Operation;
 
 use super::operations;
-use crate::{broker::Broker, server::Context, topic_name};
+use crate::{broker::Broker, server::Context};
 
 pub(crate) fn handle(
     broker: &Broker,

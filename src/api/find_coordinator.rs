@@ -14,10 +14,13 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::error::{self, ErrorCode};
+use protocol::{
+    error::{self, ErrorCode},
+    topic_name,
+};
 use security::acl::Operation;
 
-use crate::{broker::Broker, rights::Forbidden, server::Context, topic_name};
+use crate::{broker::Broker, rights::Forbidden, server::Context};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

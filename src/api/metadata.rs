@@ -19,11 +19,12 @@ use kafka_protocol::messages::{
     metadata_request::MetadataRequestTopic,
     metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic},
 };
+use protocol::topic_name;
 use replication::cluster::{ClusterImage, NO_LEADER, PartitionInfo, Topic};
 use security::acl::Operation;
 
 use super::{error::Error, operations};
-use crate::{broker::Broker, server::Context, topic_name};
+use crate::{broker::Broker, server::Context};
 
 /// First version whose empty list means none.
 const NULL_IS_ALL: i16 = 1;

@@ -36,7 +36,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::{batch::Header, error::ErrorCode};
+use protocol::{batch::Header, error::ErrorCode, topic_name};
 use replication::{
     admission::{self, Admitted, Quick, Refusal, Rules},
     partition::{Appended, Error as PartitionError, Partition},
@@ -52,15 +52,11 @@ use crate::{
     broker::Broker,
     coordinator::{
         Producer,
-        transaction::{
-            state::Partitions,
-            verification::{self, Client},
-        },
+        transaction::{state::Partitions, verification, verification::Client},
     },
     metrics::{Counts, Metrics},
     rights::Forbidden,
     server::Context,
-    topic_name,
 };
 
 /// First version that names topics by id.

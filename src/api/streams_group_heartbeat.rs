@@ -12,6 +12,7 @@ use protocol::{
     error::ErrorCode,
     records::group::StreamsGroupTopologyValue,
     streams::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse},
+    topic_name,
 };
 use replication::{controller::topics::NewTopic, error::Reason};
 use security::acl::Operation;
@@ -23,7 +24,6 @@ use crate::{
         streams::{Heartbeat, MISSING_INTERNAL_TOPICS, SOON_MS, topics},
     },
     server::Context,
-    topic_name,
 };
 
 /// How many failures a member is told of.

@@ -17,6 +17,7 @@ use std::{
 use protocol::{
     error::ErrorCode,
     messages::{TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse},
+    topic_name,
 };
 use security::acl::Operation;
 use storage::producers::Standing;
@@ -30,10 +31,9 @@ use crate::{
     coordinator::{
         Producer,
         group::request::{Ask, Sent},
-        transaction::verification::{self, Client},
+        transaction::{verification, verification::Client},
     },
     server::Context,
-    topic_name,
 };
 
 /// First version whose clients know TRANSACTION_ABORTABLE.

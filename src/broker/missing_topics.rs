@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, PoisonError};
 
+use protocol::topic_name;
 use replication::{
     controller::topics::NewTopic,
     error::{Reason, Refusal},
@@ -9,7 +10,7 @@ use replication::{
 use tracing::{info, warn};
 
 use super::Broker;
-use crate::{clock, internal_topics, topic_name, warnings};
+use crate::{clock, internal_topics, warnings};
 
 impl Broker {
     /// Creates the topics a client has named, if that is allowed, and those that coordinators need, in any case.

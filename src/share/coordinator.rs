@@ -24,7 +24,7 @@ use protocol::{
         ReadShareGroupStateSummaryResponse, WriteShareGroupStateRequest, WriteStateData,
         WriteStatePartition,
     },
-    versions,
+    topic_name, versions,
 };
 use replication::peer;
 use tracing::warn;
@@ -40,11 +40,10 @@ use crate::{
         },
         runtime::Job,
         share::{
-            Key,
-            request::{self, Request, Response, State, Summary},
+            Key, request,
+            request::{Request, Response, State, Summary},
         },
     },
-    topic_name,
 };
 
 /// How long another broker may take to answer.

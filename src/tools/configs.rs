@@ -16,13 +16,11 @@ use kafka_protocol::messages::{
     describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym},
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
+use protocol::topic_name;
 
 use self::names::EntityNames;
 use super::{EitherConnection, Failure, console::Console};
-use crate::{
-    client::{Client, literal_properties, refused},
-    topic_name,
-};
+use crate::client::{Client, literal_properties, refused};
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
+use protocol::topic_name;
 use tracing::warn;
 
 use crate::{
@@ -12,7 +13,7 @@ use crate::{
         share::{DeleteBefore, ShareCoordinator},
         transaction::{TransactionCoordinator, markers},
     },
-    share, topic_name,
+    share,
 };
 
 pub(super) fn groups(

@@ -6,14 +6,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, topic_name};
 
 use super::{
     elsewhere,
     request::{Request, Response},
     state::{BUMPING, Partitions},
 };
-use crate::{broker::Broker, coordinator::Producer, topic_name};
+use crate::{broker::Broker, coordinator::Producer};
 
 /// What a client can make of an answer, by the version of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

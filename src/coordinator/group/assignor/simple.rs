@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::{Partitions, Subscriber};
 
 /// What each of `members` gets of `available`, in their order.
-pub(in super::super) fn assign(
+pub(in crate::coordinator::group) fn assign(
     members: &[Subscriber<'_>],
     available: &Partitions,
 ) -> Vec<Partitions> {

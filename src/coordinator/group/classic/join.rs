@@ -36,7 +36,7 @@ const NEW_MEMBER_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 const SKIP_ASSIGNMENT: i16 = 9;
 
 impl GroupCoordinator {
-    pub(in super::super) fn join(
+    pub(in crate::coordinator::group) fn join(
         &mut self,
         ticket: Ticket,
         join: Sent<JoinGroupRequest>,
@@ -78,7 +78,7 @@ impl GroupCoordinator {
     }
 
     /// A group of another type refuses a classic member. As in Apache Kafka, the response does not repeat the member id.
-    pub(in super::super) fn refuse_join(ticket: Ticket, code: ErrorCode) -> Effects {
+    pub(in crate::coordinator::group) fn refuse_join(ticket: Ticket, code: ErrorCode) -> Effects {
         let response = JoinGroupResponse::default().with_error_code(code.code());
         Effects::answer(ticket, Ok(Response::Join(response)))
     }
@@ -99,7 +99,7 @@ impl GroupCoordinator {
 
     /// Somebody comes to where there is no classic group: first it is written down that there is one, whatever becomes
     /// of this member, and then the member joins it.
-    pub(in super::super) fn join_first(
+    pub(in crate::coordinator::group) fn join_first(
         ticket: Ticket,
         join: Sent<JoinGroupRequest>,
         env: &Env<'_>,

@@ -20,7 +20,7 @@ use crate::coordinator::{
 };
 
 impl GroupCoordinator {
-    pub(in super::super) fn leave(
+    pub(in crate::coordinator::group) fn leave(
         &mut self,
         ticket: Ticket,
         leave: Sent<LeaveGroupRequest>,

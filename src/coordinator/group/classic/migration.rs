@@ -8,26 +8,26 @@ use super::ClassicGroup;
 use crate::coordinator::{Env, group::GroupCoordinator};
 
 /// What a member is, for a group of another kind.
-pub(in super::super) struct Portrait<'a, P> {
-    pub(in super::super) id: &'a Arc<str>,
-    pub(in super::super) instance_id: Option<&'a str>,
-    pub(in super::super) client_id: &'a str,
-    pub(in super::super) client_host: &'a str,
-    pub(in super::super) rebalance_timeout_ms: i32,
-    pub(in super::super) session_timeout_ms: i32,
+pub(in crate::coordinator::group) struct Portrait<'a, P> {
+    pub(in crate::coordinator::group) id: &'a Arc<str>,
+    pub(in crate::coordinator::group) instance_id: Option<&'a str>,
+    pub(in crate::coordinator::group) client_id: &'a str,
+    pub(in crate::coordinator::group) client_host: &'a str,
+    pub(in crate::coordinator::group) rebalance_timeout_ms: i32,
+    pub(in crate::coordinator::group) session_timeout_ms: i32,
     /// Name and metadata, the one it likes best first.
-    pub(in super::super) protocols: P,
+    pub(in crate::coordinator::group) protocols: P,
     /// What it says for the group's protocol, or if it has none yet for the one it likes best.
-    pub(in super::super) metadata: &'a Bytes,
-    pub(in super::super) assignment: &'a Bytes,
+    pub(in crate::coordinator::group) metadata: &'a Bytes,
+    pub(in crate::coordinator::group) assignment: &'a Bytes,
 }
 
 impl ClassicGroup {
-    pub(in super::super) fn generation(&self) -> i32 {
+    pub(in crate::coordinator::group) fn generation(&self) -> i32 {
         self.generation
     }
 
-    pub(in super::super) fn portraits(
+    pub(in crate::coordinator::group) fn portraits(
         &self,
     ) -> impl Iterator<Item = Portrait<'_, impl Iterator<Item = (&str, &Bytes)>>> {
         static NOTHING: Bytes = Bytes::new();
@@ -53,7 +53,7 @@ impl ClassicGroup {
 impl GroupCoordinator {
     /// A group has come from the consumer protocol. Its members are minded from now on, and called if it has to be
     /// assigned anew.
-    pub(in super::super) fn classic_adopted(
+    pub(in crate::coordinator::group) fn classic_adopted(
         &mut self,
         group_id: &str,
         rebalance: bool,

@@ -24,7 +24,11 @@ const NOT_FOUND_IS_AN_ERROR: i16 = 6;
 
 impl GroupCoordinator {
     /// Groups of every kind.
-    pub(in super::super) fn list(&mut self, ticket: Ticket, filter: &ListFilter) -> Effects {
+    pub(in crate::coordinator::group) fn list(
+        &mut self,
+        ticket: Ticket,
+        filter: &ListFilter,
+    ) -> Effects {
         let listed = self.groups.iter();
         let listed = listed.map(|(group_id, group)| group.listed(group_id));
         let is_wanted = |listed: &ListedGroup| filter.has(&listed.group_state, &listed.group_type);
@@ -32,7 +36,7 @@ impl GroupCoordinator {
         Effects::answer(ticket, Ok(Response::List(listed)))
     }
 
-    pub(in super::super) fn describe(
+    pub(in crate::coordinator::group) fn describe(
         &mut self,
         ticket: Ticket,
         groups: &DescribeGroups,

@@ -18,7 +18,7 @@ use crate::coordinator::{
 };
 
 impl GroupCoordinator {
-    pub(in super::super) fn sync(
+    pub(in crate::coordinator::group) fn sync(
         &mut self,
         ticket: Ticket,
         sync: Sent<SyncGroupRequest>,
@@ -37,7 +37,7 @@ impl GroupCoordinator {
         }
     }
 
-    pub(in super::super) fn heartbeat(
+    pub(in crate::coordinator::group) fn heartbeat(
         &mut self,
         ticket: Ticket,
         heartbeat: Sent<HeartbeatRequest>,

@@ -38,7 +38,7 @@ use crate::coordinator::{
 };
 
 impl GroupCoordinator {
-    pub(in super::super) fn join_consumer_group(
+    pub(in crate::coordinator::group) fn join_consumer_group(
         &mut self,
         ticket: Ticket,
         join: Sent<JoinGroupRequest>,
@@ -156,7 +156,7 @@ impl GroupCoordinator {
         Ok((response, effects))
     }
 
-    pub(in super::super) fn sync_consumer_group(
+    pub(in crate::coordinator::group) fn sync_consumer_group(
         &mut self,
         ticket: Ticket,
         sync: Sent<SyncGroupRequest>,
@@ -206,7 +206,7 @@ impl GroupCoordinator {
         Effects::answer(ticket, Ok(Response::Sync(response)))
     }
 
-    pub(in super::super) fn heartbeat_consumer_group(
+    pub(in crate::coordinator::group) fn heartbeat_consumer_group(
         &mut self,
         ticket: Ticket,
         heartbeat: Sent<HeartbeatRequest>,
@@ -270,7 +270,7 @@ impl GroupCoordinator {
     }
 
     /// Members of both protocols can be taken out in this way, and by their instance id alone.
-    pub(in super::super) fn leave_consumer_group(
+    pub(in crate::coordinator::group) fn leave_consumer_group(
         &mut self,
         ticket: Ticket,
         leave: Sent<LeaveGroupRequest>,

@@ -66,7 +66,7 @@ pub(super) struct Follow {
 }
 
 impl GroupCoordinator {
-    pub(in super::super) fn consumer_heartbeat(
+    pub(in crate::coordinator::group) fn consumer_heartbeat(
         &mut self,
         ticket: Ticket,
         heartbeat: ConsumerHeartbeat,

@@ -64,7 +64,7 @@ impl GroupCoordinator {
     }
 
     /// What takes these members out of their group, which may become one of the classic protocol by it.
-    pub(in super::super) fn remove_members(
+    pub(in crate::coordinator::group) fn remove_members(
         &self,
         group_id: &Arc<str>,
         member_ids: &[Arc<str>],

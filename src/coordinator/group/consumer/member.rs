@@ -15,58 +15,58 @@ use uuid::Uuid;
 use super::super::{assignor::Partitions, members::member_key};
 
 /// In requests and records: it has gone.
-pub(in super::super) const LEFT: i32 = -1;
+pub(in crate::coordinator::group) const LEFT: i32 = -1;
 
 /// It has gone for a while: a static member, whose place is kept.
-pub(in super::super) const AWAY: i32 = -2;
+pub(in crate::coordinator::group) const AWAY: i32 = -2;
 
 /// Partitions by topic, each with the epoch in which the member was given it. Invariant: no topic without
 /// partitions.
-pub(in super::super) type Owned = BTreeMap<Uuid, BTreeMap<i32, i32>>;
+pub(in crate::coordinator::group) type Owned = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(in super::super) struct Member {
-    pub(in super::super) about: Arc<About>,
-    pub(in super::super) current: Arc<Current>,
+pub(in crate::coordinator::group) struct Member {
+    pub(in crate::coordinator::group) about: Arc<About>,
+    pub(in crate::coordinator::group) current: Arc<Current>,
 }
 
 /// What a member says of itself.
 #[derive(Debug, Clone, PartialEq)]
-pub(in super::super) struct About {
-    pub(in super::super) instance_id: Option<Arc<str>>,
-    pub(in super::super) rack_id: Option<Arc<str>>,
-    pub(in super::super) client_id: Arc<str>,
-    pub(in super::super) client_host: Arc<str>,
+pub(in crate::coordinator::group) struct About {
+    pub(in crate::coordinator::group) instance_id: Option<Arc<str>>,
+    pub(in crate::coordinator::group) rack_id: Option<Arc<str>>,
+    pub(in crate::coordinator::group) client_id: Arc<str>,
+    pub(in crate::coordinator::group) client_host: Arc<str>,
     /// In order, each once.
-    pub(in super::super) topic_names: Box<[Arc<str>]>,
+    pub(in crate::coordinator::group) topic_names: Box<[Arc<str>]>,
     /// Empty for none.
-    pub(in super::super) topic_regex: Arc<str>,
-    pub(in super::super) rebalance_timeout_ms: i32,
-    pub(in super::super) assignor: Option<Arc<str>>,
+    pub(in crate::coordinator::group) topic_regex: Arc<str>,
+    pub(in crate::coordinator::group) rebalance_timeout_ms: i32,
+    pub(in crate::coordinator::group) assignor: Option<Arc<str>>,
     /// Of a member that speaks the classic protocol.
-    pub(in super::super) classic: Option<Box<Classic>>,
+    pub(in crate::coordinator::group) classic: Option<Box<Classic>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(in super::super) struct Classic {
-    pub(in super::super) session_timeout_ms: i32,
+pub(in crate::coordinator::group) struct Classic {
+    pub(in crate::coordinator::group) session_timeout_ms: i32,
     /// Name and metadata, the one it likes best first. Invariant: there is one.
-    pub(in super::super) protocols: Box<[(Arc<str>, Bytes)]>,
+    pub(in crate::coordinator::group) protocols: Box<[(Arc<str>, Bytes)]>,
 }
 
 /// What a member has been given, and how far it has come with it.
 #[derive(Debug, Clone, PartialEq)]
-pub(in super::super) struct Current {
-    pub(in super::super) epoch: i32,
-    pub(in super::super) previous_epoch: i32,
-    pub(in super::super) state: State,
-    pub(in super::super) assigned: Owned,
+pub(in crate::coordinator::group) struct Current {
+    pub(in crate::coordinator::group) epoch: i32,
+    pub(in crate::coordinator::group) previous_epoch: i32,
+    pub(in crate::coordinator::group) state: State,
+    pub(in crate::coordinator::group) assigned: Owned,
     /// What it has to give back, and has not said yet that it did.
-    pub(in super::super) revoking: Owned,
+    pub(in crate::coordinator::group) revoking: Owned,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in super::super) enum State {
+pub(in crate::coordinator::group) enum State {
     /// It has all that it is to have in its epoch.
     Stable = 0,
     /// It has to give back partitions before it comes into the next epoch.
@@ -79,7 +79,7 @@ pub(in super::super) enum State {
 
 impl State {
     /// As records have it.
-    pub(in super::super) fn of(code: i8) -> Self {
+    pub(in crate::coordinator::group) fn of(code: i8) -> Self {
         match code {
             0 => Self::Stable,
             1 => Self::Unrevoked,
@@ -119,18 +119,22 @@ impl Default for Current {
 }
 
 impl Member {
-    pub(in super::super) fn is_classic(&self) -> bool {
+    pub(in crate::coordinator::group) fn is_classic(&self) -> bool {
         self.about.classic.is_some()
     }
 
     /// Has it all that it is to have in this epoch?
-    pub(in super::super) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
+    pub(in crate::coordinator::group) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.current.state == State::Stable && self.current.epoch == target_epoch
     }
 }
 
 impl About {
-    pub(in super::super) fn record(&self, group_id: &str, member_id: &str) -> GroupRecord {
+    pub(in crate::coordinator::group) fn record(
+        &self,
+        group_id: &str,
+        member_id: &str,
+    ) -> GroupRecord {
         let text = |text: &Option<Arc<str>>| text.as_deref().map(str::to_owned);
         let classic = self.classic.as_ref().map(|classic| ClassicMemberMetadata {
             session_timeout_ms: classic.session_timeout_ms,
@@ -163,7 +167,9 @@ impl About {
         }
     }
 
-    pub(in super::super) fn of_record(value: ConsumerGroupMemberMetadataValue) -> Self {
+    pub(in crate::coordinator::group) fn of_record(
+        value: ConsumerGroupMemberMetadataValue,
+    ) -> Self {
         let text = |text: Option<String>| text.map(Arc::from);
         let classic = value.classic_member_metadata;
         let classic = classic.filter(|classic| !classic.supported_protocols.is_empty());
@@ -192,7 +198,11 @@ impl About {
 }
 
 impl Current {
-    pub(in super::super) fn record(&self, group_id: &str, member_id: &str) -> GroupRecord {
+    pub(in crate::coordinator::group) fn record(
+        &self,
+        group_id: &str,
+        member_id: &str,
+    ) -> GroupRecord {
         let partitions = |owned: &Owned| {
             let topics = owned
                 .iter()
@@ -215,7 +225,9 @@ impl Current {
         }
     }
 
-    pub(in super::super) fn of_record(value: ConsumerGroupCurrentMemberAssignmentValue) -> Self {
+    pub(in crate::coordinator::group) fn of_record(
+        value: ConsumerGroupCurrentMemberAssignmentValue,
+    ) -> Self {
         let epoch = value.member_epoch;
         let owned = |topics: Vec<AssignedPartitions>| {
             let mut owned = Owned::new();
@@ -240,7 +252,7 @@ impl Current {
 
     /// The same for a static member that has gone for a while. What it had is kept for its instance id, with no
     /// word of since when: a real broker forgets that too.
-    pub(in super::super) fn away(&self) -> Self {
+    pub(in crate::coordinator::group) fn away(&self) -> Self {
         let mut current = Self {
             epoch: AWAY,
             revoking: Owned::new(),
@@ -253,7 +265,7 @@ impl Current {
     }
 
     /// The same for who comes back with that instance id.
-    pub(in super::super) fn returning(&self) -> Self {
+    pub(in crate::coordinator::group) fn returning(&self) -> Self {
         Self {
             epoch: 0,
             previous_epoch: 0,
@@ -263,7 +275,10 @@ impl Current {
 }
 
 /// What goes with a member, in the order in which Kafka takes it back.
-pub(in super::super) fn tombstones(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
+pub(in crate::coordinator::group) fn tombstones(
+    group_id: &str,
+    member_id: &str,
+) -> [GroupRecord; 3] {
     let key = || member_key(group_id, member_id);
     [
         GroupRecord::ConsumerGroupCurrentMemberAssignment {
@@ -282,7 +297,9 @@ pub(in super::super) fn tombstones(group_id: &str, member_id: &str) -> [GroupRec
 }
 
 /// In order, each once.
-pub(in super::super) fn sorted<'a>(names: impl Iterator<Item = &'a str>) -> Box<[Arc<str>]> {
+pub(in crate::coordinator::group) fn sorted<'a>(
+    names: impl Iterator<Item = &'a str>,
+) -> Box<[Arc<str>]> {
     let mut names: Vec<&str> = names.collect();
     names.sort_unstable();
     names.dedup();
@@ -290,7 +307,7 @@ pub(in super::super) fn sorted<'a>(names: impl Iterator<Item = &'a str>) -> Box<
 }
 
 /// Is every one of `partitions` among those owned?
-pub(in super::super) fn owns_all(owned: &Owned, partitions: &Partitions) -> bool {
+pub(in crate::coordinator::group) fn owns_all(owned: &Owned, partitions: &Partitions) -> bool {
     partitions.iter().all(|(topic, indexes)| {
         let owned = owned.get(topic);
         let owns = |index: &i32| owned.is_some_and(|owned| owned.contains_key(index));

@@ -25,24 +25,24 @@ use super::{
 
 /// What a member is led to.
 #[derive(Debug, Clone, Copy)]
-pub(in super::super) struct Goal<'a> {
-    pub(in super::super) epoch: i32,
-    pub(in super::super) target: &'a Partitions,
+pub(in crate::coordinator::group) struct Goal<'a> {
+    pub(in crate::coordinator::group) epoch: i32,
+    pub(in crate::coordinator::group) target: &'a Partitions,
     /// The topics that it reads now. The target may be older than its newest subscription; what it no longer reads it
     /// gives back at once.
-    pub(in super::super) subscribed: &'a BTreeSet<Uuid>,
-    pub(in super::super) subscription_changed: bool,
+    pub(in crate::coordinator::group) subscribed: &'a BTreeSet<Uuid>,
+    pub(in crate::coordinator::group) subscription_changed: bool,
     /// What the member says that it has; `None` if it does not say.
-    pub(in super::super) owned: Option<&'a Partitions>,
+    pub(in crate::coordinator::group) owned: Option<&'a Partitions>,
 }
 
 /// The member's state is one that this version does not know: it has to start again from nothing.
 #[derive(Debug, PartialEq, Eq)]
-pub(in super::super) struct UnknownState;
+pub(in crate::coordinator::group) struct UnknownState;
 
 impl Current {
     /// The next step, or `None` if there is none to take. `is_free` says whether nobody has a partition.
-    pub(in super::super) fn reconcile(
+    pub(in crate::coordinator::group) fn reconcile(
         &self,
         goal: Goal<'_>,
         is_free: impl Fn(Uuid, i32) -> bool,

@@ -14,9 +14,9 @@ use crate::{
 
 /// Why a request is refused, as the response says it.
 #[derive(Debug, PartialEq)]
-pub(in super::super) struct Refusal {
-    pub(in super::super) code: ErrorCode,
-    pub(in super::super) message: String,
+pub(in crate::coordinator::group) struct Refusal {
+    pub(in crate::coordinator::group) code: ErrorCode,
+    pub(in crate::coordinator::group) message: String,
 }
 
 pub(super) fn refusal(code: ErrorCode, message: impl Into<String>) -> Refusal {

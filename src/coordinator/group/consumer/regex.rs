@@ -41,7 +41,7 @@ pub(super) struct Resolved {
 }
 
 /// Checks an expression, and says what is wrong with it.
-pub(in super::super) fn check(pattern: &str) -> Result<(), String> {
+pub(in crate::coordinator::group) fn check(pattern: &str) -> Result<(), String> {
     if LENGTH_MAX < pattern.len() {
         return Err("expression too long".to_owned());
     }

@@ -87,7 +87,11 @@ impl ResolveExpressions {
 
 impl GroupCoordinator {
     /// Has the expressions of a group resolved that are new, or all of them if that was long ago.
-    pub(in super::super) fn resolve(&mut self, group_id: &Arc<str>, env: &Env<'_>) -> Effects {
+    pub(in crate::coordinator::group) fn resolve(
+        &mut self,
+        group_id: &Arc<str>,
+        env: &Env<'_>,
+    ) -> Effects {
         let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
             return Effects::default();
         };
@@ -130,7 +134,7 @@ impl GroupCoordinator {
     }
 
     /// Writes down what expressions match now, as far as it is something else than before.
-    pub(in super::super) fn resolved(
+    pub(in crate::coordinator::group) fn resolved(
         &mut self,
         ticket: Ticket,
         resolution: Resolution,

@@ -27,7 +27,7 @@ const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
 impl GroupCoordinator {
-    pub(in super::super) fn consumer_describe(
+    pub(in crate::coordinator::group) fn consumer_describe(
         &mut self,
         ticket: Ticket,
         groups: &DescribeConsumerGroups,

@@ -188,7 +188,10 @@ impl ConsumerGroup {
 /// What tells one state of these topics, in the order of their names, from another: another hash means another
 /// assignment. It is in records and nowhere else; the algorithm is Kafka's, so that neither of the two brokers
 /// assigns a group anew that the other has left.
-pub(in super::super) fn hash(topics: &BTreeSet<&Arc<str>>, image: &ClusterImage) -> i64 {
+pub(in crate::coordinator::group) fn hash(
+    topics: &BTreeSet<&Arc<str>>,
+    image: &ClusterImage,
+) -> i64 {
     let mut input = Vec::new();
     for topic in topics.iter().filter_map(|name| image.topic(name)) {
         input.extend(topic_hash(topic, image).to_le_bytes());

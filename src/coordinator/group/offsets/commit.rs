@@ -60,7 +60,7 @@ struct Accepted<'a, 'env> {
 }
 
 impl GroupCoordinator {
-    pub(in super::super) fn commit(
+    pub(in crate::coordinator::group) fn commit(
         &mut self,
         ticket: Ticket,
         commit: Sent<OffsetCommitRequest>,
@@ -133,7 +133,7 @@ impl GroupCoordinator {
     }
 
     /// What is committed here counts when the producer's transaction has been committed.
-    pub(in super::super) fn commit_in_transaction(
+    pub(in crate::coordinator::group) fn commit_in_transaction(
         &mut self,
         ticket: Ticket,
         commit: Sent<TxnOffsetCommitRequest>,

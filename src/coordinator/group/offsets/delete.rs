@@ -36,7 +36,7 @@ const BATCH_BYTES: usize = 512 << 10;
 const TOMBSTONE_BYTES: usize = 40;
 
 impl GroupCoordinator {
-    pub(in super::super) fn delete_offsets(
+    pub(in crate::coordinator::group) fn delete_offsets(
         &mut self,
         ticket: Ticket,
         delete: OffsetDeleteRequest,
@@ -85,7 +85,7 @@ impl GroupCoordinator {
 
     /// Every group is answered on its own. Those that are not answered are to be asked for again: there is something
     /// left of them.
-    pub(in super::super) fn delete(
+    pub(in crate::coordinator::group) fn delete(
         &mut self,
         ticket: Ticket,
         groups: DeleteGroups,

@@ -28,7 +28,7 @@ const AGAIN_MS: i64 = 1000;
 
 impl GroupCoordinator {
     /// Once in every `offsets.retention.check.interval.ms`.
-    pub(in super::super) fn expire_offsets(&mut self, env: &mut Env<'_>) -> Effects {
+    pub(in crate::coordinator::group) fn expire_offsets(&mut self, env: &mut Env<'_>) -> Effects {
         let mut gone = Tombstones::at_most(BATCH_BYTES, env);
         let retention_ms = env.config.groups.offsets_retention_ms;
         let mut rest = mem::take(&mut self.offsets.expiring);
@@ -73,7 +73,10 @@ impl GroupCoordinator {
     }
 
     /// Offsets of topics that are no more, or that are others now though they have the same name.
-    pub(in super::super) fn drop_deleted_topics(&mut self, env: &mut Env<'_>) -> Effects {
+    pub(in crate::coordinator::group) fn drop_deleted_topics(
+        &mut self,
+        env: &mut Env<'_>,
+    ) -> Effects {
         let mut gone = Tombstones::at_most(BATCH_BYTES, env);
         let compared = self.offsets.compared.as_deref();
         if compared.is_some_and(|before| !self.lost_a_topic(before, env.image)) {
@@ -125,7 +128,7 @@ impl GroupCoordinator {
     }
 
     /// Tombstones of deleted topics are not written by anybody else: they are tried again.
-    pub(in super::super) fn offsets_append_failed(
+    pub(in crate::coordinator::group) fn offsets_append_failed(
         &mut self,
         records: &[GroupRecord],
         env: &mut Env<'_>,

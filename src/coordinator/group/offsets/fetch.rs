@@ -27,7 +27,7 @@ use super::{
 use crate::coordinator::{Env, Ticket};
 
 impl GroupCoordinator {
-    pub(in super::super) fn fetch_offsets(
+    pub(in crate::coordinator::group) fn fetch_offsets(
         &mut self,
         ticket: Ticket,
         fetch: FetchOffsets,

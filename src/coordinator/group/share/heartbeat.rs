@@ -36,7 +36,7 @@ const LEAVES: i32 = -1;
 struct Refusal(ErrorCode, String);
 
 impl GroupCoordinator {
-    pub(in super::super) fn share_heartbeat(
+    pub(in crate::coordinator::group) fn share_heartbeat(
         &mut self,
         ticket: Ticket,
         heartbeat: Sent<ShareGroupHeartbeatRequest>,
@@ -280,7 +280,7 @@ impl ShareGroup {
     }
 
     /// What takes a member out of the group.
-    pub(in super::super) fn removal(
+    pub(in crate::coordinator::group) fn removal(
         &self,
         group_id: &str,
         member_id: &str,

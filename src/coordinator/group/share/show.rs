@@ -22,7 +22,7 @@ use crate::coordinator::{
 const ASSIGNOR: &str = "simple";
 
 impl GroupCoordinator {
-    pub(in super::super) fn share_describe(
+    pub(in crate::coordinator::group) fn share_describe(
         &mut self,
         ticket: Ticket,
         groups: &DescribeShareGroups,

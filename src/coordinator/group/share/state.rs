@@ -128,7 +128,7 @@ impl GroupCoordinator {
         self.set_timer(group_id, Timer::States, retry_ms, env);
     }
 
-    pub(in super::super) fn initialize_again(
+    pub(in crate::coordinator::group) fn initialize_again(
         &mut self,
         group_id: &Arc<str>,
         env: &Env<'_>,
@@ -160,7 +160,7 @@ impl GroupCoordinator {
         }
     }
 
-    pub(in super::super) fn share_initialized(
+    pub(in crate::coordinator::group) fn share_initialized(
         &mut self,
         ticket: Ticket,
         initialized: &Initialized,
@@ -192,7 +192,11 @@ impl GroupCoordinator {
         Effects::append(records, ticket, Response::ShareInitialized(()))
     }
 
-    pub(in super::super) fn share_states(&mut self, ticket: Ticket, group_id: &str) -> Effects {
+    pub(in crate::coordinator::group) fn share_states(
+        &mut self,
+        ticket: Ticket,
+        group_id: &str,
+    ) -> Effects {
         let nothing = ShareGroup::default();
         let group = match self.groups.get(group_id) {
             Some(Group::Share(group)) => group,
@@ -208,7 +212,7 @@ impl GroupCoordinator {
         Effects::answer(ticket, Ok(Response::ShareStates(known)))
     }
 
-    pub(in super::super) fn share_states_changed(
+    pub(in crate::coordinator::group) fn share_states_changed(
         &mut self,
         ticket: Ticket,
         changed: StatesChanged,
@@ -240,7 +244,7 @@ impl GroupCoordinator {
     }
 
     /// Notes that the states of a group go, and says which they are.
-    pub(in super::super) fn share_deleting(
+    pub(in crate::coordinator::group) fn share_deleting(
         &mut self,
         ticket: Ticket,
         group_id: &str,

@@ -68,7 +68,7 @@ pub(super) struct Speaker {
 }
 
 impl GroupCoordinator {
-    pub(in super::super) fn streams_heartbeat(
+    pub(in crate::coordinator::group) fn streams_heartbeat(
         &mut self,
         ticket: Ticket,
         heartbeat: Sent<StreamsGroupHeartbeatRequest>,
@@ -221,7 +221,11 @@ impl GroupCoordinator {
 
 impl GroupCoordinator {
     /// The group has waited long enough for more members.
-    pub(in super::super) fn first_targets(&self, group_id: &str, env: &Env<'_>) -> Effects {
+    pub(in crate::coordinator::group) fn first_targets(
+        &self,
+        group_id: &str,
+        env: &Env<'_>,
+    ) -> Effects {
         let append = match self.groups.get(group_id) {
             Some(Group::Streams(group)) => group.first_targets(group_id, env),
             _ => Vec::new(),

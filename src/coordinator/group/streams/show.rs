@@ -26,7 +26,7 @@ use crate::coordinator::{
 const ASSIGNOR: &str = "sticky";
 
 impl GroupCoordinator {
-    pub(in super::super) fn streams_describe(
+    pub(in crate::coordinator::group) fn streams_describe(
         &mut self,
         ticket: Ticket,
         groups: &DescribeStreamsGroups,

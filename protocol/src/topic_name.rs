@@ -1,26 +1,26 @@
 //! What a topic may be called, and which topics belong to the brokers.
 
 /// Longest name, in bytes: a directory is called after it, with a partition index and a suffix.
-pub(crate) const LENGTH_MAX: usize = 249;
+pub const LENGTH_MAX: usize = 249;
 
 /// What groups and their members have committed.
-pub(crate) const OFFSETS: &str = "__consumer_offsets";
+pub const OFFSETS: &str = "__consumer_offsets";
 
 /// What becomes of transactions.
-pub(crate) const TRANSACTIONS: &str = "__transaction_state";
+pub const TRANSACTIONS: &str = "__transaction_state";
 
 /// What share groups have done with the records of their partitions.
-pub(crate) const SHARE_STATE: &str = "__share_group_state";
+pub const SHARE_STATE: &str = "__share_group_state";
 
 const INTERNAL: [&str; 3] = [OFFSETS, TRANSACTIONS, SHARE_STATE];
 
 /// Is this a topic that only brokers write to?
-pub(crate) fn is_internal(name: &str) -> bool {
+pub fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
 /// `Err` says what is wrong with the name.
-pub(crate) fn check(name: &str) -> Result<(), &'static str> {
+pub fn check(name: &str) -> Result<(), &'static str> {
     if name.is_empty() {
         return Err("the empty string is not allowed");
     }
@@ -40,7 +40,7 @@ pub(crate) fn check(name: &str) -> Result<(), &'static str> {
 }
 
 /// A name that a client has sent, as the log shows it. What cannot be the name of a topic may be anything.
-pub(crate) fn shown(name: &str) -> &str {
+pub fn shown(name: &str) -> &str {
     match check(name) {
         Ok(()) => name,
         Err(_) => "?",
