@@ -11,11 +11,12 @@ use clap::{
     error::{ContextKind, ErrorKind},
 };
 use clap_complete::Shell;
+use security::escape::Escaped;
 
 use crate::{
     config::{Config, Error, Sources},
-    escape::Escaped,
-    tools::{self, Tool},
+    tools,
+    tools::Tool,
 };
 
 /// How the process ends, for scripts and supervisors. The help text lists the same.

@@ -12,7 +12,6 @@ pub mod config;
 mod controller;
 mod coordinator;
 pub mod descriptors;
-mod escape;
 mod features;
 mod fetch_sessions;
 mod http;

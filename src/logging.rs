@@ -17,6 +17,7 @@ use std::{
     sync::{LazyLock, Mutex, MutexGuard, PoisonError},
 };
 
+use security::escape::Escaping;
 use tracing_subscriber::{
     EnvFilter,
     field::RecordFields,
@@ -26,7 +27,6 @@ use tracing_subscriber::{
     },
 };
 
-use crate::escape::Escaping;
 use levels::Levels;
 
 const DEFAULT: &str = "info,openraft=off";

@@ -3,6 +3,7 @@
 //! This crate opens no sockets: its callers carry the bytes.
 
 pub mod acl;
+pub mod escape;
 pub mod http;
 pub mod principal;
 pub mod quotas;

@@ -8,11 +8,10 @@ use std::{collections::HashMap, fmt, net::IpAddr};
 use protocol::ApiKey;
 use security::{
     acl::{Operation, ResourceType, authorizer::Rule},
+    escape::Escaped,
     principal::Principal,
 };
 use tracing::{debug, enabled, info, trace};
-
-use crate::escape::Escaped;
 
 /// The name of Apache Kafka's logger for this.
 const LOGGER: &str = "kafka::authorizer::logger";

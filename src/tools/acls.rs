@@ -15,14 +15,12 @@ use kafka_protocol::{
 };
 use security::{
     acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD},
+    escape::Escaped,
     principal::Principal,
 };
 
 use super::{EitherConnection, Failure, console::Console};
-use crate::{
-    client::{Client, refused},
-    escape::Escaped,
-};
+use crate::client::{Client, refused};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

@@ -7,8 +7,9 @@
 
 use std::io::{self, BufWriter, Stderr, Stdout, Write};
 
+use security::escape::Escaped;
+
 use super::Failure;
-use crate::escape::Escaped;
 
 /// Standard output behind a buffer, and standard error.
 ///

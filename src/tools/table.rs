@@ -2,7 +2,7 @@
 //!
 //! Cells are escaped before they are measured, so that columns stay aligned and a tab in a name begins no column.
 
-use crate::escape::Escaped;
+use security::escape::Escaped;
 
 /// A column: its heading, and how wide it is at least.
 #[derive(Debug, Clone, Copy)]

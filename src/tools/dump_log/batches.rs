@@ -8,12 +8,10 @@ use protocol::{
     record::Record,
     records::control::ControlRecord,
 };
+use security::escape::Escaped;
 
 use super::{Options, Problems, absolute, base_offset, optional, unreadable};
-use crate::{
-    escape::Escaped,
-    tools::{Failure, console::Console},
-};
+use crate::tools::{Failure, console::Console};
 
 /// Offset, length, leader epoch or CRC, and magic: as much of a batch as all formats have in common.
 const PREFIX_SIZE: usize = 17;

@@ -7,7 +7,7 @@
 //! behind an apostrophe, which marks text in spreadsheets, and with escape sequences. Reading undoes both. All other names are written as
 //! Kafka's tool writes them.
 
-use crate::escape;
+use security::escape;
 
 /// A spreadsheet takes a cell that begins so for a formula.
 const FORMULA_STARTS: [char; 4] = ['=', '+', '-', '@'];

@@ -6,7 +6,7 @@
 use std::fmt::{self, Display, Write};
 
 /// Displays a value with its special characters escaped. Width and alignment are ignored.
-pub(crate) struct Escaped<T>(pub(crate) T);
+pub struct Escaped<T>(pub T);
 
 impl<T: Display> Display for Escaped<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -15,7 +15,7 @@ impl<T: Display> Display for Escaped<T> {
 }
 
 /// Escapes the text that is written through it.
-pub(crate) struct Escaping<W>(pub(crate) W);
+pub struct Escaping<W>(pub W);
 
 impl<W: Write> Write for Escaping<W> {
     fn write_str(&mut self, mut text: &str) -> fmt::Result {
@@ -34,17 +34,17 @@ impl<W: Write> Write for Escaping<W> {
 }
 
 /// Control characters, Unicode's line and paragraph separators, its bidirectional overrides, and the byte order mark.
-pub(crate) fn is_special(c: char) -> bool {
+pub fn is_special(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
 }
 
 /// Escapes backslashes too, so that [`unescape`] gives the text back.
-pub(crate) fn reversibly(text: &str) -> String {
+pub fn reversibly(text: &str) -> String {
     Escaped(text.replace('\\', r"\\")).to_string()
 }
 
 /// Undoes [`reversibly`]. `None` if a backslash begins no escape sequence.
-pub(crate) fn unescape(mut escaped: &str) -> Option<String> {
+pub fn unescape(mut escaped: &str) -> Option<String> {
     let mut text = String::new();
     while let Some((plain, rest)) = escaped.split_once('\\') {
         let (c, size) = match rest.as_bytes().first()? {
