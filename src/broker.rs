@@ -34,6 +34,7 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
+use network::{clock, oauth::jwks};
 use replication::{
     cluster::{ClusterImage, ResourceKind},
     controller::{
@@ -64,7 +65,6 @@ pub use self::{
 use crate::{
     certificates::Certificates,
     cleaner::Cleaner,
-    clock,
     complaints::Complaints,
     config::{Config, Ignored, Refused},
     coordinator::{
@@ -74,7 +74,6 @@ use crate::{
     },
     fetch_sessions::FetchSessions,
     in_sync::InSync,
-    jwks,
     metrics::Metrics,
     quotas::Quotas,
     rights::Authorization,
@@ -282,7 +281,7 @@ impl Broker {
             }
             self.certificates.open_added(&self.config());
             self.certificates.follow(&self.config());
-            self.keys.follow(&self.config());
+            self.keys.follow(self.config().issuers());
             self.listeners.follow(&self.config(), &self.certificates);
             self.partitions.reconfigure();
             let config = self.config();

@@ -3,13 +3,11 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use arc_swap::ArcSwap;
+use network::clock;
 use security::tls;
 use tracing::{error, info, warn};
 
-use crate::{
-    clock,
-    config::{Config, METRICS},
-};
+use crate::config::{Config, METRICS};
 
 /// By listener: those that are served, and those that this node connects to.
 #[derive(Debug, Default)]

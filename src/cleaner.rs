@@ -16,6 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use network::clock;
 use replication::partition::{Home, Partition};
 use storage::{
     compaction::{Compacted, Dirty, Flow, Settings},
@@ -26,7 +27,7 @@ use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use crate::{broker::Broker, clock, config::Config};
+use crate::{broker::Broker, config::Config};
 
 /// What a batch may decompress to. What was let in must be let through, so this is no setting.
 const DECOMPRESSED_MAX: usize = 1 << 30;

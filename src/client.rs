@@ -29,11 +29,8 @@ use kafka_protocol::{
     },
     protocol::{Request, StrBytes},
 };
+use network::{peer, peer::Peer, stream::Caller};
 use protocol::error::ErrorCode;
-use replication::{
-    peer::{self, Peer},
-    stream::Caller,
-};
 
 pub(crate) use error::{Error, Refusal};
 pub(crate) use groups::{Assignment, Committed, Committer, Group, Member, decode_assignment};

@@ -15,21 +15,21 @@ use std::{
     time::{Duration, Instant},
 };
 
+use network::{clock, stream::Security};
 use replication::{
     cluster::{Broker, ClusterImage, Endpoint},
     controller::{
-        Controller,
-        brokers::{self, Registration},
+        Controller, brokers,
+        brokers::Registration,
         sessions::{Heartbeat, Sessions, Step, Succession},
     },
     error::{Reason, Refusal},
-    stream::Security,
 };
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use self::{firewalls::Searches, observers::Observers, probe::Connection};
-use crate::{api::error::Error, clock, complaints::Complaints, config::Config, internal_topics};
+use crate::{api::error::Error, complaints::Complaints, config::Config, internal_topics};
 
 /// Between tries to learn whether a process has ended.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);

@@ -22,7 +22,7 @@ use hyper::{
     service::{Service, service_fn},
 };
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
-use replication::stream::Stream;
+use network::stream::Stream;
 use security::{http::Allowed, tls};
 use tokio::{
     net::{TcpListener, TcpStream},

@@ -18,13 +18,14 @@ use kafka_protocol::messages::{
     alter_partition_request::{self as asked, BrokerState, TopicData},
     alter_partition_response as answered,
 };
+use network::clock;
 use protocol::error::ErrorCode;
 use replication::partition::{Partition, leading::InSyncWish};
 use tokio::{sync::Notify, time::MissedTickBehavior};
 use tracing::{debug, error, info, warn};
 use uuid::Uuid;
 
-use crate::{broker::Broker, clock};
+use crate::broker::Broker;
 
 /// The pause before what has failed is asked for again.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -24,6 +24,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use kafka_protocol::protocol::StrBytes;
+use network::clock;
 use replication::cluster::ClusterImage;
 use security::{
     principal::Principal,
@@ -36,7 +37,7 @@ pub(crate) use self::{
     figures::Waited,
     mutations::Mutations,
 };
-use crate::{clock, config::QuotaWindows};
+use crate::config::QuotaWindows;
 
 /// The longest wait for request time and for connections: one span of the window, as in Apache Kafka. What is used up there
 /// comes back by itself.

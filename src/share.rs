@@ -30,6 +30,7 @@ use std::{
     time::Duration,
 };
 
+use network::clock;
 use protocol::error::ErrorCode;
 use replication::{
     cluster::ResourceKind,
@@ -52,7 +53,6 @@ use self::{
 use crate::{
     api::error::Error,
     broker::Broker,
-    clock,
     config::{OffsetReset, ShareGroupConfig},
     coordinator::{
         runtime::Runtime,

@@ -3,12 +3,13 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
+use network::clock;
 use replication::partition::Partition;
 use storage::{directory::Directory, error::Error, log::Postponed};
 use tokio::{sync::Notify, task::JoinHandle};
 use tracing::{error, warn};
 
-use crate::{broker::Broker, cleaner, clock, in_sync};
+use crate::{broker::Broker, cleaner, in_sync};
 
 /// How often it is looked whether a topic's `flush.ms` is over and whether deleted files may go.
 const TICK: Duration = Duration::from_secs(1);

@@ -92,11 +92,12 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// Where the program's sources are.
-const SOURCES: [&str; 5] = [
+const SOURCES: [&str; 6] = [
     "protocol/src",
     "security/src",
     "storage/src",
     "replication/src",
+    "network/src",
     "src",
 ];
 
@@ -230,8 +231,8 @@ fn only_the_edges_touch_sockets_and_files() {
         let (text, name) = (code(&path), name(&path));
         let may_connect = name.starts_with("src/server/")
             || name == "src/http.rs"
-            || name.starts_with("replication/src/peer")
-            || name.starts_with("replication/src/stream");
+            || name.starts_with("network/src/peer")
+            || name.starts_with("network/src/stream");
         for word in sockets.iter().filter(|_| !may_connect) {
             assert!(!text.contains(word), "{name} uses {word}");
         }

@@ -1,7 +1,7 @@
 //! Copies that agree.
 //!
 //! What the cluster knows about itself ([`cluster`]) is decided by the [`controller`] and agreed on
-//! by Raft. Nothing here answers a client: only [`stream`] has sockets, to other nodes.
+//! by Raft. Nothing here responds to a client. Other nodes are reached through the crate `network`.
 
 pub mod admission;
 pub mod cluster;
@@ -10,7 +10,8 @@ pub mod error;
 pub mod metadata;
 pub mod partition;
 pub mod partitions;
-pub mod peer;
 pub mod replica;
-pub mod stream;
 pub mod watermark;
+
+// Released under these paths.
+pub use network::{peer, stream};

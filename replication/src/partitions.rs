@@ -359,6 +359,7 @@ fn is_metadata_log(name: &str) -> bool {
 mod tests {
     use std::{sync::atomic::AtomicI64, time::Duration};
 
+    use network::stream::Security;
     use protocol::{
         batch::TimestampType,
         records::metadata::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord},
@@ -370,7 +371,6 @@ mod tests {
         admission::Rules,
         cluster::{METADATA_VERSION, ResourceKind},
         replica::fetchers::{Limits, Settings},
-        stream::Security,
     };
 
     const NODE: i32 = 1;

@@ -14,11 +14,12 @@ use kafka_protocol::messages::{
         AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
     },
 };
+use network::clock;
 use security::acl::Operation;
 use storage::directory::Directory;
 
 use super::{error::Error, merge::merged};
-use crate::{broker::Broker, clock, server::Context};
+use crate::{broker::Broker, server::Context};
 
 pub(crate) fn handle(
     broker: &Broker,

@@ -2,18 +2,15 @@
 
 use std::sync::{Arc, atomic::AtomicI64};
 
+use network::{clock, stream::Security};
 use replication::{
     cluster::ResourceKind,
     partition::Name,
     replica::fetchers::{Fetchers, Settings},
-    stream::Security,
 };
 
 use super::Link;
-use crate::{
-    clock,
-    config::{self, Config},
-};
+use crate::{config, config::Config};
 
 pub(super) fn fetchers(
     config: &Config,

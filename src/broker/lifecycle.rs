@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
     broker_registration_request::{Feature, Listener},
 };
+use network::clock;
 use protocol::{error::ErrorCode, messages::cordon_log_dirs};
 use replication::{
     cluster::{self, ClusterImage},
@@ -26,7 +27,7 @@ use storage::directory::Directory;
 use tracing::warn;
 
 use super::{Broker, Failure};
-use crate::{clock, features};
+use crate::features;
 
 /// Between heartbeats of a broker that still catches up, or that is about to stop.
 const EAGER: Duration = Duration::from_millis(50);

@@ -21,6 +21,7 @@ use kafka_protocol::messages::{
     create_topics_request::{CreatableTopic, CreatableTopicConfig},
     create_topics_response::CreatableTopicResult,
 };
+use network::{peer::key, stream::Security};
 use protocol::{ApiKey, error::ErrorCode, principal};
 use replication::{
     cluster::ClusterImage,
@@ -29,8 +30,6 @@ use replication::{
     },
     error::{Error, Reason, Refusal},
     metadata::{Active, Images, Way},
-    peer::key,
-    stream::Security,
 };
 use tokio::sync::watch;
 use tracing::debug;

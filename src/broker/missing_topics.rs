@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, PoisonError};
 
+use network::clock;
 use protocol::topic_name;
 use replication::{
     controller::topics::NewTopic,
@@ -10,7 +11,7 @@ use replication::{
 use tracing::{info, warn};
 
 use super::Broker;
-use crate::{clock, internal_topics, warnings};
+use crate::{internal_topics, warnings};
 
 impl Broker {
     /// Creates the topics a client has named, if that is allowed, and those that coordinators need, in any case.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use replication::stream::Security;
+use network::stream::Security;
 use security::sasl::client::Login;
 
 use crate::{certificates::Certificates, config::Config};

@@ -9,7 +9,7 @@ use std::{
 };
 
 use kafka_protocol::protocol::Request;
-use replication::{
+use network::{
     peer::{Error, Peer, key},
     stream::{Caller, Security},
 };

@@ -20,6 +20,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use network::{clock, oauth::jwks, stream::Security};
 use replication::{
     cluster::Endpoint,
     controller::{
@@ -32,7 +33,6 @@ use replication::{
     },
     metadata, partition,
     partitions::Partitions,
-    stream::Security,
 };
 use security::sasl::scram::{Credential, ITERATIONS, new_salt};
 use storage::{
@@ -44,11 +44,11 @@ use tokio::{sync::watch, task::JoinHandle};
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use self::binding::{
-    bind, bind_metrics, listen, metrics_access, serve, serve_added, serve_metrics,
-};
 pub use self::error::StartError;
-use self::tasks::{fail_with_controller, fail_with_metadata, send_heartbeats, watch_sessions};
+use self::{
+    binding::{bind, bind_metrics, listen, metrics_access, serve, serve_added, serve_metrics},
+    tasks::{fail_with_controller, fail_with_metadata, send_heartbeats, watch_sessions},
+};
 use super::{
     Broker, Contact, Link, Running,
     departures::Departures,
@@ -62,7 +62,6 @@ use super::{
 use crate::{
     certificates::Certificates,
     cleaner::Cleaner,
-    clock,
     config::{Compression, Config, TopicConfig, Users},
     controller::ActiveController,
     coordinator::{
@@ -74,7 +73,6 @@ use crate::{
     features,
     fetch_sessions::FetchSessions,
     in_sync::InSync,
-    jwks,
     metrics::Metrics,
     node::collectors,
     quotas::Quotas,
@@ -130,7 +128,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     check_keys(&config)?;
     let outgoing = Outgoing::new(&config, &certificates);
     let keys = jwks::Readers::default();
-    keys.follow(&config);
+    keys.follow(config.issuers());
     keys.have_read().await;
     let known_id = known_cluster_id(&*disk, &config)?;
     let addresses: BTreeMap<String, SocketAddr> = listeners

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use network::peer;
 use protocol::error::{self, ErrorCode};
-use replication::peer;
 
 #[derive(Debug)]
 pub(crate) enum Error {

@@ -13,8 +13,8 @@ use kafka_protocol::{
     },
     protocol::{Decodable, Request, StrBytes},
 };
+use network::peer;
 use protocol::error::ErrorCode;
-use replication::peer;
 
 use super::{Client, Error, Partition, Refusal, refused, topic_name};
 

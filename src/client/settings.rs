@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
-use replication::stream::Security;
+use network::{stream::Security, text_file};
 use security::{
     sasl::{Mechanism, Secret, client::Login, gssapi, jaas},
     tls,
@@ -10,8 +10,8 @@ use security::{
 
 use super::Error;
 use crate::{
-    config::{self, JaasFile, properties, token_login},
-    text_file,
+    config,
+    config::{JaasFile, properties, token_login},
 };
 
 /// What Kafka's tools wait for a whole operation (`default.api.timeout.ms`).

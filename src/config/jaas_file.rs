@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use network::text_file;
 use security::sasl::{
     Mechanism,
     jaas::{self, Entry},
 };
 
 use super::java_property;
-use crate::text_file;
 
 /// The property of Java that names it.
 pub(super) const JAAS_FILE: &str = "java.security.auth.login.config";

@@ -5,6 +5,10 @@
 
 use std::sync::Arc;
 
+use network::oauth::{
+    jwks::{Issuer, Times},
+    source::Source,
+};
 use security::{
     sasl::{
         Mechanism,
@@ -15,10 +19,6 @@ use security::{
 };
 
 use super::{Config, sasl::Users, settings::Reader};
-use crate::{
-    issuer_url::Source,
-    jwks::{Issuer, Times},
-};
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 

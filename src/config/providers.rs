@@ -6,13 +6,13 @@
 
 use std::{collections::BTreeMap, fs, path::Path, sync::LazyLock};
 
+use network::text_file;
 use regex::{Captures, Regex};
 
 use super::{
     Error, Problem, key, properties,
     settings::{Reader, Setting},
 };
-use crate::text_file;
 
 /// The key that lists the providers. The keys of each begin with it.
 pub(super) const PROVIDERS: &str = "config.providers";

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use network::oauth::jwks::Issuer;
 use security::sasl::{
     Mechanism,
     client::Login,
@@ -22,7 +23,6 @@ use super::{
     settings::{Reader, Settings},
     token_login,
 };
-use crate::jwks::Issuer;
 
 const JAAS: &str = "sasl.jaas.config";
 

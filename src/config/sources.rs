@@ -8,6 +8,8 @@ use std::{
     sync::Arc,
 };
 
+use network::text_file;
+
 use super::{
     Config, Error, Problem,
     environment::{self, Environment},
@@ -16,7 +18,6 @@ use super::{
     settings::{ALLOWED_URLS, Origin, Setting, Settings},
     table,
 };
-use crate::text_file;
 
 /// What one node does when nobody has told it anything: Kafka's defaults, in `./data`.
 const SINGLE_NODE: &[(&str, &str)] = &[

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use network::oauth::{source::Source, token::OwnToken};
 use security::{
     sasl::{
         Mechanism,
@@ -19,7 +20,6 @@ use super::{
     oauthbearer::{PACKAGE, trust, wants_signed},
     settings::{ALLOWED_URLS, Reader, is_listed},
 };
-use crate::{issuer_url::Source, own_token::OwnToken};
 
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const HANDLER: &str = "sasl.login.callback.handler.class";

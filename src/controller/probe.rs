@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, net::SocketAddr, time::Duration};
 
-use replication::{
+use network::{
     peer::{Error, Peer},
     stream::{Caller, Failure, Security, Stream},
 };

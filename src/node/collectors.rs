@@ -17,6 +17,7 @@ use std::{
     sync::{Arc, PoisonError, atomic::Ordering::Relaxed},
 };
 
+use network::clock;
 use replication::{
     metadata::Task,
     partition::{Leadership, Partition},
@@ -27,7 +28,6 @@ use storage::producers::Ongoing;
 use self::{fetchers::FetchRates, quorum::Quorum, workers::Workers};
 use crate::{
     broker::Broker,
-    clock,
     metrics::{Scrape, list},
 };
 

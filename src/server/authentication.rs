@@ -28,6 +28,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use network::stream::Stream;
 use protocol::{
     ApiKey,
     error::ErrorCode,
@@ -35,7 +36,6 @@ use protocol::{
     request::{self, Body, Header, Request},
     response,
 };
-use replication::stream::Stream;
 use security::sasl::Mechanism;
 use tokio::io::AsyncReadExt;
 
@@ -135,7 +135,7 @@ async fn converse(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Entere
             Body::Codec(RequestKind::SaslAuthenticate(asked)) => {
                 let outcome = (entrance.take)(&mut exchange, &asked.auth_bytes);
                 let outcome = outcome.ok_or_else(|| misplaced("SaslAuthenticate"))?;
-                let (answer, ended) = authenticate_answer(outcome, crate::clock::now())
+                let (answer, ended) = authenticate_answer(outcome, network::clock::now())
                     .map_err(|(mechanism, reason)| Ended::Refused(Some(mechanism), reason))?;
                 match ended {
                     None => stream.send(&encode(&header, &answer.into())?).await?,

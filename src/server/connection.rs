@@ -23,6 +23,7 @@ use std::{
 };
 
 use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
+use network::{clock, stream::Stream};
 use protocol::{
     ApiKey,
     frame::Inbox,
@@ -30,7 +31,7 @@ use protocol::{
     request::{self, Body, Header, Request},
     response,
 };
-use replication::{controller::voters::Voters, stream::Stream};
+use replication::controller::voters::Voters;
 use security::{acl::Operation, principal::Principal};
 use tokio::{
     io::{AsyncReadExt, Interest},
@@ -50,7 +51,6 @@ use super::{
 use crate::{
     api::fetch,
     broker::Broker,
-    clock,
     config::Sasl,
     metrics::SoftwareToken,
     quotas::{Bill, Receipt},

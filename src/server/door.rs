@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use replication::stream::{Failure, Stream};
+use network::stream::{Failure, Stream};
 use security::{principal::Principal, tls};
 use tokio::net::TcpStream;
 use tracing::{debug, info};

@@ -2,9 +2,9 @@
 
 use std::{io, os::fd::AsFd};
 
+use network::stream::{Stream, TLS_WRITE_MAX};
 use nix::libc::{MSG_MORE, MSG_NOSIGNAL};
 use protocol::response::Encoded;
-use replication::stream::{Stream, TLS_WRITE_MAX};
 use socket2::SockRef;
 use storage::log::Slice;
 use tokio::{io::Interest, net::TcpStream};

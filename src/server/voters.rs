@@ -13,11 +13,9 @@ use std::{
     time::Duration,
 };
 
+use network::{clock, stream::Stream};
 use protocol::frame::Inbox;
-use replication::{
-    controller::voters::{KEYS, Voters},
-    stream::Stream,
-};
+use replication::controller::voters::{KEYS, Voters};
 use security::acl::authorizer::Authorizer;
 use tokio::{
     io::AsyncReadExt,
@@ -31,10 +29,7 @@ use super::{
     authentication::{self, Accounts, Entrance, Login},
     door::{self, Guest},
 };
-use crate::{
-    clock,
-    config::{Config, Sasl},
-};
+use crate::config::{Config, Sasl};
 
 /// The size and the key of a request.
 const HEAD_SIZE: usize = 6;

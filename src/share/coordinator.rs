@@ -16,6 +16,7 @@ use kafka_protocol::{
     },
     protocol::{Decodable, Encodable, StrBytes},
 };
+use network::peer;
 use protocol::{
     ApiKey,
     error::ErrorCode,
@@ -26,7 +27,6 @@ use protocol::{
     },
     topic_name, versions,
 };
-use replication::peer;
 use tracing::warn;
 use uuid::Uuid;
 

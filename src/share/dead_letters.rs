@@ -22,6 +22,7 @@ use kafka_protocol::messages::{
     ProduceRequest, TopicName,
     produce_request::{PartitionProduceData, TopicProduceData},
 };
+use network::clock;
 use protocol::{batch::Batch, error::ErrorCode};
 use replication::{
     admission,
@@ -35,7 +36,7 @@ use tracing::{debug, warn};
 
 use self::letter::{Letters, Originals};
 use super::{Share, coordinator, partition::archiving::GivenUp, store};
-use crate::{api::error::Error, broker::Broker, clock, config::ShareGroupConfig};
+use crate::{api::error::Error, broker::Broker, config::ShareGroupConfig};
 
 /// The first pause between two attempts, and the longest. Each one is twice as long as the one before.
 const BACKOFF: Duration = Duration::from_millis(25);

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
+use network::clock;
 use replication::partition::{self, Isolation, Source};
 use storage::log::Slice;
 
@@ -12,7 +13,7 @@ use super::{
     partition::{Acquired, Range, Read, Wish},
     rules,
 };
-use crate::{api::error::Error, broker::Broker, clock};
+use crate::{api::error::Error, broker::Broker};
 
 /// How much a member may get of one partition.
 #[derive(Debug, Clone, Copy)]

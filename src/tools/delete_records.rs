@@ -7,13 +7,11 @@ use kafka_protocol::messages::{
     DeleteRecordsRequest,
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
 };
+use network::text_file;
 use serde_json::Value;
 
 use super::{Connection, Failure, console::Console, required};
-use crate::{
-    client::{Client, Partition, leaderless, refused, topic_name, unknown_partition},
-    text_file,
-};
+use crate::client::{Client, Partition, leaderless, refused, topic_name, unknown_partition};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

@@ -7,14 +7,12 @@ use std::{
 
 use clap::Args;
 use kafka_protocol::messages::{ElectLeadersRequest, elect_leaders_request::TopicPartitions};
+use network::text_file;
 use protocol::error::ErrorCode;
 use serde_json::Value;
 
 use super::{Connection, Failure, console::Console, required};
-use crate::{
-    client::{Refusal, refused, topic_name},
-    text_file,
-};
+use crate::client::{Refusal, refused, topic_name};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

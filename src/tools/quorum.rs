@@ -6,14 +6,12 @@ use kafka_protocol::messages::{
     describe_quorum_request::{PartitionData, TopicData},
     describe_quorum_response::{self, Node, ReplicaState},
 };
+use network::clock;
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
 use super::{EitherConnection, Failure, console::Console, table};
-use crate::{
-    client::{refused, topic_name},
-    clock,
-};
+use crate::client::{refused, topic_name};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

@@ -6,6 +6,7 @@ mod scram;
 use std::{path::PathBuf, sync::Arc};
 
 use clap::{Args, Subcommand};
+use network::clock;
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use replication::controller::{format_standalone, write_beginning};
 use storage::{
@@ -16,7 +17,6 @@ use storage::{
 
 use super::{Failure, console::Console, features as levels};
 use crate::{
-    clock,
     config::{Config, Sources},
     features,
 };

@@ -5,12 +5,10 @@ mod hanging;
 
 use clap::{Args, Subcommand};
 use kafka_protocol::messages::ListTransactionsRequest;
+use network::clock;
 
 use super::{Connection, Failure, console::Console, table};
-use crate::{
-    client::{Client, Error, Partition},
-    clock,
-};
+use crate::client::{Client, Error, Partition};
 
 const CLIENT_ID: &str = "sordini-transactions";
 

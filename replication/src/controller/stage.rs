@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use network::stream::Security;
 use storage::{directory::Directory, disk, properties::Identity};
 use tempfile::TempDir;
 
@@ -16,7 +17,6 @@ use super::{
     topics::Defaults,
     voters::{Timeouts, Voters},
 };
-use crate::stream::Security;
 
 pub(super) struct Stage {
     pub(super) config: ControllerConfig,

@@ -35,6 +35,7 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use network::stream::Security;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use tokio::sync::watch;
 
@@ -51,7 +52,7 @@ use super::{
     raft::{NodeId, Raft, TypeConfig, Vote, membership_of},
     raft_log::RaftLog,
 };
-use crate::{error::Error, metadata::Monitor, stream::Security};
+use crate::{error::Error, metadata::Monitor};
 
 /// The API keys under which voters talk to each other. Apache Kafka's are far below.
 pub const KEYS: RangeInclusive<i16> = message::ASK..=message::SNAPSHOT;

@@ -17,6 +17,11 @@ use kafka_protocol::{
     },
     protocol::{Encodable, Request, StrBytes},
 };
+use network::{
+    peer,
+    peer::Peer,
+    stream::{Caller, Security},
+};
 use protocol::{error::ErrorCode, versions};
 use tokio::{sync::watch, task::JoinHandle};
 use uuid::Uuid;
@@ -31,8 +36,6 @@ use super::{
 use crate::{
     controller::{SnapshotId, TOPIC, TOPIC_ID, snapshot_damage, snapshot_image},
     error::Error,
-    peer::{self, Peer},
-    stream::{Caller, Security},
 };
 
 /// How long a controller holds an answer back when there is nothing new.

@@ -28,6 +28,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use network::{peer, peer::Peer, stream::Caller};
 use protocol::error::ErrorCode;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::{error, info, warn};
@@ -40,11 +41,7 @@ use super::{
     follower::{Key, Position, Source, Wanted},
     starts::StartOffsets,
 };
-use crate::{
-    partition::{Error as PartitionError, Partition},
-    peer::{self, Peer},
-    stream::Caller,
-};
+use crate::partition::{Error as PartitionError, Partition};
 
 /// The newest version of Fetch that is sent.
 const FETCH: i16 = 18;

@@ -20,6 +20,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use network::stream::Security;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::error;
 
@@ -27,7 +28,6 @@ use super::{cache::Unreleased, fetcher, follower::Key, throttle::Throttle};
 use crate::{
     cluster::NO_LEADER,
     partition::{Error as PartitionError, Name, Partition},
-    stream::Security,
 };
 
 /// How this broker fetches from others.

@@ -6,9 +6,10 @@
 
 use std::sync::PoisonError;
 
+use network::clock;
 use replication::{cluster::ResourceKind, partition::Partition, replica::sender::Follower};
 
-use crate::{broker::Broker, clock, config};
+use crate::{broker::Broker, config};
 
 /// Must the follower wait for the partition's records?
 pub(super) fn holds_back(broker: &Broker, partition: &Partition, follower: &Follower) -> bool {

@@ -15,7 +15,8 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use replication::{controller::formatted_voters, error::Error, metadata, stream::Security};
+use network::stream::Security;
+use replication::{controller::formatted_voters, error::Error, metadata};
 use storage::disk::Disk;
 
 use super::{StartError, following, metadata_dir::has_metadata};

@@ -12,13 +12,14 @@ use kafka_protocol::{
     },
     protocol::Decodable,
 };
+use network::peer;
 use protocol::{
     ApiKey,
     error::ErrorCode,
     messages::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest},
     versions,
 };
-use replication::{partition::marker::Marker, peer};
+use replication::partition::marker::Marker;
 
 use super::{request::Response, state::Partitions};
 use crate::{broker::Broker, coordinator::Producer};

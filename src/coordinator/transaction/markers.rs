@@ -10,6 +10,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use network::clock;
 use protocol::{error::ErrorCode, topic_name};
 use replication::partition::{Appended, Error as PartitionError, Partition, marker::Marker};
 use tokio::{task::JoinSet, time::Instant};
@@ -19,7 +20,7 @@ use super::{
     TransactionCoordinator, WriteMarkers, elsewhere,
     request::{Request, Response},
 };
-use crate::{api::error::Error, broker::Broker, clock, coordinator::runtime::Job, turns::Turns};
+use crate::{api::error::Error, broker::Broker, coordinator::runtime::Job, turns::Turns};
 
 /// How long to wait before what failed is tried again.
 const RETRY: Duration = Duration::from_millis(100);

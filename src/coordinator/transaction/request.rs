@@ -6,6 +6,7 @@ use kafka_protocol::messages::{
     describe_transactions_response::TransactionState as Described,
     list_transactions_response::TransactionState as Listed,
 };
+use network::clock;
 use protocol::error::ErrorCode;
 use regex::Regex;
 use tokio::{sync::Notify, time::Instant};
@@ -16,7 +17,6 @@ use super::{
 };
 use crate::{
     broker::Contact,
-    clock,
     coordinator::{Producer, runtime::Runtime},
 };
 

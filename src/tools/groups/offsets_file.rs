@@ -7,12 +7,12 @@ use std::{
     path::Path,
 };
 
+use network::text_file;
 use protocol::error::ErrorCode;
 
 use super::{csv, reset::Offsets};
 use crate::{
     client::{Client, Error},
-    text_file,
     tools::Failure,
 };
 

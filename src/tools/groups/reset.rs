@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
+use network::clock;
 use protocol::error::ErrorCode;
 
 use super::{
@@ -12,12 +13,11 @@ use super::{
 };
 use crate::{
     client::{Client, Committed, Committer, Error, Partition},
-    clock,
     tools::{
         Failure,
         console::Console,
-        not_together,
-        table::{self, fixed, growing},
+        not_together, table,
+        table::{fixed, growing},
     },
 };
 

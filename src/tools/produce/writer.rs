@@ -10,6 +10,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use network::clock;
 use protocol::{
     batch::{Builder, sequence_after},
     error::ErrorCode,
@@ -19,7 +20,7 @@ use tokio::time::Instant;
 use super::{Sending, lines::Record, partitioner};
 use crate::{
     client::{Client, Error, Refusal, leaderless, refused, topic_name},
-    clock, random,
+    random,
     tools::{Failure, console::Console},
 };
 

@@ -276,7 +276,7 @@ async fn reassignments(client: &mut Client) -> Result<Moves, Failure> {
         .with_timeout_ms(CONTROLLER_WAIT_MS);
     let response = match client.any(0, &request).await {
         Ok(response) => response,
-        Err(Error::Peer(replication::peer::Error::Unserved { .. })) => return Ok(Moves::new()),
+        Err(Error::Peer(network::peer::Error::Unserved { .. })) => return Ok(Moves::new()),
         Err(err) => return Err(err.into()),
     };
     refused(response.error_code, response.error_message.as_ref())?;

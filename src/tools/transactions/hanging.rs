@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use kafka_protocol::messages::{ListTransactionsRequest, ProducerId};
+use network::clock;
 
 use super::{CLIENT_ID, failed_to, print};
 use crate::{
     client::{Client, Error, Partition, refused},
-    clock,
     tools::{Connection, Failure, console::Console},
 };
 

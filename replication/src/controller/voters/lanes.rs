@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use network::{peer::wire::Wire, stream, stream::Security};
 use openraft::{
     BasicNode, RaftNetwork, RaftNetworkFactory, Snapshot,
     error::{
@@ -29,8 +30,6 @@ use super::{
 use crate::{
     controller::raft::{LogId, NodeId, TypeConfig, Vote},
     metadata::Monitor,
-    peer::wire::Wire,
-    stream::{self, Security},
 };
 
 /// Connections to one voter that are kept while nothing is asked.

@@ -1,6 +1,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use network::stream::Security;
 use openraft::{
     EntryPayload,
     raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
@@ -20,10 +21,7 @@ use super::{
     rules::{Beginning, agreed, beginning, is_within_reach},
     waiting,
 };
-use crate::{
-    controller::raft::{Batches, Entry, LogId, Vote, log_id, membership_of},
-    stream::Security,
-};
+use crate::controller::raft::{Batches, Entry, LogId, Vote, log_id, membership_of};
 
 const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
 

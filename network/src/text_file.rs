@@ -15,7 +15,7 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 const SIZE_MAX: usize = 64 << 20;
 
 /// A file in UTF-8. Other bytes are an error that names their line: what they mean would be a guess.
-pub(crate) fn read(path: &Path) -> io::Result<String> {
+pub fn read(path: &Path) -> io::Result<String> {
     let bytes = read_bytes(path)?;
     refuse_utf16(&bytes)?;
     match std::str::from_utf8(&bytes) {
@@ -32,7 +32,7 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
 ///
 /// Java reads such files as ISO 8859-1, and editors save them as UTF-8. A line that is valid UTF-8 is read as that, any
 /// other as Java does.
-pub(crate) fn read_properties(path: &Path) -> io::Result<String> {
+pub fn read_properties(path: &Path) -> io::Result<String> {
     let bytes = read_bytes(path)?;
     refuse_utf16(&bytes)?;
     let mut text = String::with_capacity(bytes.len());
@@ -44,7 +44,7 @@ pub(crate) fn read_properties(path: &Path) -> io::Result<String> {
 }
 
 /// Bytes as UTF-8, or else as ISO 8859-1, in which every byte is a character.
-pub(crate) fn utf8_or_latin1(bytes: &[u8]) -> String {
+pub fn utf8_or_latin1(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) => text.to_owned(),
         Err(_) => bytes.iter().copied().map(char::from).collect(),

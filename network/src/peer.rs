@@ -3,7 +3,7 @@
 //! Connecting includes asking which versions the other side serves, so a caller says how new a request it
 //! can make and gets the newest that both sides know. Requests are sent one at a time.
 
-pub(crate) mod wire;
+pub mod wire;
 
 use std::{
     fmt, io,

@@ -86,10 +86,7 @@ impl Caller {
 
     /// Connects to `host:port`, and logs in if that is to be. Also returns when the login has ended so far that another
     /// connection should be used.
-    pub(crate) async fn connect(
-        &self,
-        address: &str,
-    ) -> Result<(Stream, Option<Instant>), Failure> {
+    pub async fn connect(&self, address: &str) -> Result<(Stream, Option<Instant>), Failure> {
         let mut stream = Stream::connect(address, &self.security).await?;
         let Some(login) = &self.security.login else {
             return Ok((stream, None));

@@ -6,7 +6,7 @@ use std::{
 };
 
 /// Milliseconds since the epoch.
-pub(crate) fn now() -> i64 {
+pub fn now() -> i64 {
     let since = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
@@ -14,7 +14,7 @@ pub(crate) fn now() -> i64 {
 }
 
 /// Milliseconds on a clock that nobody sets, for deadlines: it counts from when it was first asked.
-pub(crate) fn steady_now() -> i64 {
+pub fn steady_now() -> i64 {
     static FIRST: OnceLock<Instant> = OnceLock::new();
     let since = FIRST.get_or_init(Instant::now).elapsed();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

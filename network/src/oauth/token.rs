@@ -20,7 +20,10 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use crate::{clock, issuer_url::Source};
+use super::source::Source;
+use crate::clock;
+
+const LOG: &str = "sordini::own_token";
 
 /// Less than a tool waits for a connection. The error then names the silent issuer, and not the broker.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -32,7 +35,7 @@ const CLOCK_CHECK: Duration = Duration::from_secs(2);
 const BETWEEN_EARLY: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(crate) struct OwnToken {
+pub struct OwnToken {
     source: Source,
     /// `None`: the source is a file that holds the token itself.
     grant: Option<Grant>,
@@ -43,7 +46,7 @@ pub(crate) struct OwnToken {
 }
 
 impl OwnToken {
-    pub(crate) fn new(source: Source, grant: Option<Grant>, extensions: Extensions) -> Self {
+    pub fn new(source: Source, grant: Option<Grant>, extensions: Extensions) -> Self {
         Self {
             source,
             grant,
@@ -106,9 +109,9 @@ async fn stay_current(
         let outcome = ask(source, grant).await;
         let told = cache.borrow().failure().map(str::to_owned);
         match &outcome {
-            Ok(_) if told.is_some() => info!("got a token from {source}"),
+            Ok(_) if told.is_some() => info!(target: LOG, "got a token from {source}"),
             Err(why) if told.as_ref() != Some(why) => {
-                warn!("cannot get a token from {source}: {why}; trying again");
+                warn!(target: LOG, "cannot get a token from {source}: {why}; trying again");
             }
             _ => (),
         }

@@ -18,7 +18,7 @@ use crate::stream::{Caller, Stream};
 const ANSWER_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
-pub(crate) struct Wire {
+pub struct Wire {
     stream: Stream,
     client_id: Arc<str>,
     correlation_id: i32,
@@ -28,11 +28,7 @@ pub(crate) struct Wire {
 
 impl Wire {
     /// Connects to `host:port`.
-    pub(crate) async fn connect(
-        address: &str,
-        caller: &Caller,
-        patience: Duration,
-    ) -> io::Result<Wire> {
+    pub async fn connect(address: &str, caller: &Caller, patience: Duration) -> io::Result<Wire> {
         let (stream, expires_at) =
             tokio::time::timeout(patience, caller.connect(address)).await??;
         Ok(Wire {
@@ -44,7 +40,7 @@ impl Wire {
     }
 
     /// Sends a request and returns the body of its answer.
-    pub(crate) async fn ask(&mut self, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
+    pub async fn ask(&mut self, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let mut frame = self.head(key, version, body.len())?;
         // In one piece, which wakes the other side once.
@@ -82,7 +78,7 @@ impl Wire {
     }
 
     /// Returns when the other side has ended the connection. To be called while no answer is awaited.
-    pub(crate) async fn ended(&mut self) {
+    pub async fn ended(&mut self) {
         loop {
             if self.stream.readable().await.is_err() || self.stream.has_ended() {
                 return;
@@ -91,7 +87,7 @@ impl Wire {
     }
 
     /// May another request be sent? Not if the session is about to end, or if the other side has closed the connection.
-    pub(crate) fn is_usable(&mut self) -> bool {
+    pub fn is_usable(&mut self) -> bool {
         self.expires_at.is_none_or(|at| Instant::now() < at) && !self.stream.has_ended()
     }
 }

@@ -26,7 +26,9 @@ use tokio::{
 use tracing::{debug, error, info, warn};
 
 use self::missing::Missing;
-use crate::{config::Config, issuer_url::Source};
+use super::source::Source;
+
+const LOG: &str = "sordini::jwks";
 
 /// The shortest time between two readings that unknown keys have caused.
 const BETWEEN_EARLY: Duration = Duration::from_secs(10);
@@ -39,11 +41,11 @@ const FILE_REFRESH_MAX: Duration = Duration::from_secs(10);
 
 /// When an issuer is asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Times {
+pub struct Times {
     /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`
-    pub(crate) refresh: Duration,
+    pub refresh: Duration,
     /// After a failure, at first and at most: `sasl.oauthbearer.jwks.endpoint.retry.backoff.ms` and `.max.ms`.
-    pub(crate) retry: (Duration, Duration),
+    pub retry: (Duration, Duration),
 }
 
 /// An issuer of tokens, as a listener knows it.
@@ -60,7 +62,7 @@ pub struct Issuer {
 
 /// Reads the keys of all issuers, for as long as it is there.
 #[derive(Debug, Default)]
-pub(crate) struct Readers(Mutex<Vec<Reader>>);
+pub struct Readers(Mutex<Vec<Reader>>);
 
 #[derive(Debug)]
 struct Reader {
@@ -76,9 +78,9 @@ impl Drop for Reader {
 }
 
 impl Readers {
-    /// Reads for the issuers of this configuration from now on, and for no others.
-    pub(crate) fn follow(&self, config: &Config) {
-        let issuers: Vec<Arc<Issuer>> = config.issuers().collect();
+    /// Reads for these issuers from now on, and for no others.
+    pub fn follow(&self, issuers: impl Iterator<Item = Arc<Issuer>>) {
+        let issuers: Vec<Arc<Issuer>> = issuers.collect();
         let mut readers = self.readers();
         readers.retain(|reader| issuers.iter().any(|it| Arc::ptr_eq(it, &reader.issuer)));
         for issuer in issuers {
@@ -97,7 +99,7 @@ impl Readers {
     }
 
     /// Returns when each issuer has answered once or has failed to, so that the first clients find keys.
-    pub(crate) async fn have_read(&self) {
+    pub async fn have_read(&self) {
         let readers: Vec<_> = self.readers().iter().map(|it| it.is_read.clone()).collect();
         for mut is_read in readers {
             // A task that has panicked has said so.
@@ -111,7 +113,7 @@ impl Readers {
 }
 
 impl Issuer {
-    pub(crate) fn new(rules: Signed, source: Source, times: Times) -> Self {
+    pub fn new(rules: Signed, source: Source, times: Times) -> Self {
         Self {
             rules,
             source,
@@ -123,7 +125,7 @@ impl Issuer {
     }
 
     /// What a token says, if this issuer has signed it and it is for this cluster.
-    pub(crate) fn validate(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
+    pub fn validate(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
         let keys = self.keys.load();
         let Some(keys) = &*keys else {
             let why = format!("no key could be read from {} yet", self.source);
@@ -191,8 +193,11 @@ impl Issuer {
                 let is_new = self.keys.load().as_deref() != Some(&keys);
                 let has_keys = !keys.is_empty();
                 match (is_new || failure.is_some(), has_keys) {
-                    (true, true) => info!(%source, "the keys of signed tokens are read"),
+                    (true, true) => {
+                        info!(target: LOG, %source, "the keys of signed tokens are read")
+                    }
                     (true, false) => warn!(
+                        target: LOG,
                         "the JWK set of {source} has no public key for signatures, so every signed token is refused"
                     ),
                     (false, _) => (),
@@ -207,9 +212,13 @@ impl Issuer {
                     false => "nobody can log in by a signed token until they are",
                 };
                 if failure.as_ref() == Some(&why) {
-                    debug!("the keys of signed tokens still cannot be read from {source}: {why}");
+                    debug!(
+                        target: LOG,
+                        "the keys of signed tokens still cannot be read from {source}: {why}"
+                    );
                 } else {
                     error!(
+                        target: LOG,
                         "the keys of signed tokens cannot be read from {source}: {why}; {meanwhile}"
                     );
                 }

@@ -6,13 +6,15 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, StatusCode, Uri, body::Incoming, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
-use replication::stream::{Security, Stream};
 use security::{
     sasl::oauthbearer::issued::{self, Grant},
     tls,
 };
 
-use crate::text_file;
+use crate::{
+    stream::{Security, Stream},
+    text_file,
+};
 
 /// An answer that takes longer is none.
 const TIME_MAX: Duration = Duration::from_secs(10);
@@ -21,14 +23,14 @@ const TIME_MAX: Duration = Duration::from_secs(10);
 const SIZE_MAX: usize = 1 << 20;
 
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) enum Source {
+pub enum Source {
     File(PathBuf),
     Web(Box<Address>),
 }
 
 /// A page that is read by HTTP.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Address {
+pub struct Address {
     uri: Uri,
     host: String,
     /// Whom this node trusts there; `None`: nothing is encrypted.
@@ -37,7 +39,7 @@ pub(crate) struct Address {
 
 impl Source {
     /// `trust` is what `ssl.*` says for such connections. Fails with what is wrong with the address.
-    pub(crate) fn parse(url: &str, trust: tls::Settings) -> Result<Self, String> {
+    pub fn parse(url: &str, trust: tls::Settings) -> Result<Self, String> {
         let (scheme, rest) = url.split_once(':').unwrap_or_default();
         let scheme = scheme.to_ascii_lowercase();
         let port = match scheme.as_str() {
@@ -70,7 +72,7 @@ impl Source {
     }
 
     /// Fails with the reason, within a time, and before it is too much. A page is sent the `grant`, if there is one.
-    pub(crate) async fn read(&self, grant: Option<&Grant>) -> Result<String, String> {
+    pub async fn read(&self, grant: Option<&Grant>) -> Result<String, String> {
         match self {
             Self::File(path) => {
                 let path = path.clone();
