@@ -34,6 +34,7 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
+use config::{Config, Ignored, Refused};
 use network::{clock, oauth::jwks};
 use replication::{
     cluster::{ClusterImage, ResourceKind},
@@ -66,7 +67,6 @@ use crate::{
     certificates::Certificates,
     cleaner::Cleaner,
     complaints::Complaints,
-    config::{Config, Ignored, Refused},
     coordinator::{
         group::{GroupCoordinator, expressions::Threads, figures::Figures},
         runtime::Runtime,

@@ -3,11 +3,10 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use arc_swap::ArcSwap;
+use config::{Config, METRICS};
 use network::clock;
 use security::tls;
 use tracing::{error, info, warn};
-
-use crate::config::{Config, METRICS};
 
 /// By listener: those that are served, and those that this node connects to.
 #[derive(Debug, Default)]

@@ -16,6 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use config::Config;
 use network::clock;
 use replication::partition::{Home, Partition};
 use storage::{
@@ -27,7 +28,7 @@ use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use crate::{broker::Broker, config::Config};
+use crate::broker::Broker;
 
 /// What a batch may decompress to. What was let in must be let through, so this is no setting.
 const DECOMPRESSED_MAX: usize = 1 << 30;

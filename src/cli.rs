@@ -11,13 +11,10 @@ use clap::{
     error::{ContextKind, ErrorKind},
 };
 use clap_complete::Shell;
+use config::{Config, Error, Sources};
 use security::escape::Escaped;
 
-use crate::{
-    config::{Config, Error, Sources},
-    tools,
-    tools::Tool,
-};
+use crate::tools::{self, Tool};
 
 /// How the process ends, for scripts and supervisors. The help text lists the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

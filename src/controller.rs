@@ -15,6 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use config::Config;
 use network::{clock, stream::Security};
 use replication::{
     cluster::{Broker, ClusterImage, Endpoint},
@@ -29,7 +30,7 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use self::{firewalls::Searches, observers::Observers, probe::Connection};
-use crate::{api::error::Error, complaints::Complaints, config::Config, internal_topics};
+use crate::{api::error::Error, complaints::Complaints, internal_topics};
 
 /// Between tries to learn whether a process has ended.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);

@@ -22,6 +22,7 @@ pub(crate) mod transaction;
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
+use config::Config;
 use protocol::{
     compression::Compression,
     error::{DecodeError, ErrorCode},
@@ -30,8 +31,6 @@ use protocol::{
 };
 use replication::cluster::ClusterImage;
 use uuid::Uuid;
-
-use crate::config::Config;
 
 /// Somebody waits for an answer, and is given exactly one.
 #[derive(Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -4,10 +4,9 @@
 //! cannot be made leaves every group and every transactional producer waiting. So the keys default to 1 there, unless the node's
 //! configuration shows that other brokers are to come: a topic keeps the replicas that it was created with.
 
+use config::Config;
 use protocol::topic_name;
 use replication::{cluster::ClusterImage, controller::topics::NewTopic};
-
-use crate::config::Config;
 
 pub(crate) const OFFSETS_REPLICATION_FACTOR: &str = "offsets.topic.replication.factor";
 pub(crate) const STATE_LOG_REPLICATION_FACTOR: &str = "transaction.state.log.replication.factor";
@@ -187,10 +186,10 @@ pub(crate) fn new_topic(config: &Config, image: &ClusterImage, name: &str) -> Op
 
 #[cfg(test)]
 mod tests {
+    use config::Sources;
     use protocol::records::metadata::{MetadataRecord, RegisterBrokerRecord};
 
     use super::*;
-    use crate::config::Sources;
 
     #[test]
     fn what_nobody_has_set_is_one_replica_on_a_node_that_is_the_whole_cluster() {

@@ -7,11 +7,9 @@ mod cleaner;
 pub mod cli;
 mod client;
 mod complaints;
-pub mod config;
 mod controller;
 mod coordinator;
 pub mod descriptors;
-mod features;
 mod fetch_sessions;
 mod http;
 mod in_sync;
@@ -46,7 +44,19 @@ mod internal {
 }
 
 pub use broker::{Failure, Running, StartError, start, start_on};
-pub use config::Config;
+
+pub use self::config::Config;
+
+/// The configuration of a node. [`Config::single_node`] and [`Config::load`] make one.
+pub mod config {
+    pub use ::config::{
+        Compression, Config, ConsumerGroupConfig, DelegationTokens, Entry, Error, Fetching,
+        FirstTopic, Groups, Ignored, Key, Kind, Layer, Listener, MigrationPolicy, Offer,
+        OffsetReset, Origin, Problem, Protocol, QuotaWindows, Refused, Sasl, ShareGroupConfig,
+        ShareGroups, Sockets, Source, Sources, StreamsGroupConfig, StreamsGroups, Synonym,
+        TopicConfig, Transactions, Update, Users, Value, Voter, is_throttled, java_property,
+    };
+}
 
 /// An array count that a frame claims becomes a reservation in the codec. jemalloc makes of it address
 /// space that is never touched, where the system's allocator would end the process.

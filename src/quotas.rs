@@ -23,6 +23,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use config::QuotaWindows;
 use kafka_protocol::protocol::StrBytes;
 use network::clock;
 use replication::cluster::ClusterImage;
@@ -37,7 +38,6 @@ pub(crate) use self::{
     figures::Waited,
     mutations::Mutations,
 };
-use crate::config::QuotaWindows;
 
 /// The longest wait for request time and for connections: one span of the window, as in Apache Kafka. What is used up there
 /// comes back by itself.

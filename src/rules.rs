@@ -1,15 +1,14 @@
-//! What the controller must know about configuration keys, answered from the table in [`crate::config`].
+//! What the controller must know about configuration keys, answered from the table in [`config`].
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
+use config::{Config, Kind, Refused};
 use replication::{
     cluster::{Resource, ResourceKind},
     controller::config::ConfigRules,
     error::{Reason, Refusal},
 };
-
-use crate::config::{Config, Kind, Refused};
 
 pub(crate) struct Rules {
     /// In force now: some limits are the broker's own keys.

@@ -30,6 +30,7 @@ use std::{
     time::Duration,
 };
 
+use config::{OffsetReset, ShareGroupConfig};
 use network::clock;
 use protocol::error::ErrorCode;
 use replication::{
@@ -53,7 +54,6 @@ use self::{
 use crate::{
     api::error::Error,
     broker::Broker,
-    config::{OffsetReset, ShareGroupConfig},
     coordinator::{
         runtime::Runtime,
         share::{

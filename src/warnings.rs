@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use config::Config;
 use protocol::topic_name;
 use replication::cluster::{ClusterImage, ResourceKind};
 
-use crate::{
-    config::Config,
-    internal_topics::{
-        OFFSETS_REPLICATION_FACTOR, Replicas, SHARE_STATE_REPLICATION_FACTOR, STATE_LOG_MIN_ISR,
-        STATE_LOG_REPLICATION_FACTOR,
-    },
+use crate::internal_topics::{
+    OFFSETS_REPLICATION_FACTOR, Replicas, SHARE_STATE_REPLICATION_FACTOR, STATE_LOG_MIN_ISR,
+    STATE_LOG_REPLICATION_FACTOR,
 };
 
 /// How many topics a warning names.

@@ -92,12 +92,13 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// Where the program's sources are.
-const SOURCES: [&str; 6] = [
+const SOURCES: [&str; 7] = [
     "protocol/src",
     "security/src",
     "storage/src",
     "replication/src",
     "network/src",
+    "config/src",
     "src",
 ];
 
@@ -305,7 +306,7 @@ fn what_is_pure_neither_waits_nor_asks_for_the_time() {
 const LINES_MAX: usize = 700;
 
 /// A table of keys is one thing.
-const LONGER: [&str; 1] = ["src/config/table.rs"];
+const LONGER: [&str; 1] = ["config/src/table.rs"];
 
 #[test]
 fn no_file_has_outgrown_its_reader() {

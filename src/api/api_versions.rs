@@ -12,6 +12,7 @@
 //! Versions: v3 the client's software, features as tagged fields (KIP-584); v4 also features that may be
 //! at level 0, which clients of v3 take for an error (KAFKA-17011); v5 whom the client means.
 
+use config::features;
 use kafka_protocol::{
     messages::{
         ApiVersionsResponse,
@@ -26,7 +27,7 @@ use protocol::{
     versions::{self, Range},
 };
 
-use crate::{broker::Broker, features, server::Context};
+use crate::{broker::Broker, server::Context};
 
 /// First version with the name and version of the client's software, and with features.
 const CLIENT_SOFTWARE: i16 = 3;

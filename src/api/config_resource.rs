@@ -8,6 +8,7 @@ use std::{
     collections::{HashMap, HashSet},
 };
 
+use config::Refused;
 use replication::{
     cluster::{Resource, ResourceKind},
     controller::config::{OperationKind, changed_list},
@@ -18,7 +19,6 @@ use security::acl::Operation;
 use super::error::Error;
 use crate::{
     broker::Broker,
-    config::Refused,
     rights::Forbidden,
     server::{Context, Role},
 };

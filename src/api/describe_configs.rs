@@ -14,6 +14,7 @@ use std::{
     sync::Arc,
 };
 
+use config::{Config, Entry, Kind};
 use kafka_protocol::{
     messages::{
         DescribeConfigsRequest, DescribeConfigsResponse,
@@ -37,11 +38,7 @@ use super::{
     error::Error,
     loggers,
 };
-use crate::{
-    broker::Broker,
-    config::{Config, Entry, Kind},
-    server::Context,
-};
+use crate::{broker::Broker, server::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -2,6 +2,7 @@
 //!
 //! Versions: v3 who has asked for each token (KIP-373).
 
+use config::DelegationTokens;
 use kafka_protocol::messages::{
     DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
     describe_delegation_token_response::{
@@ -13,7 +14,7 @@ use replication::controller::tokens::is_owner_or_renewer;
 use security::{acl::Operation, principal::Principal};
 
 use super::{create_delegation_token::REQUESTER, tokens};
-use crate::{broker::Broker, config::DelegationTokens, server::Context};
+use crate::{broker::Broker, server::Context};
 
 pub(crate) fn handle(
     broker: &Broker,

@@ -149,12 +149,12 @@ mod tests {
         sync::atomic::{AtomicUsize, Ordering::Relaxed},
     };
 
+    use config::Config;
     use network::clock;
     use protocol::messages::{WritableTxnMarker, WritableTxnMarkerTopic};
     use security::principal::Principal;
 
     use super::*;
-    use crate::Config;
 
     /// Everybody on the thread once waited until the last of them had been written to.
     #[tokio::test]

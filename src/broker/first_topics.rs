@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::FirstTopic;
 use replication::{
     cluster::ClusterImage,
     controller::topics::NewTopic,
@@ -10,7 +11,6 @@ use replication::{
 use tracing::{info, warn};
 
 use super::Broker;
-use crate::config::FirstTopic;
 
 impl Broker {
     /// Creates them. If they need more brokers than there are, this waits for others to come.

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, atomic::AtomicI64};
 
+use config::Config;
 use network::{clock, stream::Security};
 use replication::{
     cluster::ResourceKind,
@@ -10,7 +11,6 @@ use replication::{
 };
 
 use super::Link;
-use crate::{config, config::Config};
 
 pub(super) fn fetchers(
     config: &Config,

@@ -12,6 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use config::features;
 use kafka_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
     broker_registration_request::{Feature, Listener},
@@ -27,7 +28,6 @@ use storage::directory::Directory;
 use tracing::warn;
 
 use super::{Broker, Failure};
-use crate::features;
 
 /// Between heartbeats of a broker that still catches up, or that is about to stop.
 const EAGER: Duration = Duration::from_millis(50);

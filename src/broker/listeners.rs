@@ -9,6 +9,7 @@ use std::{
     },
 };
 
+use config::Config;
 use replication::cluster::Endpoint;
 use tokio::{
     runtime::Handle,
@@ -18,7 +19,6 @@ use tracing::{error, info};
 
 use crate::{
     certificates::Certificates,
-    config::{self, Config},
     server::{Listener, Port, Role},
 };
 

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use config::Config;
 use network::stream::Security;
 use security::sasl::client::Login;
 
-use crate::{certificates::Certificates, config::Config};
+use crate::certificates::Certificates;
 
 #[derive(Debug)]
 pub(super) struct Outgoing {

@@ -20,6 +20,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use config::{Compression, Config, TopicConfig, Users, features};
 use network::{clock, oauth::jwks, stream::Security};
 use replication::{
     cluster::Endpoint,
@@ -62,7 +63,6 @@ use super::{
 use crate::{
     certificates::Certificates,
     cleaner::Cleaner,
-    config::{Compression, Config, TopicConfig, Users},
     controller::ActiveController,
     coordinator::{
         group::{expressions::Threads, figures::Figures},
@@ -70,7 +70,6 @@ use crate::{
         transaction::request::Transactions,
     },
     descriptors::Shares,
-    features,
     fetch_sessions::FetchSessions,
     in_sync::InSync,
     metrics::Metrics,

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
+use config::{JaasFile, properties, token_login};
 use network::{stream::Security, text_file};
 use security::{
     sasl::{Mechanism, Secret, client::Login, gssapi, jaas},
@@ -9,10 +10,6 @@ use security::{
 };
 
 use super::Error;
-use crate::{
-    config,
-    config::{JaasFile, properties, token_login},
-};
 
 /// What Kafka's tools wait for a whole operation (`default.api.timeout.ms`).
 const API_TIMEOUT: Duration = Duration::from_secs(60);

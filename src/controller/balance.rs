@@ -2,11 +2,11 @@
 
 use std::{future::Future, time::Duration};
 
+use config::Config;
 use replication::{controller::balance, error::Error};
 use tracing::warn;
 
 use super::ActiveController;
-use crate::config::Config;
 
 /// Between looks for partitions without a leader whose topic allows one that lacks records
 /// (`unclean.leader.election.interval.ms` of Apache Kafka).

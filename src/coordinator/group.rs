@@ -258,7 +258,7 @@ impl Machine for GroupCoordinator {
     type Record = GroupRecord;
     type Task = Task;
 
-    fn compression(config: &crate::Config) -> Compression {
+    fn compression(config: &config::Config) -> Compression {
         config.groups.offsets_topic_compression
     }
 

@@ -21,6 +21,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use config::Config;
 use network::clock;
 use protocol::{compression::Compression, error::ErrorCode};
 use replication::{
@@ -36,7 +37,7 @@ use uuid::Uuid;
 use self::batches::DECOMPRESSED_MAX;
 pub(super) use self::batches::{batch_of, replay};
 use super::{Answer, Effects, Env, Machine, Origin, Producer, Ticket};
-use crate::{api::error::Error as ApiError, complaints::Complaints, config::Config};
+use crate::{api::error::Error as ApiError, complaints::Complaints};
 
 /// What a shard does on its own before it lets others have their turn.
 const TICKS_MAX: usize = 64;

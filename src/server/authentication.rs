@@ -21,6 +21,7 @@ mod session;
 use std::{io, time::Duration};
 
 use bytes::{Bytes, BytesMut};
+use config::Sasl;
 use kafka_protocol::{
     messages::{
         ApiVersionsResponse, RequestKind, ResponseKind, SaslAuthenticateResponse,
@@ -43,7 +44,6 @@ pub(super) use exchange::{Accounts, Exchange, Login, Outcome};
 pub(super) use session::{Met, Session};
 
 use super::{Software, refusal};
-use crate::config::Sasl;
 
 /// The room that is made before each read.
 const READ_SIZE: usize = 4 << 10;

@@ -22,6 +22,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use config::Sasl;
 use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
 use network::{clock, stream::Stream};
 use protocol::{
@@ -51,7 +52,6 @@ use super::{
 use crate::{
     api::fetch,
     broker::Broker,
-    config::Sasl,
     metrics::SoftwareToken,
     quotas::{Bill, Receipt},
 };

@@ -9,6 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use config::{Config, Sasl};
 use security::{quotas::rate::Rate, tls};
 use socket2::SockRef;
 use tokio::{
@@ -19,11 +20,7 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 use super::{Port, Role, connection::Connection, door};
-use crate::{
-    broker::Broker,
-    config::{self, Config, Sasl},
-    metrics::Listener as Counts,
-};
+use crate::{broker::Broker, metrics::Listener as Counts};
 
 /// How long to wait after the system had no descriptor or memory for a connection.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);

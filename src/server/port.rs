@@ -5,10 +5,9 @@ use std::{
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
+use config::Sockets;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpListener;
-
-use crate::config::Sockets;
 
 /// A socket that is bound and does not listen yet.
 #[derive(Debug)]

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use config::{Config, Sasl};
 use network::{clock, stream::Stream};
 use protocol::frame::Inbox;
 use replication::controller::voters::{KEYS, Voters};
@@ -29,7 +30,6 @@ use super::{
     authentication::{self, Accounts, Entrance, Login},
     door::{self, Guest},
 };
-use crate::config::{Config, Sasl};
 
 /// The size and the key of a request.
 const HEAD_SIZE: usize = 6;

@@ -18,6 +18,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use config::ShareGroupConfig;
 use kafka_protocol::messages::{
     ProduceRequest, TopicName,
     produce_request::{PartitionProduceData, TopicProduceData},
@@ -36,7 +37,7 @@ use tracing::{debug, warn};
 
 use self::letter::{Letters, Originals};
 use super::{Share, coordinator, partition::archiving::GivenUp, store};
-use crate::{api::error::Error, broker::Broker, config::ShareGroupConfig};
+use crate::{api::error::Error, broker::Broker};
 
 /// The first pause between two attempts, and the longest. Each one is twice as long as the one before.
 const BACKOFF: Duration = Duration::from_millis(25);

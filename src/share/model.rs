@@ -20,6 +20,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use config::Config;
 use protocol::{
     error::ErrorCode,
     records::metadata::{MetadataRecord, PartitionRecord, TopicRecord},
@@ -33,14 +34,11 @@ use super::{
         Answer, Range, Read, Rules, SharePartition, Stored, Wish, Write, archiving::GivenUp,
     },
 };
-use crate::{
-    config::Config,
-    coordinator::{
-        Env, Machine, Origin, Ticket,
-        share::{
-            Effects, Key, ShareCoordinator,
-            request::{Initial, Request, Response, State},
-        },
+use crate::coordinator::{
+    Env, Machine, Origin, Ticket,
+    share::{
+        Effects, Key, ShareCoordinator,
+        request::{Initial, Request, Response, State},
     },
 };
 

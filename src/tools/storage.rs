@@ -6,6 +6,7 @@ mod scram;
 use std::{path::PathBuf, sync::Arc};
 
 use clap::{Args, Subcommand};
+use config::{Config, Sources, features};
 use network::clock;
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use replication::controller::{format_standalone, write_beginning};
@@ -16,10 +17,6 @@ use storage::{
 };
 
 use super::{Failure, console::Console, features as levels};
-use crate::{
-    config::{Config, Sources},
-    features,
-};
 
 /// Enough for formatting: no log is opened.
 const FILES_MAX: usize = 16;

@@ -9,7 +9,7 @@ use std::sync::PoisonError;
 use network::clock;
 use replication::{cluster::ResourceKind, partition::Partition, replica::sender::Follower};
 
-use crate::{broker::Broker, config};
+use crate::broker::Broker;
 
 /// Must the follower wait for the partition's records?
 pub(super) fn holds_back(broker: &Broker, partition: &Partition, follower: &Follower) -> bool {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::Config;
 use tokio::{
     sync::{mpsc::UnboundedReceiver, watch},
     task::JoinHandle,
@@ -12,7 +13,6 @@ use super::{METRICS_LISTENER, StartError};
 use crate::{
     broker::{Broker, health::Health},
     certificates::Certificates,
-    config::{self, Config},
     http,
     metrics::Metrics,
     server::{Listener, Port, Role},

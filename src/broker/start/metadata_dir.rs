@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use config::Config;
 use replication::{
     controller::{Opening, opening},
     error::Error,
@@ -18,7 +19,6 @@ use storage::{
 use tracing::warn;
 
 use super::StartError;
-use crate::config::Config;
 
 /// For the segments and indexes of one log.
 const FILES_MAX: usize = 16;

@@ -15,12 +15,13 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use config::Config;
 use network::stream::Security;
 use replication::{controller::formatted_voters, error::Error, metadata};
 use storage::disk::Disk;
 
 use super::{StartError, following, metadata_dir::has_metadata};
-use crate::{config::Config, server::is_own_address};
+use crate::server::is_own_address;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -29,6 +29,7 @@ use std::{
     sync::Arc,
 };
 
+use config::Groups;
 use protocol::{
     error::ErrorCode,
     records::group::{GroupMetadataKey, GroupMetadataValue, GroupRecord},
@@ -40,10 +41,7 @@ use super::{
     Committer, Effects, Group, GroupCoordinator, RetentionBase, protocols::CONSUMER,
     request::Response,
 };
-use crate::{
-    config::Groups,
-    coordinator::{Answer, Env, Ticket, timers::Timers},
-};
+use crate::coordinator::{Answer, Env, Ticket, timers::Timers};
 
 #[derive(Debug)]
 pub(crate) struct ClassicGroup {

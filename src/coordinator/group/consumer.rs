@@ -34,6 +34,7 @@ mod tests;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use config::ConsumerGroupConfig;
 use protocol::{
     error::ErrorCode,
     records::group::{ConsumerGroupMetadataValue, GroupRecord, TargetAssignmentMetadataValue},
@@ -41,10 +42,12 @@ use protocol::{
 use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
-pub(super) use self::member::State as MemberState;
-pub(super) use self::regex::check as check_regex;
-pub(super) use self::resolution::{Resolution, ResolveExpressions};
-pub(super) use self::subscription::hash;
+pub(super) use self::{
+    member::State as MemberState,
+    regex::check as check_regex,
+    resolution::{Resolution, ResolveExpressions},
+    subscription::hash,
+};
 use self::{
     member::{About, Current, Member, Owned},
     regex::Resolved,
@@ -55,7 +58,7 @@ use super::{
     assignor::Partitions,
     members::{Awaited, Timer, group_key, member_key, overrides, partitions_of, target_of},
 };
-use crate::{config::ConsumerGroupConfig, coordinator::Env, rights::Rights};
+use crate::{coordinator::Env, rights::Rights};
 
 /// The first version of OffsetCommit that knows of member epochs.
 const COMMIT_WITH_EPOCH: i16 = 9;

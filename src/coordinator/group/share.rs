@@ -18,6 +18,7 @@ use std::{
     sync::Arc,
 };
 
+use config::ShareGroupConfig;
 use protocol::records::group::{
     GroupRecord, MemberKey, ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue,
     ShareGroupMetadataValue, ShareGroupStatePartitionMetadataValue, TargetAssignmentMetadataValue,
@@ -34,7 +35,7 @@ use super::{
         Awaited, Timer, group_key, member_key, overrides, partitions_of, target_of, topics_of,
     },
 };
-use crate::{config::ShareGroupConfig, coordinator::Env};
+use crate::coordinator::Env;
 
 /// What a member is after it has joined, and all it ever is.
 const STABLE: i8 = 0;

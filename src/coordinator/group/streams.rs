@@ -32,6 +32,7 @@ use std::{
     sync::Arc,
 };
 
+use config::StreamsGroupConfig;
 use protocol::{
     error::ErrorCode,
     records::group::{
@@ -52,7 +53,7 @@ use super::{
     consumer::MemberState,
     members::{Awaited, Timer, group_key, member_key, overrides},
 };
-use crate::{config::StreamsGroupConfig, coordinator::Env};
+use crate::coordinator::Env;
 
 /// The first version of OffsetCommit that knows of member epochs.
 const COMMIT_WITH_EPOCH: i16 = 9;

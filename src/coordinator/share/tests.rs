@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::Config;
 use protocol::{
     error::ErrorCode,
     records::{
@@ -16,10 +17,7 @@ use super::{
     DeleteBefore, Effects, Key, ShareCoordinator,
     request::{Initial, Request, Response, State, Summary, Write},
 };
-use crate::{
-    config::Config,
-    coordinator::{Env, Machine, Origin, Ticket},
-};
+use crate::coordinator::{Env, Machine, Origin, Ticket};
 
 const TOPIC: Uuid = Uuid::from_u128(7);
 

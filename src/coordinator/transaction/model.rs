@@ -13,6 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use config::Config;
 use protocol::batch::{Batch, Builder};
 use replication::{cluster::ClusterImage, partition::marker::Marker};
 use storage::{
@@ -26,10 +27,7 @@ use super::{
     state::{BUMPING, Partitions},
     *,
 };
-use crate::{
-    config::Config,
-    coordinator::{Producer, Ticket},
-};
+use crate::coordinator::{Producer, Ticket};
 
 const SEEDS: u64 = 300;
 const STEPS: usize = 400;

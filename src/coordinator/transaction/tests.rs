@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use config::Config;
 use protocol::records::transaction::TransactionRecord;
 use replication::cluster::ClusterImage;
 use uuid::Uuid;
@@ -12,10 +13,7 @@ use super::{
     state::{BUMPING, Partitions},
     *,
 };
-use crate::{
-    config::Config,
-    coordinator::{Producer, Ticket},
-};
+use crate::coordinator::{Producer, Ticket};
 
 #[test]
 fn a_producer_is_given_another_epoch_each_time() {

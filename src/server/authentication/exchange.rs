@@ -2,6 +2,7 @@
 
 use std::{mem, time::Duration};
 
+use config::{Offer, Sasl, Users};
 use replication::{cluster::ClusterImage, controller::tokens};
 use security::{
     principal::Principal,
@@ -15,8 +16,6 @@ use security::{
     },
     token,
 };
-
-use crate::config::{Offer, Sasl, Users};
 
 /// Who has logged in, and for how long.
 #[derive(Debug, Clone, PartialEq, Eq)]

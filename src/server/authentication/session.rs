@@ -9,12 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use config::Sasl;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use protocol::{error::ErrorCode, request::Body};
 use security::sasl::Refused;
 
 use super::{Accounts, Exchange, Login, Outcome, authenticate_answer, handshake_answer};
-use crate::config::Sasl;
 
 /// Sooner than this after the last one, a new login does not begin, as in Apache Kafka. The first may begin at once.
 const BETWEEN_LOGINS: Duration = Duration::from_secs(1);
@@ -145,13 +145,13 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
+    use config::Config;
     use kafka_protocol::messages::{
         MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
     };
     use security::sasl::Mechanism;
 
     use super::*;
-    use crate::config::Config;
 
     const NOW: i64 = 1_700_000_000_000;
 

@@ -6,18 +6,16 @@ mod scripts;
 use std::{collections::HashSet, sync::Arc};
 
 use bytes::Bytes;
+use config::Config;
 use protocol::error::ErrorCode;
 use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
-use crate::{
-    Config,
-    coordinator::{
-        Answer, Effects, Env, Machine, Origin, Ticket,
-        group::{
-            GroupCoordinator,
-            request::{Client, Request, Sent},
-        },
+use crate::coordinator::{
+    Answer, Effects, Env, Machine, Origin, Ticket,
+    group::{
+        GroupCoordinator,
+        request::{Client, Request, Sent},
     },
 };
 

@@ -1,5 +1,6 @@
 //! What members are refused for, in Kafka's words.
 
+use config::Groups;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use protocol::error::ErrorCode;
 
@@ -7,10 +8,7 @@ use super::{
     heartbeat::UNCHANGED,
     member::{AWAY, Current, LEFT, owns_all},
 };
-use crate::{
-    config::Groups,
-    coordinator::group::assignor::{Assignor, Partitions},
-};
+use crate::coordinator::group::assignor::{Assignor, Partitions};
 
 /// Why a request is refused, as the response says it.
 #[derive(Debug, PartialEq)]

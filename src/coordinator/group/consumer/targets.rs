@@ -6,16 +6,14 @@ use std::{
     sync::Arc,
 };
 
+use config::Groups;
 use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use super::{ConsumerGroup, member::About, partition_count};
-use crate::{
-    config::Groups,
-    coordinator::{
-        Env,
-        group::assignor::{Assignor, Partitions, Subscriber},
-    },
+use crate::coordinator::{
+    Env,
+    group::assignor::{Assignor, Partitions, Subscriber},
 };
 
 static NOTHING: Partitions = Partitions::new();

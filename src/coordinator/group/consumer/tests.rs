@@ -13,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use config::Config;
 use kafka_protocol::{
     messages::{
         ConsumerGroupHeartbeatRequest, GroupId, HeartbeatRequest, JoinGroupRequest,
@@ -42,14 +43,11 @@ use super::{
     embedded::{self, encode_assignment},
     member::{Owned, State},
 };
-use crate::{
-    config::Config,
-    coordinator::{
-        Answer, Env, Machine, Origin, Ticket,
-        group::{
-            Committer, Effects, Group, GroupCoordinator, Task, compacted,
-            request::{Client, ConsumerHeartbeat, Request, Response, Sent},
-        },
+use crate::coordinator::{
+    Answer, Env, Machine, Origin, Ticket,
+    group::{
+        Committer, Effects, Group, GroupCoordinator, Task, compacted,
+        request::{Client, ConsumerHeartbeat, Request, Response, Sent},
     },
 };
 

@@ -11,6 +11,7 @@ mod rules;
 use std::{fmt::Write as _, sync::Arc};
 
 use bytes::Bytes;
+use config::Config;
 use kafka_protocol::messages::{
     GroupId, JoinGroupRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest,
     SyncGroupRequest, TopicName,
@@ -34,14 +35,11 @@ use protocol::{
 use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
-use crate::{
-    config::Config,
-    coordinator::{
-        Effects, Env, Machine, Origin, Producer, Ticket,
-        group::{
-            GroupCoordinator,
-            request::{Client, DeleteGroups, FetchOffsets, Request, Response, Sent},
-        },
+use crate::coordinator::{
+    Effects, Env, Machine, Origin, Producer, Ticket,
+    group::{
+        GroupCoordinator,
+        request::{Client, DeleteGroups, FetchOffsets, Request, Response, Sent},
     },
 };
 

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use config::Config;
 use kafka_protocol::{
     messages::{GroupId, ShareGroupHeartbeatRequest, TopicName},
     protocol::StrBytes,
@@ -21,14 +22,11 @@ use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use super::{Initialized, ShareGroup};
-use crate::{
-    config::Config,
-    coordinator::{
-        Env, Machine, Origin, Ticket,
-        group::{
-            Effects, Group, GroupCoordinator, Task, compacted,
-            request::{Client, Request, Response, Sent},
-        },
+use crate::coordinator::{
+    Env, Machine, Origin, Ticket,
+    group::{
+        Effects, Group, GroupCoordinator, Task, compacted,
+        request::{Client, Request, Response, Sent},
     },
 };
 

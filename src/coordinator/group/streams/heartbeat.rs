@@ -7,6 +7,7 @@
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
+use config::StreamsGroupConfig;
 use protocol::{
     records::group::{
         GroupRecord, KeyValue, StreamsGroupMemberMetadataValue, StreamsGroupTopologyValue,
@@ -31,14 +32,11 @@ use super::{
     tasks::{Positions, Roles, Tasks, ids, of, positions},
     topology::{Layout, Status},
 };
-use crate::{
-    config::StreamsGroupConfig,
-    coordinator::{
-        Env, Then, Ticket,
-        group::{
-            Effects, Group, GroupCoordinator,
-            request::{Client, Response, Sent},
-        },
+use crate::coordinator::{
+    Env, Then, Ticket,
+    group::{
+        Effects, Group, GroupCoordinator,
+        request::{Client, Response, Sent},
     },
 };
 

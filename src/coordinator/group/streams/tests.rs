@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use config::Config;
 use kafka_protocol::messages::{
     GroupId, JoinGroupRequest, join_group_request::JoinGroupRequestProtocol,
 };
@@ -24,7 +25,6 @@ use uuid::Uuid;
 
 use super::{Heartbeat, SOON_MS, StreamsGroup};
 use crate::{
-    config::Config,
     coordinator::{
         Env, Machine, Origin, Ticket,
         group::{

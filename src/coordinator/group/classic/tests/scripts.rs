@@ -860,7 +860,7 @@ fn a_group_is_loaded_in_its_last_written_generation_and_sessions_begin_anew() {
 #[test]
 fn a_group_that_is_loaded_with_too_many_members_loses_the_last_to_come() {
     let mut bench = Bench::new(&[("group.initial.rebalance.delay.ms", "0")]);
-    bench.config = crate::Config::single_node(&[("group.max.size", "1")]).expect("a config");
+    bench.config = config::Config::single_node(&[("group.max.size", "1")]).expect("a config");
     let record = GroupRecord::GroupMetadata {
         key: super::super::key("g"),
         value: Some(protocol::records::group::GroupMetadataValue {

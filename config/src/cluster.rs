@@ -1,0 +1,127 @@
+//! Settings with which a node would not find the others, or would talk to them less safely than it was told to.
+
+use crate::{
+    Config, listeners,
+    settings::{Reader, Settings},
+};
+
+pub(super) fn refuse(read: &mut Reader<'_>, config: &Config) {
+    refuse_quorum(read, config);
+    // A single node talks to no other broker, and needs none of these settings.
+    if config.is_broker && !config.is_whole_quorum() {
+        refuse_inter_broker(read, config);
+    }
+}
+
+fn refuse_quorum(read: &mut Reader<'_>, config: &Config) {
+    let roles = read.list("process.roles");
+    let id = read.int("node.id");
+    let voters = listeners::voters(read);
+    if roles == ["broker"] {
+        let is_told = !read.list("controller.quorum.bootstrap.servers").is_empty();
+        if voters.is_empty() && !is_told || voters.iter().any(|voter| voter.id == id) {
+            read.refuse(
+                "process.roles",
+                "a node that is only a broker needs the controllers of its cluster in controller.quorum.voters or \
+                 controller.quorum.bootstrap.servers, and must not be one of them",
+            );
+        }
+    } else if (roles == ["controller"] && !names_itself(config) || !voters.is_empty())
+        && voters.iter().all(|voter| voter.id != id)
+    {
+        read.refuse(
+            "controller.quorum.voters",
+            &format!("node {id} has the role of a controller, and is not among the voters"),
+        );
+    } else if 1 < voters.len() && read.list("controller.listener.names").is_empty() {
+        read.refuse(
+            "controller.quorum.voters",
+            "the other controllers reach this one by a listener that controller.listener.names names",
+        );
+    }
+    if voters.is_empty()
+        && roles != ["broker"]
+        && 1 < read.list("controller.quorum.bootstrap.servers").len()
+    {
+        read.refuse(
+            "controller.quorum.bootstrap.servers",
+            "several controllers are to be named in controller.quorum.voters: dynamic quorums are not supported yet",
+        );
+    }
+}
+
+fn refuse_inter_broker(read: &mut Reader<'_>, config: &Config) {
+    const PROTOCOL: &str = "security.inter.broker.protocol";
+    let name = &config.inter_broker_listener_name;
+    let Some(listener) = config.listeners.iter().find(|it| it.name == *name) else {
+        return;
+    };
+    let wanted = read.text(PROTOCOL);
+    if read.settings().is_set(PROTOCOL)
+        && *name != wanted
+        && listener.protocol.to_string() != wanted
+    {
+        read.refuse(PROTOCOL, "no listener has this protocol");
+    }
+    if config
+        .advertised_listeners
+        .iter()
+        .all(|it| it.name != *name)
+    {
+        let why = format!(
+            "{name} must be among them: other brokers reach this one there (inter.broker.listener.name)"
+        );
+        read.refuse("advertised.listeners", &why);
+    }
+    if let (Some(login), Some(sasl)) = (&config.inter_broker_login, config.sasl.get(name))
+        && !sasl.mechanisms.contains_key(&login.mechanism())
+    {
+        let why = format!("the listener {name} does not offer it (sasl.enabled.mechanisms)");
+        read.refuse("sasl.mechanism.inter.broker.protocol", &why);
+    }
+}
+
+/// The address may be another name of this machine, so a single node starts all the same.
+pub(super) fn warning(config: &Config) -> Option<String> {
+    let server = config.controller_quorum_bootstrap_servers.first()?;
+    let is_alone = config.is_controller && config.controller_quorum_voters.is_empty();
+    (is_alone && !names_itself(config)).then(|| {
+        format!(
+            "this node is a cluster of its own, and does not join {server} (controller.quorum.bootstrap.servers). If that is \
+             another node, set process.roles=broker, or name all controllers in controller.quorum.voters"
+        )
+    })
+}
+
+/// A single node starts without a login for other brokers. That matters when one joins.
+pub(super) fn warning_of_login(settings: &Settings, config: &Config) -> Option<String> {
+    const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
+    let listener = &config.inter_broker_listener_name;
+    let is_meant = settings.is_set(MECHANISM) && config.sasl.contains_key(listener);
+    (is_meant && config.is_broker && config.inter_broker_login.is_none()).then(|| {
+        format!(
+            "the JAAS text and token settings of the listener {listener} give no login by {MECHANISM}. This node needs none while it \
+             is alone, but it cannot replicate from brokers that join it"
+        )
+    })
+}
+
+/// Is `controller.quorum.bootstrap.servers` this node's own address, as in the files that come with Apache Kafka?
+fn names_itself(config: &Config) -> bool {
+    let server = config.controller_quorum_bootstrap_servers.first();
+    let Some((host, port)) = server.and_then(|it| listeners::host_and_port(it)) else {
+        return false;
+    };
+    let own = config
+        .controller_listeners
+        .iter()
+        .chain(&config.advertised_controller_listeners);
+    let hosts = own
+        .clone()
+        .chain(&config.advertised_listeners)
+        .map(|it| it.host.as_str());
+    hosts
+        .chain(["localhost", "127.0.0.1", "::1"])
+        .any(|it| it == host)
+        && own.into_iter().any(|it| it.port == port)
+}

@@ -1,0 +1,491 @@
+//! What this node was told to be: `server.properties`, the environment and `--override`, read into [`Config`].
+//!
+//! - Four layers, the later wins: what is built in, the file, `KAFKA_*` variables, overrides. What is built in for
+//!   a single node counts only while neither a file nor a variable sets anything, as in the Apache image.
+//! - Above them lie the dynamic layers, which come from the cluster's metadata: the defaults of all brokers, then
+//!   those of this one. [`Config::following`] makes a new `Config`; whoever holds one holds a consistent one.
+//! - Everything that is wrong is found at once, before anything is opened. A key that is unknown, or known and
+//!   without effect here, is a warning: the images of Kafka's users are full of both.
+//!
+//! [`table`] has every key with its type, default and range; [`describe`] answers questions about them.
+
+mod authorizer;
+mod check;
+mod cluster;
+mod describe;
+mod directories;
+mod dynamic;
+mod environment;
+mod error;
+pub mod features;
+mod fetching;
+mod group;
+mod jaas_file;
+mod java_options;
+mod key;
+mod listener_limits;
+mod listeners;
+mod oauthbearer;
+mod open_listeners;
+pub mod properties;
+mod providers;
+mod quotas;
+mod sasl;
+mod settings;
+mod share;
+mod sockets;
+mod sources;
+mod streams;
+mod table;
+#[cfg(test)]
+mod tests;
+mod tls;
+pub mod token_login;
+mod tokens;
+mod topic;
+mod transaction;
+mod unsupported;
+
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+
+pub use check::Refused;
+pub use describe::{Entry, Source, Synonym};
+pub use dynamic::{Ignored, Layer};
+pub use environment::FirstTopic;
+pub use error::{Error, Problem};
+pub use fetching::{Fetching, is_throttled};
+pub use group::{ConsumerGroupConfig, Groups, MigrationPolicy};
+pub use jaas_file::JaasFile;
+pub use java_options::java_property;
+pub use key::{Key, Kind, Update, Value};
+pub use listeners::{Listener, Protocol, Voter};
+pub use quotas::QuotaWindows;
+pub use sasl::{Offer, Sasl, Users};
+pub use settings::Origin;
+pub use share::{OffsetReset, ShareGroupConfig, ShareGroups};
+pub use sockets::Sockets;
+pub use sources::Sources;
+pub use sources::client_properties;
+pub use streams::{StreamsGroupConfig, StreamsGroups};
+pub use tokens::DelegationTokens;
+pub use topic::{Compression, TopicConfig};
+pub use transaction::Transactions;
+
+use environment::FirstAccount;
+use listener_limits::ListenerLimits;
+use listeners::Network;
+use replication::cluster::ResourceKind;
+use security::{acl::authorizer::Authorizer, http::Allowed, sasl::client::Login};
+use settings::{Reader, Settings};
+
+/// The configuration of a node. A field is named after its key, dots as underscores.
+#[derive(Debug, Clone)]
+pub struct Config {
+    pub node_id: i32,
+    /// Who may do what is asked of it; `None` allows everything.
+    pub authorizer: Option<Authorizer>,
+    /// What `CLUSTER_ID` says. A directory of another cluster is refused, as by Apache's image.
+    pub cluster_id: Option<String>,
+    /// `KAFKA_CREATE_TOPICS`
+    pub first_topics: Vec<FirstTopic>,
+    /// The SCRAM accounts with which a new cluster begins: `KAFKA_CLIENT_USERS`.
+    pub first_accounts: Vec<FirstAccount>,
+    pub broker_rack: Option<String>,
+    /// `replica.selector.class` sends consumers to a replica in their own rack.
+    pub reads_in_rack: bool,
+
+    /// Where clients are served; controllers' listeners are not among them.
+    pub listeners: Vec<Listener>,
+    /// What clients are told. A port of 0 stands for the one that was bound.
+    pub advertised_listeners: Vec<Listener>,
+    pub controller_listeners: Vec<Listener>,
+    pub advertised_controller_listeners: Vec<Listener>,
+    pub inter_broker_listener_name: String,
+    /// How clients log in, by the names of the listeners where they must.
+    pub sasl: BTreeMap<String, Arc<Sasl>>,
+    /// Whom this node says that it is, where other brokers and controllers ask for a login.
+    pub inter_broker_login: Option<Arc<Login>>,
+    pub controller_login: Option<Arc<Login>>,
+    /// `ssl.*`, for each listener with `SSL` or `SASL_SSL` that is served, or by which others are reached.
+    pub tls: BTreeMap<String, security::tls::Settings>,
+    pub controller_quorum_voters: Vec<Voter>,
+    /// `host:port` of controllers to begin with, where the metadata log has the voters.
+    pub controller_quorum_bootstrap_servers: Vec<String>,
+    /// The listener by which this broker reaches controllers.
+    pub controller_listener_name: Option<String>,
+    pub controller_quorum_election_timeout: Duration,
+    pub controller_quorum_election_backoff_max: Duration,
+    pub controller_quorum_fetch_timeout: Duration,
+
+    pub log_dirs: Vec<PathBuf>,
+    /// Those of them that take no new partitions.
+    pub cordoned_log_dirs: Vec<PathBuf>,
+    pub metadata_log_dir: PathBuf,
+
+    pub broker_heartbeat_interval: Duration,
+    pub broker_session_timeout: Duration,
+    /// How long a new broker looks for its cluster, and how long any broker waits until its `node.id` is free.
+    pub initial_broker_registration_timeout: Duration,
+    /// Whether the controller gives partitions back to their preferred leaders, and how often it looks.
+    pub auto_leader_rebalance_enable: bool,
+    pub leader_imbalance_check_interval: Duration,
+    /// The roles of this node (`process.roles`): at least one.
+    pub is_broker: bool,
+    pub is_controller: bool,
+    pub connections_max_idle: Duration,
+    pub max_connections: usize,
+    /// New connections a second; `None` for any number.
+    pub max_connection_creation_rate: Option<i32>,
+    listener_limits: BTreeMap<String, ListenerLimits>,
+    pub max_connections_per_ip: usize,
+    /// Address or host name, as written, and its own limit.
+    pub max_connections_per_ip_overrides: BTreeMap<String, usize>,
+    pub socket_request_max_bytes: usize,
+    pub sockets: Sockets,
+
+    pub fetch_max_bytes: usize,
+    pub max_incremental_fetch_session_cache_slots: usize,
+    pub max_request_partition_size_limit: usize,
+    pub sendfile_min_bytes: usize,
+
+    pub auto_create_topics_enable: bool,
+    pub delete_topic_enable: bool,
+    pub num_partitions: i32,
+    pub default_replication_factor: i16,
+
+    pub log_cleaner_backoff: Duration,
+    /// For all threads together, as the next but one.
+    pub log_cleaner_dedupe_buffer_size: u64,
+    pub log_cleaner_enable: bool,
+    pub log_cleaner_io_buffer_load_factor: f64,
+    pub log_cleaner_io_buffer_size: usize,
+    pub log_cleaner_io_max_bytes_per_second: f64,
+    pub log_cleaner_threads: usize,
+    pub log_flush_offset_checkpoint_interval: Duration,
+    pub log_flush_start_offset_checkpoint_interval: Duration,
+    pub log_retention_check_interval: Duration,
+    pub num_recovery_threads_per_data_dir: usize,
+    pub producer_id_expiration_ms: i64,
+    pub replica_high_watermark_checkpoint_interval: Duration,
+    pub replica_lag_time_max: Duration,
+
+    pub quotas: QuotaWindows,
+    pub fetching: Fetching,
+    pub groups: Groups,
+    pub transactions: Transactions,
+    pub share: ShareGroups,
+    pub streams: StreamsGroups,
+
+    pub metadata_log_max_record_bytes_between_snapshots: u64,
+    pub metadata_log_max_snapshot_interval: Duration,
+    pub metadata_log_segment_bytes: u32,
+    pub metadata_log_segment_ms: i64,
+    pub metadata_max_retention_bytes: u64,
+    pub metadata_max_retention_ms: i64,
+
+    /// Where `/metrics` is served; `None` where it is not.
+    pub metrics_listener: Option<SocketAddr>,
+    /// What whoever reads them must say.
+    pub metrics_readers: Allowed,
+
+    /// How delegation tokens are made; `None`: not at all.
+    pub delegation_tokens: Option<Arc<DelegationTokens>>,
+
+    settings: Settings,
+    warnings: Vec<String>,
+    idle: Vec<String>,
+}
+
+/// The name under which the address of metrics has its `ssl.*`.
+pub const METRICS: &str = "METRICS";
+
+impl Config {
+    /// The same node after a change of its dynamic configuration: `cluster` holds for every broker, `broker`
+    /// for this one.
+    ///
+    /// Fails with what is wrong: whoever accepts a change asks first. What was accepted, by whatever version, is
+    /// followed as far as it can be: [`Config::following`].
+    pub fn with_dynamic(
+        &self,
+        cluster: &BTreeMap<String, String>,
+        broker: &BTreeMap<String, String>,
+    ) -> Result<Config, Error> {
+        let config = Config::build(self.settings.with_dynamic(cluster, broker))?;
+        Ok(self.with_listeners_of(Config {
+            cluster_id: self.cluster_id.clone(),
+            ..config
+        }))
+    }
+
+    /// What should be said at the start: keys nobody knows, and keys that do nothing here.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Dynamic keys of Kafka that do nothing here: limits on how fast replicas move are among them.
+    pub fn idle_dynamic(&self) -> &[String] {
+        &self.idle
+    }
+
+    /// Every key with its value and where it came from, `None` for Kafka's default; for `sordini config`.
+    pub fn effective(&self) -> Vec<(&str, String, Option<&Origin>)> {
+        self.settings.effective()
+    }
+
+    /// Where a key of the broker was set; `None` if nobody has set it.
+    pub fn origin(&self, name: &str) -> Option<Origin> {
+        self.settings.origin(name)
+    }
+
+    /// Has somebody said what this key of the broker is to be?
+    pub fn is_set(&self, name: &str) -> bool {
+        self.settings.is_set(name)
+    }
+
+    /// Has the quorum of controllers no other node than this one?
+    pub fn is_whole_quorum(&self) -> bool {
+        let mut voters = self.controller_quorum_voters.iter();
+        self.is_controller && voters.all(|voter| voter.id == self.node_id)
+    }
+
+    /// How the controller keeps its log.
+    pub fn metadata_log(&self) -> storage::config::Config {
+        storage::config::Config {
+            segment_bytes: self.metadata_log_segment_bytes,
+            segment_ms: self.metadata_log_segment_ms,
+            ..storage::config::Config::default()
+        }
+    }
+
+    /// What is known of a key of this kind of resource.
+    pub fn key(kind: ResourceKind, name: &str) -> Option<&'static Key> {
+        match kind {
+            ResourceKind::Topic => table::find(table::TOPIC, name),
+            ResourceKind::Broker => table::broker(name),
+            ResourceKind::Group => table::find(table::GROUP, name),
+            ResourceKind::ClientMetrics => table::find(table::CLIENT_METRICS, name),
+        }
+    }
+
+    fn build(settings: Settings) -> Result<Config, Error> {
+        let mut read = Reader::new(&settings);
+        let network = Network::read(&mut read, &settings);
+        let served = network
+            .listeners
+            .iter()
+            .chain(&network.controller_listeners);
+        let listener_limits = listener_limits::read(&mut read, served.clone());
+        let sasl = sasl::read(&mut read, &settings, served);
+        let (inter_broker_login, controller_login) = logins(&mut read, &settings, &network);
+        let metrics = match read.text("sordini.metrics.security.protocol").as_str() {
+            "SSL" => Some((METRICS, Protocol::Ssl)),
+            _ => None,
+        };
+        let has_others = !is_alone(&mut read);
+        let is_between_nodes = |name: &str| has_others && network.is_between_nodes(name);
+        let tls = tls::read(&mut read, network.in_use().chain(metrics), is_between_nodes);
+        let config = Config {
+            node_id: node_id(&mut read),
+            authorizer: authorizer::read(&mut read),
+            cluster_id: None,
+            first_topics: Vec::new(),
+            first_accounts: Vec::new(),
+            broker_rack: read.optional_text("broker.rack"),
+            reads_in_rack: fetching::reads_in_rack(&mut read),
+
+            listeners: network.listeners,
+            advertised_listeners: network.advertised_listeners,
+            controller_listeners: network.controller_listeners,
+            advertised_controller_listeners: network.advertised_controller_listeners,
+            inter_broker_listener_name: network.inter_broker_listener_name,
+            sasl,
+            inter_broker_login: inter_broker_login.map(Arc::new),
+            controller_login: controller_login.map(Arc::new),
+            tls,
+            controller_quorum_voters: listeners::voters(&mut read),
+            controller_quorum_bootstrap_servers: read.list("controller.quorum.bootstrap.servers"),
+            controller_listener_name: read
+                .list("controller.listener.names")
+                .first()
+                .map(|name| name.to_uppercase()),
+            controller_quorum_election_timeout: read
+                .duration("controller.quorum.election.timeout.ms"),
+            controller_quorum_election_backoff_max: read
+                .duration("controller.quorum.election.backoff.max.ms"),
+            controller_quorum_fetch_timeout: read.duration("controller.quorum.fetch.timeout.ms"),
+
+            log_dirs: directories::log_dirs(&mut read),
+            metadata_log_dir: directories::metadata_log_dir(&mut read),
+            cordoned_log_dirs: directories::cordoned_log_dirs(&mut read),
+
+            broker_heartbeat_interval: read.duration("broker.heartbeat.interval.ms"),
+            is_broker: read.list("process.roles") != ["controller"],
+            is_controller: read.list("process.roles") != ["broker"],
+            broker_session_timeout: read.duration("broker.session.timeout.ms"),
+            initial_broker_registration_timeout: read
+                .duration("initial.broker.registration.timeout.ms"),
+            auto_leader_rebalance_enable: read.boolean("auto.leader.rebalance.enable"),
+            leader_imbalance_check_interval: Duration::from_secs(
+                read.long("leader.imbalance.check.interval.seconds")
+                    .unsigned_abs(),
+            ),
+            connections_max_idle: read.duration("connections.max.idle.ms"),
+            max_connections: read.size("max.connections"),
+            max_connection_creation_rate: Some(read.int("max.connection.creation.rate"))
+                .filter(|rate| *rate < i32::MAX),
+            listener_limits,
+            max_connections_per_ip: read.size("max.connections.per.ip"),
+            max_connections_per_ip_overrides: max_connections_per_ip_overrides(&mut read),
+            socket_request_max_bytes: read.size("socket.request.max.bytes"),
+            sockets: Sockets::read(&mut read, &settings),
+
+            fetch_max_bytes: read.size("fetch.max.bytes"),
+            max_incremental_fetch_session_cache_slots: read
+                .size("max.incremental.fetch.session.cache.slots"),
+            max_request_partition_size_limit: read.size("max.request.partition.size.limit"),
+            sendfile_min_bytes: read.size("sordini.fetch.sendfile.min.bytes"),
+
+            auto_create_topics_enable: read.boolean("auto.create.topics.enable"),
+            delete_topic_enable: read.boolean("delete.topic.enable"),
+            num_partitions: read.int("num.partitions"),
+            default_replication_factor: read.short("default.replication.factor"),
+
+            log_cleaner_backoff: read.duration("log.cleaner.backoff.ms"),
+            log_cleaner_dedupe_buffer_size: u64::try_from(
+                read.long("log.cleaner.dedupe.buffer.size"),
+            )
+            .unwrap_or_default(),
+            log_cleaner_enable: read.boolean("log.cleaner.enable"),
+            log_cleaner_io_buffer_load_factor: read.double("log.cleaner.io.buffer.load.factor"),
+            log_cleaner_io_buffer_size: read.size("log.cleaner.io.buffer.size"),
+            log_cleaner_io_max_bytes_per_second: read.double("log.cleaner.io.max.bytes.per.second"),
+            log_cleaner_threads: read.size("log.cleaner.threads"),
+            log_flush_offset_checkpoint_interval: read
+                .duration("log.flush.offset.checkpoint.interval.ms"),
+            log_flush_start_offset_checkpoint_interval: read
+                .duration("log.flush.start.offset.checkpoint.interval.ms"),
+            log_retention_check_interval: read.duration("log.retention.check.interval.ms"),
+            num_recovery_threads_per_data_dir: read.size("num.recovery.threads.per.data.dir"),
+            producer_id_expiration_ms: read.long("producer.id.expiration.ms"),
+            replica_high_watermark_checkpoint_interval: read
+                .duration("replica.high.watermark.checkpoint.interval.ms"),
+            replica_lag_time_max: read.duration("replica.lag.time.max.ms"),
+
+            quotas: QuotaWindows::read(&mut read),
+            fetching: Fetching::read(&mut read),
+            groups: Groups::read(&mut read),
+            transactions: Transactions::read(&mut read),
+            share: ShareGroups::read(&mut read),
+            streams: StreamsGroups::read(&mut read),
+
+            metadata_log_max_record_bytes_between_snapshots: read
+                .long("metadata.log.max.record.bytes.between.snapshots")
+                .unsigned_abs(),
+            metadata_log_max_snapshot_interval: read
+                .duration("metadata.log.max.snapshot.interval.ms"),
+            metadata_log_segment_bytes: u32::try_from(read.int("metadata.log.segment.bytes"))
+                .unwrap_or(u32::MAX),
+            metadata_log_segment_ms: read.long("metadata.log.segment.ms"),
+            metadata_max_retention_bytes: u64::try_from(read.long("metadata.max.retention.bytes"))
+                .unwrap_or(u64::MAX),
+            metadata_max_retention_ms: read.long("metadata.max.retention.ms"),
+
+            metrics_listener: read.text("sordini.metrics.listener").parse().ok(),
+            metrics_readers: Allowed::new(
+                read.optional_text("sordini.metrics.basic.auth")
+                    .as_deref()
+                    .filter(|it| !it.is_empty()),
+                read.optional_text("sordini.metrics.bearer.token")
+                    .as_deref()
+                    .filter(|it| !it.is_empty()),
+            ),
+
+            delegation_tokens: tokens::read(&mut read),
+
+            settings: Settings::default(),
+            warnings: Vec::new(),
+            idle: Vec::new(),
+        };
+        unsupported::refuse(&mut read, &config);
+        cluster::refuse(&mut read, &config);
+        providers::refuse_dynamic(&mut read);
+        topic::check_broker(&mut read);
+        let (used, problems) = read.finish();
+        if !problems.is_empty() {
+            return Err(Error::Invalid(problems));
+        }
+        let mut warnings = settings.warnings(&used);
+        warnings.extend(authorizer::warnings(&settings, &config));
+        warnings.extend(oauthbearer::warnings(&config));
+        warnings.extend(tls::warnings(&settings, &config));
+        warnings.extend(cluster::warning(&config));
+        warnings.extend(cluster::warning_of_login(&settings, &config));
+        let idle = settings.idle_dynamic(&used);
+        Ok(Config {
+            settings,
+            warnings,
+            idle,
+            ..config
+        })
+    }
+}
+
+/// Is this node a broker and the only controller? Other brokers may join it, but its settings name none.
+fn is_alone(read: &mut Reader<'_>) -> bool {
+    read.list("process.roles").len() == 2 && listeners::voters(read).len() < 2
+}
+
+/// How this node logs in at other brokers, and at controllers. A node that is alone need not.
+fn logins(
+    read: &mut Reader<'_>,
+    settings: &Settings,
+    network: &Network,
+) -> (Option<Login>, Option<Login>) {
+    let roles = read.list("process.roles");
+    let is_alone = is_alone(read);
+    let (broker, controller) = (
+        "sasl.mechanism.inter.broker.protocol",
+        "sasl.mechanism.controller.protocol",
+    );
+    let name = &network.inter_broker_listener_name;
+    // One that is only a controller looks whether brokers are there, and does not need a login for that.
+    let is_needed = !is_alone && roles != ["controller"];
+    let to_brokers = sasl::login(read, settings, network, name, broker, is_needed);
+    let controllers = read.list("controller.listener.names");
+    let name = controllers
+        .first()
+        .map(|name| name.to_uppercase())
+        .unwrap_or_default();
+    let to_controllers = sasl::login(read, settings, network, &name, controller, !is_alone);
+    (to_brokers, to_controllers)
+}
+
+fn node_id(read: &mut Reader<'_>) -> i32 {
+    let Some(id) = read.optional_int("node.id") else {
+        return 0;
+    };
+    if read.int("broker.id") != id {
+        read.refuse(
+            "broker.id",
+            &format!("node.id is {id}, and broker.id must be the same or not be set"),
+        );
+    }
+    id
+}
+
+fn max_connections_per_ip_overrides(read: &mut Reader<'_>) -> BTreeMap<String, usize> {
+    const KEY: &str = "max.connections.per.ip.overrides";
+    let mut limits = BTreeMap::new();
+    for entry in key::split(&read.text(KEY)) {
+        match entry
+            .rsplit_once(':')
+            .map(|(host, limit)| (host, limit.trim().parse()))
+        {
+            Some((host, Ok(limit))) => {
+                limits.insert(host.trim().to_owned(), limit);
+            }
+            _ => read.refuse(KEY, &format!("`{entry}` is not of the form host:number")),
+        }
+    }
+    limits
+}

@@ -1,0 +1,29 @@
+//! How long the past counts for client quotas.
+
+use security::quotas::Window;
+
+use crate::settings::Reader;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct QuotaWindows {
+    /// `quota.window.num` and `quota.window.size.seconds`
+    pub clients: Window,
+    /// `controller.quota.window.num` and `controller.quota.window.size.seconds`
+    pub mutations: Window,
+}
+
+impl QuotaWindows {
+    pub(super) fn read(read: &mut Reader<'_>) -> Self {
+        let mut window = |samples, seconds| Window {
+            samples: read.size(samples),
+            span_ms: i64::from(read.int(seconds)).saturating_mul(1000),
+        };
+        Self {
+            clients: window("quota.window.num", "quota.window.size.seconds"),
+            mutations: window(
+                "controller.quota.window.num",
+                "controller.quota.window.size.seconds",
+            ),
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! How clients log in at the listeners of this node, and how this node logs in at those of others.
+//!
+//! A mechanism's login is written as JAAS text: in `listener.name.LISTENER.MECHANISM.sasl.jaas.config`, or else in the file
+//! that `-Djava.security.auth.login.config` names in `KAFKA_OPTS`.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use network::oauth::jwks::Issuer;
+use security::sasl::{
+    Mechanism,
+    client::Login,
+    gssapi,
+    jaas::{self, Entry},
+    kerberos,
+    oauthbearer::Unsecured,
+    plain::Accounts,
+};
+
+use crate::{
+    Listener,
+    listeners::Network,
+    oauthbearer,
+    settings::{Reader, Settings},
+    token_login,
+};
+
+const JAAS: &str = "sasl.jaas.config";
+
+/// What Apache Kafka uses if no class is named.
+const PLAIN_HANDLER: &str =
+    "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler";
+
+const SERVICE: &str = "sasl.kerberos.service.name";
+
+/// What one listener asks of those who connect.
+#[derive(Debug, Clone)]
+pub struct Sasl {
+    pub mechanisms: BTreeMap<Mechanism, Offer>,
+    /// `sasl.server.max.receive.size`.
+    pub message_max: usize,
+    /// How long a refused client waits for its answer.
+    pub refusal_delay: Duration,
+}
+
+/// How one mechanism is served.
+#[derive(Debug, Clone)]
+pub struct Offer {
+    pub users: Users,
+    /// How long a login lasts (`connections.max.reauth.ms`); `None`: for ever.
+    pub session_max: Option<Duration>,
+    /// Whom this node says that it is, where it uses this mechanism itself.
+    pub own: Option<Login>,
+}
+
+/// Where it is known who may log in.
+#[derive(Debug, Clone)]
+pub enum Users {
+    Listed(Accounts),
+    /// SCRAM accounts, and delegation tokens.
+    InMetadata,
+    /// Tokens that nobody has signed name their users themselves.
+    Unsecured(Unsecured),
+    /// Tokens that their issuer has signed.
+    Signed(Arc<Issuer>),
+    /// Whoever has a ticket.
+    Kerberos(gssapi::Service),
+}
+
+/// By the listeners' names. Those that ask for no login are not among them.
+pub(super) fn read<'a>(
+    read: &mut Reader<'_>,
+    settings: &Settings,
+    listeners: impl Iterator<Item = &'a Listener>,
+) -> BTreeMap<String, Arc<Sasl>> {
+    let read = |listener: &Listener| {
+        let sasl = of_listener(read, settings, &listener.name);
+        (listener.name.clone(), Arc::new(sasl))
+    };
+    let with_login = listeners.filter(|it| it.protocol.asks_for_login());
+    with_login.map(read).collect()
+}
+
+fn of_listener(read: &mut Reader<'_>, settings: &Settings, listener: &str) -> Sasl {
+    const ENABLED: &str = "sasl.enabled.mechanisms";
+    let names = read.of_listener(listener, |read| {
+        let names = read.list(ENABLED);
+        for name in &names {
+            if Mechanism::parse(name).is_none() {
+                let all = Mechanism::ALL.map(Mechanism::name).join(", ");
+                let why = match name.as_str() {
+                    "GSSAPI" => format!(
+                        "the listener {listener} offers GSSAPI (Kerberos), and this program is built without it. The container image \
+                         has it, and programs that are built with the feature gssapi. This one can offer {all}"
+                    ),
+                    other => format!("the listener {listener} offers {other}, which is none of {all}"),
+                };
+                read.refuse(ENABLED, &why);
+            }
+        }
+        names
+    });
+    let mechanisms = names.iter().filter_map(|name| Mechanism::parse(name));
+    let offers = mechanisms
+        .filter_map(|mechanism| Some((mechanism, offer(read, settings, listener, mechanism)?)));
+    Sasl {
+        mechanisms: offers.collect(),
+        message_max: read.size("sasl.server.max.receive.size"),
+        refusal_delay: read.duration("connection.failed.authentication.delay.ms"),
+    }
+}
+
+fn offer(
+    read: &mut Reader<'_>,
+    settings: &Settings,
+    listener: &str,
+    mechanism: Mechanism,
+) -> Option<Offer> {
+    let entry = entry(read, settings, listener, mechanism);
+    let users = match mechanism {
+        Mechanism::Scram(_) => Users::InMetadata,
+        Mechanism::Plain => Users::Listed(Accounts::of(wanted(read, &entry, listener, mechanism)?)),
+        Mechanism::OAuthBearer => {
+            let entry = wanted(read, &entry, listener, mechanism)?;
+            oauthbearer::users(read, listener, entry)?
+        }
+        Mechanism::Gssapi => {
+            let entry = wanted(read, &entry, listener, mechanism)?;
+            Users::Kerberos(kerberos(read, entry, listener)?)
+        }
+    };
+    let (session_max, handler) = read.of_mechanism(listener, mechanism.name(), |read| {
+        let session_max = read.duration("connections.max.reauth.ms");
+        (
+            session_max,
+            read.own_text("sasl.server.callback.handler.class"),
+        )
+    });
+    if handler.is_some_and(|class| class != PLAIN_HANDLER) && mechanism != Mechanism::OAuthBearer {
+        let why = "is not all: sasl.server.callback.handler.class names a Java class, which cannot be loaded, so others could \
+                   log in than it would let in";
+        read.refuse_login(listener, mechanism, why);
+    }
+    Some(Offer {
+        users,
+        session_max: Some(session_max).filter(|max| !max.is_zero()),
+        own: entry.as_ref().and_then(|entry| Login::of(entry, mechanism)),
+    })
+}
+
+fn kerberos(read: &mut Reader<'_>, entry: &Entry, listener: &str) -> Option<gssapi::Service> {
+    const RULES: &str = "sasl.kerberos.principal.to.local.rules";
+    let (service, rules) = read.of_listener(listener, |read| {
+        let rules = kerberos::Rules::parse(&read.list(RULES));
+        let rules = rules.map_err(|why| read.refuse(RULES, &why));
+        (read.optional_text(SERVICE), rules.ok())
+    });
+    match gssapi::Service::new(entry, service.as_deref(), rules?) {
+        Ok(service) => Some(service),
+        Err(why) => {
+            read.refuse_login(listener, Mechanism::Gssapi, &why);
+            None
+        }
+    }
+}
+
+/// Whom this node says that it is where it connects to others. `mechanism_key` says how.
+///
+/// Where `is_needed`, there must be such a login if the listener asks for one.
+pub(super) fn login(
+    read: &mut Reader<'_>,
+    settings: &Settings,
+    network: &Network,
+    listener: &str,
+    mechanism_key: &'static str,
+    is_needed: bool,
+) -> Option<Login> {
+    let protocol = network.protocols.get(listener)?;
+    let name = read.text(mechanism_key);
+    if !protocol.asks_for_login() {
+        return None;
+    }
+    let Some(mechanism) = Mechanism::parse(&name) else {
+        if is_needed {
+            let all = Mechanism::ALL.map(Mechanism::name).join(", ");
+            let why = format!(
+                "the listener {listener} asks for a login, and this node can log in by {all}"
+            );
+            read.refuse(mechanism_key, &why);
+        }
+        return None;
+    };
+    // A node that can do without a signed token starts even if its JAAS text cannot be read.
+    let is_optional = !is_needed
+        && mechanism == Mechanism::OAuthBearer
+        && oauthbearer::wants_signed(read, listener) == Some(true);
+    let entry = match is_optional {
+        true => parsed_entry(read, settings, listener, mechanism).unwrap_or_default(),
+        false => entry(read, settings, listener, mechanism),
+    };
+    let login = match (&entry, mechanism) {
+        (Some(entry), Mechanism::Gssapi) => {
+            let service = read.of_listener(listener, |read| read.optional_text(SERVICE));
+            match gssapi::Login::new(entry, service.as_deref()) {
+                Ok(login) => Some(Login::Kerberos(login)),
+                Err(why) => {
+                    read.refuse_login(listener, mechanism, &why);
+                    None
+                }
+            }
+        }
+        (Some(entry), Mechanism::OAuthBearer) => {
+            match token_login::of_node(read, listener, entry) {
+                Err(why) if is_needed => {
+                    read.refuse_login(listener, mechanism, &why);
+                    None
+                }
+                login => login.ok(),
+            }
+        }
+        (entry, _) => entry.as_ref().and_then(|it| Login::of(it, mechanism)),
+    };
+    if login.is_none() && is_needed && !read.has_refused_login(listener, mechanism) {
+        let what = match mechanism {
+            Mechanism::OAuthBearer => "clientId and clientSecret, or unsecuredLoginStringClaim_sub",
+            Mechanism::Gssapi => "the keys of this node",
+            _ => "username and password",
+        };
+        let file = lack_of_file(settings, listener, mechanism);
+        let why = format!("must have {what}: this node logs in at others with that{file}");
+        read.refuse_login(listener, mechanism, &why);
+    }
+    login
+}
+
+fn entry(
+    read: &mut Reader<'_>,
+    settings: &Settings,
+    listener: &str,
+    mechanism: Mechanism,
+) -> Option<Entry> {
+    let parsed = parsed_entry(read, settings, listener, mechanism);
+    parsed
+        .map_err(|why| read.refuse_login(listener, mechanism, &why))
+        .ok()?
+}
+
+fn parsed_entry(
+    read: &mut Reader<'_>,
+    settings: &Settings,
+    listener: &str,
+    mechanism: Mechanism,
+) -> Result<Option<Entry>, String> {
+    let name = mechanism.name();
+    let Some(text) = read.of_mechanism(listener, name, |read| read.own_text(JAAS)) else {
+        let file = settings.jaas_file.as_deref();
+        return Ok(file.and_then(|file| file.of_listener(listener, mechanism).ok()));
+    };
+    match jaas::parse(&text) {
+        Ok(entry) if entry.module.serves(mechanism) => Ok(Some(entry)),
+        Ok(_) => Err(format!("has a login module that is not that of {name}")),
+        Err(err) => Err(format!("cannot be read: {err}")),
+    }
+}
+
+/// Complains if there is no entry, but not again if there is one that cannot be read.
+fn wanted<'a>(
+    read: &mut Reader<'_>,
+    entry: &'a Option<Entry>,
+    listener: &str,
+    mechanism: Mechanism,
+) -> Option<&'a Entry> {
+    if entry.is_none() && !read.has_refused_login(listener, mechanism) {
+        let file = lack_of_file(read.settings(), listener, mechanism);
+        let why = format!("must say who may log in by {mechanism}{file}");
+        read.refuse_login(listener, mechanism, &why);
+    }
+    entry.as_ref()
+}
+
+/// Why the JAAS file does not help, as a further sentence. Empty if there is no such file.
+fn lack_of_file(settings: &Settings, listener: &str, mechanism: Mechanism) -> String {
+    let file = settings.jaas_file.as_deref();
+    let why = file.and_then(|file| file.of_listener(listener, mechanism).err());
+    why.map_or_else(String::new, |why| format!(". {why}"))
+}

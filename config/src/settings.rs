@@ -1,0 +1,537 @@
+//! The layers of configuration: who set what, and which of them holds.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
+
+use security::sasl::Mechanism;
+
+use crate::{
+    Problem, group,
+    jaas_file::JaasFile,
+    key::{Key, Value},
+    providers::PROVIDERS,
+    share, streams, table,
+};
+
+/// Where a value came from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Origin {
+    /// Ours, for a node that was told nothing.
+    BuiltIn,
+    File {
+        path: PathBuf,
+        line: usize,
+    },
+    /// The variable's name.
+    Environment(String),
+    Override,
+    /// Set while the cluster runs, for this broker or for all.
+    Dynamic,
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Origin::BuiltIn => f.write_str("built in"),
+            Origin::File { path, line } => write!(f, "{}:{line}", path.display()),
+            Origin::Environment(variable) => write!(f, "env {variable}"),
+            Origin::Override => f.write_str("--override"),
+            Origin::Dynamic => f.write_str("dynamic"),
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Setting {
+    pub(super) value: String,
+    pub(super) origin: Origin,
+}
+
+impl Setting {
+    pub(super) fn new(value: &str, origin: Origin) -> Setting {
+        Setting {
+            value: value.to_owned(),
+            origin,
+        }
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Settings {
+    /// What the node was started with.
+    pub(super) fixed: BTreeMap<String, Setting>,
+    pub(super) cluster: BTreeMap<String, String>,
+    pub(super) broker: BTreeMap<String, String>,
+    /// The JAAS file, if there is one.
+    pub(super) jaas_file: Option<Arc<JaasFile>>,
+    /// From which addresses this node may read tokens and their keys, if Java is told of some ([`ALLOWED_URLS`]).
+    pub(super) allowed_urls: Option<String>,
+    /// `-Djavax.net.ssl.trustStore`
+    pub(super) default_trust: security::tls::DefaultTrust,
+}
+
+/// The list for Java.
+pub(super) const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+
+/// Passwords are among them.
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Settings").finish_non_exhaustive()
+    }
+}
+
+impl Settings {
+    pub(super) fn new(fixed: BTreeMap<String, Setting>) -> Settings {
+        Settings {
+            fixed,
+            ..Settings::default()
+        }
+    }
+
+    pub(super) fn with_dynamic(
+        &self,
+        cluster: &BTreeMap<String, String>,
+        broker: &BTreeMap<String, String>,
+    ) -> Settings {
+        Settings {
+            fixed: self.fixed.clone(),
+            cluster: cluster.clone(),
+            broker: broker.clone(),
+            jaas_file: self.jaas_file.clone(),
+            allowed_urls: self.allowed_urls.clone(),
+            default_trust: self.default_trust.clone(),
+        }
+    }
+
+    /// The value of the topmost layer that has one; Kafka's default if none has.
+    pub(super) fn value(&self, key: &Key) -> Option<&str> {
+        self.set_value(key.name).or(key.default)
+    }
+
+    pub(super) fn set_value(&self, name: &str) -> Option<&str> {
+        let dynamic = self.broker.get(name).or_else(|| self.cluster.get(name));
+        dynamic
+            .or_else(|| self.fixed.get(name).map(|setting| &setting.value))
+            .map(String::as_str)
+    }
+
+    pub(super) fn is_set(&self, name: &str) -> bool {
+        self.set_value(name).is_some()
+    }
+
+    /// Of all layers, in no order.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        let dynamic = self.cluster.keys().chain(self.broker.keys());
+        self.fixed.keys().chain(dynamic).map(String::as_str)
+    }
+
+    pub(super) fn is_built_in(&self, name: &str) -> bool {
+        self.fixed
+            .get(name)
+            .is_some_and(|setting| setting.origin == Origin::BuiltIn)
+    }
+
+    pub(super) fn origin(&self, name: &str) -> Option<Origin> {
+        if self.broker.contains_key(name) || self.cluster.contains_key(name) {
+            return Some(Origin::Dynamic);
+        }
+        self.fixed.get(name).map(|setting| setting.origin.clone())
+    }
+
+    /// The first of a key's synonyms that is set, as `log.retention.ms` before minutes before hours, in the
+    /// unit of the first; else the default of the last that has one.
+    pub(super) fn value_of_synonyms(&self, name: &str) -> Option<String> {
+        let names = table::broker_synonyms(name);
+        let text = |synonym: &&str, text: &str| in_unit_of(name, synonym, text);
+        names
+            .iter()
+            .find_map(|synonym| self.set_value(synonym).map(|value| text(synonym, value)))
+            .or_else(|| {
+                let default = |synonym: &&str| {
+                    table::broker(synonym)?
+                        .default
+                        .map(|value| text(synonym, value))
+                };
+                names.iter().find_map(default)
+            })
+    }
+
+    pub(super) fn effective(&self) -> Vec<(&str, String, Option<&Origin>)> {
+        let known = table::BROKER.iter().chain(table::SORDINI);
+        known
+            .filter_map(|key| {
+                let value = self.value(key)?;
+                let value = if key.is_sensitive() {
+                    "[hidden]"
+                } else {
+                    value
+                };
+                let origin = self.fixed.get(key.name).map(|setting| &setting.origin);
+                Some((key.name, value.to_owned(), origin))
+            })
+            .collect()
+    }
+
+    /// Keys of Kafka that were set while the cluster ran and have no effect. Names that nobody knows are not among them:
+    /// any client can make up any number of those.
+    pub(super) fn idle_dynamic(&self, used: &Used) -> Vec<String> {
+        let set: BTreeSet<&String> = self.cluster.keys().chain(self.broker.keys()).collect();
+        set.into_iter()
+            .filter(|name| table::broker(name).is_some() && !used.contains(name.as_str()))
+            .cloned()
+            .collect()
+    }
+
+    /// Unknown keys and values in quotes one by one; keys without effect in one line, since every image of Kafka brings many.
+    pub(super) fn warnings(&self, used: &Used) -> Vec<String> {
+        let mut warnings = Vec::new();
+        let mut idle = Vec::new();
+        let mut of_zookeeper = Vec::new();
+        for (name, setting) in &self.fixed {
+            if setting.origin == Origin::BuiltIn || name.starts_with(PROVIDERS) {
+                continue;
+            }
+            if used.contains(name.as_str()) {
+                // They were meant for a shell. In `log.dirs` they would name another folder, as with Apache Kafka.
+                let has_quotes = |quote| {
+                    setting.value.len() > 1
+                        && setting.value.starts_with(quote)
+                        && setting.value.ends_with(quote)
+                };
+                if has_quotes('"') || has_quotes('\'') {
+                    warnings.push(format!(
+                        "the quotes around the value of {name} ({}) are taken as part of it",
+                        setting.origin
+                    ));
+                }
+                continue;
+            }
+            if name.starts_with("zookeeper.") {
+                of_zookeeper.push(name.as_str());
+            } else if table::broker(name).is_some() || name.starts_with("listener.name.") {
+                idle.push(name.as_str());
+            } else {
+                warnings.push(format!(
+                    "unknown configuration key {name} ({}), ignored",
+                    setting.origin
+                ));
+            }
+        }
+        if !of_zookeeper.is_empty() {
+            warnings.push(format!(
+                "ZooKeeper is not needed any more, and these have no effect: {}",
+                of_zookeeper.join(", ")
+            ));
+        }
+        if !idle.is_empty() {
+            warnings.push(format!(
+                "configuration keys that have no effect here: {}",
+                idle.join(", ")
+            ));
+        }
+        warnings
+    }
+}
+
+/// Hours and minutes as milliseconds where the key counts those. A text that is no number stays as it is: it is
+/// refused under its own key.
+fn in_unit_of(name: &str, synonym: &str, text: &str) -> String {
+    let factor = match synonym.rsplit_once('.') {
+        Some((_, "hours")) if name.ends_with(".ms") => 3_600_000,
+        Some((_, "minutes")) if name.ends_with(".ms") => 60_000,
+        _ => return text.to_owned(),
+    };
+    match text.trim().parse::<i64>() {
+        // "Negative" means "without limit" in any unit.
+        Ok(number) if number < 0 => number.to_string(),
+        Ok(number) => number.saturating_mul(factor).to_string(),
+        Err(_) => text.to_owned(),
+    }
+}
+
+/// Longer than anything runs, and short enough to be added to any moment.
+const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+
+/// The names of all settings that were read.
+pub(super) type Used = BTreeSet<Cow<'static, str>>;
+
+/// Reads settings into typed values, and remembers what was wrong and what was read.
+///
+/// A value that cannot be read is noted once, and the default stands in for it so that reading goes on and the
+/// next mistake is found too.
+pub(super) struct Reader<'a> {
+    settings: &'a Settings,
+    /// What may stand before a key, the narrowest first.
+    prefixes: Vec<String>,
+    used: Used,
+    problems: Vec<Problem>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(settings: &'a Settings) -> Reader<'a> {
+        let mut reader = Reader {
+            settings,
+            prefixes: Vec::new(),
+            used: Used::new(),
+            problems: Vec::new(),
+        };
+        let names = settings
+            .fixed
+            .keys()
+            .chain(settings.cluster.keys())
+            .chain(settings.broker.keys());
+        for name in names.collect::<BTreeSet<_>>() {
+            let Some(key) = table::broker(name).or_else(|| table::of_listener(name)) else {
+                continue;
+            };
+            if let Some(Err(reason)) = settings.set_value(name).map(|text| key.parse(text)) {
+                reader.problems.push(Problem {
+                    reason,
+                    origin: settings.origin(name),
+                    allowed: Some(key.allowed()),
+                });
+            }
+        }
+        reader
+    }
+
+    pub(super) fn finish(mut self) -> (Used, Vec<Problem>) {
+        let groups = group::consumer_keys().chain(share::keys());
+        let groups = groups.chain(streams::keys());
+        let others = topic_keys().into_iter().chain(groups);
+        self.used.extend(others.map(Cow::Borrowed));
+        (self.used, self.problems)
+    }
+
+    /// Reads for one listener. What is set for it, after `listener.name.NAME.`, goes before what is set for all.
+    pub(super) fn of_listener<T>(
+        &mut self,
+        listener: &str,
+        read: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        self.with_prefixes(vec![table::prefix_of(listener)], read)
+    }
+
+    /// Reads for one SASL mechanism of a listener, whose name may follow that of the listener.
+    pub(super) fn of_mechanism<T>(
+        &mut self,
+        listener: &str,
+        mechanism: &str,
+        read: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let listener = table::prefix_of(listener);
+        let mechanism = format!("{listener}{}.", mechanism.to_lowercase());
+        self.with_prefixes(vec![mechanism, listener], read)
+    }
+
+    fn with_prefixes<T>(&mut self, prefixes: Vec<String>, read: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = std::mem::replace(&mut self.prefixes, prefixes);
+        let result = read(self);
+        self.prefixes = outer;
+        result
+    }
+
+    /// The name under which a key is set for what is being read.
+    fn full_name(&self, name: &'static str) -> Cow<'static, str> {
+        let mut names = self.prefixes.iter().map(|prefix| format!("{prefix}{name}"));
+        let own = names.find(|name| self.settings.is_set(name));
+        own.map_or(Cow::Borrowed(name), Cow::Owned)
+    }
+
+    /// A key that counts only where it is set for exactly what is being read, and not for more.
+    pub(super) fn own_text(&mut self, name: &str) -> Option<String> {
+        let own = format!("{}{name}", self.prefixes.first()?);
+        let text = self.settings.set_value(&own)?.trim().to_owned();
+        self.used.insert(Cow::Owned(own));
+        Some(text)
+    }
+
+    /// A value as it is written for what is being read, without a default. The key need not be in the table.
+    pub(super) fn written(&mut self, name: &'static str) -> Option<&'a str> {
+        let name = self.full_name(name);
+        let text = self.settings.set_value(&name);
+        self.used.insert(name);
+        text
+    }
+
+    /// May this node read from an address that a key names? Whoever starts it may choose, within the list if there is one. Whoever
+    /// changes its configuration later needs the list, as in Kafka.
+    pub(super) fn may_read_from(&self, key: &'static str, url: &str) -> bool {
+        match &self.settings.allowed_urls {
+            Some(urls) => is_listed(url, urls),
+            None => self.settings.origin(&self.full_name(key)) != Some(Origin::Dynamic),
+        }
+    }
+
+    /// Notes what is wrong with the login of a mechanism: `why` follows the name of its key. It must not show a password.
+    pub(super) fn refuse_login(&mut self, listener: &str, mechanism: Mechanism, why: &str) {
+        self.refuse_secret(&login_of(listener, mechanism), why);
+    }
+
+    /// Notes what is wrong with a value that must not be shown: `why` follows the name of its key.
+    pub(super) fn refuse_secret(&mut self, name: &str, why: &str) {
+        self.problems.push(Problem {
+            reason: format!("{name} {why}"),
+            origin: self.settings.origin(name),
+            allowed: None,
+        });
+    }
+
+    pub(super) fn has_refused_login(&self, listener: &str, mechanism: Mechanism) -> bool {
+        let name = login_of(listener, mechanism);
+        let mut problems = self.problems.iter();
+        problems.any(|problem| problem.reason.starts_with(&name))
+    }
+
+    pub(super) fn settings(&self) -> &'a Settings {
+        self.settings
+    }
+
+    /// Refuses what contradicts another key, as Kafka words that.
+    pub(super) fn refuse_together(&mut self, name: &'static str, why: &str) {
+        self.problems.push(Problem {
+            reason: format!("requirement failed: {why}"),
+            origin: self.settings.origin(name),
+            allowed: None,
+        });
+    }
+
+    /// A key that Kafka leaves to its plugins: it is in no table. Empty if nobody has set it.
+    pub(super) fn text_of_plugin(&mut self, name: &'static str) -> &'a str {
+        self.used.insert(Cow::Borrowed(name));
+        self.settings.set_value(name).unwrap_or_default()
+    }
+
+    /// Notes that the value of such a key will not do.
+    pub(super) fn refuse_plugin(&mut self, name: &'static str, why: &str) {
+        let value = self.settings.set_value(name).unwrap_or_default();
+        self.problems.push(Problem {
+            reason: format!("Invalid value {value} for configuration {name}: {why}"),
+            origin: self.settings.origin(name),
+            allowed: None,
+        });
+    }
+
+    /// Notes that a key's value will not do, for a reason of ours.
+    pub(super) fn refuse(&mut self, name: &'static str, why: &str) {
+        let key = row(name);
+        let name = self.full_name(name);
+        let value = self.settings.set_value(&name).or(key.default);
+        self.problems.push(Problem {
+            reason: key.invalid(value.unwrap_or_default(), why),
+            origin: self.settings.origin(&name),
+            allowed: None,
+        });
+    }
+
+    /// Is this set for what is being read alone?
+    pub(super) fn is_own(&self, name: &'static str) -> bool {
+        self.full_name(name) != name
+    }
+
+    fn value(&mut self, name: &'static str) -> Option<Value> {
+        let key = row(name);
+        let name = self.full_name(name);
+        let set = self.settings.set_value(&name);
+        let set = set.and_then(|text| key.parse(text).ok());
+        self.used.insert(name);
+        set.or_else(|| key.default.and_then(|text| key.parse(text).ok()))
+    }
+
+    pub(super) fn boolean(&mut self, name: &'static str) -> bool {
+        matches!(self.value(name), Some(Value::Boolean(true)))
+    }
+
+    pub(super) fn optional_long(&mut self, name: &'static str) -> Option<i64> {
+        match self.value(name) {
+            Some(Value::Integer(number)) => Some(number),
+            _ => None,
+        }
+    }
+
+    pub(super) fn long(&mut self, name: &'static str) -> i64 {
+        self.optional_long(name).unwrap_or_default()
+    }
+
+    pub(super) fn double(&mut self, name: &'static str) -> f64 {
+        match self.value(name) {
+            Some(Value::Double(number)) => number,
+            _ => 0.0,
+        }
+    }
+
+    pub(super) fn optional_int(&mut self, name: &'static str) -> Option<i32> {
+        self.optional_long(name)
+            .and_then(|number| number.try_into().ok())
+    }
+
+    pub(super) fn int(&mut self, name: &'static str) -> i32 {
+        self.optional_int(name).unwrap_or_default()
+    }
+
+    pub(super) fn short(&mut self, name: &'static str) -> i16 {
+        match self.long(name).try_into() {
+            Ok(number) => number,
+            Err(_) => {
+                self.refuse(name, &format!("Value must be no more than {}", i16::MAX));
+                0
+            }
+        }
+    }
+
+    pub(super) fn size(&mut self, name: &'static str) -> usize {
+        usize::try_from(self.long(name)).unwrap_or_default()
+    }
+
+    /// A key that counts milliseconds. A negative time never comes.
+    pub(super) fn duration(&mut self, name: &'static str) -> Duration {
+        match u64::try_from(self.long(name)) {
+            Ok(ms) => Duration::from_millis(ms).min(NEVER),
+            Err(_) => NEVER,
+        }
+    }
+
+    pub(super) fn optional_text(&mut self, name: &'static str) -> Option<String> {
+        match self.value(name) {
+            Some(Value::Text(text)) => Some(text),
+            _ => None,
+        }
+    }
+
+    pub(super) fn text(&mut self, name: &'static str) -> String {
+        self.optional_text(name).unwrap_or_default()
+    }
+
+    pub(super) fn list(&mut self, name: &'static str) -> Vec<String> {
+        match self.value(name) {
+            Some(Value::List(items)) => items,
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// Is the address in a value of [`ALLOWED_URLS`]?
+pub(super) fn is_listed(url: &str, allowed: &str) -> bool {
+    allowed.split(',').any(|allowed| allowed.trim() == url)
+}
+
+fn login_of(listener: &str, mechanism: Mechanism) -> String {
+    let mechanism = mechanism.name().to_lowercase();
+    format!("{}{mechanism}.sasl.jaas.config", table::prefix_of(listener))
+}
+
+/// The row of a key this program reads: all of them are in the table, and a test reads them all.
+fn row(name: &str) -> &'static Key {
+    table::broker(name).unwrap_or_else(|| panic!("{name} is not in the table of keys"))
+}
+
+/// Keys that only have a meaning through the topics that have no value of their own.
+fn topic_keys() -> BTreeSet<&'static str> {
+    table::TOPIC.iter().filter_map(|key| key.broker).collect()
+}

@@ -1,0 +1,168 @@
+//! What share groups go by (KIP-932): the broker's keys, and a group's own values where it has some.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use crate::{
+    Config,
+    key::{self, Value},
+    settings::Reader,
+    table,
+};
+
+/// The broker's keys for share groups and their state. A field is named after the end of its key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareGroups {
+    /// Members of a group (`group.share.max.size`).
+    pub max_size: usize,
+    /// Members that this broker gives records to at a time (`group.share.max.share.sessions`).
+    pub max_share_sessions: usize,
+    /// Dead letter topics are created when they are first needed (`errors.deadletterqueue.auto.create.topics.enable`).
+    pub dead_letter_auto_create: bool,
+    /// What their names begin with (`errors.deadletterqueue.topic.name.prefix`).
+    pub dead_letter_prefix: String,
+    /// How long a group waits for the share coordinator before it repeats InitializeShareGroupState.
+    pub initialize_retry_interval_ms: i32,
+    pub snapshot_update_records_per_snapshot: i32,
+    pub write_timeout: Duration,
+    pub state_topic_min_isr: i16,
+    pub state_topic_num_partitions: i32,
+    pub state_topic_prune_interval_ms: i64,
+    pub state_topic_replication_factor: i16,
+    pub state_topic_segment_bytes: i32,
+}
+
+/// What holds for one share group. Times are in milliseconds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareGroupConfig {
+    pub assignment_interval_ms: i32,
+    pub auto_offset_reset: OffsetReset,
+    /// Dead letters have the key and the value of the record (`errors.deadletterqueue.copy.record.enable`).
+    pub copies_dead_letters: bool,
+    /// The topic that gets what the group gives up (`errors.deadletterqueue.topic.name`).
+    pub dead_letter_topic: Option<String>,
+    pub delivery_count_limit: i16,
+    pub heartbeat_interval_ms: i32,
+    /// Members see no records of open and aborted transactions.
+    pub is_read_committed: bool,
+    pub partition_max_record_locks: i64,
+    pub record_lock_duration_ms: i32,
+    pub renew_acknowledge_enable: bool,
+    pub session_timeout_ms: i32,
+}
+
+/// Where a group begins to read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OffsetReset {
+    Earliest,
+    Latest,
+    /// At the first record that is not older (ms).
+    ByDuration(i64),
+}
+
+impl ShareGroups {
+    pub(super) fn read(read: &mut Reader<'_>) -> Self {
+        Self {
+            max_size: read.size("group.share.max.size"),
+            max_share_sessions: read.size("group.share.max.share.sessions"),
+            dead_letter_auto_create: read
+                .boolean("errors.deadletterqueue.auto.create.topics.enable"),
+            dead_letter_prefix: read.text("errors.deadletterqueue.topic.name.prefix"),
+            initialize_retry_interval_ms: read
+                .int("group.share.initialize.retry.interval.ms")
+                .max(read.int("offsets.commit.timeout.ms")),
+            snapshot_update_records_per_snapshot: read
+                .int("share.coordinator.snapshot.update.records.per.snapshot"),
+            write_timeout: read.duration("share.coordinator.write.timeout.ms"),
+            state_topic_min_isr: read.short("share.coordinator.state.topic.min.isr"),
+            state_topic_num_partitions: read.int("share.coordinator.state.topic.num.partitions"),
+            state_topic_prune_interval_ms: read
+                .long("share.coordinator.state.topic.prune.interval.ms"),
+            state_topic_replication_factor: read
+                .short("share.coordinator.state.topic.replication.factor"),
+            state_topic_segment_bytes: read.int("share.coordinator.state.topic.segment.bytes"),
+        }
+    }
+}
+
+/// Keys that have a meaning through share groups: as what holds for those that have no value of their own, and as the bounds of
+/// those that have.
+pub(super) fn keys() -> impl Iterator<Item = &'static str> {
+    let bounds = table::BROKER.iter().map(|key| key.name);
+    let is_inherited = |name: &&str| {
+        name.starts_with("group.share.")
+            && !name.ends_with(".assignors")
+            && !name.contains(".max.s")
+    };
+    bounds.filter(is_inherited)
+}
+
+impl Config {
+    /// What holds for a share group with these overrides; a value that cannot be read counts as none.
+    pub fn share_group(&self, overrides: &BTreeMap<String, String>) -> ShareGroupConfig {
+        let value = |name| self.group_value(overrides, name);
+        let number = |name| match value(name) {
+            Some(Value::Integer(number)) => number,
+            _ => 0,
+        };
+        let millis = |name| i32::try_from(number(name)).unwrap_or(i32::MAX);
+        let text = |name| match value(name) {
+            Some(Value::Text(text)) => text,
+            _ => String::new(),
+        };
+        ShareGroupConfig {
+            assignment_interval_ms: millis("share.assignment.interval.ms"),
+            auto_offset_reset: OffsetReset::parse(&text("share.auto.offset.reset")),
+            copies_dead_letters: value("errors.deadletterqueue.copy.record.enable")
+                == Some(Value::Boolean(true)),
+            dead_letter_topic: Some(text("errors.deadletterqueue.topic.name"))
+                .filter(|name| !name.is_empty()),
+            delivery_count_limit: i16::try_from(number("share.delivery.count.limit"))
+                .unwrap_or(i16::MAX),
+            heartbeat_interval_ms: millis("share.heartbeat.interval.ms"),
+            is_read_committed: text("share.isolation.level") == "read_committed",
+            partition_max_record_locks: number("share.partition.max.record.locks"),
+            record_lock_duration_ms: millis("share.record.lock.duration.ms"),
+            renew_acknowledge_enable: value("share.renew.acknowledge.enable")
+                == Some(Value::Boolean(true)),
+            session_timeout_ms: millis("share.session.timeout.ms"),
+        }
+    }
+}
+
+impl OffsetReset {
+    fn parse(text: &str) -> Self {
+        let duration = text.strip_prefix("by_duration:").and_then(key::duration_ms);
+        match (text, duration) {
+            (_, Some(ms)) => Self::ByDuration(ms),
+            ("earliest", _) => Self::Earliest,
+            _ => Self::Latest,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_has_its_own_values_and_those_of_the_broker() {
+        let broker = [("group.share.record.lock.duration.ms", "1000")];
+        let config = Config::single_node(&broker).expect("a configuration");
+        let own = [
+            ("share.auto.offset.reset", "by_duration:P1DT1H1M1.5S"),
+            ("share.isolation.level", "read_committed"),
+        ];
+        let own = own.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let group = config.share_group(&own.into());
+        assert_eq!(group.record_lock_duration_ms, 1000);
+        assert_eq!(group.delivery_count_limit, 5);
+        assert!(group.is_read_committed && group.renew_acknowledge_enable);
+        let day_and_more = ((25 * 60 + 1) * 60 + 1) * 1000 + 500;
+        assert_eq!(
+            group.auto_offset_reset,
+            OffsetReset::ByDuration(day_and_more)
+        );
+        let plain = config.share_group(&BTreeMap::new());
+        assert_eq!(plain.auto_offset_reset, OffsetReset::Latest);
+    }
+}

@@ -1,0 +1,226 @@
+//! The layers a configuration is read from: what is built in, the file, the environment, overrides.
+
+use std::{
+    collections::BTreeMap,
+    ffi::OsString,
+    os::unix::ffi::OsStrExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use network::text_file;
+
+use crate::{
+    Config, Error, Problem,
+    environment::{self, Environment},
+    jaas_file::{JAAS_FILE, JaasFile},
+    java_options, properties, providers,
+    settings::{ALLOWED_URLS, Origin, Setting, Settings},
+    table,
+};
+
+/// What one node does when nobody has told it anything: Kafka's defaults, in `./data`.
+const SINGLE_NODE: &[(&str, &str)] = &[
+    ("controller.listener.names", "CONTROLLER"),
+    ("log.dirs", "./data"),
+    ("node.id", "1"),
+    ("process.roles", "broker,controller"),
+];
+
+/// Its internal topics, which a single broker can hold.
+const UNREPLICATED: &[(&str, &str)] = &[
+    ("offsets.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("transaction.state.log.min.isr", "1"),
+    ("transaction.state.log.replication.factor", "1"),
+];
+
+/// Do these overrides show that the node is part of a cluster that is meant to replicate?
+fn expect_replicas(overrides: &[(String, String)]) -> bool {
+    overrides.iter().any(|(key, value)| match &**key {
+        "controller.quorum.voters" => 3 <= value.split(',').count(),
+        _ => {
+            key.ends_with(".replication.factor") && value.trim().parse().is_ok_and(|it: i16| 1 < it)
+        }
+    })
+}
+
+/// Where the configuration is to be read from.
+#[derive(Debug, Default)]
+pub struct Sources {
+    pub file: Option<PathBuf>,
+    pub environment: Vec<(String, String)>,
+    pub overrides: Vec<(String, String)>,
+}
+
+impl Sources {
+    /// With this process' environment, whose variables are read like the lines of a file.
+    pub fn of_process(file: Option<PathBuf>, overrides: Vec<(String, String)>) -> Sources {
+        let text = |text: OsString| text_file::utf8_or_latin1(text.as_bytes());
+        let variables = std::env::vars_os();
+        Sources {
+            file,
+            environment: variables
+                .map(|(name, value)| (text(name), text(value)))
+                .collect(),
+            overrides,
+        }
+    }
+}
+
+impl Config {
+    /// Reads the file, and puts the environment and the overrides on top.
+    pub fn load(sources: &Sources) -> Result<Config, Error> {
+        let file = match &sources.file {
+            Some(path) => read(path)?,
+            None => Vec::new(),
+        };
+        Config::of(file, &sources.environment, &sources.overrides)
+    }
+
+    /// A single node with these settings: what a test, or a caller in the same process, starts a broker with.
+    pub fn single_node(settings: &[(&str, &str)]) -> Result<Config, Error> {
+        let own = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
+        let overrides: Vec<(String, String)> = settings.iter().map(own).collect();
+        Config::of(Vec::new(), &[], &overrides)
+    }
+
+    pub(super) fn of(
+        file: Vec<(String, Setting)>,
+        environment: &[(String, String)],
+        overrides: &[(String, String)],
+    ) -> Result<Config, Error> {
+        refuse_swallowed(&file)?;
+        let mut fixed: BTreeMap<String, Setting> = file.into_iter().collect();
+        let from_file = !fixed.is_empty();
+        let mut from_environment = false;
+        let told = Environment::read(environment, &|path| text_file::read(Path::new(path)));
+        for (key, (value, variable)) in told.properties {
+            if told.derived.contains(&key) && fixed.contains_key(&key) {
+                continue;
+            }
+            // `KAFKA_HOME` and the like of some shell are not a configuration.
+            from_environment |= table::broker(&key).is_some();
+            fixed.insert(key, Setting::new(&value, Origin::Environment(variable)));
+        }
+        if !from_file && !from_environment {
+            let unreplicated = UNREPLICATED.iter().filter(|_| !expect_replicas(overrides));
+            for (key, value) in SINGLE_NODE.iter().chain(unreplicated) {
+                fixed
+                    .entry((*key).to_owned())
+                    .or_insert(Setting::new(value, Origin::BuiltIn));
+            }
+        }
+        for (key, value) in overrides {
+            fixed.insert(key.clone(), Setting::new(value, Origin::Override));
+        }
+        providers::resolve(&mut fixed, environment)?;
+        complete(&mut fixed);
+        if !fixed.contains_key("listeners")
+            && let Some(advertised) = fixed.get("advertised.listeners")
+            && let Origin::Environment(_) = advertised.origin
+        {
+            let listeners = environment::listeners_of(&advertised.value);
+            let derived = Setting::new(&listeners, advertised.origin.clone());
+            fixed.insert("listeners".to_owned(), derived);
+        }
+        let mut settings = Settings::new(fixed);
+        let mut java = java_options::read(environment);
+        settings.jaas_file = java
+            .remove(JAAS_FILE)
+            .or(told.jaas_file)
+            .map(|path| Arc::new(JaasFile::read(&path, |name| java.get(name).cloned())));
+        settings.allowed_urls = java.remove(ALLOWED_URLS);
+        settings.default_trust = security::tls::DefaultTrust::read(|name| java.get(name).cloned());
+        let mut config = Config::build(settings)?;
+        config.cluster_id = told.cluster_id;
+        config.first_accounts = told.accounts;
+        config.first_topics = told.topics;
+        config.warnings.extend(told.warnings);
+        Ok(config)
+    }
+}
+
+/// The lines of a client's file, with what its config providers say.
+pub fn client_properties(path: &Path) -> Result<Vec<(String, String)>, Error> {
+    let mut lines = read(path)?.into_iter().collect();
+    providers::resolve(
+        &mut lines,
+        &Sources::of_process(None, Vec::new()).environment,
+    )?;
+    Ok(lines.into_iter().map(|(key, it)| (key, it.value)).collect())
+}
+
+/// A stray backslash makes the next line a part of the value. If that line has a secret, any complaint about the value would
+/// show it.
+fn refuse_swallowed(file: &[(String, Setting)]) -> Result<(), Error> {
+    let secrets = table::BROKER
+        .iter()
+        .chain(table::SORDINI)
+        .filter(|key| key.is_sensitive());
+    let swallowed = |(name, setting): &(String, Setting)| {
+        let (before, _) = setting.value.split_once('=')?;
+        let secret = secrets
+            .clone()
+            .find(|key| before.trim_end().ends_with(key.name))?;
+        Some(Problem {
+            reason: format!(
+                "the value of {name} goes on with {}: a backslash is too many, or a line break is missing",
+                secret.name
+            ),
+            origin: Some(setting.origin.clone()),
+            allowed: None,
+        })
+    };
+    file.iter()
+        .find_map(swallowed)
+        .map_or(Ok(()), |problem| Err(Error::Invalid(vec![problem])))
+}
+
+/// Says what goes without saying: a node's number under both of its names, and its roles.
+fn complete(fixed: &mut BTreeMap<String, Setting>) {
+    // Before Kafka 4.0 it had another name.
+    if let Some(secret) = fixed.remove("delegation.token.master.key") {
+        let key = "delegation.token.secret.key";
+        fixed.entry(key.to_owned()).or_insert(secret);
+    }
+    for (key, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
+        let is_set = fixed
+            .get(key)
+            .is_some_and(|setting| setting.origin != Origin::BuiltIn);
+        if let Some(setting) = fixed.get(other).filter(|_| !is_set) {
+            let setting = setting.clone();
+            fixed.insert(key.to_owned(), setting);
+        }
+    }
+    // Kafka demands these. Whoever left them out, as Compose files for older brokers do, means one node.
+    for (key, value) in [
+        ("node.id", "1"),
+        ("broker.id", "1"),
+        ("process.roles", "broker,controller"),
+    ] {
+        let built_in = || Setting::new(value, Origin::BuiltIn);
+        fixed.entry(key.to_owned()).or_insert_with(built_in);
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<(String, Setting)>, Error> {
+    let text = text_file::read_properties(path).map_err(|source| Error::Unreadable {
+        path: path.to_owned(),
+        source,
+    })?;
+    let properties = properties::parse(&text).map_err(|(line, reason)| Error::Malformed {
+        path: path.to_owned(),
+        line,
+        reason,
+    })?;
+    let setting = |property: properties::Property| {
+        let origin = Origin::File {
+            path: path.to_owned(),
+            line: property.line,
+        };
+        (property.key, Setting::new(&property.value, origin))
+    };
+    Ok(properties.into_iter().map(setting).collect())
+}

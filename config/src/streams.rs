@@ -1,0 +1,104 @@
+//! What streams groups go by (KIP-1071): the broker's keys, and a group's own values where it has some.
+
+use std::collections::BTreeMap;
+
+use crate::{Config, key::Value, settings::Reader, table};
+
+/// The broker's keys for streams groups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StreamsGroups {
+    /// `streams` stands in `group.coordinator.rebalance.protocols`.
+    pub is_served: bool,
+    /// Members of a group (`group.streams.max.size`).
+    pub max_size: usize,
+}
+
+/// What holds for one streams group. Times are in milliseconds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StreamsGroupConfig {
+    /// How many offsets the state of a task may lag and still count as caught up.
+    pub acceptable_recovery_lag: i64,
+    pub assignment_interval_ms: i32,
+    pub heartbeat_interval_ms: i32,
+    pub initial_rebalance_delay_ms: i32,
+    pub num_standby_replicas: usize,
+    /// Client tags that every member has to have.
+    pub rack_aware_assignment_tags: Vec<String>,
+    pub session_timeout_ms: i32,
+    /// How often members report the offsets of their tasks.
+    pub task_offset_interval_ms: i32,
+}
+
+impl StreamsGroups {
+    pub(super) fn read(read: &mut Reader<'_>) -> Self {
+        let protocols = read.list("group.coordinator.rebalance.protocols");
+        Self {
+            is_served: protocols.iter().any(|protocol| protocol == "streams"),
+            max_size: read.size("group.streams.max.size"),
+        }
+    }
+}
+
+/// Keys that have a meaning through streams groups: as what holds for those that have no value of their own, and as the bounds
+/// of those that have.
+pub(super) fn keys() -> impl Iterator<Item = &'static str> {
+    let all = table::BROKER
+        .iter()
+        .chain(table::INTERNAL)
+        .map(|key| key.name);
+    let is_inherited = |name: &&str| {
+        name.starts_with("group.streams.")
+            && !name.ends_with(".max.size")
+            && !name.ends_with(".plugin.class")
+            && !name.ends_with(".offload.enable")
+            && !name.ends_with(".num.warmup.replicas")
+    };
+    all.filter(is_inherited)
+}
+
+impl Config {
+    /// What holds for a streams group with these overrides; a value that cannot be read counts as none.
+    pub fn streams_group(&self, overrides: &BTreeMap<String, String>) -> StreamsGroupConfig {
+        let long = |name| match self.group_value(overrides, name) {
+            Some(Value::Integer(number)) => number,
+            _ => 0,
+        };
+        let number = |name| i32::try_from(long(name)).unwrap_or(i32::MAX);
+        let tags = self.group_value(overrides, "streams.rack.aware.assignment.tags");
+        StreamsGroupConfig {
+            acceptable_recovery_lag: long("streams.acceptable.recovery.lag"),
+            assignment_interval_ms: number("streams.assignment.interval.ms"),
+            heartbeat_interval_ms: number("streams.heartbeat.interval.ms"),
+            initial_rebalance_delay_ms: number("streams.initial.rebalance.delay.ms"),
+            num_standby_replicas: usize::try_from(number("streams.num.standby.replicas"))
+                .unwrap_or(0),
+            rack_aware_assignment_tags: match tags {
+                Some(Value::List(tags)) => tags,
+                _ => Vec::new(),
+            },
+            session_timeout_ms: number("streams.session.timeout.ms"),
+            task_offset_interval_ms: number("streams.task.offset.interval.ms"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_has_its_own_values_and_those_of_the_broker() {
+        let broker = [("group.streams.initial.rebalance.delay.ms", "0")];
+        let config = Config::single_node(&broker).expect("a configuration");
+        let own = [
+            ("streams.num.standby.replicas", "1"),
+            ("streams.rack.aware.assignment.tags", "zone,cluster"),
+        ];
+        let own = own.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let group = config.streams_group(&own.into());
+        assert_eq!(group.initial_rebalance_delay_ms, 0);
+        assert_eq!(group.num_standby_replicas, 1);
+        assert_eq!(group.rack_aware_assignment_tags, ["zone", "cluster"]);
+        assert_eq!(group.session_timeout_ms, 45_000);
+    }
+}

@@ -1,0 +1,41 @@
+//! What is refused, because leaving it out in silence would be dangerous.
+
+use replication::cluster::ResourceKind;
+
+use crate::{Config, settings::Reader};
+
+pub(super) fn refuse(read: &mut Reader<'_>, config: &Config) {
+    const PRINCIPALS: &str = "principal.builder.class";
+    const OTHER_NAMES: &str = "users would have other names";
+    const ALLOWED: &str = "everything that it forbids would be allowed";
+    refuse_class(read, "alter.config.policy.class.name", ALLOWED);
+    refuse_class(
+        read,
+        "client.quota.callback.class",
+        "clients would have no limits",
+    );
+    refuse_class(read, "create.topic.policy.class.name", ALLOWED);
+    refuse_class(read, PRINCIPALS, OTHER_NAMES);
+    for listener in config.listeners.iter().chain(&config.controller_listeners) {
+        read.of_listener(&listener.name, |read| {
+            if read.is_own(PRINCIPALS) {
+                refuse_class(read, PRINCIPALS, OTHER_NAMES);
+            }
+        });
+    }
+    if read.boolean("remote.log.storage.system.enable") {
+        read.refuse(
+            "remote.log.storage.system.enable",
+            "tiered storage is not supported, so records that are only there would be missing",
+        );
+    }
+}
+
+/// Whoever writes down Kafka's default wants nothing else.
+fn refuse_class(read: &mut Reader<'_>, name: &'static str, result: &str) {
+    let default = Config::key(ResourceKind::Broker, name).and_then(|key| key.default);
+    let class = read.text(name);
+    if !class.is_empty() && default != Some(&class) {
+        read.refuse(name, &format!("Java classes cannot be loaded, so {result}"));
+    }
+}
