@@ -5,7 +5,6 @@ mod broker;
 mod certificates;
 mod cleaner;
 pub mod cli;
-mod client;
 mod complaints;
 mod controller;
 mod coordinator;

@@ -1,6 +1,6 @@
 //! Kafka's command line tools, as subcommands: the same flags, the same tables, the same sentences.
 //!
-//! Each tool has its file. A tool asks through [`crate::client`] and says what it found through [`Console`]; what
+//! Each tool has its file. A tool asks through [`client`] and says what it found through [`Console`]; what
 //! went wrong it returns as a [`Failure`], which is put into words here, in the manner of Kafka's tool of that name,
 //! so that a script which looks for Kafka's words finds them.
 //!
@@ -37,9 +37,8 @@ mod transactions;
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Args, Subcommand};
+use client::{Client, Settings};
 use console::Console;
-
-use crate::client::{self, Client, Settings};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Tool {

@@ -92,13 +92,14 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// Where the program's sources are.
-const SOURCES: [&str; 7] = [
+const SOURCES: [&str; 8] = [
     "protocol/src",
     "security/src",
     "storage/src",
     "replication/src",
     "network/src",
     "config/src",
+    "client/src",
     "src",
 ];
 

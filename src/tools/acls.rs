@@ -6,6 +6,7 @@ use std::{
 };
 
 use clap::Args;
+use client::{Client, refused};
 use kafka_protocol::{
     messages::{
         CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
@@ -20,7 +21,6 @@ use security::{
 };
 
 use super::{EitherConnection, Failure, console::Console};
-use crate::client::{Client, refused};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

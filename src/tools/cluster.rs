@@ -1,6 +1,7 @@
 //! `sordini cluster`: what `kafka-cluster.sh` does.
 
 use clap::{Args, Subcommand};
+use client::{Client, refused};
 use kafka_protocol::messages::{DescribeClusterRequest, UnregisterBrokerRequest};
 
 use super::{
@@ -9,7 +10,6 @@ use super::{
     not_together,
     table::{self, fixed, growing},
 };
-use crate::client::{Client, refused};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

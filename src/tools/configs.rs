@@ -10,6 +10,7 @@ mod values;
 use std::path::PathBuf;
 
 use clap::Args;
+use client::{Client, literal_properties, refused};
 use kafka_protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
     describe_configs_request::DescribeConfigsResource,
@@ -20,7 +21,6 @@ use protocol::topic_name;
 
 use self::names::EntityNames;
 use super::{EitherConnection, Failure, console::Console};
-use crate::client::{Client, literal_properties, refused};
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;

@@ -21,6 +21,7 @@ use std::{
 };
 
 use clap::Args;
+use client::{Committed, Partition, Settings, refused, resolved_properties, topic_name};
 pub(super) use fetcher::{Fetched, records_of};
 use fetcher::{Fetcher, Isolation};
 use kafka_protocol::messages::{MetadataRequest, metadata_request::MetadataRequestTopic};
@@ -30,9 +31,6 @@ use protocol::error::ErrorCode;
 use tokio::time::Instant;
 
 use super::{Connection, Failure, console::Console, required, topic_filter::TopicFilter};
-use crate::client::{
-    self, Committed, Partition, Settings, refused, resolved_properties, topic_name,
-};
 
 /// How long a fetch waits for records: also how soon an interrupt is noticed.
 const FETCH_WAIT: Duration = Duration::from_millis(500);

@@ -1,6 +1,7 @@
 //! `sordini delegation-tokens`: what `kafka-delegation-tokens.sh` does. Times are in UTC.
 
 use clap::Args;
+use client::refused;
 use kafka_protocol::{
     messages::{
         CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest,
@@ -13,7 +14,6 @@ use kafka_protocol::{
 use security::token::{from_text, to_text};
 
 use super::{Connection, Failure, console::Console, required};
-use crate::client::refused;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
+use client::{Client, Partition, leaderless, refused, topic_name, unknown_partition};
 use kafka_protocol::messages::{
     DeleteRecordsRequest,
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
@@ -11,7 +12,6 @@ use network::text_file;
 use serde_json::Value;
 
 use super::{Connection, Failure, console::Console, required};
-use crate::client::{Client, Partition, leaderless, refused, topic_name, unknown_partition};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

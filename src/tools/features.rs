@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
+use client::refused;
 use kafka_protocol::messages::{
     ApiVersionsResponse, UpdateFeaturesRequest, update_features_request::FeatureUpdateKey,
 };
 
 use super::{EitherConnection, Failure, console::Console};
-use crate::client::refused;
 
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;

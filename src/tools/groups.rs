@@ -10,9 +10,9 @@ pub(super) mod scope;
 pub(super) mod time;
 
 use clap::Args;
+use client::Client;
 
 use super::{Connection, Failure, console::Console, not_together, required, topic_filter};
-use crate::client::Client;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

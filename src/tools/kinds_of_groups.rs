@@ -1,5 +1,6 @@
 //! What the tools of share groups and of streams groups do alike.
 
+use client::{Client, Error, Refusal, refused};
 use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
 
 use super::{
@@ -7,7 +8,6 @@ use super::{
     console::Console,
     table::{self, fixed, growing},
 };
-use crate::client::{Client, Error, Refusal, refused};
 
 /// Lists the groups of a type. With `state`, which is what stands behind `--state`, it shows their states too, and only groups in
 /// those that it names.

@@ -6,13 +6,13 @@ use std::{
 };
 
 use clap::Args;
+use client::{Refusal, refused, topic_name};
 use kafka_protocol::messages::{ElectLeadersRequest, elect_leaders_request::TopicPartitions};
 use network::text_file;
 use protocol::error::ErrorCode;
 use serde_json::Value;
 
 use super::{Connection, Failure, console::Console, required};
-use crate::client::{Refusal, refused, topic_name};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use client::{Client, refused, topic_name};
 use kafka_protocol::messages::{
     DescribeLogDirsRequest, describe_log_dirs_request::DescribableLogDirTopic,
     describe_log_dirs_response::DescribeLogDirsResult,
@@ -10,7 +11,6 @@ use kafka_protocol::messages::{
 use serde_json::json;
 
 use super::{Connection, Failure, console::Console, required};
-use crate::client::{Client, refused, topic_name};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

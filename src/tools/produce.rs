@@ -16,6 +16,7 @@ use std::{
 };
 
 use clap::Args;
+use client::{Settings, literal_properties, resolved_properties};
 use input::Input;
 use lines::Format;
 use protocol::compression::Compression;
@@ -23,7 +24,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use writer::{Acks, Writer};
 
 use super::{Connection, Failure, console::Console, required};
-use crate::client::{Settings, literal_properties, resolved_properties};
 
 /// Lines that have been read and not been taken yet.
 const LINES_WAITING: usize = 1024;

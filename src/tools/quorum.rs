@@ -1,6 +1,7 @@
 //! `sordini metadata-quorum`: what `kafka-metadata-quorum.sh` does, of which describing.
 
 use clap::{Args, Subcommand};
+use client::{refused, topic_name};
 use kafka_protocol::messages::{
     DescribeQuorumRequest,
     describe_quorum_request::{PartitionData, TopicData},
@@ -11,7 +12,6 @@ use storage::properties::encode_uuid;
 use uuid::Uuid;
 
 use super::{EitherConnection, Failure, console::Console, table};
-use crate::client::{refused, topic_name};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

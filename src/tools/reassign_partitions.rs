@@ -13,6 +13,7 @@ use std::{
 };
 
 use clap::Args;
+use client::{Client, Partition, Refusal};
 use network::text_file;
 use protocol::error::ErrorCode;
 
@@ -21,7 +22,6 @@ use self::{
     plan::{Plan, Replica},
 };
 use super::{EitherConnection, Failure, console::Console, required};
-use crate::client::{Client, Partition, Refusal};
 
 /// Between two attempts to move a replica to a directory of a broker that does not have it yet.
 const PAUSE: Duration = Duration::from_millis(100);

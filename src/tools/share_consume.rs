@@ -9,6 +9,7 @@ use std::{
 };
 
 use clap::Args;
+use client::{Client, Partition, refused, topic_name};
 use kafka_protocol::{
     messages::{
         GroupId, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
@@ -28,7 +29,6 @@ use super::{
     consume::{Fetched, Formatting, Printer, records_of, stop_on_signal},
     required,
 };
-use crate::client::{Client, Partition, refused, topic_name};
 
 /// How long a fetch waits for records: also how soon an interrupt is noticed.
 const FETCH_WAIT_MS: i32 = 500;

@@ -4,6 +4,7 @@ mod describe;
 mod reset;
 
 use clap::Args;
+use client::Client;
 
 use super::{
     Connection, Failure,
@@ -11,7 +12,6 @@ use super::{
     kinds_of_groups, required,
     table::{self, fixed, growing},
 };
-use crate::client::Client;
 
 /// As the broker calls the type of these groups.
 const KIND: &str = "share";

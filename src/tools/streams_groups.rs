@@ -5,12 +5,12 @@ mod internal;
 mod reset;
 
 use clap::Args;
+use client::Client;
 use protocol::error::ErrorCode;
 
 use super::{
     Connection, Failure, console::Console, groups::reset::Goals, kinds_of_groups, required,
 };
-use crate::client::Client;
 
 /// As the broker calls the type of these groups.
 const KIND: &str = "streams";

@@ -5,6 +5,7 @@ mod describe;
 use std::collections::BTreeMap;
 
 use clap::Args;
+use client::{Client, Error, refused, topic_name};
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
     create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
@@ -16,7 +17,6 @@ use protocol::error::ErrorCode;
 use super::{
     Connection, Failure, console::Console, not_together, required, topic_filter::TopicFilter,
 };
-use crate::client::{Client, Error, refused, topic_name};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

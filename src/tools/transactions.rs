@@ -4,11 +4,11 @@ mod abort;
 mod hanging;
 
 use clap::{Args, Subcommand};
+use client::{Client, Error, Partition};
 use kafka_protocol::messages::ListTransactionsRequest;
 use network::clock;
 
 use super::{Connection, Failure, console::Console, table};
-use crate::client::{Client, Error, Partition};
 
 const CLIENT_ID: &str = "sordini-transactions";
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use client::{Client, refused};
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, DescribeClientQuotasRequest,
     alter_client_quotas_request::{EntityData, EntryData, OpData},
@@ -14,7 +15,6 @@ use super::{
     super::{Failure, console::Console},
     Options, added, deleted,
 };
-use crate::client::{Client, refused};
 
 /// Who has quotas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

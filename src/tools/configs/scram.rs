@@ -1,5 +1,6 @@
 //! `sordini configs` for users: their passwords for SCRAM. The password itself is never sent.
 
+use client::{Client, refused};
 use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
     alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
@@ -18,7 +19,6 @@ use super::{
     super::{Failure, console::Console},
     Options, added, deleted,
 };
-use crate::client::{Client, refused};
 
 /// What becomes of a user's credentials.
 pub(super) struct Changes {

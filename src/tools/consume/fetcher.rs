@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use client::{Client, Error, Partition, Refusal, refused, topic_name};
 use kafka_protocol::messages::{
     FetchRequest,
     fetch_request::{FetchPartition, FetchTopic},
@@ -17,8 +18,6 @@ use protocol::{
     record::{Headers, Record},
     records::control::ControlRecord,
 };
-
-use crate::client::{Client, Error, Partition, Refusal, refused, topic_name};
 
 /// The newest Fetch that names topics; later ones know them by id only.
 const FETCH: i16 = 12;

@@ -6,6 +6,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use client::{
+    Assignment, Client, Committed, Committer, Error, Partition, Refusal, decode_assignment,
+    refused, topic_name,
+};
 use kafka_protocol::{
     messages::{
         ConsumerProtocolAssignment, ConsumerProtocolSubscription, GroupId, HeartbeatRequest,
@@ -19,10 +23,6 @@ use protocol::error::ErrorCode;
 use tokio::time::Instant;
 
 use super::assignor::{self, Member};
-use crate::client::{
-    Assignment, Client, Committed, Committer, Error, Partition, Refusal, decode_assignment,
-    refused, topic_name,
-};
 
 const SESSION_TIMEOUT_MS: i32 = 45_000;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);

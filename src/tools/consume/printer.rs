@@ -1,13 +1,11 @@
 //! A record as a line, in the order and with the words of Kafka's formatters.
 
+use client::literal_properties;
 use protocol::{batch::TimestampType, records::group::GroupRecord};
 use serde_json::json;
 
 use super::{Formatting, deserializer::Deserializer, fetcher::Fetched};
-use crate::{
-    client::literal_properties,
-    tools::{Failure, console::Console},
-};
+use crate::tools::{Failure, console::Console};
 
 #[derive(Debug)]
 pub(in crate::tools) struct Printer {

@@ -1,5 +1,6 @@
 //! `--delete` and `--delete-offsets`.
 
+use client::{Client, Error, refused, topic_name};
 use kafka_protocol::messages::{
     GroupId, OffsetDeleteRequest,
     offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
@@ -7,14 +8,11 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 
 use super::{Options, chosen, scope::Scope};
-use crate::{
-    client::{Client, Error, refused, topic_name},
-    tools::{
-        Failure,
-        console::Console,
-        kinds_of_groups,
-        table::{self, fixed, growing},
-    },
+use crate::tools::{
+    Failure,
+    console::Console,
+    kinds_of_groups,
+    table::{self, fixed, growing},
 };
 
 /// Deletes whole groups, each for itself: one that cannot be deleted does not save the others.

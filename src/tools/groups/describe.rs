@@ -5,14 +5,13 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+use client::{Assignment, Client, Error, Group, Member, Partition, Refusal};
+
 use super::{Options, chosen};
-use crate::{
-    client::{Assignment, Client, Error, Group, Member, Partition, Refusal},
-    tools::{
-        Failure,
-        console::Console,
-        table::{self, Column, fixed, growing},
-    },
+use crate::tools::{
+    Failure,
+    console::Console,
+    table::{self, Column, fixed, growing},
 };
 
 /// The time that means the end of a log.

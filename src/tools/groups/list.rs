@@ -1,15 +1,13 @@
 //! `--list`: the groups, with their types and states if asked.
 
+use client::Client;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 
 use super::Options;
-use crate::{
-    client::Client,
-    tools::{
-        Failure,
-        console::Console,
-        table::{self, fixed, growing},
-    },
+use crate::tools::{
+    Failure,
+    console::Console,
+    table::{self, fixed, growing},
 };
 
 /// The states a consumer group can be in, as Kafka's tool names them when it refuses others.

@@ -7,14 +7,12 @@ use std::{
     path::Path,
 };
 
+use client::{Client, Error};
 use network::text_file;
 use protocol::error::ErrorCode;
 
 use super::{csv, reset::Offsets};
-use crate::{
-    client::{Client, Error},
-    tools::Failure,
-};
+use crate::tools::Failure;
 
 #[derive(Debug, PartialEq, Eq)]
 struct Row {

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
+use client::{Client, Committed, Committer, Error, Partition};
 use network::clock;
 use protocol::error::ErrorCode;
 
@@ -11,14 +12,11 @@ use super::{
     scope::{self, Scope},
     time,
 };
-use crate::{
-    client::{Client, Committed, Committer, Error, Partition},
-    tools::{
-        Failure,
-        console::Console,
-        not_together, table,
-        table::{fixed, growing},
-    },
+use crate::tools::{
+    Failure,
+    console::Console,
+    not_together,
+    table::{self, fixed, growing},
 };
 
 const LATEST: i64 = -1;
@@ -340,7 +338,7 @@ async fn new_offsets(
 /// Offsets by time or by a time with a meaning.
 async fn listed(wanted: &Offsets, client: &mut Client) -> Result<Offsets, Failure> {
     let answers = client.list_offsets(wanted).await?;
-    let offset = |(partition, listed): (Partition, Result<crate::client::Listed, _>)| {
+    let offset = |(partition, listed): (Partition, Result<client::Listed, _>)| {
         Ok((partition, listed.map_err(Error::Refused)?.offset))
     };
     answers.into_iter().map(offset).collect()

@@ -1,9 +1,8 @@
 //! `--topic orders:0,1`: a topic, or some of its partitions.
 
-use crate::{
-    client::{Client, Partition},
-    tools::Failure,
-};
+use client::{Client, Partition};
+
+use crate::tools::Failure;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::tools) struct Scope {

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use client::{Client, Error, Refusal, leaderless, refused, topic_name};
 use kafka_protocol::{
     messages::{
         InitProducerIdRequest, MetadataRequest, ProduceRequest,
@@ -19,7 +20,6 @@ use tokio::time::Instant;
 
 use super::{Sending, lines::Record, partitioner};
 use crate::{
-    client::{Client, Error, Refusal, leaderless, refused, topic_name},
     random,
     tools::{Failure, console::Console},
 };

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::{Client, Error, Partition, Refusal, refused, topic_name};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId,
     DescribeLogDirsRequest, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
@@ -13,10 +14,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 
 use super::plan::{self, Assignment, Move, Replica};
-use crate::{
-    client::{Client, Error, Partition, Refusal, refused, topic_name},
-    tools::Failure,
-};
+use crate::tools::Failure;
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";

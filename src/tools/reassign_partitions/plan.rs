@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::Partition;
 use replication::controller::placement;
 use serde_json::{Value, json};
 
 use super::cluster::{Home, Underway};
-use crate::client::Partition;
 
 /// Instead of a directory: the broker chooses.
 const ANY: &str = "any";

@@ -1,15 +1,13 @@
 //! `--describe`: how far a share group has come, its members, or its state.
 
+use client::{Client, Error, Refusal};
 use kafka_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
 
 use super::{Options, chosen, or_dash, print};
-use crate::{
-    client::{Client, Error, Refusal},
-    tools::{
-        Failure,
-        console::Console,
-        table::{fixed, growing},
-    },
+use crate::tools::{
+    Failure,
+    console::Console,
+    table::{fixed, growing},
 };
 
 pub(super) async fn run(

@@ -2,18 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use client::{Client, Error, Partition};
 use protocol::error::ErrorCode;
 
 use super::{Options, print};
-use crate::{
-    client::{Client, Error, Partition},
-    tools::{
-        Failure,
-        console::Console,
-        groups::time,
-        not_together,
-        table::{fixed, growing},
-    },
+use crate::tools::{
+    Failure,
+    console::Console,
+    groups::time,
+    not_together,
+    table::{fixed, growing},
 };
 
 const LATEST: i64 = -1;

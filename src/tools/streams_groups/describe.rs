@@ -2,16 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::{Client, Error, Listed, Partition, Refusal};
 use protocol::streams::{Assignment, DescribedGroup, TaskIds};
 
 use super::Options;
-use crate::{
-    client::{Client, Error, Listed, Partition, Refusal},
-    tools::{
-        Failure,
-        console::Console,
-        table::{self, Column, fixed, growing},
-    },
+use crate::tools::{
+    Failure,
+    console::Console,
+    table::{self, Column, fixed, growing},
 };
 
 const LATEST: i64 = -1;

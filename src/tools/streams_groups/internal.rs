@@ -2,12 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use client::{Client, Error};
 use protocol::streams::DescribedGroup;
 
-use crate::{
-    client::{Client, Error},
-    tools::{Failure, console::Console, topics},
-};
+use crate::tools::{Failure, console::Console, topics};
 
 /// How the names of such topics end. What else the topology names may be another application's.
 const ENDINGS: [&str; 4] = [

@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use client::Client;
+
 use super::{Options, chosen, internal};
-use crate::{
-    client::Client,
-    tools::{
-        Failure,
-        console::Console,
-        groups::{
-            reset::{self, Offsets, Plan},
-            scope::Scope,
-        },
-        table::{self, fixed},
-        topics,
+use crate::tools::{
+    Failure,
+    console::Console,
+    groups::{
+        reset::{self, Offsets, Plan},
+        scope::Scope,
     },
+    table::{self, fixed},
+    topics,
 };
 
 /// What does not go together, in Kafka's words.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use client::{Client, Error, refused, topic_name};
 use kafka_protocol::messages::{
     BrokerId, DescribeConfigsRequest, DescribeTopicPartitionsRequest,
     ListPartitionReassignmentsRequest,
@@ -16,10 +17,7 @@ use kafka_protocol::messages::{
 use storage::properties::{decode_uuid, encode_uuid};
 
 use super::{Options, matching};
-use crate::{
-    client::{Client, Error, refused, topic_name},
-    tools::{Failure, console::Console},
-};
+use crate::tools::{Failure, console::Console};
 
 /// A topic as a resource that has configurations.
 const TOPIC_RESOURCE: i8 = 2;

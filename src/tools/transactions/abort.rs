@@ -1,13 +1,11 @@
 //! `abort`: appends an abort marker to one partition, without asking the transaction's coordinator.
 
 use clap::Args;
+use client::{Abort, Client, Error, Partition};
 use protocol::error::ErrorCode;
 
 use super::{CLIENT_ID, OnePartition, failed_to, name};
-use crate::{
-    client::{Abort, Client, Error, Partition},
-    tools::{Connection, Failure, console::Console},
-};
+use crate::tools::{Connection, Failure, console::Console};
 
 #[derive(Debug, Args)]
 #[group(skip)]

@@ -6,14 +6,12 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use client::{Client, Error, Partition, refused};
 use kafka_protocol::messages::{ListTransactionsRequest, ProducerId};
 use network::clock;
 
 use super::{CLIENT_ID, failed_to, print};
-use crate::{
-    client::{Client, Error, Partition, refused},
-    tools::{Connection, Failure, console::Console},
-};
+use crate::tools::{Connection, Failure, console::Console};
 
 const MINUTE_MS: i64 = 60_000;
 

@@ -8,25 +8,25 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 
-use super::{Client, Error, Refusal, refused, topic_name};
+use crate::{Client, Error, Refusal, refused, topic_name};
 
 /// The newest ListOffsets that is filled in here.
 const LIST_OFFSETS: i16 = 10;
 
 /// A topic's name and a partition's index.
-pub(crate) type Partition = (String, i32);
+pub type Partition = (String, i32);
 
 /// An offset, and the time of the record there if one was found by time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Listed {
+pub struct Listed {
     /// -1: no record is as young as that.
-    pub(crate) offset: i64,
-    pub(crate) leader_epoch: i32,
+    pub offset: i64,
+    pub leader_epoch: i32,
 }
 
 impl Client {
     /// The indexes of a topic's partitions; `Err` if there is no such topic.
-    pub(crate) async fn partitions(&mut self, topic: &str) -> Result<Vec<i32>, Error> {
+    pub async fn partitions(&mut self, topic: &str) -> Result<Vec<i32>, Error> {
         let response = self.metadata(Some(&[topic])).await?;
         let topic = response.topics.first().ok_or(unknown_partition())?;
         refused(topic.error_code, None)?;
@@ -36,10 +36,7 @@ impl Client {
     }
 
     /// Who leads each partition of these topics; -1 where nobody does. A topic that does not exist has none.
-    pub(crate) async fn leaders(
-        &mut self,
-        topics: &[&str],
-    ) -> Result<BTreeMap<Partition, i32>, Error> {
+    pub async fn leaders(&mut self, topics: &[&str]) -> Result<BTreeMap<Partition, i32>, Error> {
         let response = self.metadata(Some(topics)).await?;
         let mut leaders = BTreeMap::new();
         for topic in &response.topics {
@@ -53,7 +50,7 @@ impl Client {
     }
 
     /// Takes the partitions that have no leader now out of `wanted`, and returns them. [`Self::list_offsets`] would wait for those.
-    pub(crate) async fn take_leaderless(
+    pub async fn take_leaderless(
         &mut self,
         wanted: &mut BTreeMap<Partition, i64>,
     ) -> Result<BTreeMap<Partition, i64>, Error> {
@@ -68,7 +65,7 @@ impl Client {
     }
 
     /// Asks the leaders for offsets by time, or by one of the times with a meaning (-1 latest, -2 earliest...).
-    pub(crate) async fn list_offsets(
+    pub async fn list_offsets(
         &mut self,
         wanted: &BTreeMap<Partition, i64>,
     ) -> Result<BTreeMap<Partition, Result<Listed, Refusal>>, Error> {
@@ -137,7 +134,7 @@ impl Client {
 }
 
 /// What a cluster says of a partition that it does not have.
-pub(crate) fn unknown_partition() -> Refusal {
+pub fn unknown_partition() -> Refusal {
     Refusal {
         code: ErrorCode::UnknownTopicOrPartition,
         message: None,
@@ -145,7 +142,7 @@ pub(crate) fn unknown_partition() -> Refusal {
 }
 
 /// What a cluster says of a partition that has no leader.
-pub(crate) fn leaderless() -> Refusal {
+pub fn leaderless() -> Refusal {
     Refusal {
         code: ErrorCode::LeaderNotAvailable,
         message: None,

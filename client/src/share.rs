@@ -18,19 +18,19 @@ use kafka_protocol::{
 };
 use protocol::{ApiKey, share::DescribeShareGroupOffsetsResponse};
 
-use super::{Client, Error, Partition, Refusal, groups::no_answer, refused, topic_name};
+use crate::{Client, Error, Partition, Refusal, groups::no_answer, refused, topic_name};
 
 /// How far a share group has come in a partition. What is not known is `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Progress {
-    pub(crate) start_offset: Option<i64>,
-    pub(crate) leader_epoch: i32,
+pub struct Progress {
+    pub start_offset: Option<i64>,
+    pub leader_epoch: i32,
     /// Records that are still to be processed.
-    pub(crate) lag: Option<i64>,
+    pub lag: Option<i64>,
 }
 
 impl Client {
-    pub(crate) async fn describe_share_group(&mut self, id: &str) -> Result<DescribedGroup, Error> {
+    pub async fn describe_share_group(&mut self, id: &str) -> Result<DescribedGroup, Error> {
         let request = ShareGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
         let answer = self
             .in_group(id, 1, &request, |response| {
@@ -43,7 +43,7 @@ impl Client {
     }
 
     /// Every partition that the share group has a state of.
-    pub(crate) async fn share_progress(
+    pub async fn share_progress(
         &mut self,
         id: &str,
     ) -> Result<BTreeMap<Partition, Progress>, Error> {
@@ -82,7 +82,7 @@ impl Client {
     }
 
     /// Has a share group without members go on at these offsets.
-    pub(crate) async fn move_share_group(
+    pub async fn move_share_group(
         &mut self,
         id: &str,
         offsets: &BTreeMap<Partition, i64>,
@@ -117,7 +117,7 @@ impl Client {
     }
 
     /// Has a share group without members forget topics. Returns what became of each.
-    pub(crate) async fn forget_in_share_group(
+    pub async fn forget_in_share_group(
         &mut self,
         id: &str,
         topics: &[String],

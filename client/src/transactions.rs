@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 
-use super::{
+use crate::{
     Client, Error, Partition, Refusal, groups::Key, leaderless, refused, topic_name,
     unknown_partition,
 };
@@ -23,15 +23,15 @@ const PARTITIONS_AT_ONCE: usize = 500;
 
 /// The marker that aborts a producer's open transaction in one partition.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Abort {
-    pub(crate) producer_id: i64,
-    pub(crate) producer_epoch: i16,
-    pub(crate) coordinator_epoch: i32,
+pub struct Abort {
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub coordinator_epoch: i32,
 }
 
 impl Client {
     /// The transactional ids that match the request's filters, sorted, each with its coordinator.
-    pub(crate) async fn list_transactions(
+    pub async fn list_transactions(
         &mut self,
         request: &ListTransactionsRequest,
     ) -> Result<Vec<(i32, Listed)>, Error> {
@@ -51,7 +51,7 @@ impl Client {
     }
 
     /// The coordinator of a transactional id and its state there. `None` if the coordinator does not know the id.
-    pub(crate) async fn describe_transaction(
+    pub async fn describe_transaction(
         &mut self,
         id: &str,
     ) -> Result<Option<(i32, Described)>, Error> {
@@ -74,7 +74,7 @@ impl Client {
     }
 
     /// Takes over a transactional id as a new producer does. The coordinator aborts its open transaction and fences its producer.
-    pub(crate) async fn fence_producer(&mut self, id: &str) -> Result<(), Error> {
+    pub async fn fence_producer(&mut self, id: &str) -> Result<(), Error> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(transactional_id(id)))
             .with_transaction_timeout_ms(self.timeout_ms());
@@ -89,7 +89,7 @@ impl Client {
     }
 
     /// The producers of these partitions, as the replicas on `broker` know them, or else the leaders.
-    pub(crate) async fn describe_producers(
+    pub async fn describe_producers(
         &mut self,
         partitions: &[Partition],
         broker: Option<i32>,
@@ -146,7 +146,7 @@ impl Client {
     }
 
     /// Has the partition's leader append the marker. The transaction's coordinator is not told.
-    pub(crate) async fn abort_transaction(
+    pub async fn abort_transaction(
         &mut self,
         partition: &Partition,
         abort: Abort,

@@ -32,11 +32,11 @@ use kafka_protocol::{
 use network::{peer, peer::Peer, stream::Caller};
 use protocol::error::ErrorCode;
 
-pub(crate) use error::{Error, Refusal};
-pub(crate) use groups::{Assignment, Committed, Committer, Group, Member, decode_assignment};
-pub(crate) use settings::{Settings, literal_properties, resolved_properties};
-pub(crate) use topics::{Listed, Partition, leaderless, unknown_partition};
-pub(crate) use transactions::Abort;
+pub use error::{Error, Refusal};
+pub use groups::{Assignment, Committed, Committer, Group, Member, decode_assignment};
+pub use settings::{Settings, literal_properties, resolved_properties};
+pub use topics::{Listed, Partition, leaderless, unknown_partition};
+pub use transactions::Abort;
 
 /// Between two attempts at what may pass.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -46,7 +46,7 @@ const METADATA: i16 = 12;
 
 /// Connections to the brokers of one cluster.
 #[derive(Debug)]
-pub(crate) struct Client {
+pub struct Client {
     settings: Settings,
     caller: Caller,
     /// Where to ask when nobody is connected.
@@ -67,7 +67,7 @@ impl Client {
     /// Connects to the first of `servers` (`host:port,...`) that answers.
     ///
     /// If the settings say so, one that is not there yet is waited for; `waiting` is told when that begins, and why.
-    pub(crate) async fn connect(
+    pub async fn connect(
         servers: &str,
         settings: Settings,
         mut waiting: impl FnMut(&Error),
@@ -146,27 +146,27 @@ impl Client {
     }
 
     /// What the broker that any request goes to serves.
-    pub(crate) async fn versions(&mut self) -> Result<&ApiVersionsResponse, Error> {
+    pub async fn versions(&mut self) -> Result<&ApiVersionsResponse, Error> {
         Ok(self.first().await?.versions())
     }
 
     /// The version in which that broker will be asked.
-    pub(crate) async fn version<R: Request>(&mut self, newest: i16) -> Result<i16, Error> {
+    pub async fn version<R: Request>(&mut self, newest: i16) -> Result<i16, Error> {
         Ok(self.first().await?.version::<R>(newest)?)
     }
 
     /// How long one request may wait for its answer.
-    pub(crate) fn request_timeout(&self) -> Duration {
+    pub fn request_timeout(&self) -> Duration {
         self.settings.request_timeout
     }
 
     /// The same for a request's own field.
-    pub(crate) fn timeout_ms(&self) -> i32 {
+    pub fn timeout_ms(&self) -> i32 {
         i32::try_from(self.settings.request_timeout.as_millis()).unwrap_or(i32::MAX)
     }
 
     /// Asks any broker. One that is not the controller passes on what is the controller's.
-    pub(crate) async fn any<R: Request>(
+    pub async fn any<R: Request>(
         &mut self,
         newest: i16,
         request: &R,
@@ -183,7 +183,7 @@ impl Client {
     }
 
     /// Asks the broker with this number.
-    pub(crate) async fn at<R: Request>(
+    pub async fn at<R: Request>(
         &mut self,
         node: i32,
         newest: i16,
@@ -211,7 +211,7 @@ impl Client {
     }
 
     /// Sends the broker with this number a request that has no answer.
-    pub(crate) async fn send_to<R: Request>(
+    pub async fn send_to<R: Request>(
         &mut self,
         node: i32,
         newest: i16,
@@ -228,7 +228,7 @@ impl Client {
     }
 
     /// The connection to a broker, opened on first use at the address the broker advertises.
-    pub(crate) async fn peer(&mut self, node: i32) -> Result<&mut Peer, Error> {
+    pub async fn peer(&mut self, node: i32) -> Result<&mut Peer, Error> {
         let open = self.peers.remove(&node).and_then(Peer::if_open);
         let peer = match open {
             Some(peer) => peer,
@@ -259,7 +259,7 @@ impl Client {
     }
 
     /// The brokers, by number, and where they say they are. A client of controllers gets the controllers.
-    pub(crate) async fn brokers(&mut self) -> Result<BTreeMap<i32, String>, Error> {
+    pub async fn brokers(&mut self) -> Result<BTreeMap<i32, String>, Error> {
         if self.asks_controllers {
             self.describe_controllers().await?;
         } else {
@@ -269,7 +269,7 @@ impl Client {
     }
 
     /// Very old brokers know no id.
-    pub(crate) async fn cluster_id(&mut self) -> Result<Option<StrBytes>, Error> {
+    pub async fn cluster_id(&mut self) -> Result<Option<StrBytes>, Error> {
         Ok(match self.asks_controllers {
             true => Some(self.describe_controllers().await?.cluster_id),
             false => self.metadata(Some(&[])).await?.cluster_id,
@@ -277,10 +277,7 @@ impl Client {
     }
 
     /// What any broker knows of these topics, or of all. Never creates one.
-    pub(crate) async fn metadata(
-        &mut self,
-        topics: Option<&[&str]>,
-    ) -> Result<MetadataResponse, Error> {
+    pub async fn metadata(&mut self, topics: Option<&[&str]>) -> Result<MetadataResponse, Error> {
         let topics = topics.map(|topics| {
             let topic =
                 |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
@@ -298,7 +295,7 @@ impl Client {
     }
 
     /// The cluster's id, its controller and its brokers.
-    pub(crate) async fn describe_cluster(
+    pub async fn describe_cluster(
         &mut self,
         request: &DescribeClusterRequest,
     ) -> Result<DescribeClusterResponse, Error> {
@@ -308,7 +305,7 @@ impl Client {
     }
 
     /// Waits before the next attempt at what may pass. `false`: the time is over.
-    pub(crate) async fn pause(&self) -> bool {
+    pub async fn pause(&self) -> bool {
         if !self.has_time() {
             return false;
         }
@@ -321,13 +318,13 @@ impl Client {
     }
 
     /// Begins another operation, which has the whole time again.
-    pub(crate) fn begin_operation(&mut self) {
+    pub fn begin_operation(&mut self) {
         self.deadline = Instant::now() + self.settings.api_timeout;
     }
 }
 
 /// `Err` if a broker answered with an error code.
-pub(crate) fn refused(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
+pub fn refused(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
     match ErrorCode::try_from_code(code) {
         None => Ok(()),
         Some(code) => Err(Refusal {
@@ -337,7 +334,7 @@ pub(crate) fn refused(code: i16, message: Option<&StrBytes>) -> Result<(), Refus
     }
 }
 
-pub(crate) fn topic_name(name: &str) -> TopicName {
+pub fn topic_name(name: &str) -> TopicName {
     TopicName(name.to_owned().into())
 }
 

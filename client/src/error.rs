@@ -6,7 +6,7 @@ use network::peer;
 use protocol::error::{self, ErrorCode};
 
 #[derive(Debug)]
-pub(crate) enum Error {
+pub enum Error {
     /// What was given as a server is not `host:port`.
     Address(String),
     /// None of the servers that were given answers.
@@ -27,9 +27,9 @@ pub(crate) enum Error {
 
 /// An error code in an answer, and what the broker said about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refusal {
-    pub(crate) code: ErrorCode,
-    pub(crate) message: Option<String>,
+pub struct Refusal {
+    pub code: ErrorCode,
+    pub message: Option<String>,
 }
 
 impl From<peer::Error> for Error {
@@ -46,7 +46,7 @@ impl From<Refusal> for Error {
 
 impl Error {
     /// Is it only that a broker cannot be reached, as while it restarts?
-    pub(crate) fn is_away(&self) -> bool {
+    pub fn is_away(&self) -> bool {
         match self {
             Self::Bootstrap(_)
             | Self::Advertised { .. }
@@ -58,13 +58,13 @@ impl Error {
     }
 
     /// May a broker have got the request all the same?
-    pub(crate) fn may_have_arrived(&self) -> bool {
+    pub fn may_have_arrived(&self) -> bool {
         matches!(self, Self::Peer(err) if is_broken_off(err))
     }
 
     /// The error as Kafka's tools show one in the midst of a sentence: the exception's name where it came from a
     /// broker.
-    pub(crate) fn with_exception(&self) -> String {
+    pub fn with_exception(&self) -> String {
         match self {
             Self::Refused(refusal) => refusal.with_exception(),
             _ => self.to_string(),
@@ -74,7 +74,7 @@ impl Error {
 
 impl Refusal {
     /// `org.apache.kafka.common.errors.GroupNotEmptyException: The group is not empty.`
-    pub(crate) fn with_exception(&self) -> String {
+    pub fn with_exception(&self) -> String {
         format!(
             "org.apache.kafka.common.errors.{}: {self}",
             exception(self.code)

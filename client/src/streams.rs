@@ -5,13 +5,10 @@ use protocol::{
     streams::{DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse},
 };
 
-use super::{Client, Error, groups::no_answer, refused};
+use crate::{Client, Error, groups::no_answer, refused};
 
 impl Client {
-    pub(crate) async fn describe_streams_group(
-        &mut self,
-        id: &str,
-    ) -> Result<DescribedGroup, Error> {
+    pub async fn describe_streams_group(&mut self, id: &str) -> Result<DescribedGroup, Error> {
         let coordinator = self.coordinator(id).await?;
         let patience = self.request_timeout();
         let request = StreamsGroupDescribeRequest {

@@ -9,7 +9,7 @@ use security::{
     tls,
 };
 
-use super::Error;
+use crate::Error;
 
 /// What Kafka's tools wait for a whole operation (`default.api.timeout.ms`).
 const API_TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,23 +35,23 @@ struct LoginSettings {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Settings {
-    pub(crate) client_id: String,
+pub struct Settings {
+    pub client_id: String,
     /// `security.protocol=SSL` or `SASL_SSL`
     is_encrypted: bool,
     /// `ssl.*`, as they were written.
     tls: BTreeMap<String, String>,
     login: LoginSettings,
-    pub(crate) api_timeout: Duration,
-    pub(crate) request_timeout: Duration,
-    pub(crate) connect_timeout: Duration,
+    pub api_timeout: Duration,
+    pub request_timeout: Duration,
+    pub connect_timeout: Duration,
     /// Is a broker that is not there yet waited for, as long as an operation may take? Kafka's tools do; scripts
     /// use them to wait for a cluster that is starting.
-    pub(crate) waits: bool,
+    pub waits: bool,
 }
 
 impl Settings {
-    pub(crate) fn new(client_id: &str) -> Settings {
+    pub fn new(client_id: &str) -> Settings {
         Settings {
             client_id: client_id.to_owned(),
             is_encrypted: false,
@@ -66,7 +66,7 @@ impl Settings {
 
     /// Takes what a file of client configuration says. Keys that change nothing here are passed over, except those
     /// that ask for a safety that would be missing.
-    pub(crate) fn read(&mut self, file: &Path) -> Result<(), Error> {
+    pub fn read(&mut self, file: &Path) -> Result<(), Error> {
         for (key, value) in resolved_properties(file)? {
             self.set(&key, &value)?;
         }
@@ -74,14 +74,14 @@ impl Settings {
     }
 
     /// How connections are secured, once everything is said.
-    pub(crate) fn security(&self) -> Result<Security, Error> {
+    pub fn security(&self) -> Result<Security, Error> {
         Ok(Security {
             tls: self.tls()?.map(Arc::new),
             login: self.login.login()?.map(Arc::new),
         })
     }
 
-    pub(crate) fn set(&mut self, key: &str, value: &str) -> Result<(), Error> {
+    pub fn set(&mut self, key: &str, value: &str) -> Result<(), Error> {
         let ms = || match value.trim().parse::<u32>() {
             Ok(ms) => Ok(Duration::from_millis(ms.into())),
             Err(_) => Err(Error::Setting(format!(
@@ -205,12 +205,12 @@ impl LoginSettings {
 }
 
 /// The lines of a client's configuration. Its config providers replace each `${provider:...}`.
-pub(crate) fn resolved_properties(file: &Path) -> Result<Vec<(String, String)>, Error> {
+pub fn resolved_properties(file: &Path) -> Result<Vec<(String, String)>, Error> {
     config::client_properties(file).map_err(|err| Error::Setting(err.to_string()))
 }
 
 /// The lines of any other file of properties. `${provider:...}` stays as it is written, as in Kafka's tools.
-pub(crate) fn literal_properties(file: &Path) -> Result<Vec<(String, String)>, Error> {
+pub fn literal_properties(file: &Path) -> Result<Vec<(String, String)>, Error> {
     let cannot = |err: &dyn std::fmt::Display| {
         Error::Setting(format!("cannot read {}: {err}", file.display()))
     };

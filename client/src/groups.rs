@@ -16,51 +16,51 @@ use kafka_protocol::{
 use network::peer;
 use protocol::error::ErrorCode;
 
-use super::{Client, Error, Partition, Refusal, refused, topic_name};
+use crate::{Client, Error, Partition, Refusal, refused, topic_name};
 
 /// A group as its coordinator describes it, of either protocol.
 #[derive(Debug)]
-pub(crate) struct Group {
-    pub(crate) id: String,
-    pub(crate) coordinator: i32,
-    pub(crate) state: String,
-    pub(crate) assignor: String,
+pub struct Group {
+    pub id: String,
+    pub coordinator: i32,
+    pub state: String,
+    pub assignor: String,
     /// The group's epoch and that of its target assignment; only the newer protocol has them.
-    pub(crate) epochs: Option<(i32, i32)>,
-    pub(crate) members: Vec<Member>,
+    pub epochs: Option<(i32, i32)>,
+    pub members: Vec<Member>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Member {
-    pub(crate) id: String,
-    pub(crate) instance_id: Option<String>,
-    pub(crate) host: String,
-    pub(crate) client_id: String,
-    pub(crate) epoch: Option<i32>,
-    pub(crate) assignment: Assignment,
-    pub(crate) target: Option<Assignment>,
+pub struct Member {
+    pub id: String,
+    pub instance_id: Option<String>,
+    pub host: String,
+    pub client_id: String,
+    pub epoch: Option<i32>,
+    pub assignment: Assignment,
+    pub target: Option<Assignment>,
 }
 
 /// The partitions of each topic.
-pub(crate) type Assignment = BTreeMap<String, Vec<i32>>;
+pub type Assignment = BTreeMap<String, Vec<i32>>;
 
 /// An offset a group has committed, or is to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Committed {
-    pub(crate) offset: i64,
+pub struct Committed {
+    pub offset: i64,
     /// Of the last record read: a log that was cut since is noticed by it. -1: unknown.
-    pub(crate) leader_epoch: i32,
+    pub leader_epoch: i32,
 }
 
 /// Who commits: a member of the group, or with [`Committer::NOBODY`] somebody outside of it.
 #[derive(Debug, Clone)]
-pub(crate) struct Committer {
-    pub(crate) member_id: String,
-    pub(crate) generation: i32,
+pub struct Committer {
+    pub member_id: String,
+    pub generation: i32,
 }
 
 impl Committer {
-    pub(crate) const NOBODY: Committer = Committer {
+    pub const NOBODY: Committer = Committer {
         member_id: String::new(),
         generation: -1,
     };
@@ -85,7 +85,7 @@ pub(super) enum Key {
 impl Client {
     /// The broker that coordinates a group. It is waited for: the first question about a group makes the cluster
     /// create `__consumer_offsets`.
-    pub(crate) async fn coordinator(&mut self, group: &str) -> Result<i32, Error> {
+    pub async fn coordinator(&mut self, group: &str) -> Result<i32, Error> {
         self.find_coordinator(Key::Group, group).await
     }
 
@@ -120,7 +120,7 @@ impl Client {
 
     /// Asks a group's coordinator, and the next one if it moves. `code` finds what is wrong in an answer; only
     /// what concerns the coordinator is asked again, the rest is the caller's.
-    pub(crate) async fn in_group<R: Request>(
+    pub async fn in_group<R: Request>(
         &mut self,
         group: &str,
         newest: i16,
@@ -133,7 +133,7 @@ impl Client {
     }
 
     /// The same for a request that waits for the group's other members.
-    pub(crate) async fn in_group_for<R: Request>(
+    pub async fn in_group_for<R: Request>(
         &mut self,
         group: &str,
         newest: i16,
@@ -159,7 +159,7 @@ impl Client {
     }
 
     /// Groups in these states and of these types; empty means all. Each broker knows those it coordinates.
-    pub(crate) async fn list_groups(
+    pub async fn list_groups(
         &mut self,
         states: &[String],
         types: &[String],
@@ -197,7 +197,7 @@ impl Client {
     }
 
     /// A group, whichever protocol its members speak. One that does not exist is an error.
-    pub(crate) async fn describe_group(&mut self, id: &str) -> Result<Group, Error> {
+    pub async fn describe_group(&mut self, id: &str) -> Result<Group, Error> {
         let coordinator = self.coordinator(id).await?;
         let request = ConsumerGroupDescribeRequest::default()
             .with_group_ids(vec![GroupId(id.to_owned().into())]);
@@ -232,10 +232,7 @@ impl Client {
     }
 
     /// All offsets a group has committed.
-    pub(crate) async fn committed(
-        &mut self,
-        id: &str,
-    ) -> Result<BTreeMap<Partition, Committed>, Error> {
+    pub async fn committed(&mut self, id: &str) -> Result<BTreeMap<Partition, Committed>, Error> {
         let coordinator = self.coordinator(id).await?;
         let version = self
             .peer(coordinator)
@@ -307,7 +304,7 @@ impl Client {
     }
 
     /// Commits offsets of a group.
-    pub(crate) async fn commit(
+    pub async fn commit(
         &mut self,
         id: &str,
         committer: &Committer,
@@ -409,7 +406,7 @@ fn classic_group(group: describe_groups_response::DescribedGroup, coordinator: i
 
 /// What a member of a classic group was assigned, as its leader wrote it: a version, then the assignment. Nothing if
 /// the group's members are not consumers.
-pub(crate) fn decode_assignment(bytes: bytes::Bytes) -> Assignment {
+pub fn decode_assignment(bytes: bytes::Bytes) -> Assignment {
     let mut rest = bytes;
     let Some(version) = rest.first_chunk::<2>().map(|v| i16::from_be_bytes(*v)) else {
         return Assignment::new();

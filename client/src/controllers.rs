@@ -5,14 +5,14 @@
 
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
-use super::{Client, Error, address};
+use crate::{Client, Error, address};
 
 /// The endpoint type of controllers' listeners.
 const CONTROLLERS: i8 = 2;
 
 impl Client {
     /// Sends all further requests to the active controller. Fails if the client is connected to a broker's listener.
-    pub(crate) async fn turn_to_active_controller(&mut self) -> Result<(), Error> {
+    pub async fn turn_to_active_controller(&mut self) -> Result<(), Error> {
         self.asks_controllers = true;
         loop {
             let active = self.describe_controllers().await?.controller_id.0;
@@ -28,12 +28,12 @@ impl Client {
         }
     }
 
-    pub(crate) fn asks_controllers(&self) -> bool {
+    pub fn asks_controllers(&self) -> bool {
         self.asks_controllers
     }
 
     /// The answer has the controllers in place of the brokers.
-    pub(crate) async fn describe_controllers(&mut self) -> Result<DescribeClusterResponse, Error> {
+    pub async fn describe_controllers(&mut self) -> Result<DescribeClusterResponse, Error> {
         let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
         let response = self.describe_cluster(&request).await?;
         let controllers = response.brokers.iter();
