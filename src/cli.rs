@@ -13,8 +13,7 @@ use clap::{
 use clap_complete::Shell;
 use config::{Config, Error, Sources};
 use security::escape::Escaped;
-
-use crate::tools::{self, Tool};
+use tools::Tool;
 
 /// How the process ends, for scripts and supervisors. The help text lists the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

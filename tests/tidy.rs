@@ -92,7 +92,7 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// Where the program's sources are.
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
     "protocol/src",
     "security/src",
     "storage/src",
@@ -100,6 +100,7 @@ const SOURCES: [&str; 8] = [
     "network/src",
     "config/src",
     "client/src",
+    "tools/src",
     "src",
 ];
 

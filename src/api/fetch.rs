@@ -57,7 +57,6 @@ use crate::{
     fetch_sessions::{self, Key, Plan, Reader, Wanted},
     metrics::Counts,
     quotas::{Bill, Receipt, Verdict, throttle_time},
-    random,
     rights::{Forbidden, Rights},
     server::Context,
 };
@@ -267,7 +266,13 @@ fn plan(
         .fetch_sessions()
         .lock()
         .unwrap_or_else(PoisonError::into_inner);
-    sessions.plan(request, ctx.now, random::positive)
+    sessions.plan(request, ctx.now, random_session_id)
+}
+
+/// A number from 1 to `i32::MAX`.
+fn random_session_id() -> i32 {
+    let random = Uuid::new_v4().as_fields().0.cast_signed();
+    (random & i32::MAX).max(1)
 }
 
 /// What the topic with this id is called; nothing if there is none.

@@ -1,0 +1,520 @@
+//! `sordini acls`: what `kafka-acls.sh` does.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{self, BufRead, Read},
+};
+
+use clap::Args;
+use client::{Client, refused};
+use kafka_protocol::{
+    messages::{
+        CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
+        create_acls_request::AclCreation, delete_acls_request::DeleteAclsFilter,
+    },
+    protocol::StrBytes,
+};
+use security::{
+    acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD},
+    escape::Escaped,
+    principal::Principal,
+};
+
+use crate::{EitherConnection, Failure, console::Console};
+
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(flatten)]
+    connection: EitherConnection,
+
+    /// List the entries of the named resources, or all
+    #[arg(long)]
+    list: bool,
+    /// Add entries
+    #[arg(long)]
+    add: bool,
+    /// Remove entries
+    #[arg(long)]
+    remove: bool,
+
+    /// The topic, or * for all; may be repeated
+    #[arg(long, value_name = "topic")]
+    topic: Vec<String>,
+    /// The consumer group, or * for all; may be repeated
+    #[arg(long, value_name = "group")]
+    group: Vec<String>,
+    /// The cluster itself
+    #[arg(long)]
+    cluster: bool,
+    /// The transactional id, or * for all; may be repeated
+    #[arg(long, value_name = "id")]
+    transactional_id: Vec<String>,
+    /// The delegation token, or * for all; may be repeated
+    #[arg(long, value_name = "token")]
+    delegation_token: Vec<String>,
+    /// The user whose tokens are meant; may be repeated
+    #[arg(long, value_name = "Type:name")]
+    user_principal: Vec<String>,
+    /// How names of resources are meant: literal, prefixed, or to list and remove also any and match
+    #[arg(long, value_name = "type", default_value = "literal")]
+    resource_pattern_type: String,
+
+    /// Who may do it, as User:name, or User:* for everybody; may be repeated
+    #[arg(long, value_name = "Type:name")]
+    allow_principal: Vec<String>,
+    /// Who may not do it, whatever else allows it; may be repeated
+    #[arg(long, value_name = "Type:name")]
+    deny_principal: Vec<String>,
+    /// From which address it is allowed; may be repeated [default: *]
+    #[arg(long, value_name = "address")]
+    allow_host: Vec<String>,
+    /// From which address it is denied; may be repeated [default: *]
+    #[arg(long, value_name = "address")]
+    deny_host: Vec<String>,
+    /// What is allowed or denied, such as read; may be repeated [default: all]
+    #[arg(long, value_name = "operation")]
+    operation: Vec<String>,
+
+    /// All that a producer needs: write, describe and create on the topic
+    #[arg(long)]
+    producer: bool,
+    /// With --producer: the right to number batches, for clusters before Kafka 3.0
+    #[arg(long)]
+    idempotent: bool,
+    /// All that a consumer needs: read and describe on the topic, read on the group
+    #[arg(long)]
+    consumer: bool,
+
+    /// List only entries for this principal; may be repeated
+    #[arg(long, value_name = "Type:name")]
+    principal: Vec<String>,
+    /// Do not ask before entries are removed
+    #[arg(long)]
+    force: bool,
+}
+
+/// A resource as entries name it, in the order of lists. `None` stands for every name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Resource {
+    kind: ResourceType,
+    name: Option<String>,
+    pattern_type: PatternType,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Entry {
+    principal: String,
+    host: String,
+    operation: Operation,
+    permission: Permission,
+}
+
+type Lists = BTreeMap<Resource, BTreeSet<Entry>>;
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    let actions = [options.list, options.add, options.remove];
+    if actions.iter().filter(|it| **it).count() != 1 {
+        return usage("Command must include exactly one action: --list, --add, --remove. ");
+    }
+    options.check()?;
+    let lists = options.lists()?;
+    let mut client = options.connection.open("sordini-acls", console).await?;
+    if options.add {
+        add(&mut client, &lists, console).await
+    } else if options.remove {
+        remove(&mut client, &lists, options.force, console).await
+    } else {
+        list(&mut client, &lists, &options.principal, console).await
+    }
+}
+
+fn usage<T>(why: &str) -> Result<T, Failure> {
+    Err(Failure::Usage(why.to_owned()))
+}
+
+impl Options {
+    fn check(&self) -> Result<(), Failure> {
+        let has_principal = !self.allow_principal.is_empty() || !self.deny_principal.is_empty();
+        if self.add && !has_principal {
+            return usage(
+                "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.",
+            );
+        }
+        if self.idempotent && !self.producer {
+            return usage("The --idempotent option is only available if --producer is set");
+        }
+        if self.producer && self.topic.is_empty() {
+            return usage("With --producer you must specify a --topic");
+        }
+        let is_for_consumers = !self.topic.is_empty()
+            && !self.group.is_empty()
+            && !self.cluster
+            && (self.producer || self.transactional_id.is_empty());
+        if self.consumer && !is_for_consumers {
+            return usage(
+                "With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be \
+                 specified.",
+            );
+        }
+        if (self.producer || self.consumer) && !self.operation.is_empty() {
+            return usage("With --producer or --consumer you cannot specify --operation");
+        }
+        Ok(())
+    }
+
+    fn pattern_type(&self) -> Result<PatternType, Failure> {
+        let text = &self.resource_pattern_type;
+        let Some(pattern_type) = PatternType::parse(text) else {
+            return usage(&format!(
+                "Cannot parse {text} as a pattern type: it is literal, prefixed, any or match"
+            ));
+        };
+        let is_one = [PatternType::LITERAL, PatternType::PREFIXED].contains(&pattern_type);
+        match self.add && !is_one {
+            true => usage(&format!(
+                "A '--resource-pattern-type' value of '{pattern_type}' is not valid when adding acls."
+            )),
+            false => Ok(pattern_type),
+        }
+    }
+
+    /// The resources that are named, each with the entries that are meant.
+    fn lists(&self) -> Result<Lists, Failure> {
+        let pattern_type = self.pattern_type()?;
+        let of = |kind, names: &[String]| {
+            let resources = names.iter().map(|name| Resource {
+                kind,
+                name: Some(name.trim().to_owned()),
+                pattern_type,
+            });
+            resources.collect::<Vec<_>>()
+        };
+        let cluster = Resource {
+            kind: ResourceType::CLUSTER,
+            name: Some(CLUSTER_NAME.to_owned()),
+            pattern_type: PatternType::LITERAL,
+        };
+        let topics = of(ResourceType::TOPIC, &self.topic);
+        let groups = of(ResourceType::GROUP, &self.group);
+        let transactional_ids = of(ResourceType::TRANSACTIONAL_ID, &self.transactional_id);
+        let mut lists = Lists::new();
+        if self.producer || self.consumer {
+            use Operation as O;
+            let mut extend = |resources: &[Resource], operations: &[Operation]| {
+                for resource in resources {
+                    let entries = lists.entry(resource.clone()).or_default();
+                    entries.extend(self.entries(operations)?);
+                }
+                Ok::<(), Failure>(())
+            };
+            if self.producer {
+                extend(&topics, &[O::WRITE, O::DESCRIBE, O::CREATE])?;
+                extend(&transactional_ids, &[O::WRITE, O::DESCRIBE])?;
+                if self.idempotent {
+                    extend(&[cluster], &[O::IDEMPOTENT_WRITE])?;
+                }
+            }
+            if self.consumer {
+                extend(&topics, &[O::READ, O::DESCRIBE])?;
+                extend(&groups, &[O::READ])?;
+            }
+            return Ok(lists);
+        }
+        let mut resources = [topics, groups, transactional_ids].concat();
+        resources.extend(self.cluster.then_some(cluster));
+        resources.extend(of(ResourceType::DELEGATION_TOKEN, &self.delegation_token));
+        resources.extend(of(ResourceType::USER, &self.user_principal));
+        if resources.is_empty() && !self.list {
+            return usage(
+                "You must provide at least one resource: --topic <topic> or --cluster or --group <group> or --delegation-token \
+                 <Delegation Token ID>",
+            );
+        }
+        let operations = self.operations()?;
+        for resource in resources {
+            let possible = possible(resource.kind);
+            if !operations
+                .iter()
+                .all(|operation| possible.contains(operation))
+            {
+                let possible: Vec<&str> = possible.iter().map(|it| it.name()).collect();
+                return usage(&format!(
+                    "ResourceType {} only supports operations [{}]",
+                    resource.kind,
+                    possible.join(", ")
+                ));
+            }
+            lists.insert(resource, self.entries(&operations)?);
+        }
+        Ok(lists)
+    }
+
+    fn operations(&self) -> Result<Vec<Operation>, Failure> {
+        if self.operation.is_empty() {
+            return Ok(vec![Operation::ALL]);
+        }
+        let parse = |text: &String| match Operation::parse(text.trim()) {
+            Some(operation) => Ok(operation),
+            None => usage(&format!("There is no operation {text}")),
+        };
+        self.operation.iter().map(parse).collect()
+    }
+
+    /// The same operations for every principal and host that is named.
+    fn entries(&self, operations: &[Operation]) -> Result<BTreeSet<Entry>, Failure> {
+        let everywhere = [WILDCARD.to_owned()];
+        let mut entries = BTreeSet::new();
+        for (principals, hosts, permission) in [
+            (&self.allow_principal, &self.allow_host, Permission::ALLOW),
+            (&self.deny_principal, &self.deny_host, Permission::DENY),
+        ] {
+            let hosts = match hosts.is_empty() {
+                true => &everywhere[..],
+                false => hosts,
+            };
+            for principal in principals {
+                let Some(principal) = Principal::parse(principal.trim()) else {
+                    return Err(Failure::Refused(format!(
+                        "expected a string in format principalType:principalName but got {principal}"
+                    )));
+                };
+                for (host, operation) in hosts
+                    .iter()
+                    .flat_map(|host| operations.iter().map(move |it| (host, *it)))
+                {
+                    entries.insert(Entry {
+                        principal: principal.to_string(),
+                        host: host.trim().to_owned(),
+                        operation,
+                        permission,
+                    });
+                }
+            }
+        }
+        Ok(entries)
+    }
+}
+
+/// What can be done to a resource of this type.
+fn possible(kind: ResourceType) -> Vec<Operation> {
+    use Operation as O;
+    let configs = [O::DESCRIBE_CONFIGS, O::ALTER_CONFIGS];
+    let own: &[Operation] = match kind {
+        ResourceType::TOPIC => &[
+            O::READ,
+            O::WRITE,
+            O::CREATE,
+            O::DELETE,
+            O::ALTER,
+            O::DESCRIBE,
+        ],
+        ResourceType::GROUP => &[O::READ, O::DELETE, O::DESCRIBE],
+        ResourceType::CLUSTER => &[
+            O::CREATE,
+            O::ALTER,
+            O::DESCRIBE,
+            O::CLUSTER_ACTION,
+            O::IDEMPOTENT_WRITE,
+        ],
+        ResourceType::TRANSACTIONAL_ID => &[O::WRITE, O::DESCRIBE, O::TWO_PHASE_COMMIT],
+        ResourceType::USER => &[O::CREATE_TOKENS, O::DESCRIBE_TOKENS],
+        _ => &[O::DESCRIBE],
+    };
+    let has_configs = [
+        ResourceType::TOPIC,
+        ResourceType::GROUP,
+        ResourceType::CLUSTER,
+    ];
+    let configs = configs.iter().filter(|_| has_configs.contains(&kind));
+    let all = own.iter().chain(configs).chain(&[O::ALL]);
+    all.copied().collect()
+}
+
+async fn add(client: &mut Client, lists: &Lists, console: &mut Console) -> Result<(), Failure> {
+    let mut creations = Vec::new();
+    for (resource, entries) in lists {
+        console.line(&format!("Adding ACLs for resource `{}`: ", shown(resource)))?;
+        print_entries(" ", entries, console)?;
+        console.line("")?;
+        creations.extend(entries.iter().map(|entry| {
+            AclCreation::default()
+                .with_resource_type(resource.kind.0)
+                .with_resource_name(text(resource.name.as_deref().unwrap_or_default()))
+                .with_resource_pattern_type(resource.pattern_type.0)
+                .with_principal(text(&entry.principal))
+                .with_host(text(&entry.host))
+                .with_operation(entry.operation.0)
+                .with_permission_type(entry.permission.0)
+        }));
+    }
+    let request = CreateAclsRequest::default().with_creations(creations);
+    for result in client.any(3, &request).await?.results {
+        refused(result.error_code, result.error_message.as_ref())?;
+    }
+    Ok(())
+}
+
+async fn remove(
+    client: &mut Client,
+    lists: &Lists,
+    is_forced: bool,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    for (resource, entries) in lists {
+        if !is_forced && !is_confirmed(resource, entries, console)? {
+            continue;
+        }
+        let filter = DeleteAclsFilter::default()
+            .with_resource_type_filter(resource.kind.0)
+            .with_resource_name_filter(resource.name.as_deref().map(text))
+            .with_pattern_type_filter(resource.pattern_type.0)
+            .with_principal_filter(None)
+            .with_host_filter(None)
+            .with_operation(Operation::ANY.0)
+            .with_permission_type(Permission::ANY.0);
+        let filters = entries.iter().map(|entry| {
+            filter
+                .clone()
+                .with_principal_filter(Some(text(&entry.principal)))
+                .with_host_filter(Some(text(&entry.host)))
+                .with_operation(entry.operation.0)
+                .with_permission_type(entry.permission.0)
+        });
+        let filters = match entries.is_empty() {
+            true => vec![filter],
+            false => filters.collect(),
+        };
+        let request = DeleteAclsRequest::default().with_filters(filters);
+        for result in client.any(3, &request).await?.filter_results {
+            refused(result.error_code, result.error_message.as_ref())?;
+        }
+    }
+    Ok(())
+}
+
+fn is_confirmed(
+    resource: &Resource,
+    entries: &BTreeSet<Entry>,
+    console: &mut Console,
+) -> Result<bool, Failure> {
+    /// Bytes of the reply that are kept.
+    const REPLY_MAX: u64 = 1024;
+    let filter = shown(resource);
+    if entries.is_empty() {
+        console.line(&format!(
+            "Are you sure you want to delete all ACLs for resource filter `{filter}`? (y/n)"
+        ))?;
+    } else {
+        console.line("Are you sure you want to remove ACLs: ")?;
+        print_entries(" ", entries, console)?;
+        console.line(&format!(" from resource filter `{filter}`? (y/n)"))?;
+    }
+    console.flush()?;
+    let (mut stdin, mut reply) = (io::stdin().lock(), Vec::new());
+    // Input that cannot be read confirms nothing.
+    let _ = (&mut stdin).take(REPLY_MAX).read_until(b'\n', &mut reply);
+    if reply.len() as u64 == REPLY_MAX {
+        return Err(Failure::Refused(
+            "y or n is expected on standard input".to_owned(),
+        ));
+    }
+    Ok(reply.trim_ascii().eq_ignore_ascii_case(b"y"))
+}
+
+async fn list(
+    client: &mut Client,
+    asked: &Lists,
+    principals: &[String],
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let everything = Resource {
+        kind: ResourceType::ANY,
+        name: None,
+        pattern_type: PatternType::ANY,
+    };
+    let resources = match asked.is_empty() {
+        true => vec![everything],
+        false => asked.keys().cloned().collect(),
+    };
+    let mut found = Lists::new();
+    for resource in resources {
+        let request = DescribeAclsRequest::default()
+            .with_resource_type_filter(resource.kind.0)
+            .with_resource_name_filter(resource.name.as_deref().map(text))
+            .with_pattern_type_filter(resource.pattern_type.0)
+            .with_principal_filter(None)
+            .with_host_filter(None)
+            .with_operation(Operation::ANY.0)
+            .with_permission_type(Permission::ANY.0);
+        let described = client.any(3, &request).await?;
+        refused(described.error_code, described.error_message.as_ref())?;
+        for resource in described.resources {
+            let entries = resource.acls.into_iter().map(|acl| Entry {
+                principal: acl.principal.to_string(),
+                host: acl.host.to_string(),
+                operation: Operation(acl.operation),
+                permission: Permission(acl.permission_type),
+            });
+            let resource = Resource {
+                kind: ResourceType(resource.resource_type),
+                name: Some(resource.resource_name.to_string()),
+                pattern_type: PatternType(resource.pattern_type),
+            };
+            found.entry(resource).or_default().extend(entries);
+        }
+    }
+    if principals.is_empty() {
+        return print(&found, console);
+    }
+    for principal in principals {
+        console.line(&format!("ACLs for principal `{principal}`"))?;
+        let mut own = found.clone();
+        own.retain(|_, entries| {
+            entries.retain(|entry| entry.principal == *principal);
+            !entries.is_empty()
+        });
+        print(&own, console)?;
+    }
+    Ok(())
+}
+
+fn print(lists: &Lists, console: &mut Console) -> Result<(), Failure> {
+    for (resource, entries) in lists {
+        console.line(&format!("Current ACLs for resource `{}`:", shown(resource)))?;
+        print_entries("", entries, console)?;
+        console.line("")?;
+    }
+    Ok(())
+}
+
+fn shown(resource: &Resource) -> String {
+    format!(
+        "ResourcePattern(resourceType={}, name={}, patternType={})",
+        resource.kind,
+        resource.name.as_deref().unwrap_or("<any>"),
+        resource.pattern_type
+    )
+}
+
+/// A line for each entry. Kafka's tool puts `indent` before the first one only.
+fn print_entries(
+    mut indent: &str,
+    entries: &BTreeSet<Entry>,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    for entry in entries {
+        console.tabbed(&format!(
+            "{}\t(principal={}, host={}, operation={}, permissionType={})",
+            std::mem::take(&mut indent),
+            Escaped(&entry.principal),
+            Escaped(&entry.host),
+            entry.operation,
+            entry.permission
+        ))?;
+    }
+    Ok(())
+}
+
+fn text(text: &str) -> StrBytes {
+    text.to_owned().into()
+}

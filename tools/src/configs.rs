@@ -1,0 +1,591 @@
+//! `sordini configs`: what `kafka-configs.sh` does.
+//!
+//! Users, clients and addresses have quotas, which are other requests: see [`quotas`].
+
+mod names;
+mod quotas;
+mod scram;
+mod values;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use client::{Client, literal_properties, refused};
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+    describe_configs_request::DescribeConfigsResource,
+    describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym},
+    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+};
+use protocol::topic_name;
+
+use self::names::EntityNames;
+use crate::{EitherConnection, Failure, console::Console};
+
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+/// Where a value of a broker comes from that was set for all brokers.
+const DYNAMIC_DEFAULT_BROKER: i8 = 3;
+
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(flatten)]
+    connection: EitherConnection,
+    /// Show configurations
+    #[arg(long)]
+    describe: bool,
+    /// Change configurations
+    #[arg(long)]
+    alter: bool,
+    /// One of: topics, brokers, broker-loggers, groups, client-metrics, users, clients, ips. Users and clients may be named
+    /// together
+    #[arg(long, value_name = "type")]
+    entity_type: Vec<String>,
+    #[command(flatten)]
+    names: EntityNames,
+    /// Also show defaults
+    #[arg(long)]
+    all: bool,
+    /// Keys to set. A value with commas needs brackets around it
+    #[arg(long, value_name = "k=v,k=[v,v],...")]
+    add_config: Option<String>,
+    /// A file with keys to set
+    #[arg(long, value_name = "file")]
+    add_config_file: Option<PathBuf>,
+    /// Keys to set back to their defaults
+    #[arg(long, value_name = "k,k,...")]
+    delete_config: Option<String>,
+    /// Short for --entity-type topics --entity-name
+    #[arg(long, value_name = "name")]
+    topic: Option<String>,
+    /// Short for --entity-type brokers --entity-name
+    #[arg(long, value_name = "id")]
+    broker: Option<String>,
+    /// Short for --entity-type brokers --entity-default
+    #[arg(long)]
+    broker_defaults: bool,
+    /// Short for --entity-type broker-loggers --entity-name
+    #[arg(long, value_name = "id")]
+    broker_logger: Option<String>,
+    /// Short for --entity-type groups --entity-name
+    #[arg(long, value_name = "id")]
+    group: Option<String>,
+    /// Short for --entity-type client-metrics --entity-name
+    #[arg(long, value_name = "name")]
+    client_metrics: Option<String>,
+    /// Short for --entity-type users --entity-name
+    #[arg(long, value_name = "name")]
+    user: Option<String>,
+    /// Short for --entity-type users --entity-default
+    #[arg(long)]
+    user_defaults: bool,
+    /// Short for --entity-type clients --entity-name
+    #[arg(long, value_name = "id")]
+    client: Option<String>,
+    /// Short for --entity-type clients --entity-default
+    #[arg(long)]
+    client_defaults: bool,
+    /// Short for --entity-type ips --entity-name
+    #[arg(long, value_name = "address")]
+    ip: Option<String>,
+    /// Short for --entity-type ips --entity-default
+    #[arg(long)]
+    ip_defaults: bool,
+    /// Set configurations the broker does not know: it takes them as they are
+    #[arg(long, hide = true)]
+    force: bool,
+}
+
+impl Options {
+    /// How many things are named that are neither users nor clients nor addresses.
+    fn others_named(&self) -> usize {
+        let short = [
+            &self.topic,
+            &self.broker,
+            &self.broker_logger,
+            &self.group,
+            &self.client_metrics,
+        ];
+        let types = self.entity_type.iter();
+        short.into_iter().flatten().count()
+            + usize::from(self.broker_defaults)
+            + types
+                .filter(|it| !matches!(&***it, "users" | "clients" | "ips"))
+                .count()
+    }
+}
+
+/// What has configurations here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Topic,
+    Broker,
+    Logger,
+    Group,
+    ClientMetrics,
+}
+
+impl Kind {
+    fn parse(plural: &str) -> Result<Kind, Failure> {
+        Ok(match plural {
+            "topics" => Self::Topic,
+            "brokers" => Self::Broker,
+            "broker-loggers" => Self::Logger,
+            "groups" => Self::Group,
+            "client-metrics" => Self::ClientMetrics,
+            other => {
+                return Err(Failure::Refused(format!(
+                    "Invalid entity type {other}, the entity type must be one of topics, clients, users, brokers, ips, \
+                     client-metrics, groups, broker-loggers with a --bootstrap-server or --bootstrap-controller argument"
+                )));
+            }
+        })
+    }
+
+    /// The resource's number in the protocol.
+    fn resource(self) -> i8 {
+        match self {
+            Self::Topic => 2,
+            Self::Broker => 4,
+            Self::Logger => 8,
+            Self::ClientMetrics => 16,
+            Self::Group => 32,
+        }
+    }
+
+    fn singular(self) -> &'static str {
+        match self {
+            Self::Topic => "topic",
+            Self::Broker => "broker",
+            Self::Logger => "broker-logger",
+            Self::ClientMetrics => "client-metric",
+            Self::Group => "group",
+        }
+    }
+
+    fn plural(self) -> &'static str {
+        match self {
+            Self::Topic => "topics",
+            Self::Broker => "brokers",
+            Self::Logger => "broker-loggers",
+            Self::ClientMetrics => "client-metrics",
+            Self::Group => "groups",
+        }
+    }
+
+    /// The value's origin that means: set for this very resource.
+    fn own_source(self) -> i8 {
+        match self {
+            Self::Topic => 1,
+            Self::Broker => 2,
+            Self::Logger => 6,
+            Self::ClientMetrics => 7,
+            Self::Group => 8,
+        }
+    }
+}
+
+/// What is described or changed.
+enum Target {
+    Configs(Entity),
+    Quotas(quotas::Subject),
+}
+
+/// What has configurations. The empty name of a broker is all brokers' default.
+struct Entity {
+    kind: Kind,
+    name: Option<String>,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    if options.describe == options.alter {
+        return Err(Failure::Usage(
+            "Command must include exactly one action: --describe, --alter".to_owned(),
+        ));
+    }
+    let target = match quotas::subject(&options)? {
+        Some(subject) => Target::Quotas(subject),
+        None => Target::Configs(entity(&options)?),
+    };
+    if !options.connection.has_address() {
+        return Err(Failure::Refused(
+            "Exactly one of --bootstrap-server or --bootstrap-controller must be specified"
+                .to_owned(),
+        ));
+    }
+    let connect = options.connection.open("sordini-configs", console);
+    match target {
+        Target::Quotas(subject) if options.alter => {
+            let user = subject.user().flatten().unwrap_or_default();
+            if subject.user().is_some()
+                && let Some(changes) = scram::changes(user, &options)?
+            {
+                return scram::alter(changes, &mut connect.await?, console).await;
+            }
+            let changes = quotas::changes(&subject, &options)?;
+            quotas::alter(&subject, changes, &mut connect.await?, console).await
+        }
+        Target::Quotas(subject) => {
+            let mut client = connect.await?;
+            quotas::show(&subject, &mut client, console).await?;
+            match subject.user() {
+                // The default has a quota, and no password.
+                None | Some(Some("")) => Ok(()),
+                Some(user) => scram::show(user, &mut client, console).await,
+            }
+        }
+        Target::Configs(entity) if options.alter => {
+            let changes = changes(&options, &entity)?;
+            alter(&entity, changes, &mut connect.await?, console).await
+        }
+        Target::Configs(entity) => {
+            describe(&entity, options.all, &mut connect.await?, console).await
+        }
+    }
+}
+
+fn entity(options: &Options) -> Result<Entity, Failure> {
+    let short = [
+        (Kind::Topic, &options.topic),
+        (Kind::Broker, &options.broker),
+        (Kind::Logger, &options.broker_logger),
+        (Kind::Group, &options.group),
+        (Kind::ClientMetrics, &options.client_metrics),
+    ];
+    let mut entities: Vec<Entity> = short
+        .into_iter()
+        .filter_map(|(kind, name)| {
+            let name = Some(name.clone()?);
+            Some(Entity { kind, name })
+        })
+        .collect();
+    if options.broker_defaults {
+        entities.push(Entity {
+            kind: Kind::Broker,
+            name: Some(String::new()),
+        });
+    }
+    for (at, plural) in options.entity_type.iter().enumerate() {
+        entities.push(Entity {
+            kind: Kind::parse(plural)?,
+            name: options.names.get(at).map(str::to_owned),
+        });
+    }
+    if 1 < entities.len() {
+        return Err(Failure::Refused(
+            "Only 'users' and 'clients' entity types may be specified together".to_owned(),
+        ));
+    }
+    let entity = entities
+        .pop()
+        .ok_or_else(|| Failure::Refused("At least one entity type must be specified".to_owned()))?;
+    check(&entity, options)?;
+    Ok(entity)
+}
+
+fn check(entity: &Entity, options: &Options) -> Result<(), Failure> {
+    let refuse = |text: String| Err(Failure::Refused(text));
+    let plural = entity.kind.plural();
+    if options.names.has_default && entity.kind != Kind::Broker {
+        let action = if options.alter {
+            "--alter"
+        } else {
+            "--describe"
+        };
+        return refuse(format!(
+            "--entity-default must not be specified with {action} of {plural}"
+        ));
+    }
+    match &entity.name {
+        None if options.alter => refuse(format!(
+            "An entity name must be specified with --alter of {plural}"
+        )),
+        None if entity.kind == Kind::Logger => refuse(format!(
+            "An entity name must be specified with --describe of {plural}"
+        )),
+        Some(name) if entity.kind == Kind::Topic => match topic_name::check(name) {
+            Ok(()) => Ok(()),
+            Err(why) => refuse(format!("Topic name is invalid: {why}")),
+        },
+        Some(name)
+            if matches!(entity.kind, Kind::Broker | Kind::Logger)
+                && !name.is_empty()
+                && name.parse::<i32>().is_err() =>
+        {
+            refuse(format!(
+                "The entity name for {plural} must be a valid integer broker id, but it is: {name}"
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The keys and values that `--alter` is to set.
+fn added(options: &Options) -> Result<Vec<(String, String)>, Failure> {
+    match (&options.add_config, &options.add_config_file) {
+        (None, None) if options.delete_config.is_none() => {
+            Err(Failure::Refused(
+                "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter"
+                    .to_owned(),
+            ))
+        }
+        (Some(_), Some(_)) => {
+            Err(Failure::Refused(
+                "Only one of --add-config or --add-config-file must be specified".to_owned(),
+            ))
+        }
+        (None, None) => Ok(Vec::new()),
+        (Some(text), None) => values::parse(text).map_err(Failure::Refused),
+        (None, Some(file)) => Ok(literal_properties(file)?
+            .into_iter()
+            .map(|(key, value)| (key, value.trim().to_owned()))
+            .collect()),
+    }
+}
+
+/// The keys that `--alter` is to set back.
+fn deleted(options: &Options) -> Vec<&str> {
+    let keys = options.delete_config.iter();
+    let keys = keys.flat_map(|keys| keys.split(',')).map(str::trim);
+    keys.filter(|key| !key.is_empty()).collect()
+}
+
+/// What `--alter` is to set, and to set back.
+fn changes(options: &Options, entity: &Entity) -> Result<Vec<AlterableConfig>, Failure> {
+    let added = added(options)?;
+    let mut changes: Vec<AlterableConfig> = added
+        .into_iter()
+        .map(|(key, value)| {
+            AlterableConfig::default()
+                .with_name(key.into())
+                .with_config_operation(SET)
+                .with_value(Some(value.into()))
+        })
+        .collect();
+    for key in deleted(options) {
+        if changes.iter().any(|change| *change.name == *key) {
+            return Err(Failure::Refused(format!(
+                "{key} of the {} cannot be set and deleted by the same command",
+                entity.kind.singular()
+            )));
+        }
+        changes.push(
+            AlterableConfig::default()
+                .with_name(key.to_owned().into())
+                .with_config_operation(DELETE)
+                .with_value(None),
+        );
+    }
+    Ok(changes)
+}
+
+async fn alter(
+    entity: &Entity,
+    mut changes: Vec<AlterableConfig>,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let name = entity.name.clone().unwrap_or_default();
+    if entity.kind == Kind::Logger {
+        check_loggers(&name, &mut changes, client).await?;
+    }
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(entity.kind.resource())
+        .with_resource_name(name.clone().into())
+        .with_configs(changes);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let response = match broker_of(entity) {
+        // Only the active controller stores a change. Levels of loggers are not stored.
+        Some(_) if client.asks_controllers() && entity.kind == Kind::Broker => {
+            client.any(1, &request).await?
+        }
+        Some(broker) => client.at(broker, 1, &request).await?,
+        None => client.any(1, &request).await?,
+    };
+    for result in &response.responses {
+        refused(result.error_code, result.error_message.as_ref())?;
+    }
+    if name.is_empty() {
+        return console.line("Completed updating default config for brokers in the cluster.");
+    }
+    console.line(&format!(
+        "Completed updating config for {} {name}.",
+        entity.kind.singular()
+    ))
+}
+
+/// Refuses loggers that the broker does not have, as Kafka's tool does, and finds those that are named as the lines of the
+/// log name them: `sordini::server`.
+async fn check_loggers(
+    broker: &str,
+    changes: &mut [AlterableConfig],
+    client: &mut Client,
+) -> Result<(), Failure> {
+    let known = configs(Kind::Logger, broker, client).await?;
+    let mut unknown = Vec::new();
+    for change in changes {
+        change.name = change.name.replace("::", ".").into();
+        if !known.iter().any(|logger| logger.name == change.name) {
+            unknown.push(change.name.to_string());
+        }
+    }
+    match unknown.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::Refused(format!(
+            "Invalid broker logger(s): {}",
+            unknown.join(",")
+        ))),
+    }
+}
+
+/// A broker's own configuration is the broker's to tell and to change.
+fn broker_of(entity: &Entity) -> Option<i32> {
+    match entity.kind {
+        Kind::Broker | Kind::Logger => entity.name.as_ref()?.parse().ok(),
+        _ => None,
+    }
+}
+
+async fn describe(
+    entity: &Entity,
+    all: bool,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let known = match &entity.name {
+        // A controller lists neither topics nor groups, but describes one that is named.
+        Some(name) if client.asks_controllers() => vec![name.clone()],
+        _ => known(entity.kind, client).await?,
+    };
+    let names = match &entity.name {
+        Some(name) if name.is_empty() || known.contains(name) => vec![name.clone()],
+        Some(name) => {
+            return console.line(&format!(
+                "The {} '{name}' doesn't exist and doesn't have dynamic config.",
+                entity.kind.singular()
+            ));
+        }
+        None => known,
+    };
+    for name in &names {
+        let is_default = name.is_empty();
+        console.line(&match (is_default, all) {
+            (true, _) => "Default configs for brokers in the cluster are:".to_owned(),
+            (false, true) => format!("All configs for {} {name} are:", entity.kind.singular()),
+            (false, false) => format!("Dynamic configs for {} {name} are:", entity.kind.singular()),
+        })?;
+        let source = match is_default {
+            true => DYNAMIC_DEFAULT_BROKER,
+            false => entity.kind.own_source(),
+        };
+        for config in configs(entity.kind, name, client).await? {
+            if all && !is_default || config.config_source == source {
+                let source = (!all || is_default).then_some(source);
+                console.line(&line(&config, source))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The names of all resources of a kind, sorted; of brokers also the empty one, for what holds for all.
+async fn known(kind: Kind, client: &mut Client) -> Result<Vec<String>, Failure> {
+    let mut names: Vec<String> = match kind {
+        Kind::Topic => {
+            let topics = client.metadata(None).await?.topics;
+            topics
+                .into_iter()
+                .filter_map(|topic| topic.name)
+                .map(|name| name.to_string())
+                .collect()
+        }
+        Kind::Broker | Kind::Logger => {
+            let brokers = client.brokers().await?;
+            let mut names: Vec<String> = brokers.keys().map(i32::to_string).collect();
+            names.push(String::new());
+            return Ok(names);
+        }
+        Kind::Group | Kind::ClientMetrics => {
+            let request =
+                ListConfigResourcesRequest::default().with_resource_types(vec![kind.resource()]);
+            let response = client.any(1, &request).await?;
+            refused(response.error_code, None)?;
+            let resources = response.config_resources.into_iter();
+            resources
+                .map(|resource| resource.resource_name.to_string())
+                .collect()
+        }
+    };
+    names.sort_unstable();
+    Ok(names)
+}
+
+async fn configs(
+    kind: Kind,
+    name: &str,
+    client: &mut Client,
+) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(kind.resource())
+        .with_resource_name(name.to_owned().into())
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default()
+        .with_resources(vec![resource])
+        .with_include_synonyms(true);
+    let broker = match kind {
+        Kind::Broker | Kind::Logger => name.parse().ok(),
+        _ => None,
+    };
+    let response = match broker {
+        Some(broker) => client.at(broker, 4, &request).await?,
+        None => client.any(4, &request).await?,
+    };
+    let mut configs = Vec::new();
+    for result in response.results {
+        refused(result.error_code, result.error_message.as_ref())?;
+        configs.extend(result.configs);
+    }
+    configs.sort_unstable_by_key(|config| config.name.to_string());
+    Ok(configs)
+}
+
+/// A configuration's line; `of` narrows the synonyms of a broker's default to what was set for all brokers.
+fn line(config: &DescribeConfigsResourceResult, of: Option<i8>) -> String {
+    let synonyms = config.synonyms.iter();
+    let synonyms =
+        synonyms.filter(|synonym| of != Some(DYNAMIC_DEFAULT_BROKER) || Some(synonym.source) == of);
+    let synonyms: Vec<String> = synonyms
+        .map(|synonym| synonym_text(synonym, config.is_sensitive))
+        .collect();
+    format!(
+        "  {}={} sensitive={} synonyms={{{}}}",
+        &*config.name,
+        shown(config.value.as_deref()),
+        config.is_sensitive,
+        synonyms.join(", ")
+    )
+}
+
+fn synonym_text(synonym: &DescribeConfigsSynonym, is_sensitive: bool) -> String {
+    let source = match synonym.source {
+        1 => "DYNAMIC_TOPIC_CONFIG",
+        2 => "DYNAMIC_BROKER_CONFIG",
+        3 => "DYNAMIC_DEFAULT_BROKER_CONFIG",
+        4 => "STATIC_BROKER_CONFIG",
+        5 => "DEFAULT_CONFIG",
+        6 => "DYNAMIC_BROKER_LOGGER_CONFIG",
+        7 => "DYNAMIC_CLIENT_METRICS_CONFIG",
+        8 => "DYNAMIC_GROUP_CONFIG",
+        _ => "UNKNOWN",
+    };
+    let value = match is_sensitive {
+        true => "null",
+        false => shown(synonym.value.as_deref()),
+    };
+    format!("{source}:{}={value}", &*synonym.name)
+}
+
+fn shown(value: Option<&str>) -> &str {
+    value.unwrap_or("null")
+}

@@ -1,0 +1,189 @@
+//! `sordini configs` for users: their passwords for SCRAM. The password itself is never sent.
+
+use client::{Client, refused};
+use kafka_protocol::messages::{
+    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+    alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
+    describe_user_scram_credentials_request::UserName,
+};
+use protocol::error::ErrorCode;
+use security::{
+    quotas::key::Key,
+    sasl::{
+        Mechanism, Secret,
+        scram::{Hash, ITERATIONS, new_salt},
+    },
+};
+
+use super::{Options, added, deleted};
+use crate::{Failure, console::Console};
+
+/// What becomes of a user's credentials.
+pub(super) struct Changes {
+    user: String,
+    new: Vec<(Hash, u32, Secret)>,
+    removed: Vec<Hash>,
+}
+
+fn hash(name: &str) -> Option<Hash> {
+    match Mechanism::parse(name) {
+        Some(Mechanism::Scram(hash)) => Some(hash),
+        _ => None,
+    }
+}
+
+/// `None` if the command line changes no credentials. `user` is empty for the default of all users.
+pub(super) fn changes(user: &str, options: &Options) -> Result<Option<Changes>, Failure> {
+    let (added, deleted) = (added(options)?, deleted(options));
+    let refuse = |why: &str| Err(Failure::Refused(why.to_owned()));
+    let names = added.iter().map(|(name, _)| name.as_str());
+    let names: Vec<&str> = names.chain(deleted.iter().copied()).collect();
+    if names.iter().all(|name| hash(name).is_none()) {
+        return Ok(None);
+    }
+    if user.is_empty() {
+        return refuse(
+            "The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using --bootstrap-server.",
+        );
+    }
+    if names.iter().any(|name| Key::parse(name).is_some()) {
+        return refuse(
+            "Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using --bootstrap-server.",
+        );
+    }
+    let unknown: Vec<&str> = names
+        .into_iter()
+        .filter(|name| hash(name).is_none())
+        .collect();
+    if !unknown.is_empty() {
+        return refuse(&format!(
+            "Only quota and SCRAM credential configs can be added for 'users' using --bootstrap-server. Unexpected config names: {}",
+            unknown.join(",")
+        ));
+    }
+    let mut new = Vec::new();
+    for (name, value) in &added {
+        if let Some(hash) = hash(name) {
+            let (iterations, password) = parse(name, value).map_err(Failure::Refused)?;
+            new.push((hash, iterations, password));
+        }
+    }
+    Ok(Some(Changes {
+        user: user.to_owned(),
+        new,
+        removed: deleted.into_iter().filter_map(hash).collect(),
+    }))
+}
+
+/// `iterations=8192,password=secret`, or the second half alone.
+fn parse(mechanism: &str, value: &str) -> Result<(u32, Secret), String> {
+    let (iterations, rest) = match value.strip_prefix("iterations=") {
+        Some(rest) => rest.split_once(',').unwrap_or((rest, "")),
+        None => ("-1", value),
+    };
+    let password = rest.strip_prefix("password=").ok_or_else(|| {
+        format!(
+            "Invalid credential property {mechanism}: [iterations=...,password=...] is expected"
+        )
+    })?;
+    let min = *ITERATIONS.start();
+    let iterations = match iterations {
+        "" | "-1" => min,
+        text => text.parse().unwrap_or_default(),
+    };
+    match iterations < min {
+        false => Ok((iterations, Secret::new(password))),
+        true => Err(format!(
+            "Iterations {iterations} is less than the minimum {min} required for {mechanism}"
+        )),
+    }
+}
+
+pub(super) async fn alter(
+    changes: Changes,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let Changes { user, new, removed } = changes;
+    let deletions = removed.into_iter().map(|hash| {
+        ScramCredentialDeletion::default()
+            .with_name(user.clone().into())
+            .with_mechanism(hash.code())
+    });
+    let upsertions = new.into_iter().map(|(hash, iterations, password)| {
+        let salt = new_salt();
+        let salted = hash.salted_password(&password, &salt, iterations);
+        ScramCredentialUpsertion::default()
+            .with_name(user.clone().into())
+            .with_mechanism(hash.code())
+            .with_iterations(i32::try_from(iterations).unwrap_or(i32::MAX))
+            .with_salt(salt.into())
+            .with_salted_password(salted.into())
+    });
+    // One request for each: brokers take only one change of a user at a time.
+    let deletions =
+        deletions.map(|it| AlterUserScramCredentialsRequest::default().with_deletions(vec![it]));
+    let upsertions =
+        upsertions.map(|it| AlterUserScramCredentialsRequest::default().with_upsertions(vec![it]));
+    for request in deletions.chain(upsertions) {
+        for result in client.any(0, &request).await?.results {
+            refused(result.error_code, result.error_message.as_ref())?;
+        }
+    }
+    console.line(&format!("Completed updating config for user {user}."))
+}
+
+/// Prints the credentials of a user, or of all.
+pub(super) async fn show(
+    user: Option<&str>,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let users = user.map(|user| vec![UserName::default().with_name(user.to_owned().into())]);
+    let request = DescribeUserScramCredentialsRequest::default().with_users(users);
+    let described = client.any(0, &request).await?;
+    refused(described.error_code, described.error_message.as_ref())?;
+    for result in described.results {
+        // A user may have quotas and no password.
+        if result.error_code == ErrorCode::ResourceNotFound.code() {
+            continue;
+        }
+        refused(result.error_code, result.error_message.as_ref())?;
+        let infos = result.credential_infos.iter().map(|info| {
+            let mechanism = Hash::from_code(info.mechanism).map_or("UNKNOWN", Hash::mechanism);
+            format!("{mechanism}=iterations={}", info.iterations)
+        });
+        console.line(&format!(
+            "SCRAM credential configs for user-principal '{}' are {}",
+            &*result.user,
+            infos.collect::<Vec<_>>().join(", ")
+        ))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_credential_is_a_password_and_perhaps_iterations() {
+        let parsed = |text| {
+            parse("SCRAM-SHA-256", text).map(|(rounds, it)| (rounds, it.reveal().to_owned()))
+        };
+        let good = |rounds, password: &str| Ok((rounds, password.to_owned()));
+        assert_eq!(parsed("password=a,b=c"), good(4096, "a,b=c"));
+        assert_eq!(parsed("iterations=8192,password=a"), good(8192, "a"));
+        assert_eq!(parsed("iterations=-1,password=a"), good(4096, "a"));
+        for (text, why) in [
+            ("geheim", "is expected"),
+            ("iterations=5,password=geheim", "4096"),
+        ] {
+            let refused = parsed(text).expect_err(text);
+            assert!(
+                refused.contains(why) && !refused.contains("geheim"),
+                "{refused}"
+            );
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! What a tool prints: results on standard output, errors and warnings on standard error.
+//!
+//! Names of groups, principals and the like are chosen by clients, so control characters in every line are escaped here. A line feed in a
+//! text therefore never ends a line. Only [`Console::bytes`] prints data as it is.
+
+#![allow(clippy::print_stdout, reason = "this is where the tools speak")]
+
+use std::io::{self, BufWriter, Stderr, Stdout, Write};
+
+use security::escape::Escaped;
+
+use crate::Failure;
+
+/// Standard output behind a buffer, and standard error.
+///
+/// Answers are flushed before a complaint is written, so that the two stay in order where they go to one terminal.
+#[derive(Debug)]
+pub(super) struct Console {
+    out: BufWriter<Stdout>,
+    err: Stderr,
+}
+
+impl Console {
+    pub(super) fn new() -> Console {
+        Console {
+            out: BufWriter::new(io::stdout()),
+            err: io::stderr(),
+        }
+    }
+
+    /// Prints a line of the result.
+    pub(super) fn line(&mut self, text: &str) -> Result<(), Failure> {
+        writeln!(self.out, "{}", Escaped(text)).map_err(|err| failed(&err))
+    }
+
+    /// Prints a blank line, and then a line.
+    pub(super) fn paragraph(&mut self, text: &str) -> Result<(), Failure> {
+        self.line("")?;
+        self.line(text)
+    }
+
+    /// Prints a line that is laid out with tabs.
+    pub(super) fn tabbed(&mut self, text: &str) -> Result<(), Failure> {
+        let cells = text.split('\t').map(|cell| Escaped(cell).to_string());
+        writeln!(self.out, "{}", cells.collect::<Vec<_>>().join("\t")).map_err(|err| failed(&err))
+    }
+
+    /// Prints the content of records as it is.
+    pub(super) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        self.out.write_all(bytes).map_err(|err| failed(&err))
+    }
+
+    pub(super) fn flush(&mut self) -> Result<(), Failure> {
+        self.out.flush().map_err(|err| failed(&err))
+    }
+
+    /// Prints a line on standard error.
+    pub(super) fn complain(&mut self, text: &str) {
+        // Nobody is left to tell when neither can be written to.
+        let _ = self.out.flush();
+        let _ = self
+            .err
+            .write_all(format!("{}\n", Escaped(text)).as_bytes());
+    }
+
+    /// Prints a blank line on standard error, and then a line.
+    pub(super) fn complain_in_paragraph(&mut self, text: &str) {
+        self.complain("");
+        self.complain(text);
+    }
+}
+
+fn failed(err: &io::Error) -> Failure {
+    match err.kind() {
+        io::ErrorKind::BrokenPipe => Failure::Closed,
+        _ => Failure::Refused(format!("cannot write to standard output: {err}")),
+    }
+}

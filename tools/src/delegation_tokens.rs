@@ -1,0 +1,306 @@
+//! `sordini delegation-tokens`: what `kafka-delegation-tokens.sh` does. Times are in UTC.
+
+use clap::Args;
+use client::refused;
+use kafka_protocol::{
+    messages::{
+        CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest,
+        RenewDelegationTokenRequest, create_delegation_token_request::CreatableRenewers,
+        describe_delegation_token_request::DescribeDelegationTokenOwner,
+    },
+    protocol::StrBytes,
+};
+
+use security::token::{from_text, to_text};
+
+use crate::{Connection, Failure, console::Console, required};
+
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(flatten)]
+    connection: Connection,
+    /// Create a token
+    #[arg(long)]
+    create: bool,
+    /// Let a token live longer
+    #[arg(long)]
+    renew: bool,
+    /// Let a token end sooner, or at once
+    #[arg(long)]
+    expire: bool,
+    /// List the tokens of an owner, or all that the user may see
+    #[arg(long)]
+    describe: bool,
+    /// Whose token it is, as in User:alice
+    #[arg(long, value_name = "principal")]
+    owner_principal: Vec<String>,
+    /// Who else may renew the token, as in User:bob
+    #[arg(long, value_name = "principal")]
+    renewer_principal: Vec<String>,
+    /// How long the token can live, renewals included; -1 for as long as the brokers allow
+    #[arg(long, value_name = "ms", allow_negative_numbers = true)]
+    max_life_time_period: Option<i64>,
+    /// How long the token lives from now on; -1 for as long as the brokers allow
+    #[arg(long, value_name = "ms", allow_negative_numbers = true)]
+    renew_time_period: Option<i64>,
+    /// When the token ends; -1 for at once
+    #[arg(long, value_name = "ms", allow_negative_numbers = true)]
+    expiry_time_period: Option<i64>,
+    /// The HMAC of the token to renew or to expire
+    #[arg(long, value_name = "base64")]
+    hmac: Option<String>,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    let actions = [
+        options.create,
+        options.renew,
+        options.expire,
+        options.describe,
+    ];
+    if actions.iter().filter(|is_asked| **is_asked).count() != 1 {
+        return Err(Failure::Usage(
+            "Command must include exactly one action: --create, --renew, --expire or --describe"
+                .to_owned(),
+        ));
+    }
+    if options.create {
+        create(&options, console).await
+    } else if options.renew {
+        renew(&options, console).await
+    } else if options.expire {
+        expire(&options, console).await
+    } else {
+        describe(&options, console).await
+    }
+}
+
+const NAME: &str = "sordini-delegation-tokens";
+
+async fn create(options: &Options, console: &mut Console) -> Result<(), Failure> {
+    let max = *required(
+        options.max_life_time_period.as_ref(),
+        "max-life-time-period",
+    )?;
+    let renewers = principals(&options.renewer_principal)?;
+    let owner = principals(&options.owner_principal)?.into_iter().next();
+    let shown = options.renewer_principal.join(", ");
+    console.line(&format!(
+        "Calling create token operation with renewers :[{shown}] , max-life-time-period :{max}"
+    ))?;
+    let renewers = renewers.into_iter().map(|(kind, name)| {
+        CreatableRenewers::default()
+            .with_principal_type(kind)
+            .with_principal_name(name)
+    });
+    let mut request = CreateDelegationTokenRequest::default()
+        .with_renewers(renewers.collect())
+        .with_max_lifetime_ms(max)
+        .with_owner_principal_type(None)
+        .with_owner_principal_name(None);
+    if let Some((kind, name)) = owner {
+        request.owner_principal_type = Some(kind);
+        request.owner_principal_name = Some(name);
+    }
+    let mut client = options.connection.open(NAME, console).await?;
+    let made = client.any(3, &request).await?;
+    check(made.error_code)?;
+    console.line(&format!(
+        "Created delegation token with tokenId : {}",
+        &*made.token_id
+    ))?;
+    console.line("")?;
+    let row = [
+        made.token_id.to_string(),
+        to_text(&made.hmac),
+        principal(&made.principal_type, &made.principal_name),
+        principal(
+            &made.token_requester_principal_type,
+            &made.token_requester_principal_name,
+        ),
+        format!("[{shown}]"),
+        date(made.issue_timestamp_ms),
+        date(made.expiry_timestamp_ms),
+        date(made.max_timestamp_ms),
+    ];
+    table(&[row], console)
+}
+
+async fn renew(options: &Options, console: &mut Console) -> Result<(), Failure> {
+    let period = *required(options.renew_time_period.as_ref(), "renew-time-period")?;
+    let (text, hmac) = hmac(options)?;
+    console.line(&format!(
+        "Calling renew token operation with hmac :{text} , renew-time-period :{period}"
+    ))?;
+    let request = RenewDelegationTokenRequest::default()
+        .with_hmac(hmac.into())
+        .with_renew_period_ms(period);
+    let mut client = options.connection.open(NAME, console).await?;
+    let renewed = client.any(2, &request).await?;
+    check(renewed.error_code)?;
+    let at = date(renewed.expiry_timestamp_ms);
+    console.line(&format!(
+        "Completed renew operation. New expiry date : {at}"
+    ))
+}
+
+async fn expire(options: &Options, console: &mut Console) -> Result<(), Failure> {
+    let period = *required(options.expiry_time_period.as_ref(), "expiry-time-period")?;
+    let (text, hmac) = hmac(options)?;
+    console.line(&format!(
+        "Calling expire token operation with hmac :{text} , expire-time-period :{period}"
+    ))?;
+    let request = ExpireDelegationTokenRequest::default()
+        .with_hmac(hmac.into())
+        .with_expiry_time_period_ms(period);
+    let mut client = options.connection.open(NAME, console).await?;
+    let expired = client.any(2, &request).await?;
+    check(expired.error_code)?;
+    let at = date(expired.expiry_timestamp_ms);
+    console.line(&format!(
+        "Completed expire operation. New expiry date : {at}"
+    ))
+}
+
+async fn describe(options: &Options, console: &mut Console) -> Result<(), Failure> {
+    let owners = principals(&options.owner_principal)?;
+    console.line(&match owners.is_empty() {
+        true => "Calling describe token operation for current user.".to_owned(),
+        false => format!(
+            "Calling describe token operation for owners: [{}]",
+            options.owner_principal.join(", ")
+        ),
+    })?;
+    let owners: Vec<_> = owners
+        .into_iter()
+        .map(|(kind, name)| {
+            DescribeDelegationTokenOwner::default()
+                .with_principal_type(kind)
+                .with_principal_name(name)
+        })
+        .collect();
+    let request = DescribeDelegationTokenRequest::default()
+        .with_owners(Some(owners).filter(|owners| !owners.is_empty()));
+    let mut client = options.connection.open(NAME, console).await?;
+    let described = client.any(3, &request).await?;
+    check(described.error_code)?;
+    console.line(&format!(
+        "Total number of tokens : {}",
+        described.tokens.len()
+    ))?;
+    let rows: Vec<_> = described
+        .tokens
+        .iter()
+        .map(|token| {
+            let renewers = token.renewers.iter();
+            let renewers = renewers.map(|it| principal(&it.principal_type, &it.principal_name));
+            let renewers: Vec<String> = renewers.collect();
+            [
+                token.token_id.to_string(),
+                to_text(&token.hmac),
+                principal(&token.principal_type, &token.principal_name),
+                principal(
+                    &token.token_requester_principal_type,
+                    &token.token_requester_principal_name,
+                ),
+                format!("[{}]", renewers.join(", ")),
+                date(token.issue_timestamp),
+                date(token.expiry_timestamp),
+                date(token.max_timestamp),
+            ]
+        })
+        .collect();
+    table(&rows, console)
+}
+
+/// Kafka's tool names the exception, too.
+fn check(code: i16) -> Result<(), Failure> {
+    refused(code, None).map_err(|refusal| Failure::Refused(refusal.with_exception()))
+}
+
+fn principal(kind: &str, name: &str) -> String {
+    format!("{kind}:{name}")
+}
+
+fn principals(texts: &[String]) -> Result<Vec<(StrBytes, StrBytes)>, Failure> {
+    let part = |text: &str| StrBytes::from(text.to_owned());
+    let parse = |text: &String| match text.trim().split_once(':') {
+        Some((kind, name)) if !kind.is_empty() && !name.is_empty() => Ok((part(kind), part(name))),
+        _ => Err(Failure::Refused(format!(
+            "expected a string in format principalType:principalName but got {text}"
+        ))),
+    };
+    texts.iter().map(parse).collect()
+}
+
+fn hmac(options: &Options) -> Result<(&str, Vec<u8>), Failure> {
+    let text = required(options.hmac.as_deref(), "hmac")?;
+    match from_text(text) {
+        Some(hmac) => Ok((text, hmac)),
+        None => Err(Failure::Refused(
+            "--hmac is not base64, as --create and --describe print it".to_owned(),
+        )),
+    }
+}
+
+fn table(rows: &[[String; 8]], console: &mut Console) -> Result<(), Failure> {
+    let head = [
+        "TOKENID",
+        "HMAC",
+        "OWNER",
+        "REQUESTER",
+        "RENEWERS",
+        "ISSUEDATE",
+        "EXPIRYDATE",
+        "MAXDATE",
+    ];
+    let head = head.map(str::to_owned);
+    for (at, row) in std::iter::once(&head).chain(rows).enumerate() {
+        let [id, hmac, owner, requester, renewers, issued, expires, max] = row;
+        if at > 0 {
+            console.line("")?;
+        }
+        console.line(&format!(
+            "{id:<15} {hmac:<30} {owner:<15} {requester:<15} {renewers:<25} {issued:<15} {expires:<15} {max:<15}"
+        ))?;
+    }
+    Ok(())
+}
+
+/// `2026-11-21T14:30`, in UTC.
+fn date(ms: i64) -> String {
+    let minutes = ms.div_euclid(60_000);
+    let (days, minute) = (minutes.div_euclid(1440), minutes.rem_euclid(1440));
+    // Years are counted from March on, so that a leap day is the last day of one; eras have 400 years.
+    let days = days + 719_468;
+    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let year = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day = day_of_era - (365 * year + year / 4 - year / 100);
+    let month = (5 * day + 2) / 153;
+    let day = day - (153 * month + 2) / 5 + 1;
+    let month = if month < 10 { month + 3 } else { month - 9 };
+    let year = era * 400 + year + i64::from(month <= 2);
+    format!(
+        "{year:04}-{month:02}-{day:02}T{:02}:{:02}",
+        minute / 60,
+        minute % 60
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_shown_as_dates() {
+        for (ms, want) in [
+            (0, "1970-01-01T00:00"),
+            (951_782_400_000, "2000-02-29T00:00"),
+            (1_700_000_000_000, "2023-11-14T22:13"),
+            (4_107_542_399_999, "2100-02-28T23:59"),
+            (-1, "1969-12-31T23:59"),
+        ] {
+            assert_eq!(date(ms), want);
+        }
+    }
+}

@@ -1,0 +1,395 @@
+//! `--reset-offsets`: where a group's offsets are moved, and moving them.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use clap::Args;
+use client::{Client, Committed, Committer, Error, Partition};
+use network::clock;
+use protocol::error::ErrorCode;
+
+use super::{
+    Options, chosen, csv, offsets_file,
+    scope::{self, Scope},
+    time,
+};
+use crate::{
+    Failure,
+    console::Console,
+    not_together,
+    table::{self, fixed, growing},
+};
+
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+/// Where offsets are to be moved.
+#[derive(Debug, Args)]
+pub(crate) struct Goals {
+    /// Move to the offsets in a CSV file
+    #[arg(long, value_name = "file")]
+    from_file: Option<PathBuf>,
+    /// Move to the first record
+    #[arg(long)]
+    to_earliest: bool,
+    /// Move to the end
+    #[arg(long)]
+    to_latest: bool,
+    /// Keep the committed offsets, and move to the end where there is none
+    #[arg(long)]
+    to_current: bool,
+    /// Move to an offset
+    #[arg(long, value_name = "offset", allow_negative_numbers = true)]
+    to_offset: Option<i64>,
+    /// Move by this number of records, backwards if negative
+    #[arg(long, value_name = "count", allow_negative_numbers = true)]
+    shift_by: Option<i64>,
+    /// Move to the first record from this time on
+    #[arg(long, value_name = "YYYY-MM-DDThh:mm:ss.sss")]
+    to_datetime: Option<String>,
+    /// Move to the first record that is not older than this
+    #[arg(long, value_name = "PnDTnHnMnS")]
+    by_duration: Option<String>,
+}
+
+/// What is to be done with the offsets, of which partitions.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    goal: Goal,
+    /// `None`: all topics the group has committed offsets of.
+    pub(crate) scopes: Option<Vec<Scope>>,
+}
+
+#[derive(Debug)]
+enum Goal {
+    Earliest,
+    Latest,
+    Current,
+    Offset(i64),
+    ShiftBy(i64),
+    /// Milliseconds since the epoch.
+    Time(i64),
+    File(PathBuf),
+}
+
+/// The new offsets of a group.
+pub(crate) type Offsets = BTreeMap<Partition, i64>;
+
+impl Plan {
+    /// `all` stands for all topics of the group.
+    pub(crate) fn new(options: &Goals, topics: &[String], all: bool) -> Result<Plan, Failure> {
+        let goals: Vec<(&str, Option<Goal>)> = vec![
+            ("to-offset", options.to_offset.map(Goal::Offset)),
+            (
+                "to-datetime",
+                match &options.to_datetime {
+                    Some(text) => Some(Goal::Time(time::datetime(text).map_err(Failure::Refused)?)),
+                    None => None,
+                },
+            ),
+            (
+                "by-duration",
+                match &options.by_duration {
+                    Some(text) => {
+                        let span = time::duration(text).map_err(Failure::Refused)?;
+                        Some(Goal::Time(clock::now().saturating_sub(span)))
+                    }
+                    None => None,
+                },
+            ),
+            ("to-earliest", options.to_earliest.then_some(Goal::Earliest)),
+            ("to-latest", options.to_latest.then_some(Goal::Latest)),
+            ("shift-by", options.shift_by.map(Goal::ShiftBy)),
+            ("from-file", options.from_file.clone().map(Goal::File)),
+            ("to-current", options.to_current.then_some(Goal::Current)),
+        ];
+        let mut given = goals
+            .into_iter()
+            .filter_map(|(name, goal)| Some((name, goal?)));
+        let Some((name, goal)) = given.next() else {
+            return Err(Failure::Usage(
+                "Option '[reset-offsets]' requires one of the following scenarios: [[from-file], [shift-by], [to-offset], \
+                 [to-earliest], [to-current], [to-latest], [by-duration], [to-datetime]]"
+                    .to_owned(),
+            ));
+        };
+        if let Some((second, _)) = given.next() {
+            not_together((second, true), (name, true))?;
+        }
+        let from_file = matches!(goal, Goal::File(_));
+        if !all && topics.is_empty() && !from_file {
+            return Err(Failure::Usage(
+                "One of the reset scopes should be defined: --all-topics, --topic.".to_owned(),
+            ));
+        }
+        let scopes = match all || from_file {
+            true => None,
+            false => Some(scope::parse(topics)?),
+        };
+        Ok(Plan { goal, scopes })
+    }
+}
+
+pub(super) async fn run(
+    plan: Plan,
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let groups = chosen(options, client).await?;
+    let file = plan.file(&groups, client).await?;
+    let mut planned: BTreeMap<String, Offsets> = BTreeMap::new();
+    for group in groups {
+        let state = match client.describe_group(&group).await {
+            Ok(described) => described.state,
+            // Offsets may be given to a group before it exists.
+            Err(Error::Refused(refusal)) if refusal.code == ErrorCode::GroupIdNotFound => {
+                "Dead".to_owned()
+            }
+            Err(err) => return Err(err.into()),
+        };
+        if !matches!(&*state, "Empty" | "Dead") {
+            console.paragraph(&format!(
+                "Error: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
+            ))?;
+            continue;
+        }
+        let offsets = plan.offsets(&group, file.as_ref(), client, console).await?;
+        let Some(offsets) = offsets else {
+            continue;
+        };
+        if options.execute {
+            commit(&group, &offsets, client).await?;
+        }
+        planned.insert(group, offsets);
+    }
+    match options.export {
+        true => export(
+            &planned,
+            options.group.len() == 1 && !options.all_groups,
+            console,
+        ),
+        false => show(&planned, console),
+    }
+}
+
+/// Offsets by group, as a file names them.
+type Named = BTreeMap<String, Offsets>;
+
+impl Plan {
+    /// What the file says that the plan is in, if it is in one.
+    pub(crate) async fn file(
+        &self,
+        groups: &[String],
+        client: &mut Client,
+    ) -> Result<Option<Named>, Failure> {
+        let Goal::File(path) = &self.goal else {
+            return Ok(None);
+        };
+        offsets_file::read(path, groups, client).await.map(Some)
+    }
+
+    /// Where the group is to go on; `None` if the file has nothing about it.
+    pub(crate) async fn offsets(
+        &self,
+        group: &str,
+        file: Option<&Named>,
+        client: &mut Client,
+        console: &mut Console,
+    ) -> Result<Option<Offsets>, Failure> {
+        let Some(file) = file else {
+            return new_offsets(self, group, client, console).await.map(Some);
+        };
+        if let Some(wanted) = file.get(group) {
+            return clamp(wanted, client, console).await.map(Some);
+        }
+        console.paragraph(&format!("Error: No reset plan for group {group} found"))?;
+        Ok(None)
+    }
+}
+
+pub(crate) async fn commit(
+    group: &str,
+    offsets: &Offsets,
+    client: &mut Client,
+) -> Result<(), Failure> {
+    if offsets.is_empty() {
+        return Ok(());
+    }
+    let moved = offsets.iter().map(|(partition, &offset)| {
+        let at = Committed {
+            offset,
+            leader_epoch: -1,
+        };
+        (partition.clone(), at)
+    });
+    let committer = &Committer::NOBODY;
+    client.commit(group, committer, &moved.collect()).await?;
+    Ok(())
+}
+
+fn show(planned: &BTreeMap<String, Offsets>, console: &mut Console) -> Result<(), Failure> {
+    let rows: Vec<Vec<String>> = planned
+        .iter()
+        .flat_map(|(group, offsets)| {
+            offsets.iter().map(move |((topic, index), offset)| {
+                vec![
+                    group.clone(),
+                    topic.clone(),
+                    index.to_string(),
+                    offset.to_string(),
+                ]
+            })
+        })
+        .collect();
+    let columns = [
+        growing("GROUP", 15),
+        growing("TOPIC", 15),
+        fixed("PARTITION", 10),
+        fixed("NEW-OFFSET", 0),
+    ];
+    console.line("")?;
+    for line in table::lines(&columns, &rows) {
+        console.line(&line)?;
+    }
+    Ok(())
+}
+
+/// Lines that `--from-file` reads: with the group in front if there may be several.
+pub(crate) fn export(
+    planned: &BTreeMap<String, Offsets>,
+    single: bool,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    for (group, offsets) in planned {
+        for ((topic, index), offset) in offsets {
+            let names: [&str; 2] = [group, topic];
+            let numbers = [i64::from(*index), *offset];
+            console.line(&csv::line(&names[usize::from(single)..], &numbers))?;
+        }
+    }
+    console.line("")
+}
+
+async fn new_offsets(
+    plan: &Plan,
+    group: &str,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<Offsets, Failure> {
+    let committed: Offsets = match (&plan.scopes, &plan.goal) {
+        (None, _) | (_, Goal::Current | Goal::ShiftBy(_)) => {
+            let committed = client.committed(group).await?;
+            committed
+                .into_iter()
+                .map(|(partition, at)| (partition, at.offset))
+                .collect()
+        }
+        _ => Offsets::new(),
+    };
+    let mut partitions: Vec<Partition> = Vec::new();
+    match &plan.scopes {
+        None => partitions.extend(committed.keys().cloned()),
+        Some(scopes) => {
+            for scope in scopes {
+                partitions.extend(scope.resolve(client).await?);
+            }
+        }
+    }
+    let at = |time: i64| {
+        partitions
+            .iter()
+            .map(|partition| (partition.clone(), time))
+            .collect()
+    };
+    match &plan.goal {
+        Goal::Earliest => listed(&at(EARLIEST), client).await,
+        Goal::Latest => listed(&at(LATEST), client).await,
+        Goal::Offset(offset) => clamp(&at(*offset), client, console).await,
+        Goal::Time(time) => by_time(&at(*time), client, console).await,
+        Goal::Current => {
+            let mut offsets = listed(&at(LATEST), client).await?;
+            for (partition, offset) in &mut offsets {
+                if let Some(committed) = committed.get(partition) {
+                    *offset = *committed;
+                }
+            }
+            Ok(offsets)
+        }
+        Goal::ShiftBy(count) => {
+            let shifted = |partition: &Partition| match committed.get(partition) {
+                Some(offset) => Ok((partition.clone(), offset.saturating_add(*count))),
+                None => Err(Failure::Refused(format!(
+                    "Cannot shift offset for partition {}-{} since there is no current committed offset",
+                    partition.0, partition.1
+                ))),
+            };
+            let wanted = partitions.iter().map(shifted).collect::<Result<_, _>>()?;
+            clamp(&wanted, client, console).await
+        }
+        // Read before, since it names the groups.
+        Goal::File(_) => Ok(Offsets::new()),
+    }
+}
+
+/// Offsets by time or by a time with a meaning.
+async fn listed(wanted: &Offsets, client: &mut Client) -> Result<Offsets, Failure> {
+    let answers = client.list_offsets(wanted).await?;
+    let offset = |(partition, listed): (Partition, Result<client::Listed, _>)| {
+        Ok((partition, listed.map_err(Error::Refused)?.offset))
+    };
+    answers.into_iter().map(offset).collect()
+}
+
+async fn by_time(
+    wanted: &Offsets,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<Offsets, Failure> {
+    let mut offsets = listed(wanted, client).await?;
+    let none: Offsets = offsets
+        .iter()
+        .filter(|(_, offset)| **offset < 0)
+        .map(|(partition, _)| (partition.clone(), LATEST))
+        .collect();
+    for (topic, index) in none.keys() {
+        console.paragraph(&format!(
+            "Warn: Partition {index} from topic {topic} is empty. Falling back to latest known offset."
+        ))?;
+    }
+    offsets.extend(listed(&none, client).await?);
+    Ok(offsets)
+}
+
+/// Moves offsets that are outside of their logs to the nearest end, and says so.
+async fn clamp(
+    wanted: &Offsets,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<Offsets, Failure> {
+    let at = |time: i64| {
+        wanted
+            .keys()
+            .map(|partition| (partition.clone(), time))
+            .collect()
+    };
+    let starts = listed(&at(EARLIEST), client).await?;
+    let ends = listed(&at(LATEST), client).await?;
+    let mut offsets = Offsets::new();
+    for (partition, &offset) in wanted {
+        let (Some(&start), Some(&end)) = (starts.get(partition), ends.get(partition)) else {
+            continue;
+        };
+        let name = format!("{}-{}", partition.0, partition.1);
+        if offset < start {
+            console.complain(&format!(
+                "New offset ({offset}) is lower than earliest offset for topic partition {name}. Value will be set to {start}"
+            ));
+        } else if end < offset {
+            console.complain(&format!(
+                "New offset ({offset}) is higher than latest offset for topic partition {name}. Value will be set to {end}"
+            ));
+        }
+        offsets.insert(partition.clone(), offset.clamp(start, end.max(start)));
+    }
+    Ok(offsets)
+}

@@ -1,0 +1,66 @@
+//! What the tools of share groups and of streams groups do alike.
+
+use client::{Client, Error, Refusal, refused};
+use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
+
+use crate::{
+    Failure,
+    console::Console,
+    table::{self, fixed, growing},
+};
+
+/// Lists the groups of a type. With `state`, which is what stands behind `--state`, it shows their states too, and only groups in
+/// those that it names.
+pub(super) async fn list(
+    kind: &str,
+    state: Option<&str>,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let wanted = state.unwrap_or_default().split(',');
+    let wanted = wanted.map(str::trim).filter(|state| !state.is_empty());
+    let wanted: Vec<String> = wanted.map(str::to_owned).collect();
+    let groups = client.list_groups(&wanted, &[kind.to_owned()]).await?;
+    if state.is_none() {
+        for group in &groups {
+            console.line(&group.group_id)?;
+        }
+        return Ok(());
+    }
+    let rows = groups.iter();
+    let rows = rows.map(|group| vec![group.group_id.to_string(), group.group_state.to_string()]);
+    let columns = [growing("GROUP", 15), fixed("STATE", 0)];
+    for line in table::lines(&columns, &rows.collect::<Vec<_>>()) {
+        console.line(&line)?;
+    }
+    Ok(())
+}
+
+/// The groups that a command is about: those named, or `all` of the type.
+pub(super) async fn chosen(
+    kind: &str,
+    named: &[String],
+    all: bool,
+    client: &mut Client,
+) -> Result<Vec<String>, Failure> {
+    if !all {
+        let mut groups = named.to_vec();
+        groups.sort_unstable();
+        groups.dedup();
+        return Ok(groups);
+    }
+    let all = client.list_groups(&[], &[kind.to_owned()]).await?;
+    let all = all.into_iter().map(|group| group.group_id.to_string());
+    Ok(all.collect())
+}
+
+/// Deletes a group, whatever its type, or says why that is refused.
+pub(super) async fn delete(id: &str, client: &mut Client) -> Result<Result<(), Refusal>, Error> {
+    let names = vec![GroupId(id.to_owned().into())];
+    let request = DeleteGroupsRequest::default().with_groups_names(names);
+    let answer = client.in_group(id, 2, &request, |response| {
+        response.results.first().map_or(0, |it| it.error_code)
+    });
+    let code = answer.await?.results.first().map_or(0, |it| it.error_code);
+    Ok(refused(code, None))
+}

@@ -1,0 +1,544 @@
+//! `sordini reassign-partitions`: what `kafka-reassign-partitions.sh` does.
+//!
+//! The cluster moves the partitions. This tool proposes where to, starts and cancels moves, and says how far they are. It also
+//! sets the limits on how fast they go, and takes them off when everything is done.
+
+mod cluster;
+mod plan;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use clap::Args;
+use client::{Client, Partition, Refusal};
+use network::text_file;
+use protocol::error::ErrorCode;
+
+use self::{
+    cluster::{Home, Underway},
+    plan::{Plan, Replica},
+};
+use crate::{EitherConnection, Failure, console::Console, required};
+
+/// Between two attempts to move a replica to a directory of a broker that does not have it yet.
+const PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(flatten)]
+    connection: EitherConnection,
+    /// Propose where the partitions of topics go; move nothing
+    #[arg(long)]
+    generate: bool,
+    /// Start the moves that --reassignment-json-file says
+    #[arg(long)]
+    execute: bool,
+    /// Say how far the moves are; take limits off when all are done
+    #[arg(long)]
+    verify: bool,
+    /// Cancel the moves that --reassignment-json-file says
+    #[arg(long)]
+    cancel: bool,
+    /// List all moves that are under way
+    #[arg(long)]
+    list: bool,
+    /// {"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1, 2], "log_dirs": ["any", "any"]}]}
+    #[arg(long, value_name = "file")]
+    reassignment_json_file: Option<PathBuf>,
+    /// {"version": 1, "topics": [{"topic": "t"}]}
+    #[arg(long, value_name = "file")]
+    topics_to_move_json_file: Option<PathBuf>,
+    /// The brokers that --generate may choose
+    #[arg(long, value_name = "0,1,...")]
+    broker_list: Option<String>,
+    /// Propose brokers without regard to their racks
+    #[arg(long)]
+    disable_rack_aware: bool,
+    /// Limit moves between brokers, in bytes a second
+    #[arg(long, value_name = "bytes")]
+    throttle: Option<i64>,
+    /// Limit moves between the directories of a broker, in bytes a second
+    #[arg(long, value_name = "bytes")]
+    replica_alter_log_dirs_throttle: Option<i64>,
+    /// How long to wait until moves between directories can begin, in ms
+    #[arg(long, value_name = "ms")]
+    timeout: Option<u64>,
+    /// Start moves although others are under way, or change their limits
+    #[arg(long)]
+    additional: bool,
+    /// Leave the limits as they are
+    #[arg(long)]
+    preserve_throttles: bool,
+    /// Refuse to change the number of replicas
+    #[arg(long)]
+    disallow_replication_factor_change: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Generate,
+    Execute,
+    Verify,
+    Cancel,
+    List,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    let action = options.action()?;
+    if !options.connection.has_address() {
+        return Err(Failure::Usage(
+            "Please specify either --bootstrap-server or --bootstrap-controller".to_owned(),
+        ));
+    }
+    options.check(action)?;
+    let plan = match &options.reassignment_json_file {
+        Some(file) => Plan::parse(&read(file)?).map_err(Failure::Refused)?,
+        None => Plan::default(),
+    };
+    let connection = &options.connection;
+    let mut client = connection
+        .open("sordini-reassign-partitions", console)
+        .await?;
+    match action {
+        Action::Generate => generate(&options, &mut client, console).await,
+        Action::Execute => execute(&options, plan, &mut client, console).await,
+        Action::Verify => verify(&options, &plan, &mut client, console).await,
+        Action::Cancel => cancel(&options, &plan, &mut client, console).await,
+        Action::List => list(&mut client, console).await,
+    }
+}
+
+impl Options {
+    fn action(&self) -> Result<Action, Failure> {
+        let actions = [
+            (self.generate, Action::Generate),
+            (self.execute, Action::Execute),
+            (self.verify, Action::Verify),
+            (self.cancel, Action::Cancel),
+            (self.list, Action::List),
+        ];
+        let mut chosen = actions.iter().filter(|(is_given, _)| *is_given);
+        match (chosen.next(), chosen.next()) {
+            (Some((_, action)), None) => Ok(*action),
+            _ => Err(Failure::Usage(
+                "Command must include exactly one action: --generate, --execute, --verify, --cancel, --list"
+                    .to_owned(),
+            )),
+        }
+    }
+
+    /// Refuses an action without what it needs, or with what it has no use for.
+    fn check(&self, action: Action) -> Result<(), Failure> {
+        use Action::{Cancel, Execute, Generate, List, Verify};
+        match action {
+            Generate => {
+                required(self.broker_list.as_ref(), "broker-list")?;
+                required(
+                    self.topics_to_move_json_file.as_ref(),
+                    "topics-to-move-json-file",
+                )?;
+            }
+            Execute | Verify | Cancel => {
+                required(
+                    self.reassignment_json_file.as_ref(),
+                    "reassignment-json-file",
+                )?;
+            }
+            List => (),
+        }
+        let uses: [(&str, bool, &[Action]); 11] = [
+            ("additional", self.additional, &[Execute]),
+            (
+                "bootstrap-controller",
+                self.connection.bootstrap_controller.is_some(),
+                &[List],
+            ),
+            ("broker-list", self.broker_list.is_some(), &[Generate]),
+            ("disable-rack-aware", self.disable_rack_aware, &[Generate]),
+            (
+                "disallow-replication-factor-change",
+                self.disallow_replication_factor_change,
+                &[Execute],
+            ),
+            (
+                "preserve-throttles",
+                self.preserve_throttles,
+                &[Verify, Cancel],
+            ),
+            (
+                "reassignment-json-file",
+                self.reassignment_json_file.is_some(),
+                &[Execute, Verify, Cancel],
+            ),
+            (
+                "replica-alter-log-dirs-throttle",
+                self.replica_alter_log_dirs_throttle.is_some(),
+                &[Execute],
+            ),
+            ("throttle", self.throttle.is_some(), &[Execute]),
+            ("timeout", self.timeout.is_some(), &[Execute, Cancel]),
+            (
+                "topics-to-move-json-file",
+                self.topics_to_move_json_file.is_some(),
+                &[Generate],
+            ),
+        ];
+        for (option, is_given, actions) in uses {
+            if is_given && !actions.contains(&action) {
+                let action = format!("{action:?}").to_lowercase();
+                return Err(Failure::Usage(format!(
+                    "Option \"[{option}]\" can't be used with action \"[{action}]\""
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.timeout.unwrap_or(10_000))
+    }
+}
+
+fn read(file: &Path) -> Result<String, Failure> {
+    text_file::read(file)
+        .map_err(|err| Failure::Refused(format!("Unable to read file {}: {err}", file.display())))
+}
+
+async fn generate(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let brokers = options.broker_list.as_deref().unwrap_or_default();
+    let brokers = plan::brokers(brokers).map_err(Failure::Refused)?;
+    let file = required(
+        options.topics_to_move_json_file.as_ref(),
+        "topics-to-move-json-file",
+    )?;
+    let topics = plan::topics(&read(file)?).map_err(Failure::Refused)?;
+    let current = cluster::replicas(&topics, client).await?;
+    let racks = cluster::racks(&brokers, client).await?;
+    let racks = plan::usable_racks(racks, options.disable_rack_aware).map_err(Failure::Refused)?;
+    let proposed =
+        plan::propose(&current, &racks, u64::from(std::process::id())).map_err(Failure::Refused)?;
+    let homes = cluster::homes(plan::replicas(&current), client).await?;
+    console.line("Current partition replica assignment")?;
+    console.line(&plan::to_json(&current, &homes))?;
+    console.line("")?;
+    console.line("Proposed partition reassignment configuration")?;
+    console.line(&plan::to_json(&proposed, &BTreeMap::new()))
+}
+
+async fn execute(
+    options: &Options,
+    plan: Plan,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let targets = plan.targets().map_err(Failure::Refused)?;
+    let underway = cluster::underway(client).await?;
+    if !options.additional && !underway.is_empty() {
+        console.line(
+            "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create \
+             a new partition assignment in addition to the existing one. The --additional flag can also be used to change the \
+             throttle by resubmitting the current reassignment.",
+        )?;
+        return Err(Failure::Said(1));
+    }
+    let brokers = client.brokers().await?;
+    let mut wanted = targets.values().flatten();
+    if let Some(unknown) = wanted.find(|id| !brokers.contains_key(id)) {
+        return Err(Failure::Refused(format!("Unknown broker id {unknown}")));
+    }
+    let topics: BTreeSet<String> = targets.keys().map(|(topic, _)| topic.clone()).collect();
+    let mut current = cluster::replicas(&topics, client).await?;
+    current.retain(|partition, _| targets.contains_key(partition));
+    if let Some((topic, index)) = targets.keys().find(|it| !current.contains_key(*it)) {
+        return Err(Failure::Refused(format!(
+            "Unable to find partition: {topic}-{index}"
+        )));
+    }
+    let homes = cluster::homes(plan::replicas(&current), client).await?;
+    console.line("Current partition replica assignment")?;
+    console.line("")?;
+    console.line(&plan::to_json(&current, &homes))?;
+    console.line("")?;
+    console.line("Save this to use as the --reassignment-json-file option during rollback")?;
+
+    let between_brokers = options.throttle.filter(|rate| 0 <= *rate);
+    let between_dirs = options
+        .replica_alter_log_dirs_throttle
+        .filter(|rate| 0 <= *rate);
+    if between_brokers.or(between_dirs).is_some() {
+        console.line(
+            "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.",
+        )?;
+    }
+    if let Some(rate) = between_brokers {
+        let moves = plan::moves(&underway, &current, &targets);
+        cluster::limit_moves(&moves, rate, client).await?;
+        console.line(&format!(
+            "The inter-broker throttle limit was set to {rate} B/s"
+        ))?;
+    }
+    if let Some(rate) = between_dirs {
+        let brokers = plan.directories.keys().map(|(_, _, broker)| *broker);
+        cluster::limit_directories(&brokers.collect(), rate, client).await?;
+        console.line(&format!(
+            "The replica-alter-dir throttle limit was set to {rate} B/s"
+        ))?;
+    }
+    let may_change = !options.disallow_replication_factor_change;
+    let wanted = targets
+        .iter()
+        .map(|(partition, replicas)| (partition, Some(&replicas[..])));
+    let refusals = cluster::reassign(wanted.collect(), may_change, client).await?;
+    if !refusals.is_empty() {
+        console.line("Error reassigning partition(s):")?;
+        return say(&refusals, console);
+    }
+    console.line(&format!(
+        "Successfully started partition reassignment{} for {}",
+        plural(targets.len()),
+        names(targets.keys())
+    ))?;
+    move_to_directories(plan.directories, options.timeout(), client, console).await
+}
+
+async fn verify(
+    options: &Options,
+    plan: &Plan,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let underway = cluster::underway(client).await?;
+    let topics: BTreeSet<String> = plan.topics();
+    let current = cluster::known_replicas(&topics, client).await?;
+    console.line("Status of partition reassignment:")?;
+    let targets: BTreeMap<&Partition, &Vec<i32>> =
+        plan.partitions.iter().map(|(it, to)| (it, to)).collect();
+    for (partition, target) in targets {
+        let name = name(partition);
+        let there = current.get(partition).map_or(&[][..], Vec::as_slice);
+        console.line(&match () {
+            () if underway.contains_key(partition) => {
+                format!("Reassignment of partition {name} is still in progress.")
+            }
+            () if there == target => format!("Reassignment of partition {name} is completed."),
+            () => format!(
+                "There is no active reassignment of partition {name}, but replica set is {} rather than {}.",
+                joined(there),
+                joined(target)
+            ),
+        })?;
+    }
+    let homes = cluster::homes(plan.directories.keys().cloned(), client).await?;
+    if plan.directories.is_empty() {
+        console.line("")?;
+    }
+    let mut is_moving = false;
+    for (replica, target) in &plan.directories {
+        let home = homes.get(replica);
+        is_moving |= home.is_some_and(|home| home.future.is_some());
+        console.line(&state(replica, target, home))?;
+    }
+    if underway.is_empty() && !is_moving && !options.preserve_throttles {
+        take_limits_off(plan, client, console).await?;
+    }
+    Ok(())
+}
+
+/// How far the move of a replica to another directory is.
+fn state((topic, index, broker): &Replica, target: &str, home: Option<&Home>) -> String {
+    let replica = format!("{topic}-{index}-{broker}");
+    let Some(Home { current, future }) = home else {
+        return format!(
+            "Partition {topic}-{index} is not found in any live log dir on broker {broker}. There is likely an offline log \
+             directory on the broker."
+        );
+    };
+    match future.as_deref() {
+        Some(future) if future == target => {
+            format!("Reassignment of replica {replica} is still in progress.")
+        }
+        Some(future) => format!(
+            "Partition {topic}-{index} on broker {broker} is being moved to log dir {future} instead of {target}."
+        ),
+        None if current == target => {
+            format!("Reassignment of replica {replica} completed successfully.")
+        }
+        None => format!(
+            "Partition {topic}-{index} on broker {broker} is not being moved from log dir {current} to {target}."
+        ),
+    }
+}
+
+async fn cancel(
+    options: &Options,
+    plan: &Plan,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let underway = cluster::underway(client).await?;
+    let partitions = plan.partitions.iter().map(|(partition, _)| partition);
+    let active: BTreeSet<&Partition> = partitions.filter(|it| underway.contains_key(*it)).collect();
+    if active.is_empty() {
+        console.line("None of the specified partition reassignments are active.")?;
+    } else {
+        let cancelled = active.iter().map(|partition| (*partition, None));
+        let refusals = cluster::reassign(cancelled.collect(), true, client).await?;
+        if !refusals.is_empty() {
+            console.line(&format!(
+                "Error cancelling partition reassignment{} for:",
+                plural(refusals.len())
+            ))?;
+            return say(&refusals, console);
+        }
+        console.line(&format!(
+            "Successfully cancelled partition reassignment{} for: {}",
+            plural(active.len()),
+            names(active)
+        ))?;
+    }
+    // A replica that is sent where it is stays there.
+    let homes = cluster::homes(plan.directories.keys().cloned(), client).await?;
+    let moving = homes.into_iter().filter(|(_, home)| home.future.is_some());
+    let moving: BTreeMap<Replica, String> = moving.map(|(it, home)| (it, home.current)).collect();
+    if moving.is_empty() {
+        console.line("None of the specified partition moves are active.")?;
+    }
+    move_to_directories(moving, options.timeout(), client, console).await?;
+    match options.preserve_throttles {
+        true => Ok(()),
+        false => take_limits_off(plan, client, console).await,
+    }
+}
+
+async fn list(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
+    let underway = cluster::underway(client).await?;
+    if underway.is_empty() {
+        return console.line("No partition reassignments found.");
+    }
+    console.line("Current partition reassignments:")?;
+    for (
+        partition,
+        Underway {
+            replicas,
+            adding,
+            removing,
+        },
+    ) in &underway
+    {
+        let part = |word: &str, ids: &[i32]| match ids {
+            [] => String::new(),
+            _ => format!(" {word}: {}.", joined(ids)),
+        };
+        console.line(&format!(
+            "{}: replicas: {}.{}{}",
+            name(partition),
+            joined(replicas),
+            part("adding", adding),
+            part("removing", removing)
+        ))?;
+    }
+    Ok(())
+}
+
+/// Starts to move replicas to other directories of their brokers. One that is only now coming to its broker is asked for again.
+async fn move_to_directories(
+    mut waiting: BTreeMap<Replica, String>,
+    timeout: Duration,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let deadline = tokio::time::Instant::now() + timeout;
+    while !waiting.is_empty() {
+        for (replica, refusal) in cluster::move_to_directories(&waiting, client).await? {
+            let (topic, index, broker) = &replica;
+            match refusal {
+                None => {
+                    let dir = waiting.remove(&replica).unwrap_or_default();
+                    console.line(&format!(
+                        "Successfully started moving log directory to {dir} for replica {topic}-{index} with broker {broker} "
+                    ))?;
+                }
+                Some(refusal) if refusal.code == ErrorCode::ReplicaNotAvailable => (),
+                Some(refusal) => {
+                    return Err(Failure::Refused(format!(
+                        "Failed to alter dir for {topic}-{index}-{broker}: {refusal}"
+                    )));
+                }
+            }
+        }
+        if waiting.is_empty() {
+            return Ok(());
+        }
+        if deadline <= tokio::time::Instant::now() {
+            let replicas = waiting.keys();
+            let replicas: Vec<String> = replicas
+                .map(|(topic, index, broker)| format!("{topic}-{index}-{broker}"))
+                .collect();
+            console.line(&format!(
+                "Timed out before log directory move{} could be started for: {}",
+                plural(replicas.len()),
+                replicas.join(",")
+            ))?;
+            return Err(Failure::Said(1));
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+async fn take_limits_off(
+    plan: &Plan,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let mut brokers: BTreeSet<i32> = client.brokers().await?.into_keys().collect();
+    brokers.extend(plan.partitions.iter().flat_map(|(_, replicas)| replicas));
+    let ids: Vec<i32> = brokers.iter().copied().collect();
+    console.line(&format!(
+        "Clearing broker-level throttles on broker{} {}",
+        plural(ids.len()),
+        joined(&ids)
+    ))?;
+    cluster::clear_brokers(&brokers, client).await?;
+    let topics = plan.topics();
+    let all: Vec<&str> = topics.iter().map(String::as_str).collect();
+    console.line(&format!(
+        "Clearing topic-level throttles on topic{} {}",
+        plural(all.len()),
+        all.join(",")
+    ))?;
+    cluster::clear_topics(&topics, client).await
+}
+
+/// Says which partitions were refused, and why.
+fn say(refusals: &BTreeMap<Partition, Refusal>, console: &mut Console) -> Result<(), Failure> {
+    for (partition, refusal) in refusals {
+        console.line(&format!("{}: {refusal}", name(partition)))?;
+    }
+    Err(Failure::Said(1))
+}
+
+fn name((topic, index): &Partition) -> String {
+    format!("{topic}-{index}")
+}
+
+fn names<'a>(partitions: impl IntoIterator<Item = &'a Partition>) -> String {
+    let names: Vec<String> = partitions.into_iter().map(name).collect();
+    names.join(",")
+}
+
+fn joined(ids: &[i32]) -> String {
+    let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
+    ids.join(",")
+}
+
+fn plural(count: usize) -> &'static str {
+    if count == 1 { "" } else { "s" }
+}

@@ -1,0 +1,357 @@
+//! What `reassign-partitions` asks of the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::{Client, Error, Partition, Refusal, refused, topic_name};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId,
+    DescribeLogDirsRequest, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
+    alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+    alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
+    describe_log_dirs_request::DescribableLogDirTopic,
+    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+};
+use protocol::error::ErrorCode;
+
+use super::plan::{self, Assignment, Move, Replica};
+use crate::Failure;
+
+const LEADER_RATE: &str = "leader.replication.throttled.rate";
+const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+const DIRECTORIES_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
+const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
+
+/// Kinds of resources in requests about configuration.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+
+/// A partition on its way to other brokers.
+#[derive(Debug, Clone)]
+pub(super) struct Underway {
+    pub(super) replicas: Vec<i32>,
+    pub(super) adding: Vec<i32>,
+    pub(super) removing: Vec<i32>,
+}
+
+/// The directory of a replica, and the one that it is moving to.
+#[derive(Debug, Clone)]
+pub(super) struct Home {
+    pub(super) current: String,
+    pub(super) future: Option<String>,
+}
+
+pub(super) async fn underway(
+    client: &mut Client,
+) -> Result<BTreeMap<Partition, Underway>, Failure> {
+    let request = ListPartitionReassignmentsRequest::default()
+        .with_topics(None)
+        .with_timeout_ms(client.timeout_ms());
+    let answer = client.any(0, &request).await?;
+    refused(answer.error_code, answer.error_message.as_ref())?;
+    let ids = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
+    let topics = answer.topics.into_iter().flat_map(|topic| {
+        let partitions = topic.partitions.into_iter();
+        partitions.map(move |it| {
+            let underway = Underway {
+                replicas: ids(it.replicas),
+                adding: ids(it.adding_replicas),
+                removing: ids(it.removing_replicas),
+            };
+            ((topic.name.to_string(), it.partition_index), underway)
+        })
+    });
+    Ok(topics.collect())
+}
+
+/// The replicas of all partitions of these topics. All topics must exist.
+pub(super) async fn replicas(
+    topics: &BTreeSet<String>,
+    client: &mut Client,
+) -> Result<Assignment, Failure> {
+    let (assignment, missing) = describe(topics, client).await?;
+    match missing.first() {
+        None => Ok(assignment),
+        Some(topic) => {
+            let refusal = Refusal {
+                code: ErrorCode::UnknownTopicOrPartition,
+                message: Some(format!("Topic {topic} not found.")),
+            };
+            Err(Failure::Refused(refusal.with_exception()))
+        }
+    }
+}
+
+/// The same of those topics that exist.
+pub(super) async fn known_replicas(
+    topics: &BTreeSet<String>,
+    client: &mut Client,
+) -> Result<Assignment, Failure> {
+    Ok(describe(topics, client).await?.0)
+}
+
+async fn describe(
+    topics: &BTreeSet<String>,
+    client: &mut Client,
+) -> Result<(Assignment, Vec<String>), Failure> {
+    let (mut assignment, mut missing) = (Assignment::new(), Vec::new());
+    if topics.is_empty() {
+        return Ok((assignment, missing));
+    }
+    let names: Vec<&str> = topics.iter().map(String::as_str).collect();
+    for topic in client.metadata(Some(&names)).await?.topics {
+        let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
+        if topic.error_code != 0 {
+            missing.push(name);
+            continue;
+        }
+        for partition in topic.partitions {
+            let replicas = partition.replica_nodes.iter().map(|id| id.0).collect();
+            assignment.insert((name.clone(), partition.partition_index), replicas);
+        }
+    }
+    Ok((assignment, missing))
+}
+
+/// The racks of those of the brokers that are there.
+pub(super) async fn racks(
+    brokers: &BTreeSet<i32>,
+    client: &mut Client,
+) -> Result<BTreeMap<i32, Option<String>>, Failure> {
+    let there = client.metadata(Some(&[])).await?.brokers.into_iter();
+    let there = there.filter(|broker| brokers.contains(&broker.node_id.0));
+    Ok(there
+        .map(|it| (it.node_id.0, it.rack.map(|rack| rack.to_string())))
+        .collect())
+}
+
+/// In which directories replicas are. Those whose brokers are down, or do not have them, are left out.
+pub(super) async fn homes(
+    replicas: impl IntoIterator<Item = Replica>,
+    client: &mut Client,
+) -> Result<BTreeMap<Replica, Home>, Failure> {
+    let mut asked: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
+    for (topic, index, broker) in replicas {
+        let topics = asked.entry(broker).or_default();
+        topics.entry(topic).or_default().push(index);
+    }
+    let mut homes: BTreeMap<Replica, Home> = BTreeMap::new();
+    for (broker, topics) in asked {
+        let topics = topics.into_iter().map(|(topic, indexes)| {
+            DescribableLogDirTopic::default()
+                .with_topic(topic_name(&topic))
+                .with_partitions(indexes)
+        });
+        let request = DescribeLogDirsRequest::default().with_topics(Some(topics.collect()));
+        let mut futures = Vec::new();
+        let answer = match client.at(broker, 4, &request).await {
+            Err(err) if is_down(&err) => continue,
+            answer => answer?,
+        };
+        for dir in answer.results {
+            for topic in dir.topics {
+                for partition in topic.partitions {
+                    let replica = (topic.name.to_string(), partition.partition_index, broker);
+                    let path = dir.log_dir.to_string();
+                    if partition.is_future_key {
+                        futures.push((replica, path));
+                        continue;
+                    }
+                    let home = Home {
+                        current: path,
+                        future: None,
+                    };
+                    homes.insert(replica, home);
+                }
+            }
+        }
+        for (replica, path) in futures {
+            if let Some(home) = homes.get_mut(&replica) {
+                home.future = Some(path);
+            }
+        }
+    }
+    Ok(homes)
+}
+
+/// Starts moves, or cancels them where no replicas are given. Returns which were refused.
+pub(super) async fn reassign(
+    wanted: BTreeMap<&Partition, Option<&[i32]>>,
+    may_change_factor: bool,
+    client: &mut Client,
+) -> Result<BTreeMap<Partition, Refusal>, Failure> {
+    let mut topics: Vec<ReassignableTopic> = Vec::new();
+    for ((topic, index), replicas) in wanted {
+        let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
+        let partition = ReassignablePartition::default()
+            .with_partition_index(*index)
+            .with_replicas(replicas);
+        match topics.last_mut() {
+            Some(last) if **last.name == **topic => last.partitions.push(partition),
+            _ => topics.push(
+                ReassignableTopic::default()
+                    .with_name(topic_name(topic))
+                    .with_partitions(vec![partition]),
+            ),
+        }
+    }
+    let request = AlterPartitionReassignmentsRequest::default()
+        .with_topics(topics)
+        .with_allow_replication_factor_change(may_change_factor)
+        .with_timeout_ms(client.timeout_ms());
+    let answer = client.any(1, &request).await?;
+    refused(answer.error_code, answer.error_message.as_ref())?;
+    let mut refusals = BTreeMap::new();
+    for topic in answer.responses {
+        for it in topic.partitions {
+            if let Err(refusal) = refused(it.error_code, it.error_message.as_ref()) {
+                refusals.insert((topic.name.to_string(), it.partition_index), refusal);
+            }
+        }
+    }
+    Ok(refusals)
+}
+
+/// Asks brokers to move replicas to these directories. Returns what each said.
+pub(super) async fn move_to_directories(
+    wanted: &BTreeMap<Replica, String>,
+    client: &mut Client,
+) -> Result<Vec<(Replica, Option<Refusal>)>, Failure> {
+    let mut brokers: BTreeMap<i32, Vec<AlterReplicaLogDir>> = BTreeMap::new();
+    for ((topic, index, broker), dir) in wanted {
+        let topic = AlterReplicaLogDirTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(vec![*index]);
+        let dir = AlterReplicaLogDir::default()
+            .with_path(dir.clone().into())
+            .with_topics(vec![topic]);
+        brokers.entry(*broker).or_default().push(dir);
+    }
+    let mut answers = Vec::new();
+    for (broker, dirs) in brokers {
+        let request = AlterReplicaLogDirsRequest::default().with_dirs(dirs);
+        for topic in client.at(broker, 2, &request).await?.results {
+            for it in topic.partitions {
+                let replica = (topic.topic_name.to_string(), it.partition_index, broker);
+                answers.push((replica, refused(it.error_code, None).err()));
+            }
+        }
+    }
+    Ok(answers)
+}
+
+/// Limits how fast partitions move between brokers.
+pub(super) async fn limit_moves(
+    moves: &BTreeMap<Partition, Move>,
+    rate: i64,
+    client: &mut Client,
+) -> Result<(), Failure> {
+    let mut topics: BTreeMap<&str, Vec<(i32, &Move)>> = BTreeMap::new();
+    for ((topic, index), it) in moves {
+        topics.entry(topic).or_default().push((*index, it));
+    }
+    for (topic, moves) in topics {
+        let replicas = |ids: fn(&Move) -> &BTreeSet<i32>| {
+            let moves = moves.iter();
+            plan::throttled(moves.flat_map(|(index, it)| ids(it).iter().map(|id| (*index, *id))))
+        };
+        let changes = [
+            (LEADER_REPLICAS, Some(replicas(|it| &it.from))),
+            (FOLLOWER_REPLICAS, Some(replicas(|it| &it.to))),
+        ];
+        alter(TOPIC, topic, changes, client).await?;
+    }
+    let brokers: BTreeSet<i32> = moves
+        .values()
+        .flat_map(|it| it.from.union(&it.to).copied())
+        .collect();
+    for broker in brokers {
+        let rate = Some(rate.to_string());
+        let changes = [(LEADER_RATE, rate.clone()), (FOLLOWER_RATE, rate)];
+        alter(BROKER, &broker.to_string(), changes, client).await?;
+    }
+    Ok(())
+}
+
+/// Limits how fast replicas move between the directories of these brokers.
+pub(super) async fn limit_directories(
+    brokers: &BTreeSet<i32>,
+    rate: i64,
+    client: &mut Client,
+) -> Result<(), Failure> {
+    for broker in brokers {
+        let changes = [(DIRECTORIES_RATE, Some(rate.to_string()))];
+        alter(BROKER, &broker.to_string(), changes, client).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn clear_brokers(
+    brokers: &BTreeSet<i32>,
+    client: &mut Client,
+) -> Result<(), Failure> {
+    for broker in brokers {
+        let changes = [LEADER_RATE, FOLLOWER_RATE, DIRECTORIES_RATE].map(|name| (name, None));
+        alter(BROKER, &broker.to_string(), changes, client).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn clear_topics(
+    topics: &BTreeSet<String>,
+    client: &mut Client,
+) -> Result<(), Failure> {
+    for topic in topics {
+        let changes = [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(|name| (name, None));
+        alter(TOPIC, topic, changes, client).await?;
+    }
+    Ok(())
+}
+
+/// Sets configs, or deletes those without a value.
+async fn alter<const N: usize>(
+    kind: i8,
+    name: &str,
+    changes: [(&str, Option<String>); N],
+    client: &mut Client,
+) -> Result<(), Failure> {
+    const SET: i8 = 0;
+    const DELETE: i8 = 1;
+    let changes = changes.map(|(key, value)| {
+        AlterableConfig::default()
+            .with_name(key.to_owned().into())
+            .with_config_operation(if value.is_some() { SET } else { DELETE })
+            .with_value(value.map(Into::into))
+    });
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(kind)
+        .with_resource_name(name.to_owned().into())
+        .with_configs(changes.into());
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let answer = match name.parse() {
+        // A broker's own are its own business.
+        Ok(broker) if kind == BROKER => match client.at(broker, 1, &request).await {
+            Err(err) if is_down(&err) => {
+                eprintln!("Warning: the throttles of broker {broker} are unchanged: {err}");
+                return Ok(());
+            }
+            answer => answer?,
+        },
+        _ => client.any(1, &request).await?,
+    };
+    for result in &answer.responses {
+        if let Err(refusal) = refused(result.error_code, result.error_message.as_ref()) {
+            let refusal = Error::Refused(refusal);
+            return Err(Failure::Refused(refusal.with_exception()));
+        }
+    }
+    Ok(())
+}
+
+/// A broker that is down is a common reason to move its partitions.
+fn is_down(err: &Error) -> bool {
+    matches!(
+        err,
+        Error::NoBroker(_) | Error::Advertised { .. } | Error::Unreachable { .. }
+    )
+}

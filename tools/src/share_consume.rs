@@ -1,0 +1,420 @@
+//! `sordini share-consume`: what `kafka-console-share-consumer.sh` does: records of a share group to standard output.
+//!
+//! Records that were printed are accepted, or given back or rejected if asked. What came and was not printed is given back.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::Ordering,
+    time::Duration,
+};
+
+use clap::Args;
+use client::{Client, Partition, refused, topic_name};
+use kafka_protocol::{
+    messages::{
+        GroupId, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
+        share_acknowledge_request as acknowledge, share_fetch_request as fetch,
+        share_fetch_response::PartitionData,
+    },
+    protocol::StrBytes,
+};
+use protocol::error::ErrorCode;
+use storage::properties::encode_uuid;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::{
+    Connection, Failure,
+    console::Console,
+    consume::{Fetched, Formatting, Printer, records_of, stop_on_signal},
+    required,
+};
+
+/// How long a fetch waits for records: also how soon an interrupt is noticed.
+const FETCH_WAIT_MS: i32 = 500;
+
+/// What one answer may bring.
+const RECORDS_MAX: i32 = 500;
+const BYTES_MAX: i32 = 50 << 20;
+
+/// How members say what became of a record.
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+
+/// The epochs that end a session, and a membership.
+const ENDS: i32 = -1;
+
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(flatten)]
+    connection: Connection,
+    /// The topic to read
+    #[arg(long, value_name = "topic")]
+    topic: Option<String>,
+    /// The share group to join
+    #[arg(long, value_name = "id", default_value = "console-share-consumer")]
+    group: String,
+    /// End after this number of records
+    #[arg(long, value_name = "count")]
+    max_messages: Option<u64>,
+    /// End if no record arrives for this time
+    #[arg(long, value_name = "ms")]
+    timeout_ms: Option<u64>,
+    /// Give the records back after they were printed
+    #[arg(long, conflicts_with = "reject")]
+    release: bool,
+    /// Reject the records after they were printed: no other member gets them
+    #[arg(long)]
+    reject: bool,
+    #[command(flatten)]
+    formatting: Formatting,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    let servers = required(
+        options.connection.bootstrap_server.as_deref(),
+        "bootstrap-server",
+    )?;
+    let topic = required(options.topic.as_deref(), "topic")?;
+    let printer = Printer::new(&options.formatting)?;
+    let settings = options.connection.settings("sordini-share-consume")?;
+    let client = crate::connect(servers, settings, console).await?;
+    let mut member = Member {
+        client,
+        group: options.group.clone(),
+        id: StrBytes::from_string(encode_uuid(Uuid::new_v4())),
+        epoch: 0,
+        heard_at: Instant::now(),
+        heartbeat_interval: Duration::ZERO,
+        assigned: BTreeMap::new(),
+        sessions: BTreeMap::new(),
+        answers: BTreeMap::new(),
+    };
+    let mut printed = 0;
+    let outcome = read(
+        &mut member,
+        topic,
+        &options,
+        &printer,
+        &mut printed,
+        console,
+    )
+    .await;
+    let left = member.leave().await;
+    let told = console.flush();
+    console.complain(&format!("Processed a total of {printed} messages"));
+    outcome.and(left).and(told)
+}
+
+async fn read(
+    member: &mut Member,
+    topic: &str,
+    options: &Options,
+    printer: &Printer,
+    printed: &mut u64,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let stopping = stop_on_signal();
+    let patience = options.timeout_ms.map(Duration::from_millis);
+    let kind = match (options.release, options.reject) {
+        (true, _) => RELEASE,
+        (_, true) => REJECT,
+        _ => ACCEPT,
+    };
+    let is_over = |printed: u64| options.max_messages.is_some_and(|max| max <= printed);
+    let mut records_at = Instant::now();
+    while !is_over(*printed) && !stopping.load(Ordering::Relaxed) {
+        if patience.is_some_and(|patience| patience <= records_at.elapsed()) {
+            return Ok(());
+        }
+        member.client.begin_operation();
+        member.live(topic).await?;
+        for (place, records) in member.fetch().await? {
+            records_at = Instant::now();
+            let mut answers = Vec::with_capacity(records.len());
+            for record in records {
+                let said = match is_over(*printed) {
+                    true => RELEASE,
+                    false => {
+                        printer.print(&record, console)?;
+                        *printed += 1;
+                        kind
+                    }
+                };
+                answers.push((record.offset, said));
+            }
+            // Records that cannot be written get no answer, so the end of the session gives them back.
+            console.flush()?;
+            for (offset, said) in answers {
+                member.answer(place, offset, said);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A partition: its leader, its topic's id, and its index.
+type Place = (i32, Uuid, i32);
+
+/// A member of a share group.
+struct Member {
+    client: Client,
+    group: String,
+    id: StrBytes,
+    epoch: i32,
+    heard_at: Instant,
+    heartbeat_interval: Duration,
+    assigned: BTreeMap<Place, Partition>,
+    /// By leader.
+    sessions: BTreeMap<i32, Session>,
+    /// What the leaders are to hear: first and last offset, and what became of the records.
+    answers: BTreeMap<Place, Vec<(i64, i64, i8)>>,
+}
+
+/// What a leader remembers of the member.
+#[derive(Default)]
+struct Session {
+    next_epoch: i32,
+    /// The leader gives records of these partitions until the member has it forget them.
+    places: BTreeSet<Place>,
+}
+
+impl Member {
+    /// Says that this member is alive, if it is time, and learns what it is to fetch.
+    async fn live(&mut self, topic: &str) -> Result<(), Failure> {
+        if self.epoch != 0 && self.heard_at.elapsed() < self.heartbeat_interval {
+            return Ok(());
+        }
+        let topics = (self.epoch == 0).then(|| vec![topic_name(topic)]);
+        let request = self.heartbeat().with_subscribed_topic_names(topics);
+        let group = self.group.clone();
+        let answer = self
+            .client
+            .in_group(&group, 1, &request, |response| response.error_code)
+            .await?;
+        match refused(answer.error_code, answer.error_message.as_ref()) {
+            Ok(()) => (),
+            // The group does not know this member any more: it joins again.
+            Err(refusal)
+                if matches!(
+                    refusal.code,
+                    ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch
+                ) =>
+            {
+                self.epoch = 0;
+                return Ok(());
+            }
+            Err(refusal) => return Err(refusal.into()),
+        }
+        self.epoch = answer.member_epoch;
+        self.heard_at = Instant::now();
+        let interval_ms = u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0);
+        self.heartbeat_interval = Duration::from_millis(interval_ms);
+        if let Some(assignment) = answer.assignment {
+            let metadata = self.client.metadata(Some(&[topic])).await?;
+            let mut assigned = BTreeMap::new();
+            for given in assignment.topic_partitions {
+                let mut topics = metadata.topics.iter();
+                let known = topics.find(|known| known.topic_id == given.topic_id);
+                let partitions = known.into_iter().flat_map(|known| &known.partitions);
+                for partition in partitions {
+                    if given.partitions.contains(&partition.partition_index) {
+                        let index = partition.partition_index;
+                        let place = (partition.leader_id.0, given.topic_id, index);
+                        assigned.insert(place, (topic.to_owned(), index));
+                    }
+                }
+            }
+            self.assigned = assigned;
+        }
+        Ok(())
+    }
+
+    fn heartbeat(&self) -> ShareGroupHeartbeatRequest {
+        ShareGroupHeartbeatRequest::default()
+            .with_group_id(GroupId(self.group.clone().into()))
+            .with_member_id(self.id.clone())
+            .with_member_epoch(self.epoch)
+    }
+
+    /// Asks every leader for records, and tells it what became of those of before.
+    async fn fetch(&mut self) -> Result<Vec<(Place, Vec<Fetched>)>, Failure> {
+        let mut leaders: Vec<i32> = self.assigned.keys().map(|(leader, ..)| *leader).collect();
+        leaders.dedup();
+        let unused = self.sessions.keys().filter(|it| !leaders.contains(it));
+        for leader in unused.copied().collect::<Vec<_>>() {
+            // The broker may be gone. Its records are then delivered again.
+            let _ = self.end_session(leader).await;
+        }
+        if leaders.is_empty() {
+            self.client.pause().await;
+        }
+        let mut all = Vec::new();
+        for leader in leaders {
+            let session = self.sessions.remove(&leader).unwrap_or_default();
+            let places = self.assigned.keys().filter(|(it, ..)| *it == leader);
+            let places: BTreeSet<Place> = places.copied().collect();
+            let revoked = session.places.difference(&places);
+            let forgotten = revoked.map(|(_, topic_id, index)| {
+                fetch::ForgottenTopic::default()
+                    .with_topic_id(*topic_id)
+                    .with_partitions(vec![*index])
+            });
+            let mut topics: Vec<fetch::FetchTopic> = Vec::new();
+            // A partition that is forgotten has its last acknowledgements in the same request.
+            for place in places.union(&session.places) {
+                let mut answers = self.answers.remove(place).unwrap_or_default();
+                answers.sort_unstable();
+                let batches = answers.into_iter().map(|(first, last, kind)| {
+                    fetch::AcknowledgementBatch::default()
+                        .with_first_offset(first)
+                        .with_last_offset(last)
+                        .with_acknowledge_types(vec![kind])
+                });
+                let partition = fetch::FetchPartition::default()
+                    .with_partition_index(place.2)
+                    .with_acknowledgement_batches(batches.collect());
+                match topics.last_mut().filter(|last| last.topic_id == place.1) {
+                    Some(last) => last.partitions.push(partition),
+                    None => topics.push(
+                        fetch::FetchTopic::default()
+                            .with_topic_id(place.1)
+                            .with_partitions(vec![partition]),
+                    ),
+                }
+            }
+            let request = ShareFetchRequest::default()
+                .with_group_id(Some(GroupId(self.group.clone().into())))
+                .with_member_id(Some(self.id.clone()))
+                .with_share_session_epoch(session.next_epoch)
+                .with_max_wait_ms(FETCH_WAIT_MS)
+                .with_min_bytes(1)
+                .with_max_bytes(BYTES_MAX)
+                .with_max_records(RECORDS_MAX)
+                .with_batch_size(RECORDS_MAX)
+                .with_topics(topics)
+                .with_forgotten_topics_data(forgotten.collect());
+            let answer = self.client.at(leader, 1, &request).await?;
+            match refused(answer.error_code, answer.error_message.as_ref()) {
+                Ok(()) => (),
+                // The session is gone, and another one begins.
+                Err(refusal) if refusal.code.is_retriable() => continue,
+                Err(refusal) => return Err(refusal.into()),
+            }
+            let next_epoch = session.next_epoch.checked_add(1).unwrap_or(1);
+            self.sessions.insert(leader, Session { next_epoch, places });
+            for topic in answer.responses {
+                for data in topic.partitions {
+                    let place = (leader, topic.topic_id, data.partition_index);
+                    let records = self.take(place, data)?;
+                    if !records.is_empty() {
+                        all.push((place, records));
+                    }
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// The records that this member has acquired, of those that came.
+    fn take(&mut self, place: Place, data: PartitionData) -> Result<Vec<Fetched>, Failure> {
+        let moves = refused(data.error_code, None).is_err_and(|it| it.code.is_retriable());
+        if moves {
+            // Another broker leads: the next heartbeat looks for it.
+            self.epoch = 0;
+            return Ok(Vec::new());
+        }
+        refused(data.error_code, data.error_message.as_ref())?;
+        let Some(partition) = self.assigned.get(&place) else {
+            return Ok(Vec::new());
+        };
+        let mut records = records_of(partition, data.records.unwrap_or_default())?;
+        let mut given = Vec::new();
+        for acquired in data.acquired_records {
+            let mine = acquired.first_offset..=acquired.last_offset;
+            let (taken, rest): (Vec<Fetched>, Vec<Fetched>) = records
+                .into_iter()
+                .partition(|record| mine.contains(&record.offset));
+            records = rest;
+            // Offsets without a record are acquired too, and are answered as such.
+            let mut next = acquired.first_offset;
+            for record in &taken {
+                self.skip(place, next, record.offset - 1);
+                next = record.offset + 1;
+            }
+            self.skip(place, next, acquired.last_offset);
+            given.extend(taken);
+        }
+        Ok(given)
+    }
+
+    fn skip(&mut self, place: Place, first: i64, last: i64) {
+        const GAP: i8 = 0;
+        if first <= last {
+            self.answers
+                .entry(place)
+                .or_default()
+                .push((first, last, GAP));
+        }
+    }
+
+    fn answer(&mut self, place: Place, offset: i64, kind: i8) {
+        let answers = self.answers.entry(place).or_default();
+        match answers.last_mut() {
+            Some((_, last, same)) if *last + 1 == offset && *same == kind => *last = offset,
+            _ => answers.push((offset, offset, kind)),
+        }
+    }
+
+    /// Tells the leaders what is left to tell, and leaves the group.
+    async fn leave(&mut self) -> Result<(), Failure> {
+        while let Some(&leader) = self.sessions.keys().next() {
+            self.end_session(leader).await?;
+        }
+        if self.epoch == 0 {
+            return Ok(());
+        }
+        self.epoch = ENDS;
+        let (group, request) = (self.group.clone(), self.heartbeat());
+        let left = self
+            .client
+            .in_group(&group, 1, &request, |response| response.error_code);
+        refused(left.await?.error_code, None)?;
+        Ok(())
+    }
+
+    /// Sends a leader the last acknowledgements. The leader gives all other records of this member back.
+    async fn end_session(&mut self, leader: i32) -> Result<(), Failure> {
+        let session = self.sessions.remove(&leader).unwrap_or_default();
+        let mut topics = Vec::new();
+        for place @ (_, topic_id, index) in session.places {
+            let Some(mut answers) = self.answers.remove(&place) else {
+                continue;
+            };
+            answers.sort_unstable();
+            let batches = answers.iter().map(|(first, last, kind)| {
+                acknowledge::AcknowledgementBatch::default()
+                    .with_first_offset(*first)
+                    .with_last_offset(*last)
+                    .with_acknowledge_types(vec![*kind])
+            });
+            let partition = acknowledge::AcknowledgePartition::default()
+                .with_partition_index(index)
+                .with_acknowledgement_batches(batches.collect());
+            topics.push(
+                acknowledge::AcknowledgeTopic::default()
+                    .with_topic_id(topic_id)
+                    .with_partitions(vec![partition]),
+            );
+        }
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(GroupId(self.group.clone().into())))
+            .with_member_id(Some(self.id.clone()))
+            .with_share_session_epoch(ENDS)
+            .with_topics(topics);
+        let answer = self.client.at(leader, 1, &request).await?;
+        refused(answer.error_code, answer.error_message.as_ref())?;
+        Ok(())
+    }
+}

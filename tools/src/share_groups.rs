@@ -1,0 +1,199 @@
+//! `sordini share-groups`: what `kafka-share-groups.sh` does.
+
+mod describe;
+mod reset;
+
+use clap::Args;
+use client::Client;
+
+use crate::{
+    Connection, Failure,
+    console::Console,
+    kinds_of_groups, required,
+    table::{self, fixed, growing},
+};
+
+/// As the broker calls the type of these groups.
+const KIND: &str = "share";
+
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(flatten)]
+    connection: Connection,
+    /// List the share groups
+    #[arg(long)]
+    list: bool,
+    /// Describe share groups
+    #[arg(long)]
+    describe: bool,
+    /// Delete share groups without members
+    #[arg(long)]
+    delete: bool,
+    /// Have a group without members forget topics
+    #[arg(long)]
+    delete_offsets: bool,
+    /// Move a group without members
+    #[arg(long)]
+    reset_offsets: bool,
+    /// The group; may be repeated
+    #[arg(long, value_name = "id")]
+    group: Vec<String>,
+    /// All share groups
+    #[arg(long)]
+    all_groups: bool,
+    /// The topic; may be repeated
+    #[arg(long, value_name = "topic")]
+    topic: Vec<String>,
+    /// All topics the group has read
+    #[arg(long)]
+    all_topics: bool,
+    /// Describe offsets and lag (the default)
+    #[arg(long)]
+    offsets: bool,
+    /// Describe the members
+    #[arg(long)]
+    members: bool,
+    /// Describe the state; with --list show states, or only groups in these
+    #[arg(long, value_name = "state,...", num_args = 0..=1, default_missing_value = "")]
+    state: Option<String>,
+    /// Show more columns
+    #[arg(long)]
+    verbose: bool,
+    /// How long to wait for the cluster
+    #[arg(long, value_name = "ms")]
+    timeout: Option<u64>,
+    /// Only show the new offsets
+    #[arg(long)]
+    dry_run: bool,
+    /// Set the new offsets
+    #[arg(long)]
+    execute: bool,
+    /// Move to the first record
+    #[arg(long)]
+    to_earliest: bool,
+    /// Move to the end
+    #[arg(long)]
+    to_latest: bool,
+    /// Move to the first record from this time on
+    #[arg(long, value_name = "YYYY-MM-DDThh:mm:ss.sss")]
+    to_datetime: Option<String>,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    let actions = [
+        options.list,
+        options.describe,
+        options.delete,
+        options.reset_offsets,
+        options.delete_offsets,
+    ];
+    if actions.iter().filter(|&&chosen| chosen).count() != 1 {
+        return Err(Failure::Usage(
+            "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets."
+                .to_owned(),
+        ));
+    }
+    if !options.list && options.group.is_empty() && !options.all_groups {
+        return Err(Failure::Usage(
+            "One of the following options is required: --group, --all-groups.".to_owned(),
+        ));
+    }
+    let servers = required(
+        options.connection.bootstrap_server.as_deref(),
+        "bootstrap-server",
+    )?;
+    let mut settings = options.connection.settings("sordini-share-groups")?;
+    if let Some(ms) = options.timeout {
+        settings.api_timeout = std::time::Duration::from_millis(ms);
+    }
+    let client = &mut crate::connect(servers, settings, console).await?;
+    if options.list {
+        kinds_of_groups::list(KIND, options.state.as_deref(), client, console).await
+    } else if options.describe {
+        describe::run(&options, client, console).await
+    } else if options.reset_offsets {
+        reset::run(&options, client, console).await
+    } else if options.delete_offsets {
+        delete_offsets(&options, client, console).await
+    } else {
+        delete(&options, client, console).await
+    }
+}
+
+async fn delete(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let (mut deleted, mut failed) = (Vec::new(), false);
+    for id in chosen(options, client).await? {
+        match kinds_of_groups::delete(&id, client).await? {
+            Ok(()) => deleted.push(format!("'{id}'")),
+            Err(refusal) => {
+                failed = true;
+                let why = refusal.with_exception();
+                console.paragraph(&format!(
+                    "Error: Deletion of share group '{id}' failed: {why}"
+                ))?;
+            }
+        }
+    }
+    if !deleted.is_empty() {
+        let deleted = deleted.join(", ");
+        console.line(&format!(
+            "Deletion of requested share groups ({deleted}) was successful."
+        ))?;
+    }
+    match failed {
+        true => Err(Failure::Said(1)),
+        false => Ok(()),
+    }
+}
+
+async fn delete_offsets(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let [group] = &options.group[..] else {
+        return Err(Failure::Usage(
+            "Option [delete-offsets] takes exactly one --group.".to_owned(),
+        ));
+    };
+    if options.topic.is_empty() {
+        return Err(Failure::Usage(
+            "Option [delete-offsets] takes the following options: [topic]".to_owned(),
+        ));
+    }
+    let outcomes = client.forget_in_share_group(group, &options.topic).await?;
+    let rows = outcomes.into_iter().map(|(topic, outcome)| {
+        let status = match outcome {
+            Ok(()) => "Successful".to_owned(),
+            Err(refusal) => format!("Error: {}", refusal.with_exception()),
+        };
+        vec![topic, status]
+    });
+    let columns = [growing("TOPIC", 15), fixed("STATUS", 0)];
+    print(&columns, &rows.collect::<Vec<_>>(), console)
+}
+
+/// The groups that the command is about.
+async fn chosen(options: &Options, client: &mut Client) -> Result<Vec<String>, Failure> {
+    kinds_of_groups::chosen(KIND, &options.group, options.all_groups, client).await
+}
+
+fn print(
+    columns: &[table::Column],
+    rows: &[Vec<String>],
+    console: &mut Console,
+) -> Result<(), Failure> {
+    console.line("")?;
+    for line in table::lines(columns, rows) {
+        console.line(&line)?;
+    }
+    Ok(())
+}
+
+fn or_dash(number: Option<impl ToString>) -> String {
+    number.map_or("-".to_owned(), |number| number.to_string())
+}

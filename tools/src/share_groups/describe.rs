@@ -1,0 +1,147 @@
+//! `--describe`: how far a share group has come, its members, or its state.
+
+use client::{Client, Error, Refusal};
+use kafka_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
+
+use super::{Options, chosen, or_dash, print};
+use crate::{
+    Failure,
+    console::Console,
+    table::{fixed, growing},
+};
+
+pub(super) async fn run(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    for id in chosen(options, client).await? {
+        let group = client.describe_share_group(&id).await;
+        let group = group.map_err(|err| match err {
+            // Kafka's tool names the exception here.
+            Error::Refused(refusal) => Error::Refused(Refusal {
+                code: refusal.code,
+                message: Some(refusal.with_exception()),
+            }),
+            other => other,
+        })?;
+        if options.members {
+            members(&group, options.verbose, console)?;
+        } else if options.state.is_some() {
+            state(&group, options.verbose, client, console).await?;
+        } else {
+            offsets(&id, options.verbose, client, console).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn offsets(
+    id: &str,
+    verbose: bool,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let progress = client.share_progress(id).await?;
+    if progress.is_empty() {
+        return console.paragraph(&format!("Share group '{id}' has no offset information."));
+    }
+    let mut columns = vec![
+        growing("GROUP", 15),
+        growing("TOPIC", 15),
+        growing("PARTITION", 10),
+    ];
+    if verbose {
+        columns.push(growing("LEADER-EPOCH", 13));
+    }
+    columns.extend([growing("START-OFFSET", 13), fixed("LAG", 0)]);
+    let rows = progress.into_iter().map(|((topic, index), reached)| {
+        let mut row = vec![id.to_owned(), topic, index.to_string()];
+        if verbose {
+            row.push(reached.leader_epoch.to_string());
+        }
+        row.extend([or_dash(reached.start_offset), or_dash(reached.lag)]);
+        row
+    });
+    print(&columns, &rows.collect::<Vec<_>>(), console)
+}
+
+fn members(group: &DescribedGroup, verbose: bool, console: &mut Console) -> Result<(), Failure> {
+    let id = group.group_id.to_string();
+    if group.members.is_empty() {
+        console.complain_in_paragraph(&format!("Share group '{id}' has no active members."));
+        return Ok(());
+    }
+    let mut columns = vec![
+        growing("GROUP", 15),
+        growing("CONSUMER-ID", 15),
+        growing("HOST", 15),
+        growing("CLIENT-ID", 15),
+        growing("#PARTITIONS", 15),
+    ];
+    if verbose {
+        columns.push(growing("MEMBER-EPOCH", 15));
+    }
+    columns.push(fixed("ASSIGNMENT", 0));
+    let row = |member: &Member| {
+        let topics = &member.assignment.topic_partitions;
+        let count: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
+        let mut row = vec![
+            id.clone(),
+            member.member_id.to_string(),
+            member.client_host.to_string(),
+            member.client_id.to_string(),
+            count.to_string(),
+        ];
+        if verbose {
+            row.push(member.member_epoch.to_string());
+        }
+        let topics = topics.iter().map(|topic| {
+            let indexes: Vec<String> = topic.partitions.iter().map(i32::to_string).collect();
+            format!("{}:{}", *topic.topic_name, indexes.join(","))
+        });
+        let assignment = topics.collect::<Vec<_>>().join(";");
+        row.push(or_dash(Some(assignment).filter(|it| !it.is_empty())));
+        row
+    };
+    print(
+        &columns,
+        &group.members.iter().map(row).collect::<Vec<_>>(),
+        console,
+    )
+}
+
+async fn state(
+    group: &DescribedGroup,
+    verbose: bool,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let id = group.group_id.to_string();
+    if group.members.is_empty() {
+        console.complain_in_paragraph(&format!("Share group '{id}' has no active members."));
+    }
+    let coordinator = client.coordinator(&id).await?;
+    let brokers = client.brokers().await?;
+    let address = brokers.get(&coordinator).map_or("-", String::as_str);
+    let mut columns = vec![
+        growing("GROUP", 15),
+        growing("COORDINATOR (ID)", 25),
+        growing("STATE", 15),
+    ];
+    let mut row = vec![
+        id,
+        format!("{address}  ({coordinator})"),
+        group.group_state.to_string(),
+    ];
+    if verbose {
+        columns.extend([growing("GROUP-EPOCH", 15), growing("ASSIGNMENT-EPOCH", 15)]);
+        row.extend([
+            group.group_epoch.to_string(),
+            group.assignment_epoch.to_string(),
+        ]);
+    }
+    columns.push(fixed("#MEMBERS", 0));
+    row.push(group.members.len().to_string());
+    print(&columns, &[row], console)
+}

@@ -1,0 +1,102 @@
+//! `--reset-offsets`: a share group without members goes on elsewhere.
+
+use std::collections::BTreeMap;
+
+use client::{Client, Error, Partition};
+use protocol::error::ErrorCode;
+
+use super::{Options, print};
+use crate::{
+    Failure,
+    console::Console,
+    groups::time,
+    not_together,
+    table::{fixed, growing},
+};
+
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+pub(super) async fn run(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let [group] = &options.group[..] else {
+        return Err(Failure::Usage(
+            "Option [reset-offsets] takes exactly one --group.".to_owned(),
+        ));
+    };
+    let timestamp = goal(options)?;
+    if options.topic.is_empty() && !options.all_topics {
+        return Err(Failure::Usage(
+            "Option [reset-offsets] takes one of these options: [all-topics], [topic]".to_owned(),
+        ));
+    }
+    match client.describe_share_group(group).await {
+        Ok(described) if !described.members.is_empty() => {
+            return Err(Failure::Refused(format!(
+                "Share group '{group}' is not empty."
+            )));
+        }
+        // A group may be given offsets before it exists.
+        Err(Error::Refused(refusal)) if refusal.code == ErrorCode::GroupIdNotFound => (),
+        described => drop(described?),
+    }
+    let mut wanted: BTreeMap<Partition, i64> = BTreeMap::new();
+    if options.all_topics {
+        let known = client.share_progress(group).await?;
+        wanted.extend(known.into_keys().map(|partition| (partition, timestamp)));
+    }
+    for topic in &options.topic {
+        for index in client.partitions(topic).await? {
+            wanted.insert((topic.clone(), index), timestamp);
+        }
+    }
+    let mut offsets = BTreeMap::new();
+    for (partition, listed) in client.list_offsets(&wanted).await? {
+        offsets.insert(partition, listed.map_err(Error::Refused)?.offset);
+    }
+    // Nothing is as new as that: the group goes on at the end.
+    let none = offsets.iter().filter(|(_, offset)| **offset < 0);
+    let none: BTreeMap<Partition, i64> = none
+        .map(|(partition, _)| (partition.clone(), LATEST))
+        .collect();
+    for (partition, listed) in client.list_offsets(&none).await? {
+        offsets.insert(partition, listed.map_err(Error::Refused)?.offset);
+    }
+    if options.execute {
+        client.move_share_group(group, &offsets).await?;
+    }
+    let rows = offsets.into_iter().map(|((topic, index), offset)| {
+        vec![group.clone(), topic, index.to_string(), offset.to_string()]
+    });
+    let columns = [
+        growing("GROUP", 15),
+        growing("TOPIC", 15),
+        growing("PARTITION", 10),
+        fixed("NEW-OFFSET", 0),
+    ];
+    print(&columns, &rows.collect::<Vec<_>>(), console)
+}
+
+/// The time of the record to go on at, or one with a meaning.
+fn goal(options: &Options) -> Result<i64, Failure> {
+    let datetime = options.to_datetime.as_deref();
+    not_together(
+        ("to-earliest", options.to_earliest),
+        ("to-latest", options.to_latest),
+    )?;
+    not_together(
+        ("to-datetime", datetime.is_some()),
+        ("to-latest", options.to_latest || options.to_earliest),
+    )?;
+    match datetime {
+        Some(text) => time::datetime(text).map_err(Failure::Refused),
+        None if options.to_earliest => Ok(EARLIEST),
+        None if options.to_latest => Ok(LATEST),
+        None => Err(Failure::Usage(
+            "Option [reset-offsets] takes one of these options: [to-datetime], [to-earliest], [to-latest]".to_owned(),
+        )),
+    }
+}

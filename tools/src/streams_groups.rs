@@ -1,0 +1,169 @@
+//! `sordini streams-groups`: what `kafka-streams-groups.sh` does.
+
+mod describe;
+mod internal;
+mod reset;
+
+use clap::Args;
+use client::Client;
+use protocol::error::ErrorCode;
+
+use crate::{
+    Connection, Failure, console::Console, groups::reset::Goals, kinds_of_groups, required,
+};
+
+/// As the broker calls the type of these groups.
+const KIND: &str = "streams";
+
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(flatten)]
+    connection: Connection,
+    /// List the streams groups
+    #[arg(long)]
+    list: bool,
+    /// Describe streams groups
+    #[arg(long)]
+    describe: bool,
+    /// Delete streams groups without members, with their offsets
+    #[arg(long)]
+    delete: bool,
+    /// Move a group without members
+    #[arg(long)]
+    reset_offsets: bool,
+    /// The group, which is the application's id; may be repeated
+    #[arg(long, value_name = "id")]
+    group: Vec<String>,
+    /// All streams groups
+    #[arg(long)]
+    all_groups: bool,
+    /// Describe offsets and lag (the default)
+    #[arg(long)]
+    offsets: bool,
+    /// Describe the members and their tasks
+    #[arg(long)]
+    members: bool,
+    /// Describe the state; with --list show states, or only groups in these
+    #[arg(long, value_name = "state,...", num_args = 0..=1, default_missing_value = "")]
+    state: Option<String>,
+    /// Show more columns
+    #[arg(long)]
+    verbose: bool,
+    /// How long to wait for the cluster
+    #[arg(long, value_name = "ms")]
+    timeout: Option<u64>,
+    /// The topic that the application reads, or some of its partitions as in topic:0,1; may be repeated
+    #[arg(long, value_name = "topic")]
+    input_topic: Vec<String>,
+    /// All topics that the application reads, but for its own
+    #[arg(long)]
+    all_input_topics: bool,
+    /// Delete this topic of the application too; may be repeated
+    #[arg(long, value_name = "topic")]
+    delete_internal_topic: Vec<String>,
+    /// Delete the application's own topics too
+    #[arg(long)]
+    delete_all_internal_topics: bool,
+    /// Only show the new offsets
+    #[arg(long)]
+    dry_run: bool,
+    /// Set the new offsets
+    #[arg(long)]
+    execute: bool,
+    /// Print the new offsets as lines of a CSV file
+    #[arg(long)]
+    export: bool,
+    #[command(flatten)]
+    goals: Goals,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    let actions = [
+        options.list,
+        options.describe,
+        options.delete,
+        options.reset_offsets,
+    ];
+    if actions.iter().filter(|&&chosen| chosen).count() != 1 {
+        return Err(Failure::Usage(
+            "Command must include exactly one action: --list, --describe, --delete, --reset-offsets."
+                .to_owned(),
+        ));
+    }
+    if !options.list && options.group.is_empty() && !options.all_groups {
+        return Err(Failure::Usage(
+            "One of the following options is required: --group, --all-groups.".to_owned(),
+        ));
+    }
+    if options.reset_offsets {
+        reset::check(&options)?;
+    }
+    let servers = required(
+        options.connection.bootstrap_server.as_deref(),
+        "bootstrap-server",
+    )?;
+    let mut settings = options.connection.settings("sordini-streams-groups")?;
+    if let Some(ms) = options.timeout {
+        settings.api_timeout = std::time::Duration::from_millis(ms);
+    }
+    let client = &mut crate::connect(servers, settings, console).await?;
+    if options.list {
+        kinds_of_groups::list(KIND, options.state.as_deref(), client, console).await
+    } else if options.reset_offsets {
+        reset::run(&options, client, console).await
+    } else if options.describe {
+        for id in chosen(&options, client).await? {
+            describe::run(&id, &options, client, console).await?;
+        }
+        Ok(())
+    } else {
+        delete(&options, client, console).await
+    }
+}
+
+/// Ends well whatever becomes of it, as Kafka's tool does.
+async fn delete(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let (mut deleted, mut failures, mut internal) = (Vec::new(), Vec::new(), Vec::new());
+    for id in chosen(options, client).await? {
+        let topics = match options.delete_all_internal_topics {
+            true => internal::of(&id, client, console).await?,
+            false => Vec::new(),
+        };
+        match kinds_of_groups::delete(&id, client).await? {
+            Ok(()) => {
+                deleted.push(format!("'{id}'"));
+                internal.push((id, topics));
+            }
+            Err(refusal) => {
+                let why = match refusal.code {
+                    ErrorCode::GroupIdNotFound => format!(
+                        "java.lang.IllegalArgumentException: Group '{id}' does not exist or is not a streams group."
+                    ),
+                    _ => refusal.with_exception(),
+                };
+                failures.push(format!("* Group '{id}' could not be deleted due to: {why}"));
+            }
+        }
+    }
+    if !failures.is_empty() {
+        console.paragraph("Error: Deletion of some streams groups failed:")?;
+        for failure in &failures {
+            console.line(failure)?;
+        }
+    }
+    if !deleted.is_empty() {
+        let deleted = deleted.join(", ");
+        console.line(&format!(
+            "Deletion of requested streams groups ({deleted}) was successful."
+        ))?;
+    }
+    internal::delete_all(internal, client, console).await
+}
+
+async fn chosen(options: &Options, client: &mut Client) -> Result<Vec<String>, Failure> {
+    kinds_of_groups::chosen(KIND, &options.group, options.all_groups, client).await
+}

@@ -1,0 +1,216 @@
+//! `--describe`: how far an application has read, its members with their tasks, or its state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::{Client, Error, Listed, Partition, Refusal};
+use protocol::streams::{Assignment, DescribedGroup, TaskIds};
+
+use super::Options;
+use crate::{
+    Failure,
+    console::Console,
+    table::{self, Column, fixed, growing},
+};
+
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+type Table = (Vec<Column>, Vec<Vec<String>>);
+
+pub(super) async fn run(
+    id: &str,
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let group = client.describe_streams_group(id).await;
+    let group = group.map_err(|err| match err {
+        // Kafka's tool names the exception here.
+        Error::Refused(refusal) => Error::Refused(Refusal {
+            code: refusal.code,
+            message: Some(refusal.with_exception()),
+        }),
+        other => other,
+    })?;
+    if group.members.is_empty() {
+        console.complain_in_paragraph(&format!("Streams group '{id}' has no active members."));
+    }
+    let (columns, rows) = if options.members {
+        members(id, &group, options.verbose)
+    } else if options.state.is_some() {
+        state(id, &group, options.verbose, client).await?
+    } else {
+        offsets(id, &group, options.verbose, client).await?
+    };
+    for line in table::lines(&columns, &rows) {
+        console.line(&line)?;
+    }
+    Ok(())
+}
+
+async fn offsets(
+    id: &str,
+    group: &DescribedGroup,
+    verbose: bool,
+    client: &mut Client,
+) -> Result<Table, Failure> {
+    let subtopologies = group.topology.iter().flat_map(|it| &it.subtopologies);
+    let mut topics = BTreeSet::new();
+    for subtopology in subtopologies.flatten() {
+        let repartition = subtopology.repartition_source_topics.iter();
+        topics.extend(subtopology.source_topics.iter().map(ToString::to_string));
+        topics.extend(repartition.map(|topic| topic.name.clone()));
+    }
+    let committed = client.committed(id).await?;
+    let mut partitions: BTreeSet<Partition> = committed.keys().cloned().collect();
+    for topic in topics {
+        let indexes = client.partitions(&topic).await?;
+        partitions.extend(indexes.into_iter().map(|index| (topic.clone(), index)));
+    }
+    let at = |time: i64| -> BTreeMap<Partition, i64> {
+        let partitions = partitions.iter();
+        partitions.map(|it| (it.clone(), time)).collect()
+    };
+    let starts = client.list_offsets(&at(EARLIEST)).await?;
+    let ends = client.list_offsets(&at(LATEST)).await?;
+
+    let mut columns = vec![
+        growing("GROUP", 15),
+        growing("TOPIC", 15),
+        fixed("PARTITION", 10),
+    ];
+    if verbose {
+        columns.extend([
+            fixed("CURRENT-OFFSET", 15),
+            fixed("LEADER-EPOCH", 15),
+            fixed("LOG-END-OFFSET", 15),
+            fixed("OFFSET-LAG", 15),
+        ]);
+    } else {
+        columns.push(fixed("OFFSET-LAG", 0));
+    }
+    let rows = partitions.iter().map(|partition| {
+        let known = committed.get(partition);
+        let listed = |offsets: &BTreeMap<Partition, Result<_, Refusal>>| {
+            let listed: Option<&Listed> = offsets.get(partition)?.as_ref().ok();
+            listed.map(|listed| listed.offset)
+        };
+        let end = listed(&ends);
+        let reached = known.map(|it| it.offset).or_else(|| listed(&starts));
+        let lag = or_dash(end.zip(reached).map(|(end, reached)| end - reached));
+        let mut row = vec![id.to_owned(), partition.0.clone(), partition.1.to_string()];
+        if verbose {
+            let epoch = known.map(|it| it.leader_epoch).filter(|epoch| 0 <= *epoch);
+            row.extend([
+                or_dash(known.map(|it| it.offset)),
+                or_dash(epoch),
+                or_dash(end),
+            ]);
+        }
+        row.push(lag);
+        row
+    });
+    let rows = rows.collect();
+    Ok((columns, rows))
+}
+
+fn members(id: &str, group: &DescribedGroup, verbose: bool) -> Table {
+    let mut columns = vec![growing("GROUP", 15)];
+    if verbose {
+        columns.extend([
+            fixed("TARGET-ASSIGNMENT-EPOCH", 25),
+            fixed("TOPOLOGY-EPOCH", 14),
+        ]);
+    }
+    columns.push(growing("MEMBER", 15));
+    if verbose {
+        columns.extend([fixed("MEMBER-PROTOCOL", 15), fixed("MEMBER-EPOCH", 15)]);
+    }
+    columns.extend([
+        growing("PROCESS", 15),
+        growing("CLIENT-ID", 15),
+        fixed("ASSIGNMENTS", 0),
+    ]);
+    let rows = group.members.iter().map(|member| {
+        let mut row = vec![id.to_owned()];
+        if verbose {
+            row.extend([
+                group.assignment_epoch.to_string(),
+                member.topology_epoch.to_string(),
+            ]);
+        }
+        row.push(member.member_id.to_string());
+        if verbose {
+            let protocol = if member.is_classic {
+                "classic"
+            } else {
+                "streams"
+            };
+            row.extend([protocol.to_owned(), member.member_epoch.to_string()]);
+        }
+        row.extend([
+            member.process_id.to_string(),
+            member.client_id.to_string(),
+            shown(&member.assignment),
+        ]);
+        row
+    });
+    let rows = rows.collect();
+    (columns, rows)
+}
+
+async fn state(
+    id: &str,
+    group: &DescribedGroup,
+    verbose: bool,
+    client: &mut Client,
+) -> Result<Table, Failure> {
+    let coordinator = client.coordinator(id).await?;
+    let brokers = client.brokers().await?;
+    let address = brokers.get(&coordinator).map_or("-", String::as_str);
+    let mut columns = vec![
+        growing("GROUP", 15),
+        growing("COORDINATOR (ID)", 25),
+        fixed("STATE", 25),
+    ];
+    let mut row = vec![
+        id.to_owned(),
+        format!("{address} ({coordinator})"),
+        group.group_state.to_string(),
+    ];
+    if verbose {
+        columns.extend([
+            fixed("GROUP-EPOCH", 15),
+            fixed("TARGET-ASSIGNMENT-EPOCH", 25),
+        ]);
+        row.extend([
+            group.group_epoch.to_string(),
+            group.assignment_epoch.to_string(),
+        ]);
+    }
+    columns.push(fixed("#MEMBERS", 0));
+    row.push(group.members.len().to_string());
+    Ok((columns, vec![row]))
+}
+
+/// `ACTIVE: 0:[0,1]; STANDBY: 1:[2]; `
+fn shown(assignment: &Assignment) -> String {
+    let tasks = |role: &str, tasks: &[TaskIds]| {
+        let tasks = tasks.iter().map(|ids| {
+            let indexes: Vec<String> = ids.partitions.iter().map(i32::to_string).collect();
+            format!("{}:[{}]; ", ids.subtopology_id, indexes.join(","))
+        });
+        let tasks: String = tasks.collect();
+        match tasks.is_empty() {
+            true => tasks,
+            false => format!("{role}: {tasks}"),
+        }
+    };
+    tasks("ACTIVE", &assignment.active_tasks)
+        + &tasks("STANDBY", &assignment.standby_tasks)
+        + &tasks("WARMUP", &assignment.warmup_tasks)
+}
+
+fn or_dash(number: Option<impl ToString>) -> String {
+    number.map_or("-".to_owned(), |number| number.to_string())
+}

@@ -1,0 +1,133 @@
+//! The topics that an application has made for itself. They outlive its group, and go only if the tool deletes them.
+
+use std::collections::BTreeSet;
+
+use client::{Client, Error};
+use protocol::streams::DescribedGroup;
+
+use crate::{Failure, console::Console, topics};
+
+/// How the names of such topics end. What else the topology names may be another application's.
+const ENDINGS: [&str; 4] = [
+    "-changelog",
+    "-repartition",
+    "-subscription-registration-topic",
+    "-subscription-response-topic",
+];
+
+/// Such topics of joins on foreign keys have a number in their names.
+const NUMBERED: [&str; 2] = [
+    "-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-",
+    "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-",
+];
+
+/// The topics of the group's application, if there is such a group.
+pub(super) async fn of(
+    id: &str,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<Vec<String>, Failure> {
+    let group = match client.describe_streams_group(id).await {
+        Ok(group) => group,
+        // It is said when the group is to be deleted.
+        Err(Error::Refused(_)) => return Ok(Vec::new()),
+        Err(err) => return Err(err.into()),
+    };
+    let (own, others): (Vec<String>, Vec<String>) = named(&group)
+        .into_iter()
+        .partition(|topic| is_own(topic, id));
+    for topic in others {
+        console.paragraph(&format!(
+            "Error: The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{id}'."
+        ))?;
+    }
+    Ok(own)
+}
+
+/// Deletes the topics of groups that have been deleted, and says what became of them.
+pub(super) async fn delete_all(
+    groups: Vec<(String, Vec<String>)>,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let (mut done, mut failures) = (Vec::new(), Vec::new());
+    for (id, topics) in groups.into_iter().filter(|(_, topics)| !topics.is_empty()) {
+        match topics::delete_named(&topics, client).await {
+            Ok(()) => done.push(format!("'{id}'")),
+            Err(err) => failures.push(format!(
+                "* Internal topics of the streams group '{id}' could not be deleted due to: {}",
+                err.with_exception()
+            )),
+        }
+    }
+    if !failures.is_empty() {
+        console.line("Deletion of some associated internal topics failed:")?;
+        for failure in &failures {
+            console.line(failure)?;
+        }
+    } else if !done.is_empty() {
+        let done = done.join(", ");
+        console.line(&format!(
+            "Deletion of associated internal topics of the streams groups ({done}) was successful."
+        ))?;
+    }
+    Ok(())
+}
+
+/// What the topology has beside the topics that others write.
+fn named(group: &DescribedGroup) -> BTreeSet<String> {
+    let subtopologies = group.topology.iter().flat_map(|it| &it.subtopologies);
+    let topics = subtopologies.flatten().flat_map(|subtopology| {
+        let repartition = subtopology.repartition_source_topics.iter();
+        repartition.chain(&subtopology.state_changelog_topics)
+    });
+    let mut topics: BTreeSet<String> = topics.map(|topic| topic.name.clone()).collect();
+    // A table may be restored from the topic that it is read from.
+    for source in sources(group) {
+        topics.remove(&source);
+    }
+    topics
+}
+
+/// The topics that others write for the application.
+pub(super) fn sources(group: &DescribedGroup) -> BTreeSet<String> {
+    let subtopologies = group.topology.iter().flat_map(|it| &it.subtopologies);
+    let sources = subtopologies.flatten().flat_map(|it| &it.source_topics);
+    sources.map(ToString::to_string).collect()
+}
+
+fn is_own(topic: &str, id: &str) -> bool {
+    let Some(name) = topic.strip_prefix(id).filter(|it| it.starts_with('-')) else {
+        return false;
+    };
+    let is_numbered = |infix: &str| {
+        let number = name.split_once(infix).map(|(_, rest)| rest);
+        let number = number.and_then(|rest| rest.strip_suffix("-topic"));
+        number.is_some_and(|it| !it.is_empty() && it.bytes().all(|byte| byte.is_ascii_digit()))
+    };
+    ENDINGS.iter().any(|ending| name.ends_with(ending)) || NUMBERED.iter().any(|it| is_numbered(it))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_applications_own_topics_are_deleted() {
+        for own in [
+            "words-counts-changelog",
+            "words-by-key-repartition",
+            "words-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-0000000006-topic",
+        ] {
+            assert!(is_own(own, "words"), "{own}");
+        }
+        for other in [
+            "counts-changelog",
+            "wordsmith-a-changelog",
+            "words-lines",
+            "words",
+        ] {
+            assert!(!is_own(other, "words"), "{other}");
+        }
+    }
+}

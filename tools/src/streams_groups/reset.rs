@@ -1,0 +1,128 @@
+//! `--reset-offsets`: an application that is stopped goes on elsewhere.
+
+use std::collections::BTreeMap;
+
+use client::Client;
+
+use super::{Options, chosen, internal};
+use crate::{
+    Failure,
+    console::Console,
+    groups::{
+        reset::{self, Offsets, Plan},
+        scope::Scope,
+    },
+    table::{self, fixed},
+    topics,
+};
+
+/// What does not go together, in Kafka's words.
+pub(super) fn check(options: &Options) -> Result<(), Failure> {
+    let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
+    if options.dry_run && options.execute {
+        return usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]");
+    }
+    if !options.dry_run && !options.execute {
+        return usage("Option [reset-offsets] takes the option: [execute] or [dry-run]");
+    }
+    if options.delete_all_internal_topics && !options.execute {
+        return usage(
+            "Option [delete-all-internal-topics] takes [execute] when [reset-offsets] is used.",
+        );
+    }
+    if !options.delete_internal_topic.is_empty() && !options.execute {
+        return usage(
+            "Option [delete-internal-topic] takes [reset-offsets] when [execute] is used.",
+        );
+    }
+    Ok(())
+}
+
+pub(super) async fn run(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let all = options.all_input_topics;
+    let mut plan = Plan::new(&options.goals, &options.input_topic, all)?;
+    let groups = chosen(options, client).await?;
+    let file = plan.file(&groups, client).await?;
+    let mut planned: BTreeMap<String, Offsets> = BTreeMap::new();
+    for id in groups {
+        let group = client.describe_streams_group(&id).await;
+        let group = group.map_err(|err| Failure::Refused(err.with_exception()))?;
+        let state = &*group.group_state;
+        if !matches!(state, "Empty" | "Dead") {
+            console.paragraph(&format!(
+                "Error: Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
+            ))?;
+            continue;
+        }
+        let committed = client.committed(&id).await?;
+        if all {
+            let sources = internal::sources(&group);
+            let mut scopes: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+            for (topic, index) in committed
+                .keys()
+                .filter(|(topic, _)| sources.contains(topic))
+            {
+                scopes.entry(topic).or_default().push(*index);
+            }
+            let scopes = scopes.into_iter().map(|(topic, partitions)| Scope {
+                topic: topic.to_owned(),
+                partitions,
+            });
+            plan.scopes = Some(scopes.collect());
+        }
+        let offsets = plan.offsets(&id, file.as_ref(), client, console).await?;
+        let Some(offsets) = offsets else {
+            continue;
+        };
+        if file.is_none() && !offsets.keys().all(|it| committed.contains_key(it)) {
+            console.paragraph(&format!(
+                "Error: One or more topics are not part of the group '{id}'."
+            ))?;
+            continue;
+        }
+        if options.execute {
+            reset::commit(&id, &offsets, client).await?;
+            let own = match options.delete_all_internal_topics {
+                true => internal::of(&id, client, console).await?,
+                false => options.delete_internal_topic.clone(),
+            };
+            if let Err(err) = topics::delete_named(&own, client).await {
+                let why = err.with_exception();
+                console.paragraph(&format!(
+                    "Error: Deleting internal topics for group '{id}' failed due to {why}"
+                ))?;
+            }
+        }
+        planned.insert(id, offsets);
+    }
+    if options.export {
+        let single = options.group.len() == 1 && !options.all_groups;
+        return reset::export(&planned, single, console);
+    }
+    let rows = planned.iter().flat_map(|(id, offsets)| {
+        let rows = offsets.iter();
+        rows.map(move |((topic, index), offset)| {
+            vec![
+                id.clone(),
+                topic.clone(),
+                index.to_string(),
+                offset.to_string(),
+            ]
+        })
+    });
+    let columns = [
+        fixed("GROUP", 30),
+        fixed("TOPIC", 30),
+        fixed("PARTITION", 10),
+        fixed("NEW-OFFSET", 0),
+    ];
+    console.line("")?;
+    for line in table::lines(&columns, &rows.collect::<Vec<_>>()) {
+        console.line(&line)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,229 @@
+//! `sordini transactions`: what `kafka-transactions.sh` does (KIP-664).
+
+mod abort;
+mod hanging;
+
+use clap::{Args, Subcommand};
+use client::{Client, Error, Partition};
+use kafka_protocol::messages::ListTransactionsRequest;
+use network::clock;
+
+use crate::{Connection, Failure, console::Console, table};
+
+const CLIENT_ID: &str = "sordini-transactions";
+
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(flatten)]
+    connection: Connection,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// List transactional ids and their states
+    List {
+        /// Only transactions that have run for longer than this; all if it is negative
+        #[arg(long, value_name = "ms", allow_negative_numbers = true)]
+        duration_filter: Option<i64>,
+        /// Only transactional ids that match this regular expression
+        #[arg(long, value_name = "regex")]
+        transactional_id_pattern: Option<String>,
+    },
+    /// Describe a transactional id as its coordinator knows it
+    Describe {
+        /// The transactional id
+        #[arg(long, value_name = "id")]
+        transactional_id: String,
+    },
+    /// Describe the producers of a partition
+    DescribeProducers {
+        #[command(flatten)]
+        partition: OnePartition,
+        /// Ask the replica on this broker instead of the leader
+        #[arg(long, value_name = "broker")]
+        broker_id: Option<i32>,
+    },
+    /// Find transactions that are open in a partition and that no coordinator will end
+    FindHanging(hanging::Options),
+    /// Abort a hanging transaction in one partition
+    Abort(abort::Options),
+    /// Abort the open transaction of a transactional id in all its partitions, and fence its producer
+    #[command(name = "forceTerminateTransaction")]
+    ForceTerminateTransaction {
+        /// The transactional id
+        #[arg(
+            long = "transactionalId",
+            alias = "transactional-id",
+            value_name = "id"
+        )]
+        transactional_id: String,
+    },
+}
+
+#[derive(Debug, Args)]
+struct OnePartition {
+    /// The topic
+    #[arg(long, value_name = "topic")]
+    topic: String,
+    /// The partition's index
+    #[arg(long, value_name = "partition")]
+    partition: i32,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    let Options { connection, action } = options;
+    match action {
+        Action::List {
+            duration_filter,
+            transactional_id_pattern,
+        } => {
+            let request = ListTransactionsRequest::default()
+                .with_duration_filter(duration_filter.unwrap_or(-1).max(-1))
+                .with_transactional_id_pattern(transactional_id_pattern.map(Into::into));
+            let mut client = connection.open(CLIENT_ID, console).await?;
+            list(&request, &mut client, console).await
+        }
+        Action::Describe { transactional_id } => {
+            let mut client = connection.open(CLIENT_ID, console).await?;
+            describe(&transactional_id, &mut client, console).await
+        }
+        Action::DescribeProducers {
+            partition: OnePartition { topic, partition },
+            broker_id,
+        } => {
+            let mut client = connection.open(CLIENT_ID, console).await?;
+            describe_producers((topic, partition), broker_id, &mut client, console).await
+        }
+        Action::FindHanging(options) => hanging::run(options, &connection, console).await,
+        Action::Abort(options) => abort::run(options, &connection, console).await,
+        Action::ForceTerminateTransaction {
+            transactional_id: id,
+        } => {
+            let mut client = connection.open(CLIENT_ID, console).await?;
+            let fenced = client.fence_producer(&id).await;
+            fenced.map_err(failed_to(format!("force terminate transactionalId `{id}`")))
+        }
+    }
+}
+
+async fn list(
+    request: &ListTransactionsRequest,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let listed = client.list_transactions(request).await;
+    let listed = listed.map_err(failed_to("list transactions"))?;
+    let rows = listed.iter().map(|(coordinator, state)| {
+        [
+            state.transactional_id.to_string(),
+            coordinator.to_string(),
+            state.producer_id.0.to_string(),
+            state.transaction_state.to_string(),
+        ]
+    });
+    let headings = [
+        "TransactionalId",
+        "Coordinator",
+        "ProducerId",
+        "TransactionState",
+    ];
+    print(headings, rows, console)
+}
+
+async fn describe(id: &str, client: &mut Client, console: &mut Console) -> Result<(), Failure> {
+    let what = format!("describe transaction state of transactional-id `{id}`");
+    let described = client.describe_transaction(id).await;
+    let Some((coordinator, state)) = described.map_err(failed_to(&what))? else {
+        return Err(Failure::Refused(format!(
+            "Failed to {what}: DescribeTransactions request for transactionalId `{id}` failed because the ID could not be found"
+        )));
+    };
+    let mut partitions: Vec<Partition> = Vec::new();
+    for topic in &state.topics {
+        let indexes = topic.partitions.iter();
+        partitions.extend(indexes.map(|index| (topic.topic.to_string(), *index)));
+    }
+    partitions.sort();
+    let start_ms = Some(state.transaction_start_time_ms).filter(|ms| 0 <= *ms);
+    let row = [
+        coordinator.to_string(),
+        id.to_owned(),
+        state.producer_id.0.to_string(),
+        state.producer_epoch.to_string(),
+        state.transaction_state.to_string(),
+        state.transaction_timeout_ms.to_string(),
+        or_none(start_ms),
+        or_none(start_ms.map(|ms| clock::now().saturating_sub(ms))),
+        partitions.iter().map(name).collect::<Vec<_>>().join(","),
+    ];
+    let headings = [
+        "CoordinatorId",
+        "TransactionalId",
+        "ProducerId",
+        "ProducerEpoch",
+        "TransactionState",
+        "TransactionTimeoutMs",
+        "CurrentTransactionStartTimeMs",
+        "TransactionDurationMs",
+        "TopicPartitions",
+    ];
+    print(headings, [row], console)
+}
+
+async fn describe_producers(
+    partition: Partition,
+    broker: Option<i32>,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let replica = broker.map_or("leader".to_owned(), |id| format!("broker {id}"));
+    let what = format!(
+        "describe producers for partition {} on {replica}",
+        name(&partition)
+    );
+    let producers = client.describe_producers(&[partition], broker).await;
+    let producers = producers.map_err(failed_to(what))?;
+    let rows = producers.values().flatten().map(|producer| {
+        [
+            producer.producer_id.0.to_string(),
+            producer.producer_epoch.to_string(),
+            producer.coordinator_epoch.to_string(),
+            producer.last_sequence.to_string(),
+            producer.last_timestamp.to_string(),
+            or_none(Some(producer.current_txn_start_offset).filter(|offset| 0 <= *offset)),
+        ]
+    });
+    let headings = [
+        "ProducerId",
+        "ProducerEpoch",
+        "LatestCoordinatorEpoch",
+        "LastSequence",
+        "LastTimestamp",
+        "CurrentTransactionStartOffset",
+    ];
+    print(headings, rows, console)
+}
+
+fn print<const N: usize>(
+    headings: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let lines = table::tabbed(headings, rows);
+    lines.iter().try_for_each(|line| console.tabbed(line))
+}
+
+/// Puts an error into the sentence of Kafka's tool.
+fn failed_to(what: impl std::fmt::Display) -> impl FnOnce(Error) -> Failure {
+    move |err| Failure::Refused(format!("Failed to {what}: {err}"))
+}
+
+fn name((topic, index): &Partition) -> String {
+    format!("{topic}-{index}")
+}
+
+fn or_none(number: Option<i64>) -> String {
+    number.map_or("None".to_owned(), |number| number.to_string())
+}
