@@ -1,8 +1,6 @@
 //! One file per API key, named as Kafka names it. A handler takes the decoded request and returns the
 //! response; `server::dispatch` does everything around it.
 
-pub(crate) mod error;
-
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
 pub(crate) mod again;
@@ -69,6 +67,7 @@ pub(crate) mod list_transactions;
 mod loggers;
 pub(crate) mod merge;
 pub(crate) mod metadata;
+mod mutations;
 pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;

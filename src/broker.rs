@@ -75,9 +75,9 @@ use crate::{
     fetch_sessions::FetchSessions,
     in_sync::InSync,
     metrics::Metrics,
-    quotas::Quotas,
+    request::{Context, quotas::Quotas},
     rights::Authorization,
-    server::{Connections, Context, OwnLimits, Unresolved},
+    server::{Connections, OwnLimits, Unresolved},
     share::Shares,
     warnings,
 };

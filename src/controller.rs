@@ -30,7 +30,7 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use self::{firewalls::Searches, observers::Observers, probe::Connection};
-use crate::{api::error::Error, complaints::Complaints, internal_topics};
+use crate::{complaints::Complaints, internal_topics, request::Error};
 
 /// Between tries to learn whether a process has ended.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);

@@ -15,7 +15,7 @@ mod in_sync;
 mod internal_topics;
 pub mod logging;
 mod node;
-mod quotas;
+mod request;
 pub mod resident;
 mod rights;
 mod rules;

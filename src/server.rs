@@ -2,7 +2,6 @@
 
 mod authentication;
 mod connection;
-mod context;
 mod dispatch;
 mod door;
 mod files;
@@ -13,7 +12,6 @@ mod port;
 mod refusal;
 mod voters;
 
-pub(crate) use context::{Context, Role, Software};
 pub(crate) use dispatch::{Answer, Reply, decide, dispatch, is_for_controllers};
 pub(crate) use listener::{Connections, Listener, OwnLimits, Unresolved};
 pub(crate) use own_address::is_own_address;

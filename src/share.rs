@@ -52,7 +52,6 @@ use self::{
     session::{Member, Place, Sessions},
 };
 use crate::{
-    api::error::Error,
     broker::Broker,
     coordinator::{
         runtime::Runtime,
@@ -62,6 +61,7 @@ use crate::{
         },
         timers::Timers,
     },
+    request::Error,
 };
 
 /// How long to wait before locks are looked at again that could not be ended.

@@ -16,7 +16,7 @@ use security::acl::Operation;
 use crate::{
     broker::Broker,
     coordinator::{Producer, transaction::request::Request},
-    server::Context,
+    request::Context,
 };
 
 /// First version whose clients know PRODUCER_FENCED.

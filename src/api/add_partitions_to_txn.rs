@@ -34,8 +34,8 @@ use crate::{
             state::{BUMPING, Partitions},
         },
     },
+    request::Context,
     rights::Forbidden,
-    server::Context,
 };
 
 /// First version in which leaders ask for many transactions.

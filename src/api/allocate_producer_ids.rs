@@ -5,8 +5,7 @@ use kafka_protocol::messages::{
 };
 use replication::controller::producer_ids::Block;
 
-use super::error::Error;
-use crate::controller::ActiveController;
+use crate::{controller::ActiveController, request::Error};
 
 pub(crate) async fn handle(
     controller: &ActiveController,

@@ -12,8 +12,11 @@ use kafka_protocol::messages::{
 use replication::controller::quotas::Alteration;
 use security::acl::Operation;
 
-use super::{config_resource::TAKING_EFFECT_MAX_MS, error::Error};
-use crate::{broker::Broker, server::Context};
+use super::config_resource::TAKING_EFFECT_MAX_MS;
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 pub(crate) async fn handle(
     broker: &Broker,

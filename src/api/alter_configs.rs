@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 
 use super::config_resource::{self, BROKER_LOGGER, Change, TAKING_EFFECT_MAX_MS, Value, invalid};
-use crate::{broker::Broker, server::Context};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -10,8 +10,7 @@ use kafka_protocol::messages::{
 use replication::controller::isr::{Granted, Member, Wish};
 use uuid::Uuid;
 
-use super::error::Error;
-use crate::controller::ActiveController;
+use crate::{controller::ActiveController, request::Error};
 
 /// A leader's recovery state after an unclean election, until it has made its log whole.
 const RECOVERING: i8 = 1;

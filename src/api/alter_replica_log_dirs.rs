@@ -18,8 +18,11 @@ use network::clock;
 use security::acl::Operation;
 use storage::directory::Directory;
 
-use super::{error::Error, merge::merged};
-use crate::{broker::Broker, server::Context};
+use super::merge::merged;
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 pub(crate) fn handle(
     broker: &Broker,

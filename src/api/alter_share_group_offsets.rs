@@ -31,8 +31,8 @@ use crate::{
             request::{Initial, Request},
         },
     },
+    request::Context,
     rights::Forbidden,
-    server::Context,
     share,
 };
 

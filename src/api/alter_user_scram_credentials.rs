@@ -9,8 +9,10 @@ use kafka_protocol::messages::{
 use replication::controller::scram::{Change, NewCredential};
 use security::acl::Operation;
 
-use super::error::Error;
-use crate::{broker::Broker, server::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 pub(crate) async fn handle(
     broker: &Broker,

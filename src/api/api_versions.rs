@@ -27,7 +27,7 @@ use protocol::{
     versions::{self, Range},
 };
 
-use crate::{broker::Broker, server::Context};
+use crate::{broker::Broker, request::Context};
 
 /// First version with the name and version of the client's software, and with features.
 const CLIENT_SOFTWARE: i16 = 3;

@@ -8,8 +8,7 @@ use protocol::error::ErrorCode;
 use replication::{cluster::ClusterImage, controller::directories::Place};
 use uuid::Uuid;
 
-use super::error::Error;
-use crate::controller::ActiveController;
+use crate::{controller::ActiveController, request::Error};
 
 pub(crate) async fn handle(
     controller: &ActiveController,

@@ -7,8 +7,10 @@ use protocol::messages::cordoned_log_dirs;
 use replication::controller::sessions::Heartbeat;
 use uuid::Uuid;
 
-use super::error::Error;
-use crate::controller::{ActiveController, Standing};
+use crate::{
+    controller::{ActiveController, Standing},
+    request::Error,
+};
 
 pub(crate) async fn handle(
     controller: &ActiveController,

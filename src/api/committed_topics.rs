@@ -19,7 +19,7 @@ use security::acl::Operation;
 use uuid::Uuid;
 
 use super::merge::merged;
-use crate::server::Context;
+use crate::request::Context;
 
 /// A topic of such a request, with what is to be committed of its partitions.
 pub(super) trait CommittedTopic {

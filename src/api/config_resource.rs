@@ -16,11 +16,10 @@ use replication::{
 };
 use security::acl::Operation;
 
-use super::error::Error;
 use crate::{
     broker::Broker,
+    request::{Context, Error, Role},
     rights::Forbidden,
-    server::{Context, Role},
 };
 
 pub(crate) const TOPIC: i8 = 2;

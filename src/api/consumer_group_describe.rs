@@ -18,7 +18,9 @@ use super::{
     described::{FORBIDDEN_TOPICS, describe},
     operations,
 };
-use crate::{broker::Broker, coordinator::group::request::DescribeConsumerGroups, server::Context};
+use crate::{
+    broker::Broker, coordinator::group::request::DescribeConsumerGroups, request::Context,
+};
 
 pub(crate) async fn handle(
     broker: &Broker,

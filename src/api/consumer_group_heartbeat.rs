@@ -17,7 +17,7 @@ use security::acl::Operation;
 use crate::{
     broker::Broker,
     coordinator::group::request::{ConsumerHeartbeat, Sent},
-    server::{Context, Software},
+    request::{Context, Software},
 };
 
 /// How long an answer with an assignment is held back from librdkafka if its subscription has just changed.

@@ -14,8 +14,10 @@ use kafka_protocol::{
 };
 use security::acl::{Acl, Operation, Parts};
 
-use super::error::Error;
-use crate::{broker::Broker, server::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -9,8 +9,11 @@ use security::{acl::Operation, principal::Principal};
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
-use super::{error::Error, tokens};
-use crate::{broker::Broker, server::Context};
+use super::tokens;
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 /// The first version that says who has asked for a token.
 pub(super) const REQUESTER: i16 = 3;

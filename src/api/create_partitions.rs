@@ -18,8 +18,12 @@ use replication::{
 };
 use security::acl::Operation;
 
-use super::error::Error;
-use crate::{broker::Broker, quotas::Mutations, rights::Forbidden, server::Context};
+use super::mutations::Mutations;
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+    rights::Forbidden,
+};
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const QUOTAS: i16 = 3;

@@ -29,8 +29,12 @@ use replication::{
     error::{Reason, Refusal},
 };
 
-use super::error::Error;
-use crate::{broker::Broker, quotas::Mutations, rights::Forbidden, server::Context};
+use super::mutations::Mutations;
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+    rights::Forbidden,
+};
 
 const TOPIC: Forbidden = Forbidden(ErrorCode::TopicAuthorizationFailed);
 

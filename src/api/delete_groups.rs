@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::DeleteGroups, server::Context, share};
+use crate::{broker::Broker, coordinator::group::request::DeleteGroups, request::Context, share};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

@@ -20,8 +20,10 @@ use protocol::topic_name;
 use replication::partition::{Partition, checkpoint_start_offsets};
 use security::acl::Operation;
 
-use super::error::Error;
-use crate::{broker::Broker, server::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 /// What `low_watermark` says when nothing was moved.
 const NO_WATERMARK: i64 = -1;

@@ -23,8 +23,8 @@ use crate::{
         group::share::StatesChanged,
         share::{Key, request::Request},
     },
+    request::Context,
     rights::Forbidden,
-    server::Context,
     share,
 };
 

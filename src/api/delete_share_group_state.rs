@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
 };
 
 use super::share_state::States;
-use crate::{broker::Broker, coordinator::share::request::Request, server::Context};
+use crate::{broker::Broker, coordinator::share::request::Request, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

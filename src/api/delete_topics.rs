@@ -21,8 +21,11 @@ use replication::{
 use security::acl::Operation;
 use uuid::Uuid;
 
-use super::error::Error;
-use crate::{broker::Broker, quotas::Mutations, server::Context};
+use super::mutations::Mutations;
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 /// First version that may name a topic by its id.
 const TOPIC_IDS: i16 = 6;

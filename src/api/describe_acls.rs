@@ -10,8 +10,10 @@ use kafka_protocol::messages::{
 };
 use security::acl::{Acl, Operation, PatternType, Permission, ResourceType, filter::Filter};
 
-use super::error::Error;
-use crate::{broker::Broker, server::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 pub(crate) fn handle(
     broker: &Broker,

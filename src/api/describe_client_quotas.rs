@@ -14,11 +14,15 @@ use replication::{
     controller::quotas::{Filter, Match},
     error::{Reason, Refusal},
 };
-use security::acl::Operation;
-use security::quotas::key::{CLIENT_ID, IP, USER};
+use security::{
+    acl::Operation,
+    quotas::key::{CLIENT_ID, IP, USER},
+};
 
-use super::error::Error;
-use crate::{broker::Broker, server::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;

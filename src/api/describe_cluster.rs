@@ -21,10 +21,10 @@ use protocol::error::ErrorCode;
 use replication::cluster::ClusterImage;
 use security::acl::Operation;
 
-use super::{error::Error, operations};
+use super::operations;
 use crate::{
     broker::Broker,
-    server::{Context, Role},
+    request::{Context, Error, Role},
 };
 
 const BROKERS: i8 = 1;

@@ -35,10 +35,12 @@ use security::acl::Operation;
 use super::{
     again::{self, Room},
     config_resource::{self, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
-    error::Error,
     loggers,
 };
-use crate::{broker::Broker, server::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 pub(crate) async fn handle(
     broker: &Broker,

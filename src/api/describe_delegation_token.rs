@@ -14,7 +14,7 @@ use replication::controller::tokens::is_owner_or_renewer;
 use security::{acl::Operation, principal::Principal};
 
 use super::{create_delegation_token::REQUESTER, tokens};
-use crate::{broker::Broker, server::Context};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) fn handle(
     broker: &Broker,

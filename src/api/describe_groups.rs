@@ -19,7 +19,7 @@ use super::{
     merge::merged,
     operations,
 };
-use crate::{broker::Broker, coordinator::group::request::DescribeGroups, server::Context};
+use crate::{broker::Broker, coordinator::group::request::DescribeGroups, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

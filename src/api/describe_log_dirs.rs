@@ -32,7 +32,7 @@ use replication::{
 use security::acl::Operation;
 use storage::directory::Directory;
 
-use crate::{broker::Broker, server::Context};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) fn handle(
     broker: &Broker,

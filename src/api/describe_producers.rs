@@ -13,11 +13,11 @@ use replication::partition::Source;
 use security::acl::Operation;
 use storage::producers::Producer;
 
-use super::{
-    again::{self, Room},
-    error::Error,
+use super::again::{self, Room};
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
 };
-use crate::{broker::Broker, server::Context};
 
 /// The client's leader epoch, where the request has none.
 const NOT_KNOWN: i32 = -1;

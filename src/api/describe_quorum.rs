@@ -20,8 +20,10 @@ use replication::controller::{self, Quorum, VoterState};
 use security::acl::Operation;
 use tracing::error;
 
-use super::error::Error;
-use crate::{broker::Broker, server::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 /// First version with the controllers' addresses.
 const ADDRESSES: i16 = 2;

@@ -35,8 +35,8 @@ use crate::{
             request::{Request, Response, Summary},
         },
     },
+    request::Context,
     rights::Forbidden,
-    server::Context,
     share::{
         self,
         lag::{extents, lag},

@@ -24,7 +24,7 @@ use replication::cluster::{ClusterImage, PartitionInfo};
 use security::acl::Operation;
 
 use super::operations;
-use crate::{broker::Broker, server::Context};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) fn handle(
     broker: &Broker,

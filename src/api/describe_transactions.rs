@@ -15,7 +15,7 @@ use super::again::{self, Room};
 use crate::{
     broker::Broker,
     coordinator::transaction::request::{Request, Response},
-    server::Context,
+    request::Context,
 };
 
 pub(crate) async fn handle(

@@ -10,7 +10,7 @@ use super::{
     again::{self, Room},
     merge::merged,
 };
-use crate::{broker::Broker, coordinator::group::request::Ask, server::Context};
+use crate::{broker::Broker, coordinator::group::request::Ask, request::Context};
 
 /// What a client is told of a group whose members read topics that it may not know of.
 pub(super) const FORBIDDEN_TOPICS: &str =

@@ -19,8 +19,10 @@ use replication::{
 };
 use security::acl::Operation;
 
-use super::error::Error;
-use crate::{broker::Broker, server::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 /// First version with election types, and with a code for the request as a whole.
 const ELECTION_TYPES: i16 = 1;

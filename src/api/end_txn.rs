@@ -20,7 +20,7 @@ use crate::{
         Producer,
         transaction::request::{Request, Response},
     },
-    server::Context,
+    request::Context,
 };
 
 /// First version whose clients know PRODUCER_FENCED.

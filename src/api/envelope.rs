@@ -15,7 +15,8 @@ use security::principal::Principal;
 
 use crate::{
     broker::Broker,
-    server::{Answer, Context, Reply, decide, dispatch, is_for_controllers},
+    request::Context,
+    server::{Answer, Reply, decide, dispatch, is_for_controllers},
 };
 
 /// What stands before each answer on a connection, and not in an envelope.

@@ -51,14 +51,16 @@ use tracing::error;
 use uuid::Uuid;
 
 use self::reading::{One, refused};
-use super::{error::Error, leader_hints, producer_state};
+use super::{leader_hints, producer_state};
 use crate::{
     broker::Broker,
     fetch_sessions::{self, Key, Plan, Reader, Wanted},
     metrics::Counts,
-    quotas::{Bill, Receipt, Verdict, throttle_time},
+    request::{
+        Context, Error,
+        quotas::{Bill, Receipt, Verdict, throttle_time},
+    },
     rights::{Forbidden, Rights},
-    server::Context,
 };
 
 /// First version in which consumers name their rack, and know that a follower may answer.

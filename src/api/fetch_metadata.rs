@@ -23,8 +23,10 @@ use replication::{
 };
 use tracing::error;
 
-use super::error::Error;
-use crate::{controller::ActiveController, server::Context};
+use crate::{
+    controller::ActiveController,
+    request::{Context, Error},
+};
 
 /// First version in which topics have ids instead of names.
 const TOPIC_IDS: i16 = 13;

@@ -20,7 +20,7 @@ use protocol::{
 };
 use security::acl::Operation;
 
-use crate::{broker::Broker, rights::Forbidden, server::Context};
+use crate::{broker::Broker, request::Context, rights::Forbidden};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

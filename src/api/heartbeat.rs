@@ -10,7 +10,7 @@ use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::Sent, server::Context};
+use crate::{broker::Broker, coordinator::group::request::Sent, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -19,7 +19,7 @@ use super::{
     config_resource::{self, Change, TAKING_EFFECT_MAX_MS, Value},
     loggers,
 };
-use crate::{broker::Broker, server::Context};
+use crate::{broker::Broker, request::Context};
 
 pub(super) const SET: i8 = 0;
 pub(super) const DELETE: i8 = 1;

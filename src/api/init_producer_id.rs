@@ -18,14 +18,13 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 use tracing::info;
 
-use super::error::Error;
 use crate::{
     broker::Broker,
     coordinator::{
         Producer,
         transaction::request::{Request, Response},
     },
-    server::Context,
+    request::{Context, Error},
 };
 
 /// In a request: not known. In an answer: none given.

@@ -9,7 +9,7 @@ use super::share_state::States;
 use crate::{
     broker::Broker,
     coordinator::share::request::{Initial, Request},
-    server::Context,
+    request::Context,
 };
 
 pub(crate) async fn handle(

@@ -11,7 +11,7 @@
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::Sent, server::Context};
+use crate::{broker::Broker, coordinator::group::request::Sent, request::Context};
 
 /// From this version on the answer may be without a protocol.
 const PROTOCOL_NULLABLE: i16 = 7;

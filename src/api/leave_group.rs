@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::Sent, server::Context};
+use crate::{broker::Broker, coordinator::group::request::Sent, request::Context};
 
 /// First version with several members.
 const MANY: i16 = 3;

@@ -17,7 +17,7 @@ use replication::cluster::{ClusterImage, ResourceKind};
 use security::acl::Operation;
 
 use super::config_resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
-use crate::{broker::Broker, server::Context};
+use crate::{broker::Broker, request::Context};
 
 /// First version that lists other kinds than client metrics.
 const ALL_KINDS: i16 = 1;

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::ListFilter, server::Context};
+use crate::{broker::Broker, coordinator::group::request::ListFilter, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

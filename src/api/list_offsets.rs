@@ -29,8 +29,11 @@ use replication::partition::{Isolation, Partition};
 use security::acl::Operation;
 use storage::log::TimestampOffset;
 
-use super::{error::Error, producer_state};
-use crate::{broker::Broker, server::Context};
+use super::producer_state;
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;

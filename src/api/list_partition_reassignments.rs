@@ -15,8 +15,10 @@ use kafka_protocol::{
 use replication::cluster::{PartitionInfo, Topic};
 use security::acl::Operation;
 
-use super::error::Error;
-use crate::{broker::Broker, server::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 pub(crate) fn handle(
     broker: &Broker,

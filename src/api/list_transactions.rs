@@ -18,7 +18,7 @@ use crate::{
         request::{ListFilter, Request, Response},
         state::Status,
     },
-    server::Context,
+    request::Context,
 };
 
 /// What a compiled pattern may take.

@@ -23,8 +23,11 @@ use protocol::topic_name;
 use replication::cluster::{ClusterImage, NO_LEADER, PartitionInfo, Topic};
 use security::acl::Operation;
 
-use super::{error::Error, operations};
-use crate::{broker::Broker, server::Context};
+use super::operations;
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 /// First version whose empty list means none.
 const NULL_IS_ALL: i16 = 1;

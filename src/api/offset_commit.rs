@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use security::acl::Operation;
 
 use super::committed_topics::{By, Named, both, refuse, sort};
-use crate::{broker::Broker, coordinator::group::request::Sent, server::Context};
+use crate::{broker::Broker, coordinator::group::request::Sent, request::Context};
 
 /// First version that names topics by their ids.
 const TOPIC_IDS: i16 = 10;

@@ -14,7 +14,7 @@ use replication::cluster::ClusterImage;
 use security::acl::Operation;
 
 use super::merge::merged;
-use crate::{broker::Broker, server::Context};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

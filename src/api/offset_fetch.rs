@@ -25,7 +25,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::again::{self, Room};
-use crate::{broker::Broker, coordinator::group::request::FetchOffsets, server::Context};
+use crate::{broker::Broker, coordinator::group::request::FetchOffsets, request::Context};
 
 /// First version whose answer has a code for itself.
 const OWN_CODE: i16 = 2;

@@ -2,7 +2,7 @@
 
 use security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-use crate::server::Context;
+use crate::request::Context;
 
 /// The client did not ask.
 pub(crate) const NOT_ASKED: i32 = i32::MIN;

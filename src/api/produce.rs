@@ -47,16 +47,19 @@ use storage::producers::{Origin, Standing};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
-use super::{error::Error, merge::merged};
+use super::merge::merged;
 use crate::{
     broker::Broker,
     coordinator::{
         Producer,
-        transaction::{state::Partitions, verification, verification::Client},
+        transaction::{
+            state::Partitions,
+            verification::{self, Client},
+        },
     },
     metrics::{Counts, Metrics},
+    request::{Context, Error},
     rights::Forbidden,
-    server::Context,
 };
 
 /// First version that names topics by id.

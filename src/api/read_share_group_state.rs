@@ -17,7 +17,7 @@ use super::{
 use crate::{
     broker::Broker,
     coordinator::share::request::{Request, Response},
-    server::Context,
+    request::Context,
 };
 
 pub(crate) async fn handle(

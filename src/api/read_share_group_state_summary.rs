@@ -14,7 +14,7 @@ use super::share_state::States;
 use crate::{
     broker::Broker,
     coordinator::share::request::{Request, Response},
-    server::Context,
+    request::Context,
 };
 
 pub(crate) async fn handle(

@@ -3,8 +3,11 @@
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 use protocol::error::ErrorCode;
 
-use super::{error::Error, tokens};
-use crate::{broker::Broker, server::Context};
+use super::tokens;
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 pub(crate) async fn handle(
     broker: &Broker,

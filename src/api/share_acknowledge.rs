@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     broker::Broker,
-    server::Context,
+    request::Context,
     share::{acknowledgement::Allowed, group_config},
 };
 

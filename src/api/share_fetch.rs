@@ -35,14 +35,13 @@ use security::acl::Operation;
 use storage::log::Slice;
 
 use super::{
-    error::Error,
     leader_hints,
     share_group_heartbeat::{is_member_id, is_served},
 };
 use crate::{
     broker::Broker,
+    request::{Context, Error},
     rights::Forbidden,
-    server::Context,
     share::{
         Content, Given, Limits, Share,
         acknowledgement::{self, Allowed},

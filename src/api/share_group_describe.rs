@@ -16,7 +16,7 @@ use super::{
     operations,
     share_group_heartbeat::is_served,
 };
-use crate::{broker::Broker, coordinator::group::request::DescribeShareGroups, server::Context};
+use crate::{broker::Broker, coordinator::group::request::DescribeShareGroups, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::Sent, server::Context};
+use crate::{broker::Broker, coordinator::group::request::Sent, request::Context};
 
 /// First level of `share.version` with share groups.
 const SHARE_GROUPS: i16 = 1;

@@ -14,8 +14,8 @@ use crate::{
         Key,
         request::{Request, Response},
     },
+    request::Context,
     rights::Forbidden,
-    server::Context,
 };
 
 /// The states of one group, as far as the one who asks may see them.

@@ -17,7 +17,7 @@ use protocol::{
 use security::acl::Operation;
 
 use super::{described::FORBIDDEN_TOPICS, operations, streams_group_heartbeat::is_served};
-use crate::{broker::Broker, coordinator::group::request::DescribeStreamsGroups, server::Context};
+use crate::{broker::Broker, coordinator::group::request::DescribeStreamsGroups, request::Context};
 
 /// Somebody asks for a description, and the group has none.
 const NOT_STORED: i8 = 1;

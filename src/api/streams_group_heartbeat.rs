@@ -23,7 +23,7 @@ use crate::{
         request::Sent,
         streams::{Heartbeat, MISSING_INTERNAL_TOPICS, SOON_MS, topics},
     },
-    server::Context,
+    request::Context,
 };
 
 /// How many failures a member is told of.

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::Sent, server::Context};
+use crate::{broker::Broker, coordinator::group::request::Sent, request::Context};
 
 /// From this version on the protocol may be null in the request's form, and must not be.
 const PROTOCOL_REQUIRED: i16 = 5;

@@ -6,7 +6,7 @@ use config::DelegationTokens;
 use protocol::{ApiKey, error::ErrorCode};
 use security::principal::Principal;
 
-use crate::{broker::Broker, server::Context};
+use crate::{broker::Broker, request::Context};
 
 /// Tokens are for clients that have said who they are, and not by a token: else one token could make others for ever.
 pub(crate) fn may_be_asked_for(ctx: &Context) -> bool {

@@ -22,18 +22,15 @@ use protocol::{
 use security::acl::Operation;
 use storage::producers::Standing;
 
-use super::{
-    committed_topics::{By, Named, both, refuse, sort},
-    error::Error,
-};
+use super::committed_topics::{By, Named, both, refuse, sort};
 use crate::{
     broker::Broker,
     coordinator::{
         Producer,
         group::request::{Ask, Sent},
-        transaction::{verification, verification::Client},
+        transaction::verification::{self, Client},
     },
-    server::Context,
+    request::{Context, Error},
 };
 
 /// First version whose clients know TRANSACTION_ABORTABLE.

@@ -15,8 +15,10 @@ use replication::{
 };
 use security::acl::Operation;
 
-use super::error::Error;
-use crate::{broker::Broker, server::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 /// First version that says what kind of downgrade is meant.
 const UPGRADE_TYPES: i16 = 1;

@@ -12,7 +12,7 @@ use super::share_state::States;
 use crate::{
     broker::Broker,
     coordinator::share::request::{Request, Write},
-    server::Context,
+    request::Context,
 };
 
 pub(crate) async fn handle(

@@ -19,9 +19,12 @@ use replication::partition::{Appended, Partition, marker::Marker};
 
 use security::acl::Operation;
 
-use super::{error::Error, merge::merged};
+use super::merge::merged;
 use crate::{
-    broker::Broker, coordinator::transaction::markers, rights::Forbidden, server::Context,
+    broker::Broker,
+    coordinator::transaction::markers,
+    request::{Context, Error},
+    rights::Forbidden,
     turns::Turns,
 };
 
@@ -185,7 +188,7 @@ mod tests {
             now: clock::now(),
             version: 1,
             client_id: None,
-            software: crate::server::Software::Other,
+            software: crate::request::Software::Other,
             principal: Principal::anonymous(),
             rights: Default::default(),
             by_token: false,
@@ -193,7 +196,7 @@ mod tests {
             port: 0,
             listener: Arc::from("PLAINTEXT"),
             bill: None,
-            role: crate::server::Role::Broker,
+            role: crate::request::Role::Broker,
         };
         let topic = WritableTxnMarkerTopic {
             name: "nope".into(),

@@ -9,10 +9,9 @@ use tracing::warn;
 
 use super::Broker;
 use crate::{
-    api::error::Error,
     coordinator::group::request::Ask,
+    request::{Context, Error},
     rights::{Authorization, Forbidden, Rights},
-    server::Context,
 };
 
 impl Broker {

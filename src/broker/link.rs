@@ -36,7 +36,7 @@ use tracing::debug;
 
 use self::request::{Ask, HandOver};
 use super::peers::Peers;
-use crate::{controller::ActiveController, server::Context};
+use crate::{controller::ActiveController, request::Context};
 
 /// The pause before a request is sent again.
 pub(crate) const BACKOFF: Duration = Duration::from_millis(50);

@@ -19,7 +19,8 @@ use tracing::{error, info};
 
 use crate::{
     certificates::Certificates,
-    server::{Listener, Port, Role},
+    request::Role,
+    server::{Listener, Port},
 };
 
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use super::{BACKOFF, Broker};
-use crate::api::error::Error;
+use crate::request::Error;
 
 /// How long a producer waits for a block. It is well below the time-outs of clients' requests.
 const WAIT_MAX: Duration = Duration::from_secs(5);

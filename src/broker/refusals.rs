@@ -11,7 +11,7 @@ use protocol::error::ErrorCode;
 use tracing::{error, warn};
 
 use super::Broker;
-use crate::api::error::Error;
+use crate::request::Error;
 
 /// How many kinds are told apart in a minute: clients and topics may be made up.
 const KINDS_MAX: usize = 50;

@@ -74,10 +74,10 @@ use crate::{
     in_sync::InSync,
     metrics::Metrics,
     node::collectors,
-    quotas::Quotas,
+    request::{Role, quotas::Quotas},
     rights::Authorization,
     rules::Rules,
-    server::{Connections, Early, OwnLimits, Role, Unresolved},
+    server::{Connections, Early, OwnLimits, Unresolved},
     share, upkeep, warnings,
 };
 

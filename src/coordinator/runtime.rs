@@ -37,7 +37,7 @@ use uuid::Uuid;
 use self::batches::DECOMPRESSED_MAX;
 pub(super) use self::batches::{batch_of, replay};
 use super::{Answer, Effects, Env, Machine, Origin, Producer, Ticket};
-use crate::{api::error::Error as ApiError, complaints::Complaints};
+use crate::{complaints::Complaints, request::Error as ApiError};
 
 /// What a shard does on its own before it lets others have their turn.
 const TICKS_MAX: usize = 64;

@@ -43,7 +43,8 @@ use tokio::io::AsyncReadExt;
 pub(super) use exchange::{Accounts, Exchange, Login, Outcome};
 pub(super) use session::{Met, Session};
 
-use super::{Software, refusal};
+use super::refusal;
+use crate::request::Software;
 
 /// The room that is made before each read.
 const READ_SIZE: usize = 4 << 10;

@@ -41,7 +41,6 @@ use tokio::{
 use tracing::{debug, info};
 
 use super::{
-    Context, Role, Software,
     authentication::{self, Accounts, Ended, Entrance, Met, Session},
     dispatch::{self, Answer, Reply},
     door::Guest,
@@ -53,7 +52,10 @@ use crate::{
     api::fetch,
     broker::Broker,
     metrics::SoftwareToken,
-    quotas::{Bill, Receipt},
+    request::{
+        Context, Role, Software,
+        quotas::{Bill, Receipt},
+    },
 };
 
 /// Requests of one connection that may wait for replicas at the same time. Clients keep five in

@@ -22,7 +22,7 @@ use protocol::{
 use replication::metadata::Way;
 use storage::log::Slice;
 
-use super::{Context, Role, outbox::Pending, refusal};
+use super::{outbox::Pending, refusal};
 use crate::{
     api::{
         self,
@@ -31,7 +31,10 @@ use crate::{
     },
     broker::{BACKOFF, Broker, PATIENCE},
     metrics::codes,
-    quotas::{Bill, Receipt, throttle_time},
+    request::{
+        Context, Role,
+        quotas::{Bill, Receipt, throttle_time},
+    },
 };
 
 /// What goes to the socket.

@@ -19,8 +19,8 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::{Port, Role, connection::Connection, door};
-use crate::{broker::Broker, metrics::Listener as Counts};
+use super::{Port, connection::Connection, door};
+use crate::{broker::Broker, metrics::Listener as Counts, request::Role};
 
 /// How long to wait after the system had no descriptor or memory for a connection.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);

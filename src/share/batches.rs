@@ -12,7 +12,7 @@ use storage::{
 };
 
 use super::partition::Range;
-use crate::api::error::Error;
+use crate::request::Error;
 
 /// Smaller batches are read in passing, so that their headers cost less than a system call each.
 const CHUNK: usize = 4096;

@@ -37,7 +37,7 @@ use tracing::{debug, warn};
 
 use self::letter::{Letters, Originals};
 use super::{Share, coordinator, partition::archiving::GivenUp, store};
-use crate::{api::error::Error, broker::Broker};
+use crate::{broker::Broker, request::Error};
 
 /// The first pause between two attempts, and the longest. Each one is twice as long as the one before.
 const BACKOFF: Duration = Duration::from_millis(25);

@@ -13,7 +13,7 @@ use super::{
     partition::{Acquired, Range, Read, Wish},
     rules,
 };
-use crate::{api::error::Error, broker::Broker};
+use crate::{broker::Broker, request::Error};
 
 /// How much a member may get of one partition.
 #[derive(Debug, Clone, Copy)]

@@ -17,9 +17,9 @@ use storage::{aborted::Aborted, log::Slice};
 
 use super::{CURRENT_LEADER, Limits, throttled};
 use crate::{
-    api::error::Error,
     broker::Broker,
     fetch_sessions::{Look, Told, Wanted},
+    request::Error,
 };
 
 /// One partition of the request.

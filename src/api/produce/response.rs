@@ -10,10 +10,7 @@ use kafka_protocol::messages::{
 use replication::partition::Error as PartitionError;
 
 use super::{Waiting, Write};
-use crate::{
-    api::{error::Error, leader_hints},
-    broker::Broker,
-};
+use crate::{api::leader_hints, broker::Broker, request::Error};
 
 /// First version that can tell who leads instead.
 const CURRENT_LEADER: i16 = 10;

@@ -15,7 +15,8 @@ use crate::{
     certificates::Certificates,
     http,
     metrics::Metrics,
-    server::{Listener, Port, Role},
+    request::Role,
+    server::{Listener, Port},
 };
 
 /// Reserves the ports of all listeners.

@@ -29,8 +29,8 @@ use super::{
 };
 use crate::{
     coordinator::{Machine, group::GroupCoordinator, runtime::Runtime},
+    request::Context,
     rights::Rights,
-    server::Context,
 };
 
 /// A request's body, and who sent it.

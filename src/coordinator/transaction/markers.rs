@@ -20,7 +20,7 @@ use super::{
     TransactionCoordinator, WriteMarkers, elsewhere,
     request::{Request, Response},
 };
-use crate::{api::error::Error, broker::Broker, coordinator::runtime::Job, turns::Turns};
+use crate::{broker::Broker, coordinator::runtime::Job, request::Error, turns::Turns};
 
 /// How long to wait before what failed is tried again.
 const RETRY: Duration = Duration::from_millis(100);

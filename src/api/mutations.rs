@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use super::throttle_time;
-use crate::{broker::Broker, server::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, quotas::throttle_time},
+};
 
 /// The limit for one request.
 pub(crate) struct Mutations<'a> {

@@ -10,7 +10,6 @@
 
 mod bill;
 mod figures;
-mod mutations;
 pub(crate) mod throttle_time;
 
 use std::{
@@ -36,7 +35,6 @@ use self::figures::Figures;
 pub(crate) use self::{
     bill::{Bill, Receipt, Verdict},
     figures::Waited,
-    mutations::Mutations,
 };
 
 /// The longest wait for request time and for connections: one span of the window, as in Apache Kafka. What is used up there

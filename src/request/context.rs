@@ -11,7 +11,8 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::{ApiKey, messages::ApiVersionsRequest, versions};
 use security::principal::Principal;
 
-use crate::{api::error::Error, quotas::Bill, rights::Rights};
+use super::{Error, quotas::Bill};
+use crate::rights::Rights;
 
 /// What a handler may know about the request besides its body.
 #[derive(Debug, Clone)]

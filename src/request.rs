@@ -1,0 +1,10 @@
+//! What every layer of the node knows about a request: its [`Context`], its [`Error`], and the [`quotas`] that it is charged to.
+
+mod context;
+pub(crate) mod error;
+pub(crate) mod quotas;
+
+pub(crate) use self::{
+    context::{Context, Role, Software},
+    error::Error,
+};
