@@ -46,6 +46,7 @@ use replication::{
     partitions::{Missing, Partitions},
     replica::throttle::Throttle,
 };
+use security::acl::access::Authorization;
 use storage::directory::Directory;
 use tokio::sync::watch;
 use tracing::{error, warn};
@@ -76,7 +77,6 @@ use crate::{
     in_sync::InSync,
     metrics::Metrics,
     request::{Context, quotas::Quotas},
-    rights::Authorization,
     server::{Connections, OwnLimits, Unresolved},
     share::Shares,
     warnings,

@@ -17,7 +17,6 @@ pub mod logging;
 mod node;
 mod request;
 pub mod resident;
-mod rights;
 mod rules;
 mod server;
 mod share;

@@ -222,8 +222,8 @@ fn every_module_that_logs_has_a_logger() {
         .lines()
         .filter_map(|line| line.trim().strip_prefix('"'));
     let mut listed: Vec<&str> = listed.filter_map(|line| line.strip_suffix("\",")).collect();
-    // No module of ours: another crate that has a level of its own, and the audit log, which has Apache Kafka's name.
-    listed.retain(|module| !["openraft", "kafka::authorizer::logger"].contains(module));
+    // Another crate, and a name that clients may set although the audit log goes by Apache Kafka's.
+    listed.retain(|module| !["openraft", "sordini::rights::audit"].contains(module));
     assert_eq!(listed, modules, "{list} should list the second");
 }
 

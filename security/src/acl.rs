@@ -5,6 +5,7 @@
 //! - [`Authorizer`](authorizer::Authorizer): the rules.
 //! - [`Filter`](filter::Filter): which entries a tool means.
 
+pub mod access;
 pub mod authorizer;
 pub mod filter;
 mod host;

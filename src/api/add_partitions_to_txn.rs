@@ -23,7 +23,7 @@ use kafka_protocol::messages::{
 };
 use protocol::{error::ErrorCode, topic_name};
 use replication::cluster::ClusterImage;
-use security::acl::Operation;
+use security::acl::{Operation, access::Forbidden};
 
 use crate::{
     broker::Broker,
@@ -35,7 +35,6 @@ use crate::{
         },
     },
     request::Context,
-    rights::Forbidden,
 };
 
 /// First version in which leaders ask for many transactions.

@@ -18,7 +18,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::error::{ErrorCode, sentence};
-use security::acl::Operation;
+use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::share_group_heartbeat::is_served;
@@ -32,7 +32,6 @@ use crate::{
         },
     },
     request::Context,
-    rights::Forbidden,
     share,
 };
 

@@ -14,12 +14,11 @@ use replication::{
     controller::config::{OperationKind, changed_list},
     error::{self as controller, Reason, Refusal},
 };
-use security::acl::Operation;
+use security::acl::{Operation, access::Forbidden};
 
 use crate::{
     broker::Broker,
     request::{Context, Error, Role},
-    rights::Forbidden,
 };
 
 pub(crate) const TOPIC: i8 = 2;

@@ -16,13 +16,12 @@ use replication::{
     controller::topics::MorePartitions,
     error::{Reason, Refusal},
 };
-use security::acl::Operation;
+use security::acl::{Operation, access::Forbidden};
 
 use super::mutations::Mutations;
 use crate::{
     broker::Broker,
     request::{Context, Error},
-    rights::Forbidden,
 };
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED.

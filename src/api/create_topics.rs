@@ -28,12 +28,12 @@ use replication::{
     },
     error::{Reason, Refusal},
 };
+use security::acl::access::Forbidden;
 
 use super::mutations::Mutations;
 use crate::{
     broker::Broker,
     request::{Context, Error},
-    rights::Forbidden,
 };
 
 const TOPIC: Forbidden = Forbidden(ErrorCode::TopicAuthorizationFailed);

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
     delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic,
 };
 use protocol::error::ErrorCode;
-use security::acl::Operation;
+use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::alter_share_group_offsets::{Refusal, empty_group};
@@ -24,7 +24,6 @@ use crate::{
         share::{Key, request::Request},
     },
     request::Context,
-    rights::Forbidden,
     share,
 };
 

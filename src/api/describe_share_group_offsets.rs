@@ -19,7 +19,7 @@ use protocol::{
     error::{ErrorCode, sentence},
     share::{DescribeShareGroupOffsetsResponse, OffsetOfPartition, OffsetsOfGroup, OffsetsOfTopic},
 };
-use security::acl::Operation;
+use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::{
@@ -36,7 +36,6 @@ use crate::{
         },
     },
     request::Context,
-    rights::Forbidden,
     share::{
         self,
         lag::{extents, lag},

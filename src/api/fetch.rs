@@ -45,7 +45,10 @@ use replication::{
     replica::sender::Follower,
     watermark::Waiter,
 };
-use security::acl::Operation;
+use security::acl::{
+    Operation,
+    access::{Forbidden, Rights},
+};
 use storage::log::Slice;
 use tracing::error;
 use uuid::Uuid;
@@ -60,7 +63,6 @@ use crate::{
         Context, Error,
         quotas::{Bill, Receipt, Verdict, throttle_time},
     },
-    rights::{Forbidden, Rights},
 };
 
 /// First version in which consumers name their rack, and know that a follower may answer.

@@ -18,9 +18,9 @@ use protocol::{
     error::{self, ErrorCode},
     topic_name,
 };
-use security::acl::Operation;
+use security::acl::{Operation, access::Forbidden};
 
-use crate::{broker::Broker, request::Context, rights::Forbidden};
+use crate::{broker::Broker, request::Context};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

@@ -42,7 +42,7 @@ use replication::{
     partition::{Appended, Error as PartitionError, Partition},
     partitions::TopicPartitions,
 };
-use security::acl::Operation;
+use security::acl::{Operation, access::Forbidden};
 use storage::producers::{Origin, Standing};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
@@ -59,7 +59,6 @@ use crate::{
     },
     metrics::{Counts, Metrics},
     request::{Context, Error},
-    rights::Forbidden,
 };
 
 /// First version that names topics by id.

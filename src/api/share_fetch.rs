@@ -31,7 +31,7 @@ use replication::{
     partition::{Error as PartitionError, Isolation},
     watermark::Waiter,
 };
-use security::acl::Operation;
+use security::acl::{Operation, access::Forbidden};
 use storage::log::Slice;
 
 use super::{
@@ -41,7 +41,6 @@ use super::{
 use crate::{
     broker::Broker,
     request::{Context, Error},
-    rights::Forbidden,
     share::{
         Content, Given, Limits, Share,
         acknowledgement::{self, Allowed},

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use protocol::error::ErrorCode;
-use security::acl::Operation;
+use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use crate::{
@@ -15,7 +15,6 @@ use crate::{
         request::{Request, Response},
     },
     request::Context,
-    rights::Forbidden,
 };
 
 /// The states of one group, as far as the one who asks may see them.

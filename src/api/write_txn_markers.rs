@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
 };
 use protocol::{error::ErrorCode, messages::WriteTxnMarkersRequest};
 use replication::partition::{Appended, Partition, marker::Marker};
+use security::acl::access::Forbidden;
 
 use security::acl::Operation;
 
@@ -24,7 +25,6 @@ use crate::{
     broker::Broker,
     coordinator::transaction::markers,
     request::{Context, Error},
-    rights::Forbidden,
     turns::Turns,
 };
 

@@ -4,14 +4,19 @@ use std::{net::IpAddr, sync::Arc};
 
 use protocol::{ApiKey, error::ErrorCode};
 use replication::partition::Partition;
-use security::{acl::Operation, principal::Principal};
+use security::{
+    acl::{
+        Operation,
+        access::{Authorization, Forbidden, Rights},
+    },
+    principal::Principal,
+};
 use tracing::warn;
 
 use super::Broker;
 use crate::{
     coordinator::group::request::Ask,
     request::{Context, Error},
-    rights::{Authorization, Forbidden, Rights},
 };
 
 impl Broker {

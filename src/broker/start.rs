@@ -35,7 +35,10 @@ use replication::{
     metadata, partition,
     partitions::Partitions,
 };
-use security::sasl::scram::{Credential, ITERATIONS, new_salt};
+use security::{
+    acl::access::Authorization,
+    sasl::scram::{Credential, ITERATIONS, new_salt},
+};
 use storage::{
     directory::{self, Directory},
     disk::{self, Disk},
@@ -75,7 +78,6 @@ use crate::{
     metrics::Metrics,
     node::collectors,
     request::{Role, quotas::Quotas},
-    rights::Authorization,
     rules::Rules,
     server::{Connections, Early, OwnLimits, Unresolved},
     share, upkeep, warnings,

@@ -9,10 +9,9 @@ use std::{
 
 use kafka_protocol::protocol::StrBytes;
 use protocol::{ApiKey, messages::ApiVersionsRequest, versions};
-use security::principal::Principal;
+use security::{acl::access::Rights, principal::Principal};
 
 use super::{Error, quotas::Bill};
-use crate::rights::Rights;
 
 /// What a handler may know about the request besides its body.
 #[derive(Debug, Clone)]

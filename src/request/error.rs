@@ -16,8 +16,7 @@ use replication::{
     partition,
     partitions::Missing,
 };
-
-use crate::rights::Forbidden;
+use security::acl::access::Forbidden;
 
 /// How many record errors a message spells out, as Apache Kafka does.
 const RECORD_ERRORS_SHOWN: usize = 3;

@@ -40,6 +40,7 @@ use protocol::{
     records::group::{ConsumerGroupMetadataValue, GroupRecord, TargetAssignmentMetadataValue},
 };
 use replication::cluster::ClusterImage;
+use security::acl::access::Rights;
 use uuid::Uuid;
 
 pub(super) use self::{
@@ -58,7 +59,7 @@ use super::{
     assignor::Partitions,
     members::{Awaited, Timer, group_key, member_key, overrides, partitions_of, target_of},
 };
-use crate::{coordinator::Env, rights::Rights};
+use crate::coordinator::Env;
 
 /// The first version of OffsetCommit that knows of member epochs.
 const COMMIT_WITH_EPOCH: i16 = 9;

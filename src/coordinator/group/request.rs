@@ -20,6 +20,7 @@ use protocol::{
     messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
     streams::{self, StreamsGroupHeartbeatRequest},
 };
+use security::acl::access::Rights;
 
 use super::{
     assignor::Partitions,
@@ -30,7 +31,6 @@ use super::{
 use crate::{
     coordinator::{Machine, group::GroupCoordinator, runtime::Runtime},
     request::Context,
-    rights::Rights,
 };
 
 /// A request's body, and who sent it.

@@ -11,15 +11,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::error::ErrorCode;
 use replication::cluster::ClusterImage;
+use security::acl::access::Rights;
 use tracing::warn;
 
 use super::{ConsumerGroup, Timer, epoch_record, regex::Resolved};
-use crate::{
-    coordinator::{
-        Env, Then, Ticket,
-        group::{Effects, Group, GroupCoordinator, Task, request::Response},
-    },
-    rights::Rights,
+use crate::coordinator::{
+    Env, Then, Ticket,
+    group::{Effects, Group, GroupCoordinator, Task, request::Response},
 };
 
 /// Expressions are resolved again when topics have changed, at most this often, and in any case after so long (ms).

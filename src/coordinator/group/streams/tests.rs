@@ -21,18 +21,16 @@ use protocol::{
     streams::{StreamsGroupHeartbeatRequest, TaskIds},
 };
 use replication::cluster::ClusterImage;
+use security::acl::access::Rights;
 use uuid::Uuid;
 
 use super::{Heartbeat, SOON_MS, StreamsGroup};
-use crate::{
-    coordinator::{
-        Env, Machine, Origin, Ticket,
-        group::{
-            Committer, Effects, Group, GroupCoordinator, compacted,
-            request::{Client, DeleteGroups, DescribeStreamsGroups, Request, Response, Sent},
-        },
+use crate::coordinator::{
+    Env, Machine, Origin, Ticket,
+    group::{
+        Committer, Effects, Group, GroupCoordinator, compacted,
+        request::{Client, DeleteGroups, DescribeStreamsGroups, Request, Response, Sent},
     },
-    rights::Rights,
 };
 
 const GROUP: &str = "words";

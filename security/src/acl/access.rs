@@ -1,8 +1,8 @@
 //! What the sender of a request may do.
 //!
 //! Every request carries its [`Rights`]. Whoever wants a topic, a group or a transactional id for a client gets it only
-//! with a right to it: [`Broker::partition_for`](crate::broker::Broker::partition_for),
-//! [`Broker::ask_group_for`](crate::broker::Broker::ask_group_for) and the like ask here first. Without an authorizer
+//! with a right to it: [`Broker::partition_for`](sordini::broker::Broker::partition_for),
+//! [`Broker::ask_group_for`](sordini::broker::Broker::ask_group_for) and the like ask here first. Without an authorizer
 //! everything is allowed, and asking costs a comparison with nothing.
 
 mod audit;
@@ -18,23 +18,22 @@ use std::{
 };
 
 use protocol::{ApiKey, error::ErrorCode};
-use security::{
-    acl::{
-        Acl, CLUSTER_NAME, Operation, ResourceType,
-        authorizer::{Authorizer, Client},
-        list::Acls,
-    },
-    principal::Principal,
-};
 
 use audit::{Audit, Level};
 
+use super::{
+    Acl, CLUSTER_NAME, Operation, ResourceType,
+    authorizer::{Authorizer, Client},
+    list::Acls,
+};
+use crate::principal::Principal;
+
 /// The authorizer of this node, and what it has decided so far.
 #[derive(Debug, Default)]
-pub(crate) struct Authorization {
-    pub(crate) rules: Authorizer,
-    pub(crate) allowed: AtomicU64,
-    pub(crate) denied: AtomicU64,
+pub struct Authorization {
+    pub rules: Authorizer,
+    pub allowed: AtomicU64,
+    pub denied: AtomicU64,
     owned: Mutex<Owned>,
 }
 
@@ -55,7 +54,7 @@ const OWNERS_MAX: usize = 10_000;
 /// The request's lines of the audit log are written when the last clone is dropped. State that outlives the request keeps
 /// [`Rights::detached`].
 #[derive(Clone, Default)]
-pub(crate) struct Rights(Option<Arc<Asked>>);
+pub struct Rights(Option<Arc<Asked>>);
 
 struct Asked {
     authorization: Arc<Authorization>,
@@ -78,7 +77,7 @@ enum Aim {
 
 /// The client has no right to a resource of this type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Forbidden(pub(crate) ErrorCode);
+pub struct Forbidden(pub ErrorCode);
 
 impl From<Forbidden> for ErrorCode {
     fn from(forbidden: Forbidden) -> Self {
@@ -88,7 +87,7 @@ impl From<Forbidden> for ErrorCode {
 
 impl Authorization {
     /// `None` without an authorizer.
-    pub(crate) fn new(rules: Option<Authorizer>) -> Option<Arc<Self>> {
+    pub fn new(rules: Option<Authorizer>) -> Option<Arc<Self>> {
         let rules = rules?;
         Some(Arc::new(Self {
             rules,
@@ -119,7 +118,7 @@ impl Authorization {
     }
 
     /// The rights of a client that sends a request now.
-    pub(crate) fn rights(
+    pub fn rights(
         self: &Arc<Self>,
         acls: Arc<Acls>,
         principal: Principal,
@@ -139,7 +138,7 @@ impl Authorization {
 
 impl Rights {
     /// The same permissions, with lines of their own in the audit log.
-    pub(crate) fn detached(&self) -> Rights {
+    pub fn detached(&self) -> Rights {
         let Some(asked) = &self.0 else {
             return Rights(None);
         };
@@ -148,73 +147,73 @@ impl Rights {
     }
 
     /// Is there an authorizer?
-    pub(crate) fn are_guarded(&self) -> bool {
+    pub fn are_guarded(&self) -> bool {
         self.0.is_some()
     }
 
-    pub(crate) fn topic(&self, operation: Operation, name: &str) -> Result<(), Forbidden> {
+    pub fn topic(&self, operation: Operation, name: &str) -> Result<(), Forbidden> {
         let may = self.may(Aim::Access, operation, ResourceType::TOPIC, name);
         may.then_some(())
             .ok_or(Forbidden(ErrorCode::TopicAuthorizationFailed))
     }
 
-    pub(crate) fn group(&self, operation: Operation, id: &str) -> Result<(), Forbidden> {
+    pub fn group(&self, operation: Operation, id: &str) -> Result<(), Forbidden> {
         let may = self.may(Aim::Access, operation, ResourceType::GROUP, id);
         may.then_some(())
             .ok_or(Forbidden(ErrorCode::GroupAuthorizationFailed))
     }
 
-    pub(crate) fn transactional_id(&self, operation: Operation, id: &str) -> Result<(), Forbidden> {
+    pub fn transactional_id(&self, operation: Operation, id: &str) -> Result<(), Forbidden> {
         let kind = ResourceType::TRANSACTIONAL_ID;
         let may = self.may(Aim::Access, operation, kind, id);
         may.then_some(())
             .ok_or(Forbidden(ErrorCode::TransactionalIdAuthorizationFailed))
     }
 
-    pub(crate) fn cluster(&self, operation: Operation) -> Result<(), Forbidden> {
+    pub fn cluster(&self, operation: Operation) -> Result<(), Forbidden> {
         let may = self.may(Aim::Access, operation, ResourceType::CLUSTER, CLUSTER_NAME);
         may.then_some(())
             .ok_or(Forbidden(ErrorCode::ClusterAuthorizationFailed))
     }
 
     /// The same where another right would do as well: nobody is told if it is missing.
-    pub(crate) fn has_cluster(&self, operation: Operation) -> bool {
+    pub fn has_cluster(&self, operation: Operation) -> bool {
         self.may(Aim::Choice, operation, ResourceType::CLUSTER, CLUSTER_NAME)
     }
 
     /// Whether a topic, a group or a transactional id belongs in an answer that the client did not ask for by name.
-    pub(crate) fn sees_topic(&self, name: &str) -> bool {
+    pub fn sees_topic(&self, name: &str) -> bool {
         self.may(Aim::Choice, Operation::DESCRIBE, ResourceType::TOPIC, name)
     }
 
-    pub(crate) fn sees_group(&self, id: &str) -> bool {
+    pub fn sees_group(&self, id: &str) -> bool {
         self.may(Aim::Choice, Operation::DESCRIBE, ResourceType::GROUP, id)
     }
 
-    pub(crate) fn sees_transactional_id(&self, id: &str) -> bool {
+    pub fn sees_transactional_id(&self, id: &str) -> bool {
         let kind = ResourceType::TRANSACTIONAL_ID;
         self.may(Aim::Choice, Operation::DESCRIBE, kind, id)
     }
 
     /// May the client do this to the delegation tokens of another user?
-    pub(crate) fn may_of_user(&self, operation: Operation, user: &Principal) -> bool {
+    pub fn may_of_user(&self, operation: Operation, user: &Principal) -> bool {
         self.may(Aim::Access, operation, ResourceType::USER, user.as_str())
     }
 
     /// Whether a delegation token belongs in an answer.
-    pub(crate) fn sees_token(&self, id: &str) -> bool {
+    pub fn sees_token(&self, id: &str) -> bool {
         let kind = ResourceType::DELEGATION_TOKEN;
         self.may(Aim::Choice, Operation::DESCRIBE, kind, id)
     }
 
     /// May the client see the configs of a topic that it creates?
-    pub(crate) fn sees_configs(&self, topic: &str) -> bool {
+    pub fn sees_configs(&self, topic: &str) -> bool {
         let operation = Operation::DESCRIBE_CONFIGS;
         self.may(Aim::Choice, operation, ResourceType::TOPIC, topic)
     }
 
     /// May the client create this topic, by a right to the cluster or to the topic?
-    pub(crate) fn create_topic(&self, name: &str) -> Result<(), Forbidden> {
+    pub fn create_topic(&self, name: &str) -> Result<(), Forbidden> {
         match self.has_cluster(Operation::CREATE) {
             true => Ok(()),
             false => self.topic(Operation::CREATE, name),
@@ -222,7 +221,7 @@ impl Rights {
     }
 
     /// May the client number its batches, so that none is written twice?
-    pub(crate) fn idempotent_write(&self) -> Result<(), Forbidden> {
+    pub fn idempotent_write(&self) -> Result<(), Forbidden> {
         let Some(asked) = &self.0 else { return Ok(()) };
         let is_allowed = self.has_cluster(Operation::IDEMPOTENT_WRITE)
             || asked.authorization.rules.allows_any(
@@ -241,7 +240,7 @@ impl Rights {
     }
 
     /// Of the operations in `all` those that the client may do, as bits (KIP-430).
-    pub(crate) fn operations(&self, all: i32, kind: ResourceType, name: &str) -> i32 {
+    pub fn operations(&self, all: i32, kind: ResourceType, name: &str) -> i32 {
         if self.0.is_none() {
             return all;
         }

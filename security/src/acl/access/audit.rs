@@ -6,15 +6,16 @@
 use std::{collections::HashMap, fmt, net::IpAddr};
 
 use protocol::ApiKey;
-use security::{
+use tracing::{debug, enabled, info, trace};
+
+use crate::{
     acl::{Operation, ResourceType, authorizer::Rule},
     escape::Escaped,
     principal::Principal,
 };
-use tracing::{debug, enabled, info, trace};
 
 /// The name of Apache Kafka's logger for this.
-const LOGGER: &str = "kafka::authorizer::logger";
+const LOG: &str = "kafka::authorizer::logger";
 
 /// Lines for one request at each [`Level`]. Further decisions are only counted.
 const LINES_MAX: usize = 1000;
@@ -38,9 +39,9 @@ const LEVELS: [Level; 3] = [Level::Denied, Level::Allowed, Level::Filtered];
 impl Level {
     pub(super) fn is_enabled(self) -> bool {
         match self {
-            Level::Denied => enabled!(target: LOGGER, tracing::Level::INFO),
-            Level::Allowed => enabled!(target: LOGGER, tracing::Level::DEBUG),
-            Level::Filtered => enabled!(target: LOGGER, tracing::Level::TRACE),
+            Level::Denied => enabled!(target: LOG, tracing::Level::INFO),
+            Level::Allowed => enabled!(target: LOG, tracing::Level::DEBUG),
+            Level::Filtered => enabled!(target: LOG, tracing::Level::TRACE),
         }
     }
 
@@ -48,9 +49,9 @@ impl Level {
         // A program that embeds the broker has its own subscriber, which may escape nothing.
         let line = Escaped(line);
         match self {
-            Level::Denied => info!(target: LOGGER, "{line}"),
-            Level::Allowed => debug!(target: LOGGER, "{line}"),
-            Level::Filtered => trace!(target: LOGGER, "{line}"),
+            Level::Denied => info!(target: LOG, "{line}"),
+            Level::Allowed => debug!(target: LOG, "{line}"),
+            Level::Filtered => trace!(target: LOG, "{line}"),
         }
     }
 }
