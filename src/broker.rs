@@ -6,6 +6,7 @@
 //! ```
 
 mod contact;
+pub(crate) mod coordinators;
 mod departures;
 mod first_topics;
 mod following;
@@ -57,7 +58,11 @@ pub(crate) use self::{
     link::{BACKOFF, Link, PATIENCE},
 };
 use self::{
-    departures::Departures, listeners::Listeners, peers::Peers, producer_ids::ProducerIds,
+    coordinators::{regex_resolver::Threads, runtime::Runtime, transactions::Transactions},
+    departures::Departures,
+    listeners::Listeners,
+    peers::Peers,
+    producer_ids::ProducerIds,
     refusals::Refusals,
 };
 pub use self::{
@@ -68,11 +73,7 @@ use crate::{
     certificates::Certificates,
     cleaner::Cleaner,
     complaints::Complaints,
-    coordinator::{
-        group::{GroupCoordinator, expressions::Threads, figures::Figures},
-        runtime::Runtime,
-        transaction::request::Transactions,
-    },
+    coordinator::group::{GroupCoordinator, figures::Figures},
     fetch_sessions::FetchSessions,
     in_sync::InSync,
     metrics::Metrics,

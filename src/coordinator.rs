@@ -13,8 +13,8 @@
 //! - No answer leaves before the high watermark has passed all that its machine had replayed when it was given: a
 //!   reader is not shown what a change of leader could take back.
 
+pub(crate) mod batches;
 pub(crate) mod group;
-pub(crate) mod runtime;
 pub(crate) mod share;
 pub(crate) mod timers;
 pub(crate) mod transaction;

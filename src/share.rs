@@ -52,9 +52,8 @@ use self::{
     session::{Member, Place, Sessions},
 };
 use crate::{
-    broker::Broker,
+    broker::{Broker, coordinators::runtime::Runtime},
     coordinator::{
-        runtime::Runtime,
         share::{
             Key, ShareCoordinator,
             request::{Request, Response, State},

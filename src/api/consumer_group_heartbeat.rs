@@ -16,7 +16,7 @@ use security::acl::Operation;
 
 use crate::{
     broker::Broker,
-    coordinator::group::request::{ConsumerHeartbeat, Sent},
+    coordinator::group::request::ConsumerHeartbeat,
     request::{Context, Software},
 };
 
@@ -54,7 +54,7 @@ pub(crate) async fn handle(
         .subscribed_topic_regex
         .as_deref()
         .is_some_and(is_expression);
-    let sent = Sent::new(ctx, req);
+    let sent = ctx.sent(req);
     let ask = match compiles {
         false => ConsumerHeartbeat::new(sent),
         true => {

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::Sent, request::Context};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -18,7 +18,7 @@ pub(crate) async fn handle(
     req: HeartbeatRequest,
 ) -> HeartbeatResponse {
     let group_id = req.group_id.clone();
-    let ask = Sent::new(ctx, req);
+    let ask = ctx.sent(req);
     match broker
         .ask_group_for(ctx, Operation::READ, &group_id, ask)
         .await

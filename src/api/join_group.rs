@@ -11,7 +11,7 @@
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::Sent, request::Context};
+use crate::{broker::Broker, request::Context};
 
 /// From this version on the answer may be without a protocol.
 const PROTOCOL_NULLABLE: i16 = 7;
@@ -23,7 +23,7 @@ pub(crate) async fn handle(
 ) -> JoinGroupResponse {
     let group_id = req.group_id.clone();
     let member_id = req.member_id.clone();
-    let ask = Sent::new(ctx, req);
+    let ask = ctx.sent(req);
     let mut response = match broker
         .ask_group_for(ctx, Operation::READ, &group_id, ask)
         .await

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::Sent, request::Context};
+use crate::{broker::Broker, request::Context};
 
 /// First version with several members.
 const MANY: i16 = 3;
@@ -25,7 +25,7 @@ pub(crate) async fn handle(
         req.members = vec![MemberIdentity::default().with_member_id(member_id)];
     }
     let group_id = req.group_id.clone();
-    let ask = Sent::new(ctx, req);
+    let ask = ctx.sent(req);
     match broker
         .ask_group_for(ctx, Operation::READ, &group_id, ask)
         .await

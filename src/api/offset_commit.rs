@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use security::acl::Operation;
 
 use super::committed_topics::{By, Named, both, refuse, sort};
-use crate::{broker::Broker, coordinator::group::request::Sent, request::Context};
+use crate::{broker::Broker, request::Context};
 
 /// First version that names topics by their ids.
 const TOPIC_IDS: i16 = 10;
@@ -42,7 +42,7 @@ pub(crate) async fn handle(
     let named: Vec<Named> = known.iter().map(Named::new).collect();
     req.topics = known;
     let group_id = req.group_id.clone();
-    let commit = Sent::new(ctx, req);
+    let commit = ctx.sent(req);
     let answered = match broker.groups().ask_group(&group_id, commit).await {
         Ok(answer) => answer.topics,
         Err(code) => refuse::<OffsetCommitRequestTopic>(named, code),

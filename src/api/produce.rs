@@ -49,14 +49,11 @@ use uuid::Uuid;
 
 use super::merge::merged;
 use crate::{
-    broker::Broker,
-    coordinator::{
-        Producer,
-        transaction::{
-            state::Partitions,
-            verification::{self, Client},
-        },
+    broker::{
+        Broker,
+        coordinators::verification::{self, Client},
     },
+    coordinator::{Producer, transaction::state::Partitions},
     metrics::{Counts, Metrics},
     request::{Context, Error},
 };

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::Sent, request::Context};
+use crate::{broker::Broker, request::Context};
 
 /// First level of `share.version` with share groups.
 const SHARE_GROUPS: i16 = 1;
@@ -75,10 +75,7 @@ async fn ask(
     req: ShareGroupHeartbeatRequest,
 ) -> Result<ShareGroupHeartbeatResponse, ErrorCode> {
     let group_id = req.group_id.clone();
-    broker
-        .groups()
-        .ask_group(&group_id, Sent::new(ctx, req))
-        .await
+    broker.groups().ask_group(&group_id, ctx.sent(req)).await
 }
 
 /// Does this cluster have share groups?

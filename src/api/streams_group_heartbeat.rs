@@ -19,10 +19,7 @@ use security::acl::Operation;
 
 use crate::{
     broker::Broker,
-    coordinator::group::{
-        request::Sent,
-        streams::{Heartbeat, MISSING_INTERNAL_TOPICS, SOON_MS, topics},
-    },
+    coordinator::group::streams::{Heartbeat, MISSING_INTERNAL_TOPICS, SOON_MS, topics},
     request::Context,
 };
 
@@ -51,7 +48,7 @@ pub(crate) async fn handle(
         }
     }
     let group_id = req.group_id.clone();
-    let sent = Sent::new(ctx, req);
+    let sent = ctx.sent(req);
     match broker.groups().ask_group(&group_id, sent).await {
         Ok(Heartbeat { response, missing }) if missing.is_empty() => response,
         Ok(Heartbeat {

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::Sent, request::Context};
+use crate::{broker::Broker, request::Context};
 
 /// From this version on the protocol may be null in the request's form, and must not be.
 const PROTOCOL_REQUIRED: i16 = 5;
@@ -25,7 +25,7 @@ pub(crate) async fn handle(
         return SyncGroupResponse::default().with_error_code(code);
     }
     let group_id = req.group_id.clone();
-    let ask = Sent::new(ctx, req);
+    let ask = ctx.sent(req);
     match broker
         .ask_group_for(ctx, Operation::READ, &group_id, ask)
         .await

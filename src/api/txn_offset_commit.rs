@@ -24,11 +24,13 @@ use storage::producers::Standing;
 
 use super::committed_topics::{By, Named, both, refuse, sort};
 use crate::{
-    broker::Broker,
+    broker::{
+        Broker,
+        coordinators::verification::{self, Client},
+    },
     coordinator::{
         Producer,
         group::request::{Ask, Sent},
-        transaction::verification::{self, Client},
     },
     request::{Context, Error},
 };
@@ -95,7 +97,7 @@ async fn commit(
         true => verified(broker, ctx, client, index, &req).await?,
         false => Standing::Unverified,
     };
-    let request = Sent::new(ctx, req).request();
+    let request = ctx.sent(req).request();
     let groups = broker.groups();
     let answer = groups.ask_in_transaction(index, request, standing).await?;
     <Sent<TxnOffsetCommitRequest> as Ask>::answer(answer).ok_or(ErrorCode::UnknownServerError)

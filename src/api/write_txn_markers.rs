@@ -22,8 +22,7 @@ use security::acl::Operation;
 
 use super::merge::merged;
 use crate::{
-    broker::Broker,
-    coordinator::transaction::markers,
+    broker::{Broker, coordinators::markers},
     request::{Context, Error},
     turns::Turns,
 };

@@ -4,7 +4,6 @@
 //! broker serves, so that clients go to another broker meanwhile. Only metrics and health probes are served from the beginning.
 
 mod binding;
-mod coordinators;
 mod error;
 mod metadata_dir;
 mod new_cluster;
@@ -54,7 +53,8 @@ use self::{
     tasks::{fail_with_controller, fail_with_metadata, send_heartbeats, watch_sessions},
 };
 use super::{
-    Broker, Contact, Link, Running,
+    Broker, Contact, Link, Running, coordinators,
+    coordinators::{regex_resolver::Threads, runtime::Host, transactions::Transactions},
     departures::Departures,
     following::fetchers,
     health::{Health, Phase},
@@ -67,11 +67,7 @@ use crate::{
     certificates::Certificates,
     cleaner::Cleaner,
     controller::ActiveController,
-    coordinator::{
-        group::{expressions::Threads, figures::Figures},
-        runtime::Host,
-        transaction::request::Transactions,
-    },
+    coordinator::group::figures::Figures,
     descriptors::Shares,
     fetch_sessions::FetchSessions,
     in_sync::InSync,

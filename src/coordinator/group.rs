@@ -8,7 +8,6 @@
 mod assignor;
 mod classic;
 mod consumer;
-pub(crate) mod expressions;
 pub(crate) mod figures;
 mod members;
 mod offsets;
@@ -29,9 +28,10 @@ use protocol::{
 };
 use uuid::Uuid;
 
+pub(crate) use self::consumer::ResolveExpressions;
 use self::{
     classic::ClassicGroup,
-    consumer::{ConsumerGroup, ResolveExpressions},
+    consumer::ConsumerGroup,
     figures::Figures,
     offsets::Offsets,
     request::{Request, Response},

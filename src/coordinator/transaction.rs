@@ -5,8 +5,6 @@
 //!   when it has, a second record says so. What was decided before a crash is carried out after it.
 //! - [`verification`] is for those who write in a transaction: is this partition part of it?
 
-mod elsewhere;
-pub(crate) mod markers;
 #[cfg(test)]
 mod model;
 mod record;
@@ -14,7 +12,6 @@ pub(crate) mod request;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;
-pub(crate) mod verification;
 
 use std::{collections::BTreeMap, sync::Arc};
 

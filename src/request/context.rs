@@ -12,6 +12,7 @@ use protocol::{ApiKey, messages::ApiVersionsRequest, versions};
 use security::{acl::access::Rights, principal::Principal};
 
 use super::{Error, quotas::Bill};
+use crate::coordinator::group::request::{Client, Sent};
 
 /// What a handler may know about the request besides its body.
 #[derive(Debug, Clone)]
@@ -85,6 +86,17 @@ impl Role {
 }
 
 impl Context {
+    /// Adds to a request's body what the group coordinator needs to know about its client.
+    pub(crate) fn sent<T>(&self, body: T) -> Sent<T> {
+        let client = Client {
+            version: self.version,
+            id: Arc::from(self.client_id.as_deref().unwrap_or_default()),
+            address: self.peer,
+            rights: self.rights.clone(),
+        };
+        Sent { client, body }
+    }
+
     /// Does `work` within the time-out of the request's body, which counts from the moment it came. A
     /// time-out of nothing means that nothing is done, as a real broker has it. So does one that is over.
     pub(crate) async fn within<T>(

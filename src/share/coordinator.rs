@@ -32,16 +32,15 @@ use uuid::Uuid;
 
 use super::partition::{Outcome, Range, Stored, Write};
 use crate::{
-    broker::Broker,
+    broker::{Broker, coordinators::runtime::Job},
     coordinator::{
         group::{
             GroupCoordinator, Task,
             share::{Deleting, Initialized},
         },
-        runtime::Job,
         share::{
-            Key, request,
-            request::{Request, Response, State, Summary},
+            Key,
+            request::{self, Request, Response, State, Summary},
         },
     },
 };

@@ -43,10 +43,9 @@ use replication::cluster::ClusterImage;
 use security::acl::access::Rights;
 use uuid::Uuid;
 
+pub(crate) use self::resolution::ResolveExpressions;
 pub(super) use self::{
-    member::State as MemberState,
-    regex::check as check_regex,
-    resolution::{Resolution, ResolveExpressions},
+    member::State as MemberState, regex::check as check_regex, resolution::Resolution,
     subscription::hash,
 };
 use self::{

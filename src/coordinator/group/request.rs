@@ -16,7 +16,6 @@ use kafka_protocol::messages::{
     share_group_describe_response,
 };
 use protocol::{
-    error::ErrorCode,
     messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
     streams::{self, StreamsGroupHeartbeatRequest},
 };
@@ -28,10 +27,7 @@ use super::{
     share::{Deleting, Initialized, KnownStates, StatesChanged, StatesOf},
     streams::Heartbeat,
 };
-use crate::{
-    coordinator::{Machine, group::GroupCoordinator, runtime::Runtime},
-    request::Context,
-};
+use crate::coordinator::{Machine, group::GroupCoordinator};
 
 /// A request's body, and who sent it.
 #[derive(Debug, Clone)]
@@ -49,18 +45,6 @@ pub(crate) struct Client {
     pub(crate) address: IpAddr,
     /// Which topics it may know of.
     pub(crate) rights: Rights,
-}
-
-impl<T> Sent<T> {
-    pub(crate) fn new(ctx: &Context, body: T) -> Self {
-        let client = Client {
-            version: ctx.version,
-            id: Arc::from(ctx.client_id.as_deref().unwrap_or_default()),
-            address: ctx.peer,
-            rights: ctx.rights.clone(),
-        };
-        Self { client, body }
-    }
 }
 
 impl Client {
@@ -186,43 +170,6 @@ requests! {
     ShareDeleting(Deleting) -> Partitions,
     ShareStates(StatesOf) -> KnownStates,
     ShareStatesChanged(StatesChanged) -> (),
-}
-
-impl Runtime<GroupCoordinator> {
-    /// Asks the coordinator of this group.
-    pub(crate) async fn ask_group<A: Ask>(
-        self: &Arc<Self>,
-        group_id: &str,
-        ask: A,
-    ) -> Result<A::Answer, ErrorCode> {
-        answer::<A>(self.ask(group_id, ask.request()).await?)
-    }
-
-    /// The same of a group that somebody is in, which has a name.
-    pub(crate) async fn ask_named_group<A: Ask>(
-        self: &Arc<Self>,
-        group_id: &str,
-        ask: A,
-    ) -> Result<A::Answer, ErrorCode> {
-        if group_id.is_empty() {
-            return Err(ErrorCode::InvalidGroupId);
-        }
-        self.ask_group(group_id, ask).await
-    }
-
-    /// Asks about all groups of this partition, or about those that the request names.
-    pub(crate) async fn ask_groups<A: Ask>(
-        self: &Arc<Self>,
-        partition: i32,
-        ask: A,
-    ) -> Result<A::Answer, ErrorCode> {
-        answer::<A>(self.ask_partition(partition, ask.request()).await?)
-    }
-}
-
-fn answer<A: Ask>(response: Response) -> Result<A::Answer, ErrorCode> {
-    // A machine answers what it is asked.
-    A::answer(response).ok_or(ErrorCode::UnknownServerError)
 }
 
 /// Ids of groups of one partition.

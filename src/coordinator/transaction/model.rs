@@ -8,7 +8,7 @@
 //! - what was committed is visible as a whole, once; what was not is not visible at all,
 //! - nothing is left open in any log.
 //!
-//! The glue between coordinator and logs is [`super::markers`] and [`super::verification`], once more and without IO.
+//! The glue between coordinator and logs is [`crate::broker::coordinators::markers`] and [`crate::broker::coordinators::verification`], once more and without IO.
 //! That the model finds what it is for is shown by faults in that glue.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

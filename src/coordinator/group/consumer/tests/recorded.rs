@@ -19,11 +19,11 @@ use uuid::Uuid;
 use super::{World, text};
 use crate::coordinator::{
     Machine,
+    batches::batch_of,
     group::{
         GroupCoordinator,
         request::{Client, ConsumerHeartbeat, DeleteGroups, Request, Sent},
     },
-    runtime::batch_of,
 };
 
 /// Two members share a topic, one after the other goes, one comes back and goes, and the group is deleted.

@@ -6,7 +6,7 @@ use protocol::{batch::Batch, compression::Compression};
 use super::GroupCoordinator;
 use crate::coordinator::{
     Machine, Producer,
-    runtime::{batch_of, replay},
+    batches::{batch_of, replay},
 };
 
 /// Commits of three groups, then two of them deleted in one request.

@@ -16,11 +16,18 @@ use replication::partition::{Appended, Error as PartitionError, Partition, marke
 use tokio::{task::JoinSet, time::Instant};
 use tracing::{error, warn};
 
-use super::{
-    TransactionCoordinator, WriteMarkers, elsewhere,
-    request::{Request, Response},
+use super::{remote, runtime::Job};
+use crate::{
+    broker::Broker,
+    coordinator::transaction::{
+        TransactionCoordinator, WriteMarkers,
+        request::{Request, Response},
+    },
+    request::Error,
+    turns::Turns,
 };
-use crate::{broker::Broker, coordinator::runtime::Job, request::Error, turns::Turns};
+
+const LOG: &str = "sordini::coordinator::transaction::markers";
 
 /// How long to wait before what failed is tried again.
 const RETRY: Duration = Duration::from_millis(100);
@@ -80,7 +87,7 @@ async fn tell_partitions(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>
         for (node, partitions) in elsewhere {
             let broker = Arc::clone(broker);
             told.spawn(async move {
-                let codes = elsewhere::write_marker(&broker, node, &marker, &partitions).await;
+                let codes = remote::write_marker(&broker, node, &marker, &partitions).await;
                 (partitions, codes)
             });
         }
@@ -122,6 +129,7 @@ async fn tell_partitions(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>
         }
         if complain_at <= Instant::now() {
             warn!(
+                target: LOG,
                 %transactional_id,
                 partition = %format_args!("{topic}-{index}"),
                 %err,
@@ -177,7 +185,7 @@ async fn tell_coordinator(broker: &Broker, job: &Job<TransactionCoordinator>) {
                 Err(_) => tokio::time::sleep(RETRY).await,
             },
             Ok(other) => {
-                error!(?other, "unexpected answer of the transaction coordinator");
+                error!(target: LOG, ?other, "unexpected answer of the transaction coordinator");
                 return;
             }
             // Another broker is told of it when it has read that the markers are to be written.

@@ -1,20 +1,30 @@
 //! The coordinators of a broker, and who does what they want done.
 
+mod groups;
+pub(crate) mod markers;
+pub(crate) mod regex_resolver;
+mod remote;
+pub(crate) mod runtime;
+pub(crate) mod transactions;
+pub(crate) mod verification;
+
 use std::sync::{Arc, OnceLock, Weak};
 
 use protocol::topic_name;
 use tracing::warn;
 
+use self::runtime::{Host, Job, Runtime};
+use super::Broker;
 use crate::{
-    broker::Broker,
     coordinator::{
-        group::{GroupCoordinator, Task, expressions, figures::Figures},
-        runtime::{Host, Job, Runtime},
+        group::{GroupCoordinator, Task, figures::Figures},
         share::{DeleteBefore, ShareCoordinator},
-        transaction::{TransactionCoordinator, markers},
+        transaction::TransactionCoordinator,
     },
     share,
 };
+
+const LOG: &str = "sordini::broker::start::coordinators";
 
 pub(super) fn groups(
     host: Host,
@@ -30,7 +40,7 @@ pub(super) fn groups(
         };
         let index = job.partition.name().index;
         match job.task {
-            Task::Resolve(task) => tokio::spawn(expressions::resolve(broker, index, task)),
+            Task::Resolve(task) => tokio::spawn(regex_resolver::resolve(broker, index, task)),
             Task::Initialize(_) => tokio::spawn(share::coordinator::initialize(broker, job)),
         };
     };
@@ -57,7 +67,10 @@ pub(super) fn shares(host: Host) -> Runtime<ShareCoordinator> {
         // It deletes files, which may wait for the disk.
         tokio::task::spawn_blocking(move || {
             if let Err(err) = job.partition.delete_records(offset) {
-                warn!(partition = %job.partition.name(), %err, "cannot delete old states of share groups");
+                warn!(
+                    target: LOG,
+                    partition = %job.partition.name(), %err, "cannot delete old states of share groups"
+                );
             }
         });
     };

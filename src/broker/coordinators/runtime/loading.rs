@@ -7,16 +7,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use protocol::{
-    batch::{Batch, BatchError, Header},
-    error::DecodeError,
-};
+use protocol::batch::{Batch, Header};
 use replication::partition::Appended;
 use storage::{error::Error, log::Log};
 use tracing::{error, info};
 
-use super::{Active, Runtime, Shard, State, replay};
-use crate::coordinator::Machine;
+use super::{Active, Runtime, Shard, State};
+use crate::coordinator::{Machine, batches::replay};
+
+const LOG: &str = "sordini::coordinator::runtime::loading";
 
 /// What one read of a log being loaded takes.
 const LOAD_BYTES: usize = 4 << 20;
@@ -35,10 +34,9 @@ struct Loaded<M> {
 
 /// Why a partition could not be loaded.
 #[derive(Debug)]
-pub(in crate::coordinator) enum LoadError {
+enum LoadError {
     Storage(Error),
-    Batch(BatchError),
-    Record(DecodeError),
+    Record(Box<dyn std::error::Error>),
 }
 
 impl<M: Machine> Runtime<M> {
@@ -57,10 +55,16 @@ impl<M: Machine> Runtime<M> {
                     Ok(Ok(())) => return,
                     Err(err) if err.is_cancelled() => return,
                     Ok(Err(err)) => {
-                        error!(%partition, %err, ?rest, "cannot read a coordinator's log; trying again");
+                        error!(
+                            target: LOG,
+                            %partition, %err, ?rest, "cannot read a coordinator's log; trying again"
+                        );
                     }
                     Err(err) => {
-                        error!(%partition, %err, ?rest, "a coordinator panicked while it was loaded; trying again");
+                        error!(
+                            target: LOG,
+                            %partition, %err, ?rest, "a coordinator panicked while it was loaded; trying again"
+                        );
                     }
                 }
                 tokio::time::sleep(rest).await;
@@ -97,12 +101,15 @@ impl<M: Machine> Runtime<M> {
                 *state = State::Active(active);
                 if record_count > 0 {
                     let took_ms = started.elapsed().as_millis();
-                    info!(%partition, record_count, took_ms, "coordinator loaded");
+                    info!(target: LOG, %partition, record_count, took_ms, "coordinator loaded");
                 }
             }
             Err(LoadError::Storage(err)) => return Err(err),
-            Err(err) => {
-                error!(%partition, %err, "cannot understand a coordinator's log; what it stores is not served");
+            Err(LoadError::Record(err)) => {
+                error!(
+                    target: LOG,
+                    %partition, %err, "cannot understand a coordinator's log; what it stores is not served"
+                );
                 *state = State::Gone;
             }
         }
@@ -135,7 +142,7 @@ impl<M: Machine> Runtime<M> {
                 match Batch::parse(bytes.split_to(header.size)) {
                     Ok(batch) => {
                         offset = header.next_offset();
-                        record_count += replay(&mut machine, &batch)?;
+                        record_count += replay(&mut machine, &batch).map_err(LoadError::Record)?;
                     }
                     Err(damage) => {
                         offset = pass_damage(shard, &log, offset, &damage)?;
@@ -172,6 +179,7 @@ fn pass_damage<M: Machine>(
 ) -> Result<i64, Error> {
     let next_offset = log.next_batch(offset)?;
     error!(
+        target: LOG,
         partition = %shard.partition.name(),
         offset,
         next_offset,
@@ -181,30 +189,8 @@ fn pass_damage<M: Machine>(
     Ok(next_offset)
 }
 
-impl fmt::Display for LoadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Storage(err) => write!(f, "{err}"),
-            Self::Batch(err) => write!(f, "{err}"),
-            Self::Record(err) => write!(f, "{err}"),
-        }
-    }
-}
-
 impl From<Error> for LoadError {
     fn from(err: Error) -> Self {
         Self::Storage(err)
-    }
-}
-
-impl From<BatchError> for LoadError {
-    fn from(err: BatchError) -> Self {
-        Self::Batch(err)
-    }
-}
-
-impl From<DecodeError> for LoadError {
-    fn from(err: DecodeError) -> Self {
-        Self::Record(err)
     }
 }

@@ -8,12 +8,17 @@ use std::{sync::Arc, time::Duration};
 
 use protocol::{error::ErrorCode, topic_name};
 
-use super::{
-    elsewhere,
-    request::{Request, Response},
-    state::{BUMPING, Partitions},
+use super::remote;
+use crate::{
+    broker::Broker,
+    coordinator::{
+        Producer,
+        transaction::{
+            request::{Request, Response},
+            state::{BUMPING, Partitions},
+        },
+    },
 };
-use crate::{broker::Broker, coordinator::Producer};
 
 /// What a client can make of an answer, by the version of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,7 +70,7 @@ pub(crate) async fn verify(
             Some(node) => {
                 look();
                 let verify_only = !client.bumps();
-                elsewhere::add_partitions(
+                remote::add_partitions(
                     broker,
                     node,
                     transactional_id,

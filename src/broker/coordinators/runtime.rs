@@ -4,7 +4,6 @@
 //! its records make. Its lock is held for a decision, a write into the page cache and the replay of what was
 //! written; whoever waits for the watermark waits outside.
 
-mod batches;
 mod loading;
 #[cfg(test)]
 mod tests;
@@ -34,10 +33,16 @@ use tokio::sync::{Notify, oneshot};
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use self::batches::DECOMPRESSED_MAX;
-pub(super) use self::batches::{batch_of, replay};
-use super::{Answer, Effects, Env, Machine, Origin, Producer, Ticket};
-use crate::{complaints::Complaints, request::Error as ApiError};
+use crate::{
+    complaints::Complaints,
+    coordinator::{
+        Answer, Effects, Env, Machine, Origin, Producer, Ticket,
+        batches::{DECOMPRESSED_MAX, batch_of},
+    },
+    request::Error as ApiError,
+};
+
+const LOG: &str = "sordini::coordinator::runtime";
 
 /// What a shard does on its own before it lets others have their turn.
 const TICKS_MAX: usize = 64;
@@ -376,7 +381,10 @@ impl<M: Machine> Runtime<M> {
         done.map_err(|_| {
             *state = State::Loading;
             let partition = shard.partition.name();
-            error!(%partition, "a coordinator panicked, which is a bug in the broker; loading it again");
+            error!(
+                target: LOG,
+                %partition, "a coordinator panicked, which is a bug in the broker; loading it again"
+            );
             self.start_loading(Arc::clone(shard));
             ErrorCode::CoordinatorLoadInProgress
         })
@@ -498,10 +506,16 @@ impl<M: Machine> Runtime<M> {
             let err = ApiError::from(err);
             let name = partition.name();
             if err.is_ours() {
-                error!(partition = %name, %err, "cannot append a coordinator's records");
+                error!(
+                    target: LOG,
+                    partition = %name, %err, "cannot append a coordinator's records"
+                );
             // A producer that comes too late is no news, and for the others too few in-sync replicas are one piece of news.
             } else if producer.is_none() && self.is_news(&format!("{name} {err}")) {
-                warn!(partition = %name, %err, "cannot append a coordinator's records");
+                warn!(
+                    target: LOG,
+                    partition = %name, %err, "cannot append a coordinator's records"
+                );
             }
             code_of(err.code())
         })
@@ -528,6 +542,7 @@ impl<M: Machine> Runtime<M> {
         if self.is_news(&format!("{partition} {first}")) {
             let (record_count, max) = (records.len(), shard.partition.max_message_bytes());
             error!(
+                target: LOG,
                 %partition, record_count, max_message_bytes = max, first_record = first,
                 "cannot append a coordinator's records: their batch is larger than max.message.bytes",
             );

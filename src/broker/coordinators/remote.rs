@@ -21,8 +21,13 @@ use protocol::{
 };
 use replication::partition::marker::Marker;
 
-use super::{request::Response, state::Partitions};
-use crate::{broker::Broker, coordinator::Producer};
+use crate::{
+    broker::Broker,
+    coordinator::{
+        Producer,
+        transaction::{request::Response, state::Partitions},
+    },
+};
 
 /// How long another broker may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);

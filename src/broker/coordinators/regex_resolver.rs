@@ -5,8 +5,9 @@ use std::sync::Arc;
 use tokio::{sync::Semaphore, task};
 use tracing::error;
 
-use super::consumer::ResolveExpressions;
-use crate::broker::Broker;
+use crate::{broker::Broker, coordinator::group::ResolveExpressions};
+
+const LOG: &str = "sordini::coordinator::group::expressions";
 
 /// The threads, `group.coordinator.background.threads` of them.
 #[derive(Debug)]
@@ -29,7 +30,9 @@ impl Threads {
             work()
         });
         done.await
-            .inspect_err(|err| error!(%err, "cannot match the regular expressions of a group"))
+            .inspect_err(
+                |err| error!(target: LOG, %err, "cannot match the regular expressions of a group"),
+            )
             .ok()
     }
 }

@@ -1,21 +1,22 @@
 //! A machine's records as batches, and back.
 
+use std::error::Error;
+
 use protocol::{
     batch::{Batch, Builder},
     compression::Compression,
     records::{Encoded, control::ControlRecord},
 };
 
-use super::loading::LoadError;
-use crate::coordinator::{Machine, Origin, Producer};
+use super::{Machine, Origin, Producer};
 
 /// The most that the records of one batch may take when decompressed. Coordinators wrote them, and a client's
 /// share of each was bounded then.
-pub(super) const DECOMPRESSED_MAX: usize = 256 << 20;
+pub(crate) const DECOMPRESSED_MAX: usize = 256 << 20;
 
 /// Records as one batch, byte for byte as a real broker writes them: the sequence is 0 with and without a producer.
 /// `None` if they do not fit, or if their keys and values take more than `bytes_max`.
-pub(in crate::coordinator) fn batch_of<M: Machine>(
+pub(crate) fn batch_of<M: Machine>(
     records: &[M::Record],
     producer: Option<Producer>,
     compression: Compression,
@@ -43,10 +44,10 @@ pub(in crate::coordinator) fn batch_of<M: Machine>(
 }
 
 /// Replays a batch as it stands in the log. Returns how many records it has.
-pub(in crate::coordinator) fn replay<M: Machine>(
-    machine: &mut M,
-    batch: &Batch,
-) -> Result<u64, LoadError> {
+///
+/// # Errors
+/// If a record cannot be decompressed or decoded. The records before it have been replayed.
+pub(crate) fn replay<M: Machine>(machine: &mut M, batch: &Batch) -> Result<u64, Box<dyn Error>> {
     let header = batch.header();
     let producer = Producer {
         id: header.producer_id,
