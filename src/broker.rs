@@ -36,6 +36,7 @@ use std::{
 
 use arc_swap::{ArcSwap, Guard};
 use config::{Config, Ignored, Refused};
+use coordinator::group::{GroupCoordinator, figures::Figures};
 use network::{clock, oauth::jwks};
 use replication::{
     cluster::{ClusterImage, ResourceKind},
@@ -73,7 +74,6 @@ use crate::{
     certificates::Certificates,
     cleaner::Cleaner,
     complaints::Complaints,
-    coordinator::group::{GroupCoordinator, figures::Figures},
     fetch_sessions::FetchSessions,
     in_sync::InSync,
     metrics::Metrics,

@@ -7,7 +7,6 @@ mod cleaner;
 pub mod cli;
 mod complaints;
 mod controller;
-mod coordinator;
 pub mod descriptors;
 mod fetch_sessions;
 mod http;

@@ -12,13 +12,13 @@
 
 pub(crate) mod acknowledgement;
 mod batches;
-pub(crate) mod coordinator;
 mod dead_letters;
 pub(crate) mod figures;
 pub(crate) mod lag;
 #[cfg(test)]
 mod model;
 pub(crate) mod partition;
+pub(crate) mod persister;
 mod reading;
 pub(crate) mod session;
 
@@ -31,6 +31,13 @@ use std::{
 };
 
 use config::{OffsetReset, ShareGroupConfig};
+use coordinator::{
+    share::{
+        Key, ShareCoordinator,
+        request::{Request, Response, State},
+    },
+    timers::Timers,
+};
 use network::clock;
 use protocol::error::ErrorCode;
 use replication::{
@@ -53,13 +60,6 @@ use self::{
 };
 use crate::{
     broker::{Broker, coordinators::runtime::Runtime},
-    coordinator::{
-        share::{
-            Key, ShareCoordinator,
-            request::{Request, Response, State},
-        },
-        timers::Timers,
-    },
     request::Error,
 };
 
@@ -192,7 +192,7 @@ impl Shares {
                 continue;
             };
             let request = Request::Summarize(share.key.clone());
-            match coordinator::ask_patiently(broker, request)
+            match persister::ask_patiently(broker, request)
                 .await
                 .map_err(told)
             {
@@ -453,9 +453,9 @@ fn store(
     let task = tokio::spawn(async move {
         let request = Request::Write(
             share.key.clone(),
-            coordinator::write(&write, state_epoch, share.leader_epoch),
+            persister::write(&write, state_epoch, share.leader_epoch),
         );
-        let stored = coordinator::ask_patiently(&broker, request).await;
+        let stored = persister::ask_patiently(&broker, request).await;
         match stored {
             // Another leader has the state, or the group has begun anew.
             Err(code @ (ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch)) => {
@@ -490,7 +490,7 @@ fn store(
 /// Reads the state of a share from the share coordinator.
 async fn load(broker: Arc<Broker>, share: Arc<Share>) {
     let request = Request::Read(share.key.clone(), share.leader_epoch);
-    let ready = match coordinator::ask_patiently(&broker, request).await {
+    let ready = match persister::ask_patiently(&broker, request).await {
         Ok(Response::State(state)) => begin(&broker, &share, state).await,
         Ok(_) => Err(ErrorCode::UnknownServerError),
         Err(code) => Err(told(code)),
@@ -528,9 +528,9 @@ async fn begin(broker: &Arc<Broker>, share: &Arc<Share>, state: State) -> Result
     };
     if state.start_offset < 0 {
         // The next leader is to begin there too: members may have had records until then that nobody has acknowledged.
-        let write = coordinator::start(start, state.state_epoch, share.leader_epoch);
+        let write = persister::start(start, state.state_epoch, share.leader_epoch);
         let request = Request::Write(share.key.clone(), write);
-        let stored = coordinator::ask_patiently(broker, request).await;
+        let stored = persister::ask_patiently(broker, request).await;
         stored.map_err(told)?;
     }
     if log.end_offset() < start {
@@ -542,7 +542,7 @@ async fn begin(broker: &Arc<Broker>, share: &Arc<Share>, state: State) -> Result
             "a share group is beyond the end of the log, and skips new records until there: reset its offsets"
         );
     }
-    let batches = state.batches.iter().filter_map(coordinator::stored);
+    let batches = state.batches.iter().filter_map(persister::stored);
     let batches: Vec<Stored> = batches.collect();
     let mut records = SharePartition::restore(start, &batches);
     records.log_starts(log.start_offset());

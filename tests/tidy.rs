@@ -92,7 +92,7 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// Where the program's sources are.
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 10] = [
     "protocol/src",
     "security/src",
     "storage/src",
@@ -101,6 +101,7 @@ const SOURCES: [&str; 9] = [
     "config/src",
     "client/src",
     "tools/src",
+    "coordinator/src",
     "src",
 ];
 

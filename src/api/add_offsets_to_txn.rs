@@ -9,15 +9,12 @@ use std::{
     sync::Arc,
 };
 
+use coordinator::{Producer, transaction::request::Request};
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use protocol::{error::ErrorCode, topic_name};
 use security::acl::Operation;
 
-use crate::{
-    broker::Broker,
-    coordinator::{Producer, transaction::request::Request},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context};
 
 /// First version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;

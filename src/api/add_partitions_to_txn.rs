@@ -14,6 +14,13 @@ use std::{
     time::Duration,
 };
 
+use coordinator::{
+    Producer,
+    transaction::{
+        request::{Request, Response},
+        state::{BUMPING, Partitions},
+    },
+};
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TopicName, TransactionalId,
     add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
@@ -25,17 +32,7 @@ use protocol::{error::ErrorCode, topic_name};
 use replication::cluster::ClusterImage;
 use security::acl::{Operation, access::Forbidden};
 
-use crate::{
-    broker::Broker,
-    coordinator::{
-        Producer,
-        transaction::{
-            request::{Request, Response},
-            state::{BUMPING, Partitions},
-        },
-    },
-    request::Context,
-};
+use crate::{broker::Broker, request::Context};
 
 /// First version in which leaders ask for many transactions.
 const BATCHES: i16 = 4;

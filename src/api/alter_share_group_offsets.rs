@@ -8,6 +8,13 @@ use std::{
     sync::Arc,
 };
 
+use coordinator::{
+    group::share::{KnownStates, StatesChanged, StatesOf},
+    share::{
+        Key,
+        request::{Initial, Request},
+    },
+};
 use kafka_protocol::{
     messages::{
         AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
@@ -22,18 +29,7 @@ use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::share_group_heartbeat::is_served;
-use crate::{
-    broker::Broker,
-    coordinator::{
-        group::share::{KnownStates, StatesChanged, StatesOf},
-        share::{
-            Key,
-            request::{Initial, Request},
-        },
-    },
-    request::Context,
-    share,
-};
+use crate::{broker::Broker, request::Context, share};
 
 /// An error code and its message, for a request or a part of it.
 pub(super) struct Refusal {
@@ -102,7 +98,7 @@ async fn alter(
                 Ok(()) if topic_id.is_nil() => Err(ErrorCode::UnknownTopicOrPartition),
                 Ok(()) => {
                     let request = Request::Initialize(key, initial);
-                    share::coordinator::ask_patiently(broker, request).await
+                    share::persister::ask_patiently(broker, request).await
                 }
             };
             let response = AlterShareGroupOffsetsResponsePartition::default()

@@ -4,6 +4,7 @@
 //!
 //! Versions: v1 which protocol a member speaks (KIP-1099).
 
+use coordinator::group::request::DescribeConsumerGroups;
 use kafka_protocol::{
     messages::{
         ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId,
@@ -18,9 +19,7 @@ use super::{
     described::{FORBIDDEN_TOPICS, describe},
     operations,
 };
-use crate::{
-    broker::Broker, coordinator::group::request::DescribeConsumerGroups, request::Context,
-};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -10,13 +10,13 @@
 
 use std::time::Duration;
 
+use coordinator::group::request::ConsumerHeartbeat;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use crate::{
     broker::Broker,
-    coordinator::group::request::ConsumerHeartbeat,
     request::{Context, Software},
 };
 

@@ -11,6 +11,7 @@ use std::{
     sync::Arc,
 };
 
+use coordinator::group::request::DeleteGroups;
 use kafka_protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, GroupId,
     delete_groups_response::DeletableGroupResult,
@@ -18,7 +19,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::DeleteGroups, request::Context, share};
+use crate::{broker::Broker, request::Context, share};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
@@ -48,7 +49,7 @@ pub(crate) async fn handle(
         // What the share coordinator has of them goes first: without the group nobody knows that it is there.
         let mut left = Vec::with_capacity(group_ids.len());
         for group_id in group_ids {
-            match share::coordinator::forget(broker, index, &group_id).await {
+            match share::persister::forget(broker, index, &group_id).await {
                 Ok(()) => left.push(group_id),
                 Err(code) => results.push(refused(&group_id, code)),
             }

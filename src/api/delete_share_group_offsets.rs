@@ -8,6 +8,10 @@ use std::{
     sync::Arc,
 };
 
+use coordinator::{
+    group::share::StatesChanged,
+    share::{Key, request::Request},
+};
 use kafka_protocol::messages::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
     delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic,
@@ -17,15 +21,7 @@ use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::alter_share_group_offsets::{Refusal, empty_group};
-use crate::{
-    broker::Broker,
-    coordinator::{
-        group::share::StatesChanged,
-        share::{Key, request::Request},
-    },
-    request::Context,
-    share,
-};
+use crate::{broker::Broker, request::Context, share};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
@@ -112,7 +108,7 @@ async fn delete_states(
             topic_id,
             partition,
         };
-        share::coordinator::ask_patiently(broker, Request::Delete(key)).await?;
+        share::persister::ask_patiently(broker, Request::Delete(key)).await?;
     }
     Ok(())
 }

@@ -1,12 +1,13 @@
 //! DeleteShareGroupState (key 86), v0: the state of a share group is forgotten (KIP-932).
 
+use coordinator::share::request::Request;
 use kafka_protocol::messages::{
     DeleteShareGroupStateRequest, DeleteShareGroupStateResponse,
     delete_share_group_state_response::{DeleteStateResult, PartitionResult},
 };
 
 use super::share_state::States;
-use crate::{broker::Broker, coordinator::share::request::Request, request::Context};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

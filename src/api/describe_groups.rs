@@ -7,6 +7,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use coordinator::group::request::DescribeGroups;
 use kafka_protocol::messages::{
     DescribeGroupsRequest, DescribeGroupsResponse, GroupId,
     describe_groups_response::DescribedGroup,
@@ -19,7 +20,7 @@ use super::{
     merge::merged,
     operations,
 };
-use crate::{broker::Broker, coordinator::group::request::DescribeGroups, request::Context};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -11,6 +11,13 @@ use std::{
     sync::Arc,
 };
 
+use coordinator::{
+    group::share::StatesOf,
+    share::{
+        Key,
+        request::{Request, Response, Summary},
+    },
+};
 use kafka_protocol::messages::{
     DescribeShareGroupOffsetsRequest,
     describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
@@ -28,13 +35,6 @@ use super::{
 };
 use crate::{
     broker::Broker,
-    coordinator::{
-        group::share::StatesOf,
-        share::{
-            Key,
-            request::{Request, Response, Summary},
-        },
-    },
     request::Context,
     share::{
         self,
@@ -170,7 +170,7 @@ fn forbidden(name: String, indexes: &BTreeSet<i32>, code: ErrorCode) -> OffsetsO
 
 /// What the share coordinator knows. Trouble there shows as a state that nobody knows.
 async fn summary(broker: &Arc<Broker>, key: Key) -> Summary {
-    match share::coordinator::ask_patiently(broker, Request::Summarize(key)).await {
+    match share::persister::ask_patiently(broker, Request::Summarize(key)).await {
         Ok(Response::Summary(summary)) => summary,
         _ => Summary::default(),
     }

@@ -4,6 +4,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use coordinator::transaction::request::{Request, Response};
 use kafka_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse,
     describe_transactions_response::TransactionState,
@@ -12,11 +13,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::again::{self, Room};
-use crate::{
-    broker::Broker,
-    coordinator::transaction::request::{Request, Response},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

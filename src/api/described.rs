@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use coordinator::group::request::Ask;
 use kafka_protocol::{messages::GroupId, protocol::Encodable};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
@@ -10,7 +11,7 @@ use super::{
     again::{self, Room},
     merge::merged,
 };
-use crate::{broker::Broker, coordinator::group::request::Ask, request::Context};
+use crate::{broker::Broker, request::Context};
 
 /// What a client is told of a group whose members read topics that it may not know of.
 pub(super) const FORBIDDEN_TOPICS: &str =

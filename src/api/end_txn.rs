@@ -10,18 +10,15 @@
 
 use std::sync::Arc;
 
+use coordinator::{
+    Producer,
+    transaction::request::{Request, Response},
+};
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{
-    broker::Broker,
-    coordinator::{
-        Producer,
-        transaction::request::{Request, Response},
-    },
-    request::Context,
-};
+use crate::{broker::Broker, request::Context};
 
 /// First version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;

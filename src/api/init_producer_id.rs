@@ -13,6 +13,10 @@
 
 use std::sync::Arc;
 
+use coordinator::{
+    Producer,
+    transaction::request::{Request, Response},
+};
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
@@ -20,10 +24,6 @@ use tracing::info;
 
 use crate::{
     broker::Broker,
-    coordinator::{
-        Producer,
-        transaction::request::{Request, Response},
-    },
     request::{Context, Error},
 };
 

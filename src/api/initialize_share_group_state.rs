@@ -1,16 +1,13 @@
 //! InitializeShareGroupState (key 83), v0: a share group begins to read partitions (KIP-932).
 
+use coordinator::share::request::{Initial, Request};
 use kafka_protocol::messages::{
     InitializeShareGroupStateRequest, InitializeShareGroupStateResponse,
     initialize_share_group_state_response::{InitializeStateResult, PartitionResult},
 };
 
 use super::share_state::States;
-use crate::{
-    broker::Broker,
-    coordinator::share::request::{Initial, Request},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

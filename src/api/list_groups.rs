@@ -5,11 +5,12 @@
 //!
 //! Versions: v4 states (KIP-518), v5 types (KIP-848).
 
+use coordinator::group::request::ListFilter;
 use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, coordinator::group::request::ListFilter, request::Context};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -8,18 +8,15 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use coordinator::transaction::{
+    request::{ListFilter, Request, Response},
+    state::Status,
+};
 use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use protocol::error::ErrorCode;
 use regex::{Regex, RegexBuilder};
 
-use crate::{
-    broker::Broker,
-    coordinator::transaction::{
-        request::{ListFilter, Request, Response},
-        state::Status,
-    },
-    request::Context,
-};
+use crate::{broker::Broker, request::Context};
 
 /// What a compiled pattern may take.
 const COMPILED_BYTES_MAX: usize = 1 << 20;

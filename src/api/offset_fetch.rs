@@ -10,6 +10,7 @@
 
 use std::collections::HashSet;
 
+use coordinator::group::request::FetchOffsets;
 use kafka_protocol::{
     messages::{
         GroupId, OffsetFetchRequest, OffsetFetchResponse,
@@ -25,7 +26,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::again::{self, Room};
-use crate::{broker::Broker, coordinator::group::request::FetchOffsets, request::Context};
+use crate::{broker::Broker, request::Context};
 
 /// First version whose answer has a code for itself.
 const OWN_CODE: i16 = 2;

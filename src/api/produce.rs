@@ -29,6 +29,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use coordinator::{Producer, transaction::state::Partitions};
 use kafka_protocol::{
     messages::{
         ProduceRequest, ProduceResponse, TopicName, TransactionalId,
@@ -53,7 +54,6 @@ use crate::{
         Broker,
         coordinators::verification::{self, Client},
     },
-    coordinator::{Producer, transaction::state::Partitions},
     metrics::{Counts, Metrics},
     request::{Context, Error},
 };

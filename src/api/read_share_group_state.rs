@@ -4,6 +4,7 @@
 
 use std::collections::HashSet;
 
+use coordinator::share::request::{Request, Response};
 use kafka_protocol::messages::{
     ReadShareGroupStateRequest, ReadShareGroupStateResponse,
     read_share_group_state_response::{PartitionResult, ReadStateResult, StateBatch},
@@ -14,11 +15,7 @@ use super::{
     again::{self, Room},
     share_state::States,
 };
-use crate::{
-    broker::Broker,
-    coordinator::share::request::{Request, Response},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -4,6 +4,7 @@
 //!
 //! Versions: v1 how many records have a final outcome (KIP-1226).
 
+use coordinator::share::request::{Request, Response};
 use kafka_protocol::messages::ReadShareGroupStateSummaryRequest;
 use protocol::{
     error::ErrorCode,
@@ -11,11 +12,7 @@ use protocol::{
 };
 
 use super::share_state::States;
-use crate::{
-    broker::Broker,
-    coordinator::share::request::{Request, Response},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

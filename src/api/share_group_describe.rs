@@ -2,6 +2,7 @@
 //!
 //! - A group that is not there, or is of another kind, is answered with GROUP_ID_NOT_FOUND.
 
+use coordinator::group::request::DescribeShareGroups;
 use kafka_protocol::{
     messages::{
         GroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
@@ -16,7 +17,7 @@ use super::{
     operations,
     share_group_heartbeat::is_served,
 };
-use crate::{broker::Broker, coordinator::group::request::DescribeShareGroups, request::Context};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -4,18 +4,15 @@
 
 use std::sync::Arc;
 
+use coordinator::share::{
+    Key,
+    request::{Request, Response},
+};
 use protocol::error::ErrorCode;
 use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
-use crate::{
-    broker::Broker,
-    coordinator::share::{
-        Key,
-        request::{Request, Response},
-    },
-    request::Context,
-};
+use crate::{broker::Broker, request::Context};
 
 /// The states of one group, as far as the one who asks may see them.
 pub(super) struct States<'a> {

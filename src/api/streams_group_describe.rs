@@ -10,6 +10,7 @@ use std::{
     sync::Arc,
 };
 
+use coordinator::group::request::DescribeStreamsGroups;
 use protocol::{
     error::ErrorCode,
     streams::{DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse},
@@ -17,7 +18,7 @@ use protocol::{
 use security::acl::Operation;
 
 use super::{described::FORBIDDEN_TOPICS, operations, streams_group_heartbeat::is_served};
-use crate::{broker::Broker, coordinator::group::request::DescribeStreamsGroups, request::Context};
+use crate::{broker::Broker, request::Context};
 
 /// Somebody asks for a description, and the group has none.
 const NOT_STORED: i8 = 1;

@@ -8,6 +8,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use coordinator::group::streams::{Heartbeat, MISSING_INTERNAL_TOPICS, SOON_MS, topics};
 use protocol::{
     error::ErrorCode,
     records::group::StreamsGroupTopologyValue,
@@ -17,11 +18,7 @@ use protocol::{
 use replication::{controller::topics::NewTopic, error::Reason};
 use security::acl::Operation;
 
-use crate::{
-    broker::Broker,
-    coordinator::group::streams::{Heartbeat, MISSING_INTERNAL_TOPICS, SOON_MS, topics},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context};
 
 /// How many failures a member is told of.
 const FAILURES_MAX: usize = 3;

@@ -14,6 +14,10 @@ use std::{
     sync::Arc,
 };
 
+use coordinator::{
+    Producer,
+    group::request::{Ask, Sent},
+};
 use protocol::{
     error::ErrorCode,
     messages::{TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse},
@@ -27,10 +31,6 @@ use crate::{
     broker::{
         Broker,
         coordinators::verification::{self, Client},
-    },
-    coordinator::{
-        Producer,
-        group::request::{Ask, Sent},
     },
     request::{Context, Error},
 };

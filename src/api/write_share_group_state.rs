@@ -2,6 +2,7 @@
 //!
 //! Versions: v1 how many records have a final outcome (KIP-1226).
 
+use coordinator::share::request::{Request, Write};
 use kafka_protocol::messages::{
     WriteShareGroupStateResponse,
     write_share_group_state_response::{PartitionResult, WriteStateResult},
@@ -9,11 +10,7 @@ use kafka_protocol::messages::{
 use protocol::share::WriteShareGroupStateRequest;
 
 use super::share_state::States;
-use crate::{
-    broker::Broker,
-    coordinator::share::request::{Request, Write},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,

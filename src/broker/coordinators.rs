@@ -10,19 +10,17 @@ pub(crate) mod verification;
 
 use std::sync::{Arc, OnceLock, Weak};
 
+use coordinator::{
+    group::{GroupCoordinator, Task, figures::Figures},
+    share::{DeleteBefore, ShareCoordinator},
+    transaction::TransactionCoordinator,
+};
 use protocol::topic_name;
 use tracing::warn;
 
 use self::runtime::{Host, Job, Runtime};
 use super::Broker;
-use crate::{
-    coordinator::{
-        group::{GroupCoordinator, Task, figures::Figures},
-        share::{DeleteBefore, ShareCoordinator},
-        transaction::TransactionCoordinator,
-    },
-    share,
-};
+use crate::share;
 
 const LOG: &str = "sordini::broker::start::coordinators";
 
@@ -41,7 +39,7 @@ pub(super) fn groups(
         let index = job.partition.name().index;
         match job.task {
             Task::Resolve(task) => tokio::spawn(regex_resolver::resolve(broker, index, task)),
-            Task::Initialize(_) => tokio::spawn(share::coordinator::initialize(broker, job)),
+            Task::Initialize(_) => tokio::spawn(share::persister::initialize(broker, job)),
         };
     };
     Runtime::new(topic_name::OFFSETS, host, empty, begin)

@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
+use coordinator::group::request::Ask;
 use protocol::{ApiKey, error::ErrorCode};
 use replication::partition::Partition;
 use security::{
@@ -14,10 +15,7 @@ use security::{
 use tracing::warn;
 
 use super::Broker;
-use crate::{
-    coordinator::group::request::Ask,
-    request::{Context, Error},
-};
+use crate::request::{Context, Error};
 
 impl Broker {
     /// The authorizer of this node; `None` allows everything.

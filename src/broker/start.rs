@@ -20,6 +20,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use config::{Compression, Config, TopicConfig, Users, features};
+use coordinator::group::figures::Figures;
 use network::{clock, oauth::jwks, stream::Security};
 use replication::{
     cluster::Endpoint,
@@ -67,7 +68,6 @@ use crate::{
     certificates::Certificates,
     cleaner::Cleaner,
     controller::ActiveController,
-    coordinator::group::figures::Figures,
     descriptors::Shares,
     fetch_sessions::FetchSessions,
     in_sync::InSync,

@@ -7,12 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use coordinator::group::request::{Client, Sent};
 use kafka_protocol::protocol::StrBytes;
 use protocol::{ApiKey, messages::ApiVersionsRequest, versions};
 use security::{acl::access::Rights, principal::Principal};
 
 use super::{Error, quotas::Bill};
-use crate::coordinator::group::request::{Client, Sent};
 
 /// What a handler may know about the request besides its body.
 #[derive(Debug, Clone)]

@@ -36,7 +36,7 @@ use storage::producers::Origin;
 use tracing::{debug, warn};
 
 use self::letter::{Letters, Originals};
-use super::{Share, coordinator, partition::archiving::GivenUp, store};
+use super::{Share, partition::archiving::GivenUp, persister, store};
 use crate::{broker::Broker, request::Error};
 
 /// The first pause between two attempts, and the longest. Each one is twice as long as the one before.
@@ -273,7 +273,7 @@ async fn produce(broker: &Broker, target: &Target, records: Bytes) -> Result<(),
         .responses
         .iter()
         .flat_map(|it| &it.partition_responses);
-    coordinator::done(results.next().map(|it| it.error_code)).map(|_| ())
+    persister::done(results.next().map(|it| it.error_code)).map(|_| ())
 }
 
 /// Has the share coordinator store that the records are finished.

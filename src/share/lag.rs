@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use coordinator::share::request::Summary;
 use kafka_protocol::messages::{
     BrokerId, ListOffsetsRequest, TopicName,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
@@ -16,7 +17,7 @@ use replication::partition::Partition;
 use tokio::{task::JoinSet, time::timeout};
 
 use super::session::Place;
-use crate::{broker::Broker, coordinator::share::request::Summary};
+use crate::broker::Broker;
 
 /// How long other brokers may take. A scrape of metrics waits for them.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);

@@ -21,25 +21,28 @@ use std::{
 
 use bytes::Bytes;
 use config::Config;
-use protocol::{
-    error::ErrorCode,
-    records::metadata::{MetadataRecord, PartitionRecord, TopicRecord},
-};
-use replication::cluster::ClusterImage;
-use uuid::Uuid;
-
-use super::{
-    coordinator,
-    partition::{
-        Answer, Range, Read, Rules, SharePartition, Stored, Wish, Write, archiving::GivenUp,
-    },
-};
-use crate::coordinator::{
+use coordinator::{
     Env, Machine, Origin, Ticket,
     share::{
         Effects, Key, ShareCoordinator,
         request::{Initial, Request, Response, State},
     },
+};
+use protocol::{
+    error::ErrorCode,
+    records::{
+        Encoded,
+        metadata::{MetadataRecord, PartitionRecord, TopicRecord},
+    },
+};
+use replication::cluster::ClusterImage;
+use uuid::Uuid;
+
+use super::{
+    partition::{
+        Answer, Range, Read, Rules, SharePartition, Stored, Wish, Write, archiving::GivenUp,
+    },
+    persister,
 };
 
 const SEEDS: u64 = 400;
@@ -700,7 +703,7 @@ impl World<'_> {
         let Some(share) = self.shares.iter_mut().find(|it| it.number == number) else {
             return;
         };
-        let stored = state.batches.iter().filter_map(coordinator::stored);
+        let stored = state.batches.iter().filter_map(persister::stored);
         let stored: Vec<Stored> = stored.collect();
         let records = SharePartition::restore(start, &stored);
         let letters = records.dead_letters(&self.rules);
@@ -763,9 +766,10 @@ impl World<'_> {
             ..
         } = effects;
         for record in append {
-            let row = ShareCoordinator::encoded(&record).expect("a record encodes");
+            let mut row = Encoded::default();
+            ShareCoordinator::encode(&record, &mut row).expect("a record encodes");
             let offset = i64::try_from(self.rows.len()).expect("few");
-            self.rows.push(row);
+            self.rows.push(row.to_bytes());
             self.machine.replay(record, at(offset));
         }
         answers.pop().expect("an answer").1
@@ -831,12 +835,12 @@ impl Message {
         match &self.sent {
             Sent::Read => Request::Read(key(), epoch),
             Sent::Start(state, start) => {
-                let write = coordinator::start(*start, state.state_epoch, epoch);
+                let write = persister::start(*start, state.state_epoch, epoch);
                 Request::Write(key(), write)
             }
             Sent::Outcomes {
                 state_epoch, write, ..
-            } => Request::Write(key(), coordinator::write(write, *state_epoch, epoch)),
+            } => Request::Write(key(), persister::write(write, *state_epoch, epoch)),
         }
     }
 }

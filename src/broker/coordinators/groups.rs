@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use protocol::error::ErrorCode;
-
-use super::runtime::Runtime;
-use crate::coordinator::group::{
+use coordinator::group::{
     GroupCoordinator,
     request::{Ask, Response},
 };
+use protocol::error::ErrorCode;
+
+use super::runtime::Runtime;
 
 impl Runtime<GroupCoordinator> {
     /// Asks the coordinator of this group.

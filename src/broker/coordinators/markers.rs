@@ -10,6 +10,10 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use coordinator::transaction::{
+    TransactionCoordinator, WriteMarkers,
+    request::{Request, Response},
+};
 use network::clock;
 use protocol::{error::ErrorCode, topic_name};
 use replication::partition::{Appended, Error as PartitionError, Partition, marker::Marker};
@@ -17,15 +21,7 @@ use tokio::{task::JoinSet, time::Instant};
 use tracing::{error, warn};
 
 use super::{remote, runtime::Job};
-use crate::{
-    broker::Broker,
-    coordinator::transaction::{
-        TransactionCoordinator, WriteMarkers,
-        request::{Request, Response},
-    },
-    request::Error,
-    turns::Turns,
-};
+use crate::{broker::Broker, request::Error, turns::Turns};
 
 const LOG: &str = "sordini::coordinator::transaction::markers";
 

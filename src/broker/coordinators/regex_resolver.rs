@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use coordinator::group::ResolveExpressions;
 use tokio::{sync::Semaphore, task};
 use tracing::error;
 
-use crate::{broker::Broker, coordinator::group::ResolveExpressions};
+use crate::broker::Broker;
 
 const LOG: &str = "sordini::coordinator::group::expressions";
 

@@ -5,6 +5,10 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use coordinator::{
+    Producer,
+    transaction::{request::Response, state::Partitions},
+};
 use kafka_protocol::{
     messages::{
         AddPartitionsToTxnRequest, ProducerId, TopicName, TransactionalId, WriteTxnMarkersResponse,
@@ -21,13 +25,7 @@ use protocol::{
 };
 use replication::partition::marker::Marker;
 
-use crate::{
-    broker::Broker,
-    coordinator::{
-        Producer,
-        transaction::{request::Response, state::Partitions},
-    },
-};
+use crate::broker::Broker;
 
 /// How long another broker may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);

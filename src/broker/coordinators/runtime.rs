@@ -21,6 +21,10 @@ use std::{
 
 use arc_swap::ArcSwap;
 use config::Config;
+use coordinator::{
+    Answer, Effects, Env, Machine, Origin, Producer, Ticket,
+    batches::{DECOMPRESSED_MAX, batch_of},
+};
 use network::clock;
 use protocol::{compression::Compression, error::ErrorCode};
 use replication::{
@@ -33,14 +37,7 @@ use tokio::sync::{Notify, oneshot};
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use crate::{
-    complaints::Complaints,
-    coordinator::{
-        Answer, Effects, Env, Machine, Origin, Producer, Ticket,
-        batches::{DECOMPRESSED_MAX, batch_of},
-    },
-    request::Error as ApiError,
-};
+use crate::{complaints::Complaints, request::Error as ApiError};
 
 const LOG: &str = "sordini::coordinator::runtime";
 

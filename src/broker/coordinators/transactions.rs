@@ -2,18 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
+use coordinator::transaction::{
+    TransactionCoordinator,
+    request::{Request, Response},
+};
 use network::clock;
 use protocol::error::ErrorCode;
 use tokio::{sync::Notify, time::Instant};
 
 use super::runtime::Runtime;
-use crate::{
-    broker::Contact,
-    coordinator::transaction::{
-        TransactionCoordinator,
-        request::{Request, Response},
-    },
-};
+use crate::broker::Contact;
 
 /// The coordinator of the transactional ids whose partitions this broker leads, for those who ask it.
 #[derive(Debug)]

@@ -6,19 +6,17 @@
 
 use std::{sync::Arc, time::Duration};
 
+use coordinator::{
+    Producer,
+    transaction::{
+        request::{Request, Response},
+        state::{BUMPING, Partitions},
+    },
+};
 use protocol::{error::ErrorCode, topic_name};
 
 use super::remote;
-use crate::{
-    broker::Broker,
-    coordinator::{
-        Producer,
-        transaction::{
-            request::{Request, Response},
-            state::{BUMPING, Partitions},
-        },
-    },
-};
+use crate::broker::Broker;
 
 /// What a client can make of an answer, by the version of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,12 +7,12 @@
 
 use std::sync::Arc;
 
+use coordinator::group::figures::{GroupView, View};
 use tokio::runtime::Handle;
 
 use super::{extents::extents, label::shortened};
 use crate::{
     broker::Broker,
-    coordinator::group::figures::{GroupView, View},
     metrics::{Metric, Scrape, list},
     share::session::Place,
 };

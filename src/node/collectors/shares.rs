@@ -9,12 +9,12 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
+use coordinator::share::Key;
 use tokio::runtime::Handle;
 
 use super::{extents::extents, label::shortened};
 use crate::{
     broker::Broker,
-    coordinator::share::Key,
     metrics::{Scrape, list},
     share::{figures, lag, session::Place},
 };

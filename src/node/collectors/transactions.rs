@@ -1,9 +1,10 @@
 //! Transactional ids, by the state of their transactions. A transaction that stays in `PrepareCommit` or `PrepareAbort` has a
 //! partition to which its marker cannot be written.
 
+use coordinator::transaction::state::Status;
+
 use crate::{
     broker::Broker,
-    coordinator::transaction::state::Status,
     metrics::{Scrape, list},
 };
 

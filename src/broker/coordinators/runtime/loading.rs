@@ -7,13 +7,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use coordinator::{Machine, batches::replay};
 use protocol::batch::{Batch, Header};
 use replication::partition::Appended;
 use storage::{error::Error, log::Log};
 use tracing::{error, info};
 
 use super::{Active, Runtime, Shard, State};
-use crate::coordinator::{Machine, batches::replay};
 
 const LOG: &str = "sordini::coordinator::runtime::loading";
 

@@ -1,0 +1,468 @@
+//! Groups of the consumer protocol (KIP-848): the broker assigns, and leads each member to its assignment by itself.
+//!
+//! ```text
+//!   the group's epoch        goes on whenever somebody comes, goes or reads other topics, and when topics change
+//!   -> target assignment     computed for an epoch at a heartbeat, at most every consumer.assignment.interval.ms
+//!   -> members' assignments  each led there in its own time: gives back first, gets what is free, heartbeat by heartbeat
+//! ```
+//!
+//! - All of this is in records and changed by [`ConsumerGroup::replay`] alone; a heartbeat only says which records
+//!   there are to be. Sessions, and who has to give something back by when, are timers: a member's go when it does, on
+//!   replay, and what follows from records that a heartbeat brings follows when they are in the log.
+//! - Members of the classic protocol can live in such a group ([`classic_members`]), and groups pass from one
+//!   protocol to the other ([`migration`]).
+//! - Epochs begin at 1 and are not written down before the first change: a group whose members read nothing stays in 1.
+//!
+//! [`heartbeat`] is what members say, [`refusal`] what they are refused for, [`leave`] how they go, [`targets`] who is to have
+//! what, [`reconciliation`] the step from one assignment to the next, [`resolution`] what members' expressions match.
+
+mod classic_members;
+mod embedded;
+mod heartbeat;
+mod leave;
+mod member;
+mod migration;
+mod reconciliation;
+mod refusal;
+mod regex;
+mod resolution;
+mod show;
+mod subscription;
+mod targets;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use config::ConsumerGroupConfig;
+use protocol::{
+    error::ErrorCode,
+    records::group::{ConsumerGroupMetadataValue, GroupRecord, TargetAssignmentMetadataValue},
+};
+use replication::cluster::ClusterImage;
+use security::acl::access::Rights;
+use uuid::Uuid;
+
+pub use self::resolution::ResolveExpressions;
+pub(super) use self::{
+    member::State as MemberState, regex::check as check_regex, resolution::Resolution,
+    subscription::hash,
+};
+use self::{
+    member::{About, Current, Member, Owned},
+    regex::Resolved,
+    subscription::{Hashed, Subscriptions},
+};
+use super::{
+    Committer,
+    assignor::Partitions,
+    members::{Awaited, Timer, group_key, member_key, overrides, partitions_of, target_of},
+};
+use crate::Env;
+
+/// The first version of OffsetCommit that knows of member epochs.
+const COMMIT_WITH_EPOCH: i16 = 9;
+
+#[derive(Debug, Clone)]
+pub struct ConsumerGroup {
+    epoch: i32,
+    /// Of the topics that its members read.
+    metadata_hash: i64,
+    members: BTreeMap<Arc<str>, Member>,
+    subscriptions: Subscriptions,
+    /// Instance ids of static members, and the member ids they go by.
+    static_members: BTreeMap<Arc<str>, Arc<str>>,
+    /// The epoch that the target assignment is for, and when it was computed (ms).
+    target_epoch: i32,
+    target_timestamp: i64,
+    targets: BTreeMap<Arc<str>, Arc<Partitions>>,
+    /// Who has a partition: in which epoch its owner is, until he has given it back.
+    owners: BTreeMap<Uuid, BTreeMap<i32, i32>>,
+    /// What members' expressions have been found to match.
+    regexes: BTreeMap<Arc<str>, Resolved>,
+    looked: Looked,
+}
+
+/// When the group last looked at the cluster. Not in the log: after a restart it looks again.
+#[derive(Debug, Clone)]
+struct Looked {
+    /// The last hash that was computed.
+    hashed: Option<Arc<Hashed>>,
+    /// Offset of the metadata in which expressions were resolved, and when that was, by the steady clock as all that
+    /// follows (ms).
+    regexes: i64,
+    regexes_at: i64,
+    /// Expressions are being resolved, a few at a time: in the metadata of which offset, and up to which one.
+    pass: Option<(i64, Arc<str>)>,
+    /// What they match could not be written down, and is not looked for again before this (ms).
+    regexes_rest_until: i64,
+    /// So many are resolved at a time, and written down together.
+    regexes_at_once: usize,
+    /// What these match is more than can be written down; they are not looked at before this (ms).
+    regexes_too_large: BTreeMap<Arc<str>, i64>,
+    /// Of the member with an expression that spoke last. As in Apache Kafka, they hold for all expressions of the group.
+    rights: Rights,
+}
+
+impl Default for ConsumerGroup {
+    fn default() -> Self {
+        Self {
+            epoch: 1,
+            metadata_hash: 0,
+            members: BTreeMap::new(),
+            subscriptions: Subscriptions::default(),
+            static_members: BTreeMap::new(),
+            target_epoch: 1,
+            target_timestamp: 0,
+            targets: BTreeMap::new(),
+            owners: BTreeMap::new(),
+            regexes: BTreeMap::new(),
+            looked: Looked {
+                hashed: None,
+                regexes: i64::MIN,
+                regexes_at: i64::MIN,
+                pass: None,
+                regexes_rest_until: 0,
+                regexes_at_once: resolution::AT_ONCE,
+                regexes_too_large: BTreeMap::new(),
+                rights: Rights::default(),
+            },
+        }
+    }
+}
+
+impl ConsumerGroup {
+    /// Members may commit in their epoch, and in an older one what they have had since (KIP-1251).
+    pub(super) fn check_commit(&self, commit: &Committer<'_>) -> Result<(), ErrorCode> {
+        // Somebody who is no member may commit while nobody is.
+        if commit.epoch < 0 && self.members.is_empty() {
+            return Ok(());
+        }
+        // A producer that says nothing of its consumer is fenced by its epoch, and by nothing else.
+        let is_nobody =
+            commit.epoch == -1 && commit.member_id.is_empty() && commit.group_instance_id.is_none();
+        if commit.transactional && is_nobody {
+            return Ok(());
+        }
+        let member = self.members.get(commit.member_id);
+        let member = member.ok_or(ErrorCode::UnknownMemberId)?;
+        if !commit.transactional && !member.is_classic() && commit.version < COMMIT_WITH_EPOCH {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        if commit.epoch == member.current.epoch {
+            return Ok(());
+        }
+        let mut has_had_all = (0..member.current.epoch).contains(&commit.epoch);
+        if has_had_all {
+            let since = |owned: &Owned, topic, index| {
+                let since = owned.get(&topic).and_then(|owned| owned.get(&index));
+                since.is_some_and(|since| *since <= commit.epoch)
+            };
+            (commit.partitions)(&mut |topic, index| {
+                let Current {
+                    assigned, revoking, ..
+                } = &*member.current;
+                has_had_all &= since(assigned, topic, index) || since(revoking, topic, index);
+            });
+        }
+        if has_had_all {
+            Ok(())
+        } else {
+            Err(stale(member))
+        }
+    }
+
+    pub(super) fn check_fetch(
+        &self,
+        member_id: Option<&str>,
+        member_epoch: i32,
+    ) -> Result<(), ErrorCode> {
+        if member_id.is_none() && member_epoch < 0 {
+            return Ok(());
+        }
+        let member = member_id.and_then(|id| self.members.get(id));
+        let member = member.ok_or(ErrorCode::UnknownMemberId)?;
+        if member_epoch == member.current.epoch {
+            Ok(())
+        } else {
+            Err(stale(member))
+        }
+    }
+
+    pub(super) fn tombstones(&self, group_id: &str) -> Vec<GroupRecord> {
+        let members = self
+            .members
+            .keys()
+            .map(|member_id| member::tombstones(group_id, member_id));
+        // Of all members the same at a time, the newest kind of record first.
+        let mut kinds = [Vec::new(), Vec::new(), Vec::new()];
+        for tombstones in members {
+            for (kind, tombstone) in kinds.iter_mut().zip(tombstones) {
+                kind.push(tombstone);
+            }
+        }
+        let [current, targets, about] = kinds;
+        let key = || group_key(group_id);
+        let regexes = self.regexes.keys();
+        let mut tombstones = current;
+        tombstones.extend(targets);
+        tombstones.push(GroupRecord::ConsumerGroupTargetAssignmentMetadata {
+            key: key(),
+            value: None,
+        });
+        tombstones.extend(about);
+        tombstones.extend(regexes.map(|pattern| regex::tombstone(group_id, pattern)));
+        // Kafka before 4.1 wrote such a record.
+        tombstones.push(GroupRecord::ConsumerGroupPartitionMetadata {
+            key: key(),
+            value: None,
+        });
+        tombstones.push(GroupRecord::ConsumerGroupMetadata {
+            key: key(),
+            value: None,
+        });
+        tombstones
+    }
+
+    pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
+        self.reads(topic)
+    }
+
+    pub(super) fn state(&self) -> &'static str {
+        let mut members = self.members.values();
+        if self.members.is_empty() {
+            "Empty"
+        } else if self.target_epoch < self.epoch {
+            "Assigning"
+        } else if members.all(|member| member.is_reconciled_to(self.target_epoch)) {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+
+    pub(super) fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    fn is_free(&self, topic: Uuid, index: i32) -> bool {
+        let owners = self.owners.get(&topic);
+        owners.is_none_or(|owners| !owners.contains_key(&index))
+    }
+
+    /// What its members are waited for when the group has been loaded.
+    pub(super) fn deadlines(&self, group_id: &str, env: &Env<'_>) -> Vec<(Timer, i32)> {
+        let session_timeout_ms = config(group_id, env).session_timeout_ms;
+        let mut deadlines = Vec::new();
+        for (id, member) in &self.members {
+            let classic = member.about.classic.as_ref();
+            let timeout_ms = classic.map_or(session_timeout_ms, |it| it.session_timeout_ms);
+            deadlines.push((Timer::Session(Arc::clone(id)), timeout_ms));
+            let is_waited_for = member.current.state == member::State::Unrevoked
+                && member.current.epoch != member::AWAY;
+            if is_waited_for && !member.is_classic() {
+                let timer = Timer::Rebalance(Arc::clone(id));
+                deadlines.push((timer, member.about.rebalance_timeout_ms));
+            }
+        }
+        deadlines
+    }
+
+    pub(super) fn awaited(&self, member_id: &str) -> Option<Awaited<'_>> {
+        let member = self.members.get(member_id)?;
+        Some(Awaited {
+            client_id: &member.about.client_id,
+            is_revoking: member.current.state == member::State::Unrevoked,
+        })
+    }
+
+    /// Applies a record of this group.
+    pub(super) fn replay(&mut self, record: GroupRecord) {
+        use GroupRecord as R;
+        match record {
+            R::ConsumerGroupMetadata { value, .. } => {
+                let value = value.unwrap_or_default();
+                self.epoch = value.epoch;
+                self.metadata_hash = value.metadata_hash;
+            }
+            R::ConsumerGroupMemberMetadata { key, value } => match value {
+                Some(value) => self.set_about(&key.member_id, About::of_record(value)),
+                None => self.remove(&key.member_id),
+            },
+            R::ConsumerGroupTargetAssignmentMetadata { value, .. } => {
+                let value = value.unwrap_or(TargetAssignmentMetadataValue {
+                    assignment_epoch: 1,
+                    assignment_timestamp: 0,
+                });
+                self.target_epoch = value.assignment_epoch;
+                self.target_timestamp = value.assignment_timestamp;
+            }
+            R::ConsumerGroupTargetAssignmentMember { key, value } => match value {
+                Some(value) => {
+                    let id = self.member_id(&key.member_id);
+                    let target = partitions_of(value.topic_partitions);
+                    self.targets.insert(id, Arc::new(target));
+                }
+                None => {
+                    self.targets.remove(&*key.member_id);
+                }
+            },
+            R::ConsumerGroupCurrentMemberAssignment { key, value } => match value {
+                Some(value) => self.set_current(&key.member_id, Current::of_record(value)),
+                None => {
+                    if self.members.contains_key(&*key.member_id) {
+                        let nothing = Current {
+                            epoch: member::LEFT,
+                            previous_epoch: member::LEFT,
+                            ..Current::default()
+                        };
+                        self.set_current(&key.member_id, nothing);
+                    }
+                }
+            },
+            R::ConsumerGroupRegularExpression { key, value } => match value {
+                Some(value) => {
+                    let pattern = Arc::from(key.regular_expression);
+                    self.regexes.insert(pattern, Resolved::of_record(value));
+                }
+                None => {
+                    self.regexes.remove(&*key.regular_expression);
+                }
+            },
+            _ => (),
+        }
+    }
+
+    /// The id as it is kept already, if it is.
+    fn member_id(&self, member_id: &str) -> Arc<str> {
+        let known = self.members.get_key_value(member_id);
+        known.map_or_else(|| Arc::from(member_id), |(id, _)| Arc::clone(id))
+    }
+
+    fn set_about(&mut self, member_id: &str, about: About) {
+        let id = self.member_id(member_id);
+        let before = self
+            .members
+            .get(&id)
+            .map(|member| Arc::clone(&member.about));
+        if let Some(before) = before.filter(|before| before.instance_id != about.instance_id) {
+            self.release_instance(&before, &id);
+        }
+        if let Some(instance_id) = &about.instance_id {
+            self.static_members
+                .insert(Arc::clone(instance_id), Arc::clone(&id));
+        }
+        self.subscriptions.add(&about);
+        let about = Arc::new(about);
+        let before = std::mem::replace(&mut self.members.entry(id).or_default().about, about);
+        self.subscriptions.remove(&before);
+    }
+
+    fn set_current(&mut self, member_id: &str, current: Current) {
+        let id = self.member_id(member_id);
+        let member = self.members.entry(id).or_default();
+        let before = std::mem::replace(&mut member.current, Arc::new(current));
+        let now = Arc::clone(&member.current);
+        self.release(&before);
+        for owned in [&now.assigned, &now.revoking] {
+            for (topic, partitions) in owned {
+                let owners = self.owners.entry(*topic).or_default();
+                owners.extend(partitions.keys().map(|index| (*index, now.epoch)));
+            }
+        }
+    }
+
+    fn remove(&mut self, member_id: &str) {
+        let Some(member) = self.members.remove(member_id) else {
+            return;
+        };
+        self.release(&member.current);
+        self.subscriptions.remove(&member.about);
+        self.release_instance(&member.about, member_id);
+    }
+
+    /// Its instance id is free, if it is not another's meanwhile.
+    fn release_instance(&mut self, about: &About, member_id: &str) {
+        if let Some(instance_id) = &about.instance_id
+            && self
+                .static_members
+                .get(instance_id)
+                .is_some_and(|id| **id == *member_id)
+        {
+            self.static_members.remove(instance_id);
+        }
+    }
+
+    /// Nobody has what this member had. A log that has been compacted may show first who has a partition now, and
+    /// then who had it: what is another's meanwhile stays his.
+    fn release(&mut self, current: &Current) {
+        for owned in [&current.assigned, &current.revoking] {
+            for (topic, partitions) in owned {
+                let Some(owners) = self.owners.get_mut(topic) else {
+                    continue;
+                };
+                for index in partitions.keys() {
+                    if owners.get(index) == Some(&current.epoch) {
+                        owners.remove(index);
+                    }
+                }
+                if owners.is_empty() {
+                    self.owners.remove(topic);
+                }
+            }
+        }
+    }
+}
+
+/// What a member is told whose epoch is not the one it says.
+fn stale(member: &Member) -> ErrorCode {
+    if member.is_classic() {
+        ErrorCode::IllegalGeneration
+    } else {
+        ErrorCode::StaleMemberEpoch
+    }
+}
+
+fn target_record(group_id: &str, member_id: &str, target: &Partitions) -> GroupRecord {
+    GroupRecord::ConsumerGroupTargetAssignmentMember {
+        key: member_key(group_id, member_id),
+        value: Some(target_of(target)),
+    }
+}
+
+fn target_epoch_record(group_id: &str, epoch: i32, timestamp: i64) -> GroupRecord {
+    GroupRecord::ConsumerGroupTargetAssignmentMetadata {
+        key: group_key(group_id),
+        value: Some(TargetAssignmentMetadataValue {
+            assignment_epoch: epoch,
+            assignment_timestamp: timestamp,
+        }),
+    }
+}
+
+fn epoch_record(group_id: &str, epoch: i32, metadata_hash: i64) -> GroupRecord {
+    GroupRecord::ConsumerGroupMetadata {
+        key: group_key(group_id),
+        value: Some(ConsumerGroupMetadataValue {
+            epoch,
+            metadata_hash,
+        }),
+    }
+}
+
+/// What holds for this group.
+fn config(group_id: &str, env: &Env<'_>) -> ConsumerGroupConfig {
+    env.config.consumer_group(overrides(group_id, env))
+}
+
+/// What `image` says of how many partitions a topic has.
+fn partition_count(image: &ClusterImage, topic: Uuid) -> i32 {
+    let topic = image.topic_by_id(topic);
+    topic.map_or(0, |topic| {
+        i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
+    })
+}

@@ -1,0 +1,266 @@
+//! What consumer, share and streams groups have in common: members that send heartbeats.
+//!
+//! A group is there when the first of its records is, and gone with the tombstone of its epoch. Sessions, and what else is waited
+//! for, are not in the log: a member's deadlines go with its tombstone, and a new coordinator gives everybody a whole session.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use protocol::records::group::{
+    GroupKey, GroupRecord, MemberKey, TargetAssignmentMemberValue, TopicPartitions,
+};
+use replication::cluster::ResourceKind;
+
+use super::{
+    Effects, Group, GroupCoordinator, Kind, assignor::Partitions, consumer::ConsumerGroup,
+    share::ShareGroup,
+};
+use crate::Env;
+
+const LOG: &str = "sordini::coordinator::group::members";
+
+/// When a removal is tried again that could not be written down.
+const RETRY_MS: i32 = 1000;
+
+/// What a group waits for.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) enum Timer {
+    /// A sign of life from this member.
+    Session(Arc<str>),
+    /// What this member has to give back.
+    Rebalance(Arc<str>),
+    /// A member of the classic protocol, called to join again.
+    Join(Arc<str>),
+    /// The same, to ask for its assignment.
+    Sync(Arc<str>),
+    /// There are expressions of a consumer group to be resolved.
+    Regexes,
+    /// The share coordinator's answer about new states.
+    States,
+    /// More members of a streams group, before the first of them get their tasks.
+    FirstMembers,
+}
+
+/// A member that is waited for.
+pub(super) struct Awaited<'a> {
+    pub(super) client_id: &'a str,
+    /// It has to give something back.
+    pub(super) is_revoking: bool,
+}
+
+pub(super) fn group_key(group_id: &str) -> GroupKey {
+    GroupKey {
+        group_id: group_id.to_owned(),
+    }
+}
+
+pub(super) fn member_key(group_id: &str, member_id: &str) -> MemberKey {
+    MemberKey {
+        group_id: group_id.to_owned(),
+        member_id: member_id.to_owned(),
+    }
+}
+
+/// Partitions as records have them.
+pub(super) fn topics_of(partitions: &Partitions) -> Vec<TopicPartitions> {
+    let topics = partitions
+        .iter()
+        .map(|(topic_id, indexes)| TopicPartitions {
+            topic_id: *topic_id,
+            partitions: indexes.iter().copied().collect(),
+        });
+    topics.collect()
+}
+
+pub(super) fn partitions_of(topics: Vec<TopicPartitions>) -> Partitions {
+    let mut partitions = Partitions::new();
+    for topic in topics.into_iter().filter(|it| !it.partitions.is_empty()) {
+        let indexes = partitions.entry(topic.topic_id).or_default();
+        indexes.extend(topic.partitions);
+    }
+    partitions
+}
+
+pub(super) fn target_of(target: &Partitions) -> TargetAssignmentMemberValue {
+    TargetAssignmentMemberValue {
+        topic_partitions: topics_of(target),
+    }
+}
+
+/// What is configured for this group alone.
+pub(super) fn overrides<'a>(group_id: &str, env: &Env<'a>) -> &'a BTreeMap<String, String> {
+    static NOTHING: BTreeMap<String, String> = BTreeMap::new();
+    let overrides = env.image.config(ResourceKind::Group, group_id);
+    overrides.map_or(&NOTHING, |overrides| &**overrides)
+}
+
+/// The group that a record is of.
+fn group_of(record: &GroupRecord) -> &str {
+    use GroupRecord as R;
+    match record {
+        R::ConsumerGroupMetadata { key, .. }
+        | R::ConsumerGroupTargetAssignmentMetadata { key, .. }
+        | R::ShareGroupMetadata { key, .. }
+        | R::ShareGroupTargetAssignmentMetadata { key, .. }
+        | R::ShareGroupStatePartitionMetadata { key, .. }
+        | R::StreamsGroupMetadata { key, .. }
+        | R::StreamsGroupTargetAssignmentMetadata { key, .. }
+        | R::StreamsGroupTopology { key, .. } => &key.group_id,
+        R::ConsumerGroupMemberMetadata { key, .. }
+        | R::ConsumerGroupTargetAssignmentMember { key, .. }
+        | R::ConsumerGroupCurrentMemberAssignment { key, .. }
+        | R::ShareGroupMemberMetadata { key, .. }
+        | R::ShareGroupTargetAssignmentMember { key, .. }
+        | R::ShareGroupCurrentMemberAssignment { key, .. }
+        | R::StreamsGroupMemberMetadata { key, .. }
+        | R::StreamsGroupTargetAssignmentMember { key, .. }
+        | R::StreamsGroupCurrentMemberAssignment { key, .. } => &key.group_id,
+        R::ConsumerGroupRegularExpression { key, .. } => &key.group_id,
+        _ => "",
+    }
+}
+
+impl GroupCoordinator {
+    /// Applies a record of a group of this kind.
+    pub(super) fn replay_member(&mut self, record: GroupRecord, kind: Kind) {
+        use GroupRecord as R;
+        let group_id = group_of(&record);
+        let id = match self.groups.get_key_value(group_id) {
+            Some((id, group)) if group.kind() == kind => Arc::clone(id),
+            // What there is to be forgotten has been.
+            _ if record.is_tombstone() => return,
+            Some((id, _)) => Arc::clone(id),
+            None => Arc::from(group_id),
+        };
+        match &record {
+            R::ConsumerGroupMetadata { value: None, .. }
+            | R::ShareGroupMetadata { value: None, .. }
+            | R::StreamsGroupMetadata { value: None, .. } => {
+                for timer in [Timer::Regexes, Timer::States, Timer::FirstMembers] {
+                    self.cancel_timer(&id, timer);
+                }
+                self.groups.remove(&id);
+                return;
+            }
+            R::ConsumerGroupMemberMetadata { key, value: None }
+            | R::ShareGroupMemberMetadata { key, value: None }
+            | R::StreamsGroupMemberMetadata { key, value: None } => {
+                let member_id: Arc<str> = Arc::from(&*key.member_id);
+                for timer in [Timer::Session, Timer::Rebalance, Timer::Join, Timer::Sync] {
+                    self.cancel_timer(&id, timer(Arc::clone(&member_id)));
+                }
+            }
+            _ => (),
+        }
+        if self
+            .groups
+            .get(&id)
+            .is_none_or(|group| group.kind() != kind)
+        {
+            // What was there has been converted, or was there for its offsets alone.
+            let new = match kind {
+                Kind::Consumer => Group::Consumer(ConsumerGroup::default()),
+                Kind::Share => Group::Share(ShareGroup::default()),
+                _ => Group::Streams(Box::default()),
+            };
+            self.groups.insert(Arc::clone(&id), new);
+        }
+        match self.groups.get_mut(&id) {
+            Some(Group::Consumer(group)) => group.replay(record),
+            Some(Group::Share(group)) => group.replay(record),
+            Some(Group::Streams(group)) => group.replay(record),
+            Some(Group::Classic(_)) | None => (),
+        }
+    }
+
+    /// Everybody has a whole session from now on.
+    pub(super) fn members_loaded(&mut self, env: &mut Env<'_>) {
+        let mut due = Vec::new();
+        for (group_id, group) in &mut self.groups {
+            let deadlines = match group {
+                Group::Classic(_) => continue,
+                Group::Consumer(group) => group.deadlines(group_id, env),
+                Group::Share(group) => group.deadlines(group_id, env),
+                Group::Streams(group) => group.deadlines(group_id, env),
+            };
+            due.push((Arc::clone(group_id), deadlines));
+        }
+        for (group_id, deadlines) in due {
+            for (timer, timeout_ms) in deadlines {
+                self.set_timer(&group_id, timer, timeout_ms, env);
+            }
+        }
+    }
+
+    pub(super) fn member_due(
+        &mut self,
+        group_id: &Arc<str>,
+        timer: Timer,
+        env: &mut Env<'_>,
+    ) -> Effects {
+        let (member_id, reason) = match &timer {
+            Timer::Regexes => return self.resolve(group_id, env),
+            Timer::States => return self.initialize_again(group_id, env),
+            Timer::FirstMembers => return self.first_targets(group_id, env),
+            Timer::Session(id) => (id, "its session has timed out"),
+            Timer::Rebalance(id) => (id, "it has not given back in time what it has to"),
+            Timer::Join(id) => (id, "it has not joined again in time"),
+            Timer::Sync(id) => (id, "it has not asked for its assignment in time"),
+        };
+        let Some(group) = self.groups.get(group_id) else {
+            return Effects::default();
+        };
+        let awaited = match group {
+            Group::Classic(_) => None,
+            Group::Consumer(group) => group.awaited(member_id),
+            Group::Share(group) => group.awaited(member_id),
+            Group::Streams(group) => group.awaited(member_id),
+        };
+        let is_about_revoking = matches!(timer, Timer::Rebalance(_));
+        let Some(member) = awaited.filter(|it| it.is_revoking || !is_about_revoking) else {
+            return Effects::default();
+        };
+        let client_id = member.client_id;
+        tracing::info!(
+            target: LOG,
+            ?group_id,
+            ?member_id,
+            client_id,
+            reason,
+            "a member is removed"
+        );
+        let records = |append| Effects {
+            append,
+            ..Effects::default()
+        };
+        let removal = match group {
+            Group::Share(group) => records(group.removal(group_id, member_id, env)),
+            Group::Streams(group) => records(group.removal(group_id, member_id)),
+            _ => self.remove_members(group_id, &[Arc::clone(member_id)], env),
+        };
+        // It has no deadlines any more when it is written down that it has gone. Until then this one comes again.
+        self.set_timer(group_id, timer, RETRY_MS, env);
+        removal
+    }
+
+    pub(super) fn set_timer(
+        &mut self,
+        group_id: &Arc<str>,
+        timer: Timer,
+        timeout_ms: i32,
+        env: &Env<'_>,
+    ) {
+        let timer = super::Timer::Member(Arc::clone(group_id), timer);
+        self.timers
+            .set(timer, env.steady_now + i64::from(timeout_ms));
+    }
+
+    pub(super) fn cancel_timer(&mut self, group_id: &Arc<str>, timer: Timer) {
+        self.timers
+            .cancel(&super::Timer::Member(Arc::clone(group_id), timer));
+    }
+
+    pub(super) fn has_timer(&self, group_id: &Arc<str>, timer: &Timer) -> bool {
+        let timer = super::Timer::Member(Arc::clone(group_id), timer.clone());
+        self.timers.get(&timer).is_some()
+    }
+}

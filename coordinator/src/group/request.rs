@@ -1,0 +1,194 @@
+//! What the group coordinator is asked, and what it answers.
+//!
+//! Bodies are Kafka's messages as they came; what the connection knows besides stands in [`Client`]. A request goes
+//! to the partition that keeps its group. One that names several groups has been taken apart before.
+
+use std::{collections::HashSet, net::IpAddr, sync::Arc};
+
+use kafka_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
+    HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
+    consumer_group_describe_response, delete_groups_response::DeletableGroupResult,
+    describe_groups_response, list_groups_response::ListedGroup,
+    offset_fetch_request::OffsetFetchRequestGroup, offset_fetch_response::OffsetFetchResponseGroup,
+    share_group_describe_response,
+};
+use protocol::{
+    messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
+    streams::{self, StreamsGroupHeartbeatRequest},
+};
+use security::acl::access::Rights;
+
+use super::{
+    GroupCoordinator,
+    assignor::Partitions,
+    consumer::{Resolution, check_regex},
+    share::{Deleting, Initialized, KnownStates, StatesChanged, StatesOf},
+    streams::Heartbeat,
+};
+use crate::Machine;
+
+/// A request's body, and who sent it.
+#[derive(Debug, Clone)]
+pub struct Sent<T> {
+    pub client: Client,
+    pub body: T,
+}
+
+#[derive(Debug, Clone)]
+pub struct Client {
+    /// Version of the request.
+    pub version: i16,
+    /// Empty if it did not say.
+    pub id: Arc<str>,
+    pub address: IpAddr,
+    /// Which topics it may know of.
+    pub rights: Rights,
+}
+
+impl Client {
+    /// The host as Kafka notes it down: Java prints an address behind a slash.
+    pub fn host(&self) -> String {
+        format!("/{}", self.address)
+    }
+}
+
+/// A member of the consumer protocol speaks.
+#[derive(Debug, Clone)]
+pub struct ConsumerHeartbeat {
+    pub sent: Sent<ConsumerGroupHeartbeatRequest>,
+    /// What is wrong with the regular expression in it, if anything is. It is read before the group is asked: that may
+    /// take milliseconds, in which all groups of a partition would wait.
+    pub regex: Result<(), String>,
+}
+
+impl ConsumerHeartbeat {
+    pub fn new(sent: Sent<ConsumerGroupHeartbeatRequest>) -> Self {
+        let regex = sent.body.subscribed_topic_regex.as_deref();
+        let regex = regex.map_or(Ok(()), check_regex);
+        Self { sent, regex }
+    }
+}
+
+/// Offsets of one group, as OffsetFetch from version 8 on asks for them; older versions are brought into this form.
+#[derive(Debug, Clone)]
+pub struct FetchOffsets {
+    pub group: OffsetFetchRequestGroup,
+    /// Offsets that a transaction is about to change are refused instead of shown.
+    pub require_stable: bool,
+}
+
+/// Which groups ListGroups is about. Shared, as every partition of groups is asked with it.
+#[derive(Debug, Clone, Default)]
+pub struct ListFilter {
+    states: Arc<HashSet<String>>,
+    types: Arc<HashSet<String>>,
+}
+
+impl ListFilter {
+    /// Nothing in one of them asks for all.
+    pub fn new<'a>(
+        states: impl Iterator<Item = &'a str>,
+        types: impl Iterator<Item = &'a str>,
+    ) -> Self {
+        Self {
+            states: Arc::new(states.map(|state| state.trim().to_lowercase()).collect()),
+            types: Arc::new(types.map(str::to_ascii_lowercase).collect()),
+        }
+    }
+
+    pub fn has(&self, state: &str, kind: &str) -> bool {
+        (self.states.is_empty() || self.states.contains(&state.to_lowercase()))
+            && (self.types.is_empty() || self.types.contains(&kind.to_ascii_lowercase()))
+    }
+}
+
+macro_rules! requests {
+    ($($(#[$meta:meta])* $variant:ident($body:ty) -> $answer:ty,)*) => {
+        #[derive(Debug)]
+        pub enum Request {
+            $($(#[$meta])* $variant($body),)*
+        }
+
+        #[derive(Debug, PartialEq)]
+        pub enum Response {
+            $($variant($answer),)*
+        }
+
+        $(impl Ask for $body {
+            type Answer = $answer;
+            fn request(self) -> Request {
+                Request::$variant(self)
+            }
+            fn answer(response: Response) -> Option<$answer> {
+                match response {
+                    Response::$variant(answer) => Some(answer),
+                    _ => None,
+                }
+            }
+        })*
+    };
+}
+
+/// A request whose answer is of a known type.
+pub trait Ask {
+    type Answer;
+    fn request(self) -> <GroupCoordinator as Machine>::Request;
+    /// `None` for the answer to something else.
+    fn answer(response: <GroupCoordinator as Machine>::Response) -> Option<Self::Answer>;
+}
+
+requests! {
+    Join(Sent<JoinGroupRequest>) -> JoinGroupResponse,
+    Sync(Sent<SyncGroupRequest>) -> SyncGroupResponse,
+    Heartbeat(Sent<HeartbeatRequest>) -> HeartbeatResponse,
+    Leave(Sent<LeaveGroupRequest>) -> LeaveGroupResponse,
+    Commit(Sent<OffsetCommitRequest>) -> OffsetCommitResponse,
+    CommitInTransaction(Sent<TxnOffsetCommitRequest>) -> TxnOffsetCommitResponse,
+    FetchOffsets(FetchOffsets) -> OffsetFetchResponseGroup,
+    DeleteOffsets(OffsetDeleteRequest) -> OffsetDeleteResponse,
+    /// Groups to delete, with their offsets.
+    Delete(DeleteGroups) -> Vec<DeletableGroupResult>,
+    List(ListFilter) -> Vec<ListedGroup>,
+    /// As DescribeGroups shows them.
+    Describe(DescribeGroups) -> Vec<describe_groups_response::DescribedGroup>,
+    ConsumerHeartbeat(ConsumerHeartbeat) -> ConsumerGroupHeartbeatResponse,
+    /// What members' expressions have been found to match.
+    Resolved(Resolution) -> (),
+    /// As ConsumerGroupDescribe shows them.
+    ConsumerDescribe(DescribeConsumerGroups) -> Vec<consumer_group_describe_response::DescribedGroup>,
+    ShareHeartbeat(Sent<ShareGroupHeartbeatRequest>) -> ShareGroupHeartbeatResponse,
+    /// As ShareGroupDescribe shows them.
+    ShareDescribe(DescribeShareGroups) -> Vec<share_group_describe_response::DescribedGroup>,
+    StreamsHeartbeat(Sent<StreamsGroupHeartbeatRequest>) -> Heartbeat,
+    /// As StreamsGroupDescribe shows them.
+    StreamsDescribe(DescribeStreamsGroups) -> Vec<streams::DescribedGroup>,
+    /// The share coordinator has begun states of a group.
+    ShareInitialized(Initialized) -> (),
+    /// The states that go with a group.
+    ShareDeleting(Deleting) -> Partitions,
+    ShareStates(StatesOf) -> KnownStates,
+    ShareStatesChanged(StatesChanged) -> (),
+}
+
+/// Ids of groups of one partition.
+#[derive(Debug, Clone)]
+pub struct DeleteGroups(pub Vec<Arc<str>>);
+
+#[derive(Debug, Clone)]
+pub struct DescribeGroups {
+    pub group_ids: Vec<Arc<str>>,
+    /// Of the request: from version 6 on a group that is not there is an error.
+    pub version: i16,
+}
+
+#[derive(Debug, Clone)]
+pub struct DescribeConsumerGroups(pub Vec<Arc<str>>);
+
+#[derive(Debug, Clone)]
+pub struct DescribeShareGroups(pub Vec<Arc<str>>);
+
+#[derive(Debug, Clone)]
+pub struct DescribeStreamsGroups(pub Vec<Arc<str>>);

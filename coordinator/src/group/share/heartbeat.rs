@@ -1,0 +1,415 @@
+//! ShareGroupHeartbeat at its group: a member joins, lives and leaves, and is told what to fetch.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use kafka_protocol::messages::{
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+    share_group_heartbeat_response::{Assignment, TopicPartitions},
+};
+use protocol::{error::ErrorCode, records::group::GroupRecord};
+use replication::cluster::ClusterImage;
+use uuid::Uuid;
+
+use super::{
+    About, Member, ShareGroup, Timer, config, epoch_record, member_tombstones, target_epoch_record,
+    target_record,
+};
+use crate::{
+    Env, Then, Ticket,
+    group::{
+        Effects, Group, GroupCoordinator, Task,
+        assignor::{Partitions, Subscriber, simple},
+        consumer::hash,
+        request::{Client, Response, Sent},
+    },
+};
+
+/// The epochs of a heartbeat that joins, and of one that leaves.
+const JOINS: i32 = 0;
+const LEAVES: i32 = -1;
+
+/// Why a request is refused, as the response says it.
+#[derive(Debug, PartialEq)]
+struct Refusal(ErrorCode, String);
+
+impl GroupCoordinator {
+    pub(in crate::group) fn share_heartbeat(
+        &mut self,
+        ticket: Ticket,
+        heartbeat: Sent<ShareGroupHeartbeatRequest>,
+        env: &mut Env<'_>,
+    ) -> Effects {
+        let Sent { client, body } = heartbeat;
+        let outcome = validate(&body).and_then(|()| match body.member_epoch {
+            LEAVES => self.share_leave(&body, env),
+            _ => self.share_step(&client, &body, env),
+        });
+        let (response, mut effects) = outcome.unwrap_or_else(|Refusal(code, message)| {
+            let response = ShareGroupHeartbeatResponse::default()
+                .with_error_code(code.code())
+                .with_error_message(Some(message.into()));
+            (response, Effects::default())
+        });
+        effects
+            .answers
+            .push((ticket, Ok(Response::ShareHeartbeat(response))));
+        effects
+    }
+
+    fn share_leave(
+        &mut self,
+        request: &ShareGroupHeartbeatRequest,
+        env: &Env<'_>,
+    ) -> Result<(ShareGroupHeartbeatResponse, Effects), Refusal> {
+        let group_id = &*request.group_id.0;
+        let group = match self.groups.get(group_id) {
+            Some(Group::Share(group)) => group,
+            Some(_) => return Err(not_a_share_group(group_id)),
+            None => return Err(not_found("Group", group_id)),
+        };
+        let member_id = &*request.member_id;
+        if !group.members.contains_key(member_id) {
+            return Err(unknown_member(group_id, member_id));
+        }
+        let response = ShareGroupHeartbeatResponse::default()
+            .with_member_id(Some(request.member_id.clone()))
+            .with_member_epoch(LEAVES);
+        let effects = Effects {
+            append: group.removal(group_id, member_id, env),
+            ..Effects::default()
+        };
+        Ok((response, effects))
+    }
+
+    fn share_step(
+        &mut self,
+        client: &Client,
+        request: &ShareGroupHeartbeatRequest,
+        env: &Env<'_>,
+    ) -> Result<(ShareGroupHeartbeatResponse, Effects), Refusal> {
+        let joins = request.member_epoch == JOINS;
+        let new = ShareGroup::default();
+        let (group_id, group) = match self.groups.get_key_value(&*request.group_id.0) {
+            Some((id, Group::Share(group))) => (Arc::clone(id), group),
+            None if joins => (Arc::from(&*request.group_id.0), &new),
+            Some(_) => return Err(not_a_share_group(&request.group_id)),
+            None => return Err(not_found("Share group", &request.group_id)),
+        };
+        let member_id: Arc<str> = Arc::from(&*request.member_id);
+        let known = group.members.get(&member_id);
+        check_member(group, &group_id, &member_id, request.member_epoch, env)?;
+
+        let about = about(known, client, request);
+        let config = config(&group_id, env);
+        let step = group.step(
+            &group_id,
+            &member_id,
+            about,
+            config.assignment_interval_ms,
+            env,
+        );
+
+        let mut response = ShareGroupHeartbeatResponse::default()
+            .with_member_id(Some(request.member_id.clone()))
+            .with_member_epoch(step.member.epoch)
+            .with_heartbeat_interval_ms(config.heartbeat_interval_ms);
+        let is_other = known.is_none_or(|known| known.assigned != step.member.assigned);
+        if joins || request.subscribed_topic_names.is_some() || is_other {
+            response.assignment = Some(assignment(&step.member.assigned));
+        }
+        let session = Timer::Session(Arc::clone(&member_id));
+        if known.is_some() {
+            // It lives, whatever becomes of its words.
+            self.set_timer(&group_id, session.clone(), config.session_timeout_ms, env);
+        }
+        let initializes = !step.tasks.is_empty();
+        let settled_in = step.is_settled.then_some(env.image.offset);
+        let then = move |machine: &mut Self, env: &mut Env<'_>| {
+            machine.set_timer(&group_id, session, config.session_timeout_ms, env);
+            if let Some(Group::Share(group)) = machine.groups.get_mut(&group_id)
+                && settled_in.is_some()
+            {
+                group.settled_in = settled_in;
+            }
+            if initializes {
+                machine.wait_for_states(&group_id, env);
+            }
+            Vec::new()
+        };
+        let effects = Effects {
+            append: step.records,
+            then: Some(Then::if_written(then)),
+            tasks: step.tasks,
+            ..Effects::default()
+        };
+        Ok((response, effects))
+    }
+}
+
+/// What comes of a member's words.
+struct Step {
+    records: Vec<GroupRecord>,
+    member: Member,
+    tasks: Vec<Task>,
+    /// Nothing is to be done for other members either.
+    is_settled: bool,
+}
+
+impl ShareGroup {
+    fn step(
+        &self,
+        group_id: &Arc<str>,
+        member_id: &Arc<str>,
+        about: About,
+        assignment_interval_ms: i32,
+        env: &Env<'_>,
+    ) -> Step {
+        let known = self.members.get(member_id);
+        let mut records = Vec::new();
+        let is_other = known.is_none_or(|known| known.about != about);
+        if is_other {
+            records.push(about.record(group_id, member_id));
+        }
+        let (mut epoch, mut target_epoch) = (self.epoch, self.target_epoch);
+        let mut target = self.targets.get(member_id).cloned().unwrap_or_default();
+        // What all members read is looked at only if something has changed.
+        let looks = is_other || self.settled_in != Some(env.image.offset);
+        let mut abouts: BTreeMap<&Arc<str>, &About> = BTreeMap::new();
+        if looks {
+            abouts.extend(self.members.iter().map(|(id, it)| (id, &it.about)));
+            abouts.insert(member_id, &about);
+            let hash = hash_of(abouts.values().copied(), env.image);
+            let reads_others =
+                known.is_none_or(|known| known.about.topic_names != about.topic_names);
+            if reads_others || hash != self.metadata_hash || self.has_new_states(&abouts, env.image)
+            {
+                epoch += 1;
+                records.push(epoch_record(group_id, epoch, hash));
+            }
+        }
+
+        // What is in the log may be ahead of a clock that was set back.
+        let since_ms = env.now - self.target_timestamp;
+        let rests = (0..i64::from(assignment_interval_ms)).contains(&since_ms);
+        // A member does not wait for its first partitions: its next heartbeat may be seconds away. Until they are initialized it
+        // does wait, because an assignment without them would cost one more epoch.
+        let gets_first_partitions = || target.is_empty() && self.can_assign_to(&about, env.image);
+        if target_epoch < epoch && (!rests || gets_first_partitions()) {
+            target_epoch = epoch;
+            for (id, assigned) in self.assign(&abouts, env.image) {
+                if self.targets.get(id) != Some(&assigned) {
+                    records.push(target_record(group_id, id, &assigned));
+                }
+                if id == member_id {
+                    target = assigned;
+                }
+            }
+            records.push(target_epoch_record(group_id, epoch, env.now));
+        }
+
+        let mut member = known.cloned().unwrap_or_default();
+        if known.is_none() || member.epoch != target_epoch || member.assigned != target {
+            member.previous_epoch = member.epoch;
+            member.epoch = target_epoch;
+            member.assigned = target;
+            records.push(member.record(group_id, member_id));
+        }
+        member.about = about.clone();
+
+        let (states, tasks) = self.begin_states(group_id, &abouts, epoch, env);
+        let is_settled = !is_other && epoch == self.target_epoch && states.is_none();
+        records.extend(states);
+        Step {
+            records,
+            member,
+            tasks,
+            is_settled,
+        }
+    }
+
+    /// Whether a topic of this member's subscription has initialized partitions.
+    fn can_assign_to(&self, about: &About, image: &ClusterImage) -> bool {
+        let mut subscribed = topics(std::iter::once(about), image).into_iter();
+        subscribed.any(|topic| self.states.initialized.contains_key(&topic))
+    }
+
+    /// Does the share coordinator have states of partitions that nobody was assigned yet?
+    fn has_new_states(&self, abouts: &BTreeMap<&Arc<str>, &About>, image: &ClusterImage) -> bool {
+        if self.target_epoch < self.epoch {
+            return false;
+        }
+        let mut assigned = Partitions::new();
+        for (topic, indexes) in self.targets.values().flatten() {
+            assigned.entry(*topic).or_default().extend(indexes);
+        }
+        self.readable(abouts, image) != assigned
+    }
+
+    /// What can be assigned: partitions of topics that members read and that the share coordinator has states of.
+    fn readable(&self, abouts: &BTreeMap<&Arc<str>, &About>, image: &ClusterImage) -> Partitions {
+        let read = topics(abouts.values().copied(), image);
+        let mut readable = self.states.initialized.clone();
+        readable.retain(|topic, _| read.contains(topic));
+        readable
+    }
+
+    fn assign<'a>(
+        &self,
+        abouts: &BTreeMap<&'a Arc<str>, &About>,
+        image: &ClusterImage,
+    ) -> Vec<(&'a Arc<str>, Partitions)> {
+        let nothing = Partitions::new();
+        let subscriptions = abouts.values();
+        let subscriptions: Vec<BTreeSet<Uuid>> = subscriptions
+            .map(|about| topics(std::iter::once(*about), image))
+            .collect();
+        let members = abouts.keys().zip(&subscriptions);
+        let members: Vec<Subscriber<'_>> = members
+            .map(|(id, topics)| Subscriber {
+                id,
+                instance_id: None,
+                topics,
+                before: self.targets.get(*id).unwrap_or(&nothing),
+            })
+            .collect();
+        let assigned = simple::assign(&members, &self.readable(abouts, image));
+        abouts.keys().copied().zip(assigned).collect()
+    }
+
+    /// What takes a member out of the group.
+    pub(in crate::group) fn removal(
+        &self,
+        group_id: &str,
+        member_id: &str,
+        env: &Env<'_>,
+    ) -> Vec<GroupRecord> {
+        let mut records = Vec::from(member_tombstones(group_id, member_id));
+        let others = self.members.iter().filter(|(id, _)| ***id != *member_id);
+        let hash = hash_of(others.map(|(_, member)| &member.about), env.image);
+        let epoch = self.epoch + 1;
+        records.push(epoch_record(group_id, epoch, hash));
+        if self.members.len() == 1 {
+            // Nobody has anything, and nobody is to come and compute that.
+            records.push(target_epoch_record(group_id, epoch, 0));
+        }
+        records
+    }
+}
+
+fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
+    let invalid = |message: &str| Err(Refusal(ErrorCode::InvalidRequest, message.to_owned()));
+    let is_blank = |text: &str| text.trim().is_empty();
+    if is_blank(&request.group_id) {
+        return invalid("GroupId can't be empty.");
+    }
+    if request.rack_id.as_deref().is_some_and(is_blank) {
+        return invalid("RackId can't be empty.");
+    }
+    let names = request.subscribed_topic_names.as_ref();
+    if request.member_epoch == JOINS && names.is_none_or(Vec::is_empty) {
+        return invalid("SubscribedTopicNames must be set in first request.");
+    }
+    if request.member_epoch < LEAVES {
+        return invalid("MemberEpoch is invalid.");
+    }
+    Ok(())
+}
+
+fn check_member(
+    group: &ShareGroup,
+    group_id: &str,
+    member_id: &str,
+    epoch: i32,
+    env: &Env<'_>,
+) -> Result<(), Refusal> {
+    let Some(member) = group.members.get(member_id) else {
+        if env.config.share.max_size <= group.members.len() {
+            let message = format!(
+                "The share group has reached its maximum capacity of {} members.",
+                env.config.share.max_size
+            );
+            return Err(Refusal(ErrorCode::GroupMaxSizeReached, message));
+        }
+        return match epoch {
+            JOINS => Ok(()),
+            _ => Err(unknown_member(group_id, member_id)),
+        };
+    };
+    let is_current = epoch == member.epoch || epoch == member.previous_epoch;
+    if epoch == JOINS || is_current {
+        return Ok(());
+    }
+    let (than, and) = match epoch < member.epoch {
+        true => (
+            "smaller",
+            format!(
+                ", and it does not match the previous member epoch ({})",
+                member.previous_epoch
+            ),
+        ),
+        false => ("greater", String::new()),
+    };
+    let message = format!(
+        "The share group member has a {than} member epoch ({epoch}) than the one known by the group coordinator ({}){and}. \
+         The member must abandon all its partitions and rejoin.",
+        member.epoch
+    );
+    Err(Refusal(ErrorCode::FencedMemberEpoch, message))
+}
+
+/// Apache Kafka names the type of the group in `subject`, except to a member that leaves.
+fn not_found(subject: &str, group_id: &str) -> Refusal {
+    let message = format!("{subject} {group_id} not found.");
+    Refusal(ErrorCode::GroupIdNotFound, message)
+}
+
+fn not_a_share_group(group_id: &str) -> Refusal {
+    let message = format!("Group {group_id} is not a share group.");
+    Refusal(ErrorCode::GroupIdNotFound, message)
+}
+
+fn unknown_member(group_id: &str, member_id: &str) -> Refusal {
+    let message = format!("Member {member_id} is not a member of group {group_id}.");
+    Refusal(ErrorCode::UnknownMemberId, message)
+}
+
+/// What the member is known for, with what it says now.
+fn about(known: Option<&Member>, client: &Client, request: &ShareGroupHeartbeatRequest) -> About {
+    let mut about = known.map_or_else(About::default, |known| known.about.clone());
+    about.client_id = client.id.to_string();
+    about.client_host = client.host();
+    if let Some(rack_id) = &request.rack_id {
+        about.rack_id = Some(rack_id.to_string());
+    }
+    if let Some(names) = &request.subscribed_topic_names {
+        about.topic_names = names.iter().map(|name| Arc::from(&***name)).collect();
+    }
+    about
+}
+
+/// The topics that exist of those that members read.
+pub(super) fn topics<'a>(
+    abouts: impl Iterator<Item = &'a About>,
+    image: &ClusterImage,
+) -> BTreeSet<Uuid> {
+    let names = abouts.flat_map(|about| &about.topic_names);
+    let topics = names.filter_map(|name| image.topic(name));
+    topics.map(|topic| topic.id).collect()
+}
+
+fn hash_of<'a>(abouts: impl Iterator<Item = &'a About>, image: &ClusterImage) -> i64 {
+    let names: BTreeSet<&Arc<str>> = abouts.flat_map(|about| &about.topic_names).collect();
+    hash(&names, image)
+}
+
+fn assignment(partitions: &Partitions) -> Assignment {
+    let topics = partitions.iter().map(|(topic, indexes)| {
+        TopicPartitions::default()
+            .with_topic_id(*topic)
+            .with_partitions(indexes.iter().copied().collect())
+    });
+    Assignment::default().with_topic_partitions(topics.collect())
+}

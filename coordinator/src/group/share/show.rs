@@ -1,0 +1,86 @@
+//! Share groups as ShareGroupDescribe shows them.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use kafka_protocol::messages::{
+    GroupId, TopicName,
+    share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
+};
+use protocol::error::ErrorCode;
+
+use super::ShareGroup;
+use crate::{
+    Env, Ticket,
+    group::{
+        Effects, Group, GroupCoordinator,
+        assignor::Partitions,
+        request::{DescribeShareGroups, Response},
+    },
+};
+
+/// The only assignor there is.
+const ASSIGNOR: &str = "simple";
+
+impl GroupCoordinator {
+    pub(in crate::group) fn share_describe(
+        &mut self,
+        ticket: Ticket,
+        groups: &DescribeShareGroups,
+        env: &mut Env<'_>,
+    ) -> Effects {
+        let described = groups.0.iter().map(|group_id| {
+            let message = match self.groups.get(group_id) {
+                Some(Group::Share(group)) => return group.described(group_id, env),
+                Some(_) => format!("Group {group_id} is not a share group."),
+                None => format!("Group {group_id} not found."),
+            };
+            DescribedGroup::default()
+                .with_group_id(GroupId((**group_id).to_owned().into()))
+                .with_error_code(ErrorCode::GroupIdNotFound.code())
+                .with_error_message(Some(message.into()))
+        });
+        let described = described.collect();
+        Effects::answer(ticket, Ok(Response::ShareDescribe(described)))
+    }
+}
+
+impl ShareGroup {
+    fn described(&self, group_id: &str, env: &Env<'_>) -> DescribedGroup {
+        let members = self.members.iter().map(|(id, member)| {
+            let about = &member.about;
+            let names = about.topic_names.iter();
+            let names = names.map(|name| TopicName((**name).to_owned().into()));
+            Member::default()
+                .with_member_id((**id).to_owned().into())
+                .with_rack_id(about.rack_id.clone().map(Into::into))
+                .with_member_epoch(member.epoch)
+                .with_client_id(about.client_id.clone().into())
+                .with_client_host(about.client_host.clone().into())
+                .with_subscribed_topic_names(names.collect())
+                .with_assignment(assignment(&member.assigned, env))
+        });
+        DescribedGroup::default()
+            .with_group_id(GroupId(group_id.to_owned().into()))
+            .with_group_state(self.state().into())
+            .with_group_epoch(self.epoch)
+            .with_assignment_epoch(self.target_epoch)
+            .with_assignor_name(ASSIGNOR.into())
+            .with_members(members.collect())
+    }
+}
+
+/// Topics that do not exist any more have no name, and are left out.
+fn assignment(partitions: &Partitions, env: &Env<'_>) -> Assignment {
+    let named = partitions.iter().filter_map(|(id, indexes)| {
+        let topic = env.image.topic_by_id(*id)?;
+        Some((Arc::clone(&topic.name), (id, indexes)))
+    });
+    let named: BTreeMap<Arc<str>, _> = named.collect();
+    let topics = named.into_iter().map(|(name, (id, indexes))| {
+        TopicPartitions::default()
+            .with_topic_id(*id)
+            .with_topic_name(TopicName(name.to_string().into()))
+            .with_partitions(indexes.iter().copied().collect())
+    });
+    Assignment::default().with_topic_partitions(topics.collect())
+}

@@ -1,0 +1,277 @@
+//! What the share coordinator is to do for a group: begin the state of partitions that the group reads anew, and forget it when the
+//! group is deleted.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use protocol::{error::ErrorCode, records::group::GroupRecord};
+use uuid::Uuid;
+
+use super::{About, ShareGroup, States, Timer, heartbeat::topics};
+use crate::{
+    Env, Ticket,
+    group::{Effects, Group, GroupCoordinator, Task, assignor::Partitions, request::Response},
+};
+
+/// These states are to begin.
+#[derive(Debug, Clone, PartialEq)]
+pub struct InitializeStates {
+    pub group_id: Arc<str>,
+    /// Of the group: whoever leads a partition with the state of an earlier one can no longer write.
+    pub epoch: i32,
+    /// With the offset that each topic's partitions begin at; -1 if the group's configuration says it.
+    pub topics: Vec<(Uuid, BTreeSet<i32>, i64)>,
+}
+
+/// The share coordinator has these states now.
+#[derive(Debug, Clone)]
+pub struct Initialized {
+    pub group_id: Arc<str>,
+    pub partitions: BTreeMap<Uuid, BTreeSet<i32>>,
+}
+
+/// Asks which states a group has. There are none if there is no such group.
+#[derive(Debug, Clone)]
+pub struct StatesOf(pub Arc<str>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KnownStates {
+    /// The group exists. If it does not, the other fields are those of a new group.
+    pub exists: bool,
+    /// Of the group.
+    pub epoch: i32,
+    pub is_empty: bool,
+    pub initialized: BTreeMap<Uuid, BTreeSet<i32>>,
+}
+
+/// Somebody has changed the states of a group without members. The group is there from now on.
+#[derive(Debug, Clone)]
+pub struct StatesChanged {
+    pub group_id: Arc<str>,
+    pub begun: BTreeMap<Uuid, BTreeSet<i32>>,
+    pub forgotten: BTreeSet<Uuid>,
+}
+
+/// A share group is about to be deleted: its states go first.
+#[derive(Debug, Clone)]
+pub struct Deleting(pub Arc<str>);
+
+impl ShareGroup {
+    /// Notes partitions that members read and of which there is no state yet.
+    pub(super) fn begin_states(
+        &self,
+        group_id: &Arc<str>,
+        abouts: &BTreeMap<&Arc<str>, &About>,
+        epoch: i32,
+        env: &Env<'_>,
+    ) -> (Option<GroupRecord>, Vec<Task>) {
+        let mut states = self.states.clone();
+        let mut begun = Vec::new();
+        for topic_id in topics(abouts.values().copied(), env.image) {
+            let Some(topic) = env.image.topic_by_id(topic_id) else {
+                continue;
+            };
+            let has = |known: &Partitions, index: &i32| {
+                let known = known.get(&topic_id);
+                known.is_some_and(|known| known.contains(index))
+            };
+            let is_new = |index: &&i32| {
+                !has(&self.states.initialized, index) && !has(&self.states.initializing, index)
+            };
+            let new: BTreeSet<i32> = topic.partitions.keys().filter(is_new).copied().collect();
+            if new.is_empty() {
+                continue;
+            }
+            // What is added to a topic that the group reads already is read from its beginning.
+            let start = match self.states.initialized.contains_key(&topic_id) {
+                true => 0,
+                false => -1,
+            };
+            states.names.insert(topic_id, topic.name.to_string());
+            states.deleting.remove(&topic_id);
+            states
+                .initializing
+                .entry(topic_id)
+                .or_default()
+                .extend(&new);
+            begun.push((topic_id, new, start));
+        }
+        if begun.is_empty() {
+            return (None, Vec::new());
+        }
+        let task = InitializeStates {
+            group_id: Arc::clone(group_id),
+            epoch,
+            topics: begun,
+        };
+        (Some(states.record(group_id)), vec![Task::Initialize(task)])
+    }
+}
+
+impl States {
+    /// Forgets topics that do not exist any more.
+    fn without_deleted(&mut self, env: &Env<'_>) {
+        let is_there = |topic: &Uuid| env.image.topic_by_id(*topic).is_some();
+        self.initializing.retain(|topic, _| is_there(topic));
+        self.initialized.retain(|topic, _| is_there(topic));
+        self.deleting.retain(is_there);
+        self.names.retain(|topic, _| is_there(topic));
+    }
+}
+
+impl GroupCoordinator {
+    /// Asks again if the share coordinator does not answer.
+    pub(super) fn wait_for_states(&mut self, group_id: &Arc<str>, env: &Env<'_>) {
+        let retry_ms = env.config.share.initialize_retry_interval_ms;
+        self.set_timer(group_id, Timer::States, retry_ms, env);
+    }
+
+    pub(in crate::group) fn initialize_again(
+        &mut self,
+        group_id: &Arc<str>,
+        env: &Env<'_>,
+    ) -> Effects {
+        let Some(Group::Share(group)) = self.groups.get(group_id) else {
+            return Effects::default();
+        };
+        let initializing = group.states.initializing.iter();
+        let topics = initializing.map(|(topic, indexes)| {
+            let start = match group.states.initialized.contains_key(topic) {
+                true => 0,
+                false => -1,
+            };
+            (*topic, indexes.clone(), start)
+        });
+        let topics: Vec<_> = topics.collect();
+        if topics.is_empty() {
+            return Effects::default();
+        }
+        let task = InitializeStates {
+            group_id: Arc::clone(group_id),
+            epoch: group.epoch,
+            topics,
+        };
+        self.wait_for_states(group_id, env);
+        Effects {
+            tasks: vec![Task::Initialize(task)],
+            ..Effects::default()
+        }
+    }
+
+    pub(in crate::group) fn share_initialized(
+        &mut self,
+        ticket: Ticket,
+        initialized: &Initialized,
+        env: &Env<'_>,
+    ) -> Effects {
+        let group_id = &initialized.group_id;
+        let Some(Group::Share(group)) = self.groups.get(group_id) else {
+            return Effects::answer(ticket, Err(ErrorCode::GroupIdNotFound));
+        };
+        let mut states = group.states.clone();
+        for (topic, indexes) in &initialized.partitions {
+            let Some(waiting) = states.initializing.get_mut(topic) else {
+                continue;
+            };
+            // A topic's first partitions begin together. The rest would otherwise count as added later, and be read from offset 0.
+            if !states.initialized.contains_key(topic) && !waiting.is_subset(indexes) {
+                continue;
+            }
+            let done: BTreeSet<i32> = waiting.intersection(indexes).copied().collect();
+            waiting.retain(|index| !done.contains(index));
+            states.initialized.entry(*topic).or_default().extend(done);
+        }
+        states.initializing.retain(|_, indexes| !indexes.is_empty());
+        states.without_deleted(env);
+        if states.initializing.is_empty() {
+            self.cancel_timer(group_id, Timer::States);
+        }
+        let records = vec![states.record(group_id)];
+        Effects::append(records, ticket, Response::ShareInitialized(()))
+    }
+
+    pub(in crate::group) fn share_states(&mut self, ticket: Ticket, group_id: &str) -> Effects {
+        let nothing = ShareGroup::default();
+        let group = match self.groups.get(group_id) {
+            Some(Group::Share(group)) => group,
+            None => &nothing,
+            Some(_) => return Effects::answer(ticket, Err(ErrorCode::GroupIdNotFound)),
+        };
+        let known = KnownStates {
+            exists: self.groups.contains_key(group_id),
+            epoch: group.epoch,
+            is_empty: group.is_empty(),
+            initialized: group.states.initialized.clone(),
+        };
+        Effects::answer(ticket, Ok(Response::ShareStates(known)))
+    }
+
+    pub(in crate::group) fn share_states_changed(
+        &mut self,
+        ticket: Ticket,
+        changed: StatesChanged,
+        env: &Env<'_>,
+    ) -> Effects {
+        let mut states = match self.groups.get(&changed.group_id) {
+            Some(Group::Share(group)) if group.is_empty() => group.states.clone(),
+            None => States::default(),
+            Some(Group::Share(_)) => return Effects::answer(ticket, Err(ErrorCode::NonEmptyGroup)),
+            Some(_) => return Effects::answer(ticket, Err(ErrorCode::GroupIdNotFound)),
+        };
+        for (topic_id, indexes) in changed.begun {
+            if let Some(topic) = env.image.topic_by_id(topic_id) {
+                states.names.insert(topic_id, topic.name.to_string());
+            }
+            states
+                .initialized
+                .entry(topic_id)
+                .or_default()
+                .extend(indexes);
+        }
+        for topic in &changed.forgotten {
+            states.initialized.remove(topic);
+            states.initializing.remove(topic);
+        }
+        states.without_deleted(env);
+        let records = vec![states.record(&changed.group_id)];
+        Effects::append(records, ticket, Response::ShareStatesChanged(()))
+    }
+
+    /// Notes that the states of a group go, and says which they are.
+    pub(in crate::group) fn share_deleting(
+        &mut self,
+        ticket: Ticket,
+        group_id: &str,
+        env: &Env<'_>,
+    ) -> Effects {
+        let Some(Group::Share(group)) = self.groups.get(group_id) else {
+            // There are none.
+            return Effects::answer(ticket, Ok(Response::ShareDeleting(Partitions::new())));
+        };
+        if !group.is_empty() {
+            return Effects::answer(ticket, Err(ErrorCode::NonEmptyGroup));
+        }
+        let mut all = group.states.initialized.clone();
+        for (topic, indexes) in &group.states.initializing {
+            all.entry(*topic).or_default().extend(indexes);
+        }
+        // An earlier attempt has failed. Its record names only the topics.
+        let left = group.states.deleting.iter();
+        for topic in left.filter_map(|id| env.image.topic_by_id(*id)) {
+            let indexes = topic.partitions.keys();
+            all.entry(topic.id).or_default().extend(indexes);
+        }
+        let states = States {
+            deleting: all.keys().copied().collect(),
+            names: group.states.names.clone(),
+            ..States::default()
+        };
+        let records = match all.is_empty() {
+            true => Vec::new(),
+            false => vec![states.record(group_id)],
+        };
+        Effects::append(records, ticket, Response::ShareDeleting(all))
+    }
+}

@@ -1,0 +1,446 @@
+//! Streams groups (KIP-1071): the broker knows what a Kafka Streams application does, and gives its members their tasks.
+//!
+//! ```text
+//!   topology        what the application reads and keeps; the first member brings it
+//!   -> layout       how many tasks that makes, and which internal topics are missing, by the topics that there are
+//!   -> target       who is to have which tasks, computed for an epoch of the group
+//!   -> members      each led to its target: gives back first, then gets what is free
+//! ```
+//!
+//! - A task is a partition of a subtopology. One member processes it (*active*); others may keep a copy of its state (*standby*).
+//! - What must survive is in records and changed by [`StreamsGroup::replay`] alone. What members say of their state on disk, and of
+//!   a shutdown, is not.
+//!
+//! [`heartbeat`] is what members say, [`refusal`] what they are refused for, [`topology`] the layout, [`assignor`] the target,
+//! [`reconciliation`] the step from one assignment to the next, [`endpoints`] who can be asked for what state, [`show`] what
+//! others are told.
+
+mod assignor;
+mod endpoints;
+mod heartbeat;
+mod member;
+mod reconciliation;
+mod refusal;
+mod show;
+mod tasks;
+#[cfg(test)]
+mod tests;
+mod topology;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use config::StreamsGroupConfig;
+use protocol::{
+    error::ErrorCode,
+    records::group::{
+        GroupRecord, StreamsGroupMemberMetadataValue, StreamsGroupMetadataValue,
+        StreamsGroupTargetAssignmentMemberValue, StreamsGroupTopologyValue,
+        TargetAssignmentMetadataValue,
+    },
+};
+
+pub use self::{heartbeat::Heartbeat, topology::topics};
+use self::{
+    member::{Current, Member},
+    tasks::{Holders, Positions, Roles},
+    topology::Layout,
+};
+use super::{
+    Committer,
+    consumer::MemberState,
+    members::{Awaited, Timer, group_key, member_key, overrides},
+};
+use crate::Env;
+
+/// The first version of OffsetCommit that knows of member epochs.
+const COMMIT_WITH_EPOCH: i16 = 9;
+
+/// The status of a member whose application waits for topics that the broker creates.
+pub const MISSING_INTERNAL_TOPICS: i8 = topology::Status::MissingInternalTopics as i8;
+
+/// How soon a member asks again that waits for tasks (ms). Others need milliseconds to give them back, and Apache Kafka lets it wait
+/// for a whole `streams.heartbeat.interval.ms`.
+pub const SOON_MS: i32 = 200;
+
+/// How many topics a message names.
+const NAMED: usize = 3;
+
+#[derive(Debug, Clone)]
+pub struct StreamsGroup {
+    metadata: StreamsGroupMetadataValue,
+    topology: Option<Arc<StreamsGroupTopologyValue>>,
+    members: BTreeMap<Arc<str>, Member>,
+    /// Instance ids of static members, and the member ids they go by.
+    static_members: BTreeMap<String, Arc<str>>,
+    /// Who has which task, by what members have been given.
+    holders: Holders,
+    /// The epoch that the target assignment is for, and when it was computed (ms).
+    target_epoch: i32,
+    target_timestamp: i64,
+    targets: BTreeMap<Arc<str>, Roles>,
+    known: Known,
+}
+
+/// What is not in the log. After a restart it is learned again from heartbeats.
+#[derive(Debug, Clone, Default)]
+struct Known {
+    layout: Option<Arc<Layout>>,
+    /// How far each member's copies of state are, and how far they could be.
+    positions: BTreeMap<Arc<str>, Said>,
+    /// Who has asked for all members to stop.
+    shutdown: Option<Arc<str>>,
+    /// Counts changes of what members with an address have.
+    endpoint_epoch: i32,
+}
+
+/// What a member has last said of its copies.
+#[derive(Debug, Clone, Default)]
+struct Said {
+    offsets: Positions,
+    end_offsets: Positions,
+}
+
+impl Default for StreamsGroup {
+    fn default() -> Self {
+        Self {
+            metadata: StreamsGroupMetadataValue {
+                epoch: 1,
+                ..StreamsGroupMetadataValue::default()
+            },
+            topology: None,
+            members: BTreeMap::new(),
+            static_members: BTreeMap::new(),
+            holders: Holders::default(),
+            target_epoch: 1,
+            target_timestamp: 0,
+            targets: BTreeMap::new(),
+            known: Known::default(),
+        }
+    }
+}
+
+impl StreamsGroup {
+    /// Members may commit in their epoch, and in an older one for the tasks that they have had since (KAFKA-19779).
+    pub(super) fn check_commit(&self, commit: &Committer<'_>) -> Result<(), ErrorCode> {
+        // Somebody who is no member may commit while nobody is.
+        if commit.epoch < 0 && self.members.is_empty() {
+            return Ok(());
+        }
+        let is_nobody =
+            commit.epoch == -1 && commit.member_id.is_empty() && commit.group_instance_id.is_none();
+        if commit.transactional && is_nobody {
+            return Ok(());
+        }
+        let member = self.members.get(commit.member_id);
+        let member = member.ok_or(ErrorCode::UnknownMemberId)?;
+        if !commit.transactional && commit.version < COMMIT_WITH_EPOCH {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let current = &member.current;
+        if commit.epoch == current.epoch {
+            return Ok(());
+        }
+        let mut has_had_all = (0..current.epoch).contains(&commit.epoch);
+        if has_had_all {
+            let layout = self.known.layout.as_ref();
+            (commit.partitions)(&mut |topic, index| {
+                let subtopology = layout.and_then(|layout| layout.reader_of(topic));
+                let since = subtopology.and_then(|id| current.since(id, index));
+                has_had_all &= since.is_some_and(|since| since <= commit.epoch);
+            });
+        }
+        match has_had_all {
+            true => Ok(()),
+            false => Err(ErrorCode::StaleMemberEpoch),
+        }
+    }
+
+    pub(super) fn check_fetch(
+        &self,
+        member_id: Option<&str>,
+        member_epoch: i32,
+    ) -> Result<(), ErrorCode> {
+        if member_id.is_none() && member_epoch < 0 {
+            return Ok(());
+        }
+        let member = member_id.and_then(|id| self.members.get(id));
+        match member.ok_or(ErrorCode::UnknownMemberId)?.current.epoch == member_epoch {
+            true => Ok(()),
+            false => Err(ErrorCode::StaleMemberEpoch),
+        }
+    }
+
+    pub(super) fn tombstones(&self, group_id: &str) -> Vec<GroupRecord> {
+        let members = self.members.keys();
+        let mut tombstones: Vec<GroupRecord> = members
+            .flat_map(|id| member_tombstones(group_id, id))
+            .collect();
+        let key = || group_key(group_id);
+        tombstones.extend([
+            GroupRecord::StreamsGroupTargetAssignmentMetadata {
+                key: key(),
+                value: None,
+            },
+            GroupRecord::StreamsGroupTopology {
+                key: key(),
+                value: None,
+            },
+            GroupRecord::StreamsGroupMetadata {
+                key: key(),
+                value: None,
+            },
+        ]);
+        tombstones
+    }
+
+    pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
+        let subtopologies = self.topology.iter().flat_map(|it| &it.subtopologies);
+        !self.is_empty() && topology::sources(subtopologies).any(|name| name == topic)
+    }
+
+    pub(super) fn state(&self) -> &'static str {
+        let mut members = self.members.values();
+        let is_reconciled = |member: &Member| {
+            member.current.state == MemberState::Stable && member.current.epoch == self.target_epoch
+        };
+        if self.is_empty() {
+            "Empty"
+        } else if !self.is_ready() {
+            "NotReady"
+        } else if self.target_epoch < self.metadata.epoch {
+            "Assigning"
+        } else if members.all(is_reconciled) {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+
+    /// Were all topics there when somebody last looked?
+    fn is_ready(&self) -> bool {
+        let epoch = self.topology.as_ref().map(|topology| topology.epoch);
+        epoch == Some(self.metadata.validated_topology_epoch)
+    }
+
+    pub(super) fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    /// What its members are waited for when the group has been loaded.
+    pub(super) fn deadlines(&mut self, group_id: &str, env: &Env<'_>) -> Vec<(Timer, i32)> {
+        // Members may commit before one of them has said anything.
+        let topology = self.topology.as_ref();
+        self.known.layout = topology.map(|it| Arc::new(Layout::new(it, env.image)));
+        let session_timeout_ms = config(group_id, env).session_timeout_ms;
+        let mut deadlines = Vec::new();
+        for (id, member) in &self.members {
+            deadlines.push((Timer::Session(Arc::clone(id)), session_timeout_ms));
+            if member.current.is_waited_for() {
+                let timer = Timer::Rebalance(Arc::clone(id));
+                deadlines.push((timer, member.about.rebalance_timeout_ms));
+            }
+        }
+        deadlines
+    }
+
+    pub(super) fn awaited(&self, member_id: &str) -> Option<Awaited<'_>> {
+        let member = self.members.get(member_id)?;
+        Some(Awaited {
+            client_id: &member.about.client_id,
+            is_revoking: member.current.is_waited_for(),
+        })
+    }
+
+    /// Applies a record of this group.
+    pub(super) fn replay(&mut self, record: GroupRecord) {
+        use GroupRecord as R;
+        match record {
+            R::StreamsGroupMetadata { value, .. } => self.metadata = value.unwrap_or_default(),
+            R::StreamsGroupTopology { value, .. } => {
+                self.topology = value.map(|value| Arc::new(in_order(value)));
+                self.known.layout = None;
+            }
+            R::StreamsGroupMemberMetadata { key, value } => match value {
+                Some(value) => self.set_about(&key.member_id, value),
+                None => self.remove(&key.member_id),
+            },
+            R::StreamsGroupTargetAssignmentMetadata { value, .. } => {
+                let value = value.unwrap_or(TargetAssignmentMetadataValue {
+                    assignment_epoch: 1,
+                    assignment_timestamp: 0,
+                });
+                self.target_epoch = value.assignment_epoch;
+                self.target_timestamp = value.assignment_timestamp;
+            }
+            R::StreamsGroupTargetAssignmentMember { key, value } => match value {
+                Some(value) => {
+                    let id = self.member_id(&key.member_id);
+                    let roles = Roles::of_records(
+                        &value.active_tasks,
+                        &value.standby_tasks,
+                        &value.warmup_tasks,
+                    );
+                    self.targets.insert(id, roles);
+                }
+                None => {
+                    self.targets.remove(&*key.member_id);
+                }
+            },
+            R::StreamsGroupCurrentMemberAssignment { key, value } => {
+                let is_known = self.members.contains_key(&*key.member_id);
+                // What a member has may stand before what it says of itself: a compacted log has the last record of each.
+                if is_known || value.is_some() {
+                    let current = value.map(Current::of_record).unwrap_or_default();
+                    self.set_current(&key.member_id, current);
+                }
+            }
+            _ => (),
+        }
+    }
+
+    /// The id as it is kept already, if it is.
+    fn member_id(&self, member_id: &str) -> Arc<str> {
+        let known = self.members.get_key_value(member_id);
+        known.map_or_else(|| Arc::from(member_id), |(id, _)| Arc::clone(id))
+    }
+
+    fn set_about(&mut self, member_id: &str, about: StreamsGroupMemberMetadataValue) {
+        let id = self.member_id(member_id);
+        let member = self.members.entry(Arc::clone(&id)).or_default();
+        let before = std::mem::replace(&mut member.about, Arc::new(about));
+        let instance_id = member.about.instance_id.clone();
+        self.release_instance(&before, member_id);
+        if let Some(instance_id) = instance_id {
+            self.static_members.insert(instance_id, id);
+        }
+    }
+
+    fn set_current(&mut self, member_id: &str, current: Current) {
+        let id = self.member_id(member_id);
+        let member = self.members.entry(Arc::clone(&id)).or_default();
+        let before = std::mem::replace(&mut member.current, Arc::new(current));
+        let now = &member.current;
+        let holders = &mut self.holders;
+        holders.remove(&id, [&before.assigned, &before.revoking]);
+        holders.add(&id, [&now.assigned, &now.revoking]);
+    }
+
+    /// Its instance id is free, if it is not another's meanwhile.
+    fn release_instance(&mut self, about: &StreamsGroupMemberMetadataValue, member_id: &str) {
+        if let Some(instance_id) = &about.instance_id
+            && self.static_members.get(instance_id).map(|id| &**id) == Some(member_id)
+        {
+            self.static_members.remove(instance_id);
+        }
+    }
+
+    fn remove(&mut self, member_id: &str) {
+        let Some(member) = self.members.remove(member_id) else {
+            return;
+        };
+        let Current {
+            assigned, revoking, ..
+        } = &*member.current;
+        self.holders.remove(member_id, [assigned, revoking]);
+        self.release_instance(&member.about, member_id);
+        self.known.positions.remove(member_id);
+        if self.members.is_empty() {
+            self.known.shutdown = None;
+        }
+    }
+
+    /// What takes a member out of the group.
+    pub(super) fn removal(&self, group_id: &str, member_id: &str) -> Vec<GroupRecord> {
+        let mut records = Vec::from(member_tombstones(group_id, member_id));
+        let epoch = self.metadata.epoch + 1;
+        records.push(metadata_record(
+            group_id,
+            StreamsGroupMetadataValue {
+                epoch,
+                ..self.metadata.clone()
+            },
+        ));
+        if self.members.len() == 1 {
+            // Nobody has anything, and nobody is to come and compute that.
+            records.push(target_epoch_record(group_id, epoch, 0));
+        }
+        records
+    }
+}
+
+/// Whoever writes a topology down may do it in another order.
+fn in_order(mut topology: StreamsGroupTopologyValue) -> StreamsGroupTopologyValue {
+    let subtopologies = &mut topology.subtopologies;
+    subtopologies.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+    topology
+}
+
+/// In the order in which Apache Kafka writes them.
+fn member_tombstones(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
+    let key = || member_key(group_id, member_id);
+    [
+        GroupRecord::StreamsGroupCurrentMemberAssignment {
+            key: key(),
+            value: None,
+        },
+        GroupRecord::StreamsGroupTargetAssignmentMember {
+            key: key(),
+            value: None,
+        },
+        GroupRecord::StreamsGroupMemberMetadata {
+            key: key(),
+            value: None,
+        },
+    ]
+}
+
+fn metadata_record(group_id: &str, value: StreamsGroupMetadataValue) -> GroupRecord {
+    GroupRecord::StreamsGroupMetadata {
+        key: group_key(group_id),
+        value: Some(value),
+    }
+}
+
+fn target_epoch_record(group_id: &str, epoch: i32, timestamp: i64) -> GroupRecord {
+    GroupRecord::StreamsGroupTargetAssignmentMetadata {
+        key: group_key(group_id),
+        value: Some(TargetAssignmentMetadataValue {
+            assignment_epoch: epoch,
+            assignment_timestamp: timestamp,
+        }),
+    }
+}
+
+fn target_record(group_id: &str, member_id: &str, target: &Roles) -> GroupRecord {
+    GroupRecord::StreamsGroupTargetAssignmentMember {
+        key: member_key(group_id, member_id),
+        value: Some(StreamsGroupTargetAssignmentMemberValue {
+            active_tasks: tasks::records(&target.active),
+            standby_tasks: tasks::records(&target.standby),
+            warmup_tasks: tasks::records(&target.warmup),
+        }),
+    }
+}
+
+/// What holds for this group.
+fn config(group_id: &str, env: &Env<'_>) -> StreamsGroupConfig {
+    env.config.streams_group(overrides(group_id, env))
+}
+
+/// Names, as a message lists them: not more than three.
+fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let names: BTreeSet<&str> = names.into_iter().collect();
+    let shown: Vec<&str> = names.iter().copied().take(NAMED).collect();
+    let shown = shown.join(", ");
+    match names.len().checked_sub(NAMED) {
+        None | Some(0) => shown,
+        Some(more) => format!("{shown} and {more} additional topics"),
+    }
+}

@@ -1,0 +1,312 @@
+//! The share coordinator: one partition of `__share_group_state` as a machine (KIP-932).
+//!
+//! It keeps what share groups have done with the records of their partitions, for the brokers that lead these partitions.
+//! [`state`] is one of them.
+//!
+//! - A leader first reads the state. By that an earlier leader, whose epoch is lower, can no longer write.
+//! - A write is an update in the log. After so many of them a snapshot has everything again.
+//! - The topic is not compacted. What stands before the last snapshot of every partition is deleted. A partition without writes
+//!   gets another snapshot if it alone keeps much of the log.
+
+pub mod request;
+mod state;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use protocol::{
+    error::{DecodeError, ErrorCode},
+    records::{
+        Encoded,
+        share::{ShareRecord, ShareSnapshotValue},
+    },
+    schema::EncodeError,
+};
+use replication::cluster::ClusterImage;
+
+pub use self::request::Key;
+use self::{
+    request::{Request, Response},
+    state::ShareState,
+};
+use crate::{Answer, Env, Machine, Origin, Producer, Ticket, timers::Timers};
+
+pub type Effects = crate::Effects<ShareCoordinator>;
+
+/// How many states are forgotten, or written anew, in one batch.
+const AT_ONCE: usize = 100;
+
+/// A partition without writes may keep so many records of the log for each state that there is.
+const KEPT_FOR_EACH: i64 = 4;
+
+/// A partition's share of the state of share groups.
+#[derive(Debug, Default)]
+pub struct ShareCoordinator {
+    states: BTreeMap<Key, Kept>,
+    timers: Timers<Timer>,
+    /// The offset of the last record.
+    newest: i64,
+    /// Up to where the log was last to be deleted.
+    pruned: i64,
+}
+
+#[derive(Debug)]
+struct Kept {
+    state: ShareState,
+    /// Where the last snapshot stands in the log.
+    snapshot_offset: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+enum Timer {
+    Prune,
+    DropDeletedTopics,
+}
+
+/// Nobody needs what the log has before this offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DeleteBefore(pub i64);
+
+impl Machine for ShareCoordinator {
+    type Request = Request;
+    type Response = Response;
+    type Record = ShareRecord;
+    type Task = DeleteBefore;
+
+    fn encode(record: &ShareRecord, out: &mut Encoded) -> Result<(), EncodeError> {
+        record.encode(record.latest_version(), out)
+    }
+
+    fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<ShareRecord>, DecodeError> {
+        Ok(match ShareRecord::decode(key, value)? {
+            ShareRecord::Unknown(_) => None,
+            record => Some(record),
+        })
+    }
+
+    fn handle(&mut self, ticket: Ticket, request: Request, env: &mut Env<'_>) -> Effects {
+        let key = request.key();
+        let known = self.states.get(key).map(|kept| &kept.state);
+        let decided = match check(key, env.image) {
+            Err(code) => Err(code),
+            Ok(()) => match &request {
+                Request::Initialize(_, initial) => initialize(key, known, *initial, env.now),
+                Request::Read(_, leader_epoch) => read(key, known, *leader_epoch),
+                Request::Write(_, write) => {
+                    let updates_max = env.config.share.snapshot_update_records_per_snapshot;
+                    self::write(key, known, write, updates_max, env.now)
+                }
+                Request::Delete(_) => {
+                    let append = known.map(|_| tombstone(key)).into_iter().collect();
+                    Ok((append, Response::Done))
+                }
+                Request::Summarize(_) => Ok((
+                    Vec::new(),
+                    Response::Summary(known.map(ShareState::summary).unwrap_or_default()),
+                )),
+            },
+        };
+        match decided {
+            Ok((append, response)) => Effects::append(append, ticket, response),
+            Err(code) => Effects::answer(ticket, Err(code)),
+        }
+    }
+
+    fn replay(&mut self, record: ShareRecord, origin: Origin) {
+        self.newest = origin.offset;
+        match record {
+            ShareRecord::ShareSnapshot { key, value: None }
+            | ShareRecord::ShareUpdate { key, value: None } => {
+                self.states.remove(&Key::of_record(key));
+            }
+            ShareRecord::ShareSnapshot {
+                key,
+                value: Some(value),
+            } => {
+                let kept = Kept {
+                    state: ShareState::of_snapshot(value),
+                    snapshot_offset: origin.offset,
+                };
+                self.states.insert(Key::of_record(key), kept);
+            }
+            ShareRecord::ShareUpdate {
+                key,
+                value: Some(value),
+            } => {
+                // Without its snapshot an update says nothing: that was deleted, and the state with it.
+                if let Some(kept) = self.states.get_mut(&Key::of_record(key)) {
+                    kept.state.update(value);
+                }
+            }
+            ShareRecord::Unknown(_) => (),
+        }
+    }
+
+    /// Nobody writes to this topic in a transaction.
+    fn end_transaction(&mut self, _producer: Producer, _commit: bool) {}
+
+    fn loaded(&mut self, env: &mut Env<'_>) -> Effects {
+        let prune_at = env.steady_now + env.config.share.state_topic_prune_interval_ms;
+        self.timers.set(Timer::Prune, prune_at);
+        self.timers.set(Timer::DropDeletedTopics, env.steady_now);
+        Effects::default()
+    }
+
+    fn image_changed(&mut self, env: &mut Env<'_>) {
+        self.timers.set(Timer::DropDeletedTopics, env.steady_now);
+    }
+
+    fn next_deadline(&self) -> Option<i64> {
+        self.timers.next()
+    }
+
+    fn tick(&mut self, env: &mut Env<'_>) -> Option<Effects> {
+        Some(match self.timers.pop(env.steady_now)? {
+            Timer::Prune => self.prune(env),
+            Timer::DropDeletedTopics => self.drop_deleted_topics(env),
+        })
+    }
+
+    /// What is due is tried again when its time comes next.
+    fn append_failed(
+        &mut self,
+        _records: Vec<ShareRecord>,
+        _code: ErrorCode,
+        _env: &mut Env<'_>,
+    ) -> Vec<(Ticket, Answer<Self>)> {
+        Vec::new()
+    }
+}
+
+impl ShareCoordinator {
+    /// How far groups have come, where anything is stored of it.
+    pub fn positions(&self) -> impl Iterator<Item = (Key, request::Summary)> {
+        let states = self.states.iter();
+        let positions = states.map(|(key, kept)| (key.clone(), kept.state.summary()));
+        positions.filter(|(_, position)| 0 <= position.start_offset)
+    }
+
+    /// Has the log deleted up to the oldest snapshot that counts, and writes those anew that are in the way.
+    fn prune(&mut self, env: &Env<'_>) -> Effects {
+        let allowed =
+            KEPT_FOR_EACH * i64::try_from(self.states.len().max(AT_ONCE)).unwrap_or(i64::MAX);
+        let is_old = |kept: &&Kept| kept.snapshot_offset.saturating_add(allowed) < self.newest;
+        let old = self.states.iter().filter(|(_, kept)| is_old(kept));
+        let append: Vec<ShareRecord> = old
+            .take(AT_ONCE)
+            .map(|(key, kept)| snapshot(key, kept.state.snapshot(env.now)))
+            .collect();
+        let has_more = append.len() == AT_ONCE;
+        let interval_ms = env.config.share.state_topic_prune_interval_ms;
+        let wait = if has_more { 0 } else { interval_ms };
+        self.timers.set(Timer::Prune, env.steady_now + wait);
+        let offsets = self.states.values().map(|kept| kept.snapshot_offset);
+        let needed = offsets.min().unwrap_or(self.newest);
+        let prunes = self.pruned < needed && !has_more;
+        if prunes {
+            self.pruned = needed;
+        }
+        Effects {
+            append,
+            tasks: prunes.then_some(DeleteBefore(needed)).into_iter().collect(),
+            ..Effects::default()
+        }
+    }
+
+    fn drop_deleted_topics(&mut self, env: &Env<'_>) -> Effects {
+        let is_gone = |key: &&Key| env.image.topic_by_id(key.topic_id).is_none();
+        let gone = self.states.keys().filter(is_gone).take(AT_ONCE);
+        let append: Vec<ShareRecord> = gone.map(tombstone).collect();
+        if append.len() == AT_ONCE {
+            self.timers.set(Timer::DropDeletedTopics, env.steady_now);
+        }
+        Effects {
+            append,
+            ..Effects::default()
+        }
+    }
+}
+
+type Decided = Result<(Vec<ShareRecord>, Response), ErrorCode>;
+
+fn check(key: &Key, image: &ClusterImage) -> Result<(), ErrorCode> {
+    if key.topic_id.is_nil() || key.partition < 0 {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let topic = image.topic_by_id(key.topic_id);
+    match topic.is_some_and(|topic| topic.partitions.contains_key(&key.partition)) {
+        true => Ok(()),
+        false => Err(ErrorCode::UnknownTopicOrPartition),
+    }
+}
+
+fn initialize(
+    key: &Key,
+    known: Option<&ShareState>,
+    initial: request::Initial,
+    now: i64,
+) -> Decided {
+    if known.is_some_and(|known| initial.state_epoch < known.state_epoch()) {
+        return Err(ErrorCode::FencedStateEpoch);
+    }
+    let value = state::initial(known, initial, now);
+    Ok((vec![snapshot(key, value)], Response::Done))
+}
+
+fn read(key: &Key, known: Option<&ShareState>, leader_epoch: i32) -> Decided {
+    let known = known.ok_or(ErrorCode::InvalidRequest)?;
+    let append = match leader_epoch.cmp(&known.leader_epoch()) {
+        std::cmp::Ordering::Less => return Err(ErrorCode::FencedLeaderEpoch),
+        std::cmp::Ordering::Equal => Vec::new(),
+        std::cmp::Ordering::Greater => vec![ShareRecord::ShareUpdate {
+            key: key.to_record(),
+            value: Some(known.led(leader_epoch)),
+        }],
+    };
+    Ok((append, Response::State(known.read())))
+}
+
+fn write(
+    key: &Key,
+    known: Option<&ShareState>,
+    write: &request::Write,
+    updates_max: i32,
+    now: i64,
+) -> Decided {
+    let known = known.ok_or(ErrorCode::InvalidRequest)?;
+    if write.leader_epoch < known.leader_epoch() {
+        return Err(ErrorCode::FencedLeaderEpoch);
+    }
+    if write.state_epoch < known.state_epoch() {
+        return Err(ErrorCode::FencedStateEpoch);
+    }
+    let update = known.written(write);
+    let record = match known.update_count() < updates_max {
+        true => ShareRecord::ShareUpdate {
+            key: key.to_record(),
+            value: Some(update),
+        },
+        false => {
+            let mut after = known.clone();
+            after.update(update);
+            snapshot(key, after.snapshot(now))
+        }
+    };
+    Ok((vec![record], Response::Done))
+}
+
+fn snapshot(key: &Key, value: ShareSnapshotValue) -> ShareRecord {
+    ShareRecord::ShareSnapshot {
+        key: key.to_record(),
+        value: Some(value),
+    }
+}
+
+fn tombstone(key: &Key) -> ShareRecord {
+    ShareRecord::ShareSnapshot {
+        key: key.to_record(),
+        value: None,
+    }
+}

@@ -1,0 +1,76 @@
+//! What the transaction coordinator is asked, and what it answers.
+
+use std::{collections::HashSet, sync::Arc};
+
+use kafka_protocol::messages::{
+    describe_transactions_response::TransactionState as Described,
+    list_transactions_response::TransactionState as Listed,
+};
+use regex::Regex;
+
+use super::state::{Partitions, Status};
+use crate::Producer;
+
+#[derive(Debug, Clone)]
+pub enum Request {
+    Init {
+        transactional_id: Arc<str>,
+        /// Who it was, if it goes on after an error.
+        expected: Option<Producer>,
+        timeout_ms: i32,
+        new_id: Option<i64>,
+    },
+    Add {
+        transactional_id: Arc<str>,
+        producer: Producer,
+        partitions: Partitions,
+        client_version: i16,
+    },
+    Verify {
+        transactional_id: Arc<str>,
+        producer: Producer,
+        partitions: Partitions,
+    },
+    End {
+        transactional_id: Arc<str>,
+        producer: Producer,
+        commit: bool,
+        /// Does the producer expect to have another epoch afterwards?
+        bumps: bool,
+        new_id: Option<i64>,
+    },
+    /// Every partition of the transaction has its marker, or is gone.
+    MarkersWritten {
+        transactional_id: Arc<str>,
+        producer: Producer,
+        new_id: Option<i64>,
+    },
+    Describe(Arc<str>),
+    List(ListFilter),
+}
+
+#[derive(Debug, PartialEq)]
+pub enum Response {
+    Done,
+    /// Who the producer is from now on.
+    Producer(Producer),
+    /// Ask again with `new_id`.
+    NeedsId,
+    /// Those of the partitions asked for that are not part of the transaction.
+    Missing(Partitions),
+    Described(Box<Described>),
+    Listed(Vec<Listed>),
+}
+
+/// Which transactional ids ListTransactions is about; what is empty or not there asks for all. Every partition of them
+/// is asked with it.
+#[derive(Debug, Clone, Default)]
+pub struct ListFilter {
+    /// `None` asks for all.
+    pub statuses: Option<HashSet<Status>>,
+    pub producer_ids: Arc<HashSet<i64>>,
+    /// Those that have been going on for longer (ms).
+    pub longer_than_ms: Option<i64>,
+    /// Has to match the whole of an id.
+    pub pattern: Option<Regex>,
+}
