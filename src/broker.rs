@@ -5,13 +5,18 @@
 //! stop    nothing new accepted -> answers in flight -> connections cut -> controller -> logs closed, clean shutdown marked
 //! ```
 
+pub(crate) mod certificates;
+pub(crate) mod cleaner;
+pub(crate) mod connections;
 mod contact;
 pub(crate) mod coordinators;
 mod departures;
+pub(crate) mod fetch_sessions;
 mod first_topics;
 mod following;
 mod for_clients;
 mod health;
+pub(crate) mod isr;
 mod lifecycle;
 mod link;
 mod listeners;
@@ -21,7 +26,9 @@ mod peers;
 mod producer_ids;
 mod refusals;
 mod running;
+pub(crate) mod share;
 mod start;
+pub(crate) mod yield_budget;
 
 use std::{
     collections::BTreeMap,
@@ -54,33 +61,33 @@ use tokio::sync::watch;
 use tracing::{error, warn};
 use uuid::Uuid;
 
-pub(crate) use self::{
-    contact::Contact,
-    link::{BACKOFF, Link, PATIENCE},
-};
 use self::{
+    certificates::Certificates,
+    cleaner::Cleaner,
+    connections::{Connections, OwnLimits, Unresolved},
     coordinators::{regex_resolver::Threads, runtime::Runtime, transactions::Transactions},
     departures::Departures,
+    fetch_sessions::FetchSessions,
+    isr::InSync,
     listeners::Listeners,
     peers::Peers,
     producer_ids::ProducerIds,
     refusals::Refusals,
+    share::Shares,
+};
+pub(crate) use self::{
+    contact::Contact,
+    link::{BACKOFF, Link, PATIENCE},
 };
 pub use self::{
     running::{Failure, Running},
     start::{StartError, start, start_on},
 };
 use crate::{
-    certificates::Certificates,
-    cleaner::Cleaner,
     complaints::Complaints,
-    fetch_sessions::FetchSessions,
-    in_sync::InSync,
+    controller::warnings,
     metrics::Metrics,
     request::{Context, quotas::Quotas},
-    server::{Connections, OwnLimits, Unresolved},
-    share::Shares,
-    warnings,
 };
 
 /// What handlers work with.

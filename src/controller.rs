@@ -6,9 +6,12 @@
 //! Of several controllers one is active. Sessions begin anew whenever that changes, and the others refuse.
 
 mod balance;
+pub(crate) mod config_rules;
 mod firewalls;
+pub(crate) mod internal_topics;
 mod observers;
 mod probe;
+pub(crate) mod warnings;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -30,7 +33,7 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use self::{firewalls::Searches, observers::Observers, probe::Connection};
-use crate::{complaints::Complaints, internal_topics, request::Error};
+use crate::{complaints::Complaints, request::Error};
 
 /// Between tries to learn whether a process has ended.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);

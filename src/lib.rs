@@ -2,26 +2,17 @@
 
 mod api;
 mod broker;
-mod certificates;
-mod cleaner;
 pub mod cli;
 mod complaints;
 mod controller;
 pub mod descriptors;
-mod fetch_sessions;
 mod http;
-mod in_sync;
-mod internal_topics;
 pub mod logging;
 mod node;
 mod request;
 pub mod resident;
-mod rules;
 mod server;
-mod share;
-mod turns;
 mod upkeep;
-mod warnings;
 pub mod workers;
 
 /// A node's metrics, and the HTTP endpoint that serves them to Prometheus.

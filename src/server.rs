@@ -13,7 +13,7 @@ mod refusal;
 mod voters;
 
 pub(crate) use dispatch::{Answer, Reply, decide, dispatch, is_for_controllers};
-pub(crate) use listener::{Connections, Listener, OwnLimits, Unresolved};
+pub(crate) use listener::Listener;
 pub(crate) use own_address::is_own_address;
 pub(crate) use port::Port;
 pub(crate) use voters::Early;

@@ -9,7 +9,7 @@ use storage::{directory::Directory, error::Error, log::Postponed};
 use tokio::{sync::Notify, task::JoinHandle};
 use tracing::{error, warn};
 
-use crate::{broker::Broker, cleaner, in_sync};
+use crate::broker::{Broker, cleaner, isr};
 
 /// How often it is looked whether a topic's `flush.ms` is over and whether deleted files may go.
 const TICK: Duration = Duration::from_secs(1);
@@ -108,7 +108,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         let broker = Arc::clone(broker);
         async move {
             tokio::select! {
-                () = in_sync::keep(&broker) => (),
+                () = isr::keep(&broker) => (),
                 () = broker.supply_producer_ids() => (),
                 () = broker.stopping() => (),
             }

@@ -29,7 +29,10 @@ use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::share_group_heartbeat::is_served;
-use crate::{broker::Broker, request::Context, share};
+use crate::{
+    broker::{Broker, share},
+    request::Context,
+};
 
 /// An error code and its message, for a request or a part of it.
 pub(super) struct Refusal {

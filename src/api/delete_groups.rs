@@ -19,7 +19,10 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, request::Context, share};
+use crate::{
+    broker::{Broker, share},
+    request::Context,
+};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

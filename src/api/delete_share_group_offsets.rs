@@ -21,7 +21,10 @@ use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::alter_share_group_offsets::{Refusal, empty_group};
-use crate::{broker::Broker, request::Context, share};
+use crate::{
+    broker::{Broker, share},
+    request::Context,
+};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

@@ -34,13 +34,15 @@ use super::{
     share_group_heartbeat::is_served,
 };
 use crate::{
-    broker::Broker,
-    request::Context,
-    share::{
-        self,
-        lag::{extents, lag},
-        session::Place,
+    broker::{
+        Broker,
+        share::{
+            self,
+            lag::{extents, lag},
+            session::Place,
+        },
     },
+    request::Context,
 };
 
 pub(crate) async fn handle(

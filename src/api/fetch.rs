@@ -56,8 +56,10 @@ use uuid::Uuid;
 use self::reading::{One, refused};
 use super::{leader_hints, producer_state};
 use crate::{
-    broker::Broker,
-    fetch_sessions::{self, Key, Plan, Reader, Wanted},
+    broker::{
+        Broker,
+        fetch_sessions::{self, Key, Plan, Reader, Wanted},
+    },
     metrics::Counts,
     request::{
         Context, Error,

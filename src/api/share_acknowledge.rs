@@ -20,9 +20,11 @@ use super::{
     share_fetch::{acknowledge, code_of, endpoint, leader, member},
 };
 use crate::{
-    broker::Broker,
+    broker::{
+        Broker,
+        share::{acknowledgement::Allowed, group_config},
+    },
     request::Context,
-    share::{acknowledgement::Allowed, group_config},
 };
 
 /// First version with renewals.

@@ -39,15 +39,17 @@ use super::{
     share_group_heartbeat::{is_member_id, is_served},
 };
 use crate::{
-    broker::Broker,
-    request::{Context, Error},
-    share::{
-        Content, Given, Limits, Share,
-        acknowledgement::{self, Allowed},
-        group_config,
-        partition::Wish,
-        session::{Member, Place, Plan, Refusal},
+    broker::{
+        Broker,
+        share::{
+            Content, Given, Limits, Share,
+            acknowledgement::{self, Allowed},
+            group_config,
+            partition::Wish,
+            session::{Member, Place, Plan, Refusal},
+        },
     },
+    request::{Context, Error},
 };
 
 /// First version with exact limits and renewals.

@@ -22,9 +22,8 @@ use security::acl::Operation;
 
 use super::merge::merged;
 use crate::{
-    broker::{Broker, coordinators::markers},
+    broker::{Broker, coordinators::markers, yield_budget::Turns},
     request::{Context, Error},
-    turns::Turns,
 };
 
 const CLUSTER: Forbidden = Forbidden(ErrorCode::ClusterAuthorizationFailed);

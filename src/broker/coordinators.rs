@@ -19,8 +19,7 @@ use protocol::topic_name;
 use tracing::warn;
 
 use self::runtime::{Host, Job, Runtime};
-use super::Broker;
-use crate::share;
+use super::{Broker, share};
 
 const LOG: &str = "sordini::broker::start::coordinators";
 

@@ -17,8 +17,8 @@ use tokio::{
 };
 use tracing::{error, info};
 
+use super::certificates::Certificates;
 use crate::{
-    certificates::Certificates,
     request::Role,
     server::{Listener, Port},
 };

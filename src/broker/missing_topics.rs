@@ -11,7 +11,7 @@ use replication::{
 use tracing::{info, warn};
 
 use super::Broker;
-use crate::{internal_topics, warnings};
+use crate::controller::{internal_topics, warnings};
 
 impl Broker {
     /// Creates the topics a client has named, if that is allowed, and those that coordinators need, in any case.

@@ -6,7 +6,7 @@ use config::Config;
 use network::stream::Security;
 use security::sasl::client::Login;
 
-use crate::certificates::Certificates;
+use super::certificates::Certificates;
 
 #[derive(Debug)]
 pub(super) struct Outgoing {

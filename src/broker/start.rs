@@ -54,29 +54,31 @@ use self::{
     tasks::{fail_with_controller, fail_with_metadata, send_heartbeats, watch_sessions},
 };
 use super::{
-    Broker, Contact, Link, Running, coordinators,
+    Broker, Contact, Link, Running,
+    certificates::Certificates,
+    cleaner::Cleaner,
+    connections::{Connections, OwnLimits, Unresolved},
+    coordinators,
     coordinators::{regex_resolver::Threads, runtime::Host, transactions::Transactions},
     departures::Departures,
+    fetch_sessions::FetchSessions,
     following::fetchers,
     health::{Health, Phase},
+    isr::InSync,
     listeners::Listeners,
     outgoing::Outgoing,
     peers::Peers,
     producer_ids::ProducerIds,
+    share,
 };
 use crate::{
-    certificates::Certificates,
-    cleaner::Cleaner,
-    controller::ActiveController,
+    controller::{ActiveController, config_rules::Rules, warnings},
     descriptors::Shares,
-    fetch_sessions::FetchSessions,
-    in_sync::InSync,
     metrics::Metrics,
     node::collectors,
     request::{Role, quotas::Quotas},
-    rules::Rules,
-    server::{Connections, Early, OwnLimits, Unresolved},
-    share, upkeep, warnings,
+    server::Early,
+    upkeep,
 };
 
 /// Partitions that all fetch sessions together may remember. A partition costs about 200 bytes.

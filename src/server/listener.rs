@@ -1,26 +1,24 @@
 //! Accepting connections, within `max.connections` and `max.connections.per.ip`.
 
 use std::{
-    collections::{BTreeMap, HashMap},
     io,
-    net::{IpAddr, SocketAddr, ToSocketAddrs},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
-use arc_swap::ArcSwap;
 use config::{Config, Sasl};
 use security::{quotas::rate::Rate, tls};
 use socket2::SockRef;
-use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::Notify,
-    task::AbortHandle,
-};
+use tokio::net::{TcpListener, TcpStream};
 use tracing::{debug, info, warn};
 
 use super::{Port, connection::Connection, door};
-use crate::{broker::Broker, metrics::Listener as Counts, request::Role};
+use crate::{
+    broker::{Broker, connections::Limits},
+    metrics::Listener as Counts,
+    request::Role,
+};
 
 /// How long to wait after the system had no descriptor or memory for a connection.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -252,204 +250,5 @@ struct Open(Arc<Counts>);
 impl Drop for Open {
     fn drop(&mut self) {
         self.0.closed.fetch_add(1, Relaxed);
-    }
-}
-
-/// Limits on connections that hold for one address each, instead of `max.connections.per.ip`.
-#[derive(Debug, Default)]
-pub(crate) struct OwnLimits(HashMap<IpAddr, usize>);
-
-impl OwnLimits {
-    /// Looks the hosts up, which may take a while. One without an address is an error, as in Kafka: its limit would
-    /// do nothing.
-    pub(crate) fn resolve(limits: &BTreeMap<String, usize>) -> Result<Self, Unresolved> {
-        let mut own = HashMap::new();
-        for (host, limit) in limits {
-            let bare = host.trim_start_matches('[').trim_end_matches(']');
-            let found = (bare, 0).to_socket_addrs().map_err(|source| Unresolved {
-                host: host.clone(),
-                source,
-            })?;
-            own.extend(found.map(|found| (found.ip().to_canonical(), *limit)));
-        }
-        Ok(Self(own))
-    }
-}
-
-/// A host of `max.connections.per.ip.overrides` that has no address.
-#[derive(Debug)]
-pub(crate) struct Unresolved {
-    pub(crate) host: String,
-    pub(crate) source: io::Error,
-}
-
-/// Who is connected, counted.
-#[derive(Debug)]
-pub(crate) struct Connections {
-    /// For more there are no file descriptors.
-    max: usize,
-    /// `max.connections.per.ip.overrides`.
-    own_limits: ArcSwap<OwnLimits>,
-    seats: Mutex<Seats>,
-    /// Woken when the last connection has ended.
-    empty: Notify,
-}
-
-#[derive(Debug, Default)]
-struct Seats {
-    taken: usize,
-    by_ip: HashMap<IpAddr, usize>,
-    /// The listener and what serves each of them, by the seat's number; not known at first.
-    tasks: HashMap<u64, Option<(Arc<str>, AbortHandle)>>,
-    next_id: u64,
-}
-
-/// How many may be connected; both can be changed while they are.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
-    pub(super) all: usize,
-    pub(super) from_one_ip: usize,
-}
-
-/// One connection's place; free again when dropped.
-pub(crate) struct Seat {
-    connections: Arc<Connections>,
-    ip: IpAddr,
-    id: u64,
-}
-
-impl Connections {
-    pub(crate) fn new(max: usize, own_limits: OwnLimits) -> Self {
-        Self {
-            max,
-            own_limits: ArcSwap::from_pointee(own_limits),
-            seats: Mutex::default(),
-            empty: Notify::new(),
-        }
-    }
-
-    /// From now on these hold, for those who come.
-    pub(crate) fn set_own_limits(&self, limits: OwnLimits) {
-        self.own_limits.store(Arc::new(limits));
-    }
-
-    fn own_limit(&self, address: &IpAddr) -> Option<usize> {
-        self.own_limits.load().0.get(address).copied()
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        self.seats().taken
-    }
-
-    /// Returns when nobody is connected any more.
-    pub(crate) async fn gone(&self) {
-        loop {
-            let empty = self.empty.notified();
-            if self.count() == 0 {
-                return;
-            }
-            empty.await;
-        }
-    }
-
-    pub(super) fn sit_down(self: &Arc<Self>, ip: IpAddr, limits: Limits) -> Option<Seat> {
-        let mut seats = self.seats();
-        let from_ip = seats.by_ip.get(&ip).copied().unwrap_or(0);
-        if limits.all.min(self.max) <= seats.taken || limits.from_one_ip <= from_ip {
-            return None;
-        }
-        seats.taken += 1;
-        seats.by_ip.insert(ip, from_ip + 1);
-        let id = seats.next_id;
-        seats.next_id += 1;
-        seats.tasks.insert(id, None);
-        Some(Seat {
-            connections: Arc::clone(self),
-            ip,
-            id,
-        })
-    }
-
-    /// `task` is what serves the connection, which may have ended by now.
-    fn remember(&self, id: u64, listener: Arc<str>, task: AbortHandle) {
-        if let Some(known) = self.seats().tasks.get_mut(&id) {
-            *known = Some((listener, task));
-        }
-    }
-
-    /// Ends every connection, whatever it waits for.
-    pub(crate) fn cut_off(&self) {
-        for (_, task) in self.seats().tasks.values().flatten() {
-            task.abort();
-        }
-    }
-
-    /// The same, for the connections of one listener.
-    fn cut_off_those_of(&self, listener: &str) {
-        for (own, task) in self.seats().tasks.values().flatten() {
-            if **own == *listener {
-                task.abort();
-            }
-        }
-    }
-
-    fn seats(&self) -> MutexGuard<'_, Seats> {
-        self.seats.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Drop for Seat {
-    fn drop(&mut self) {
-        let mut seats = self.connections.seats();
-        seats.taken -= 1;
-        seats.tasks.remove(&self.id);
-        if seats.taken == 0 {
-            self.connections.empty.notify_waiters();
-        }
-        if let Some(count) = seats.by_ip.get_mut(&self.ip) {
-            *count -= 1;
-            if *count == 0 {
-                seats.by_ip.remove(&self.ip);
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_seat_is_free_again_when_its_connection_ends() {
-        let connections = Arc::new(Connections::new(usize::MAX, OwnLimits::default()));
-        let limits = Limits {
-            all: 3,
-            from_one_ip: 2,
-        };
-        let (here, there) = ([127, 0, 0, 1].into(), [127, 0, 0, 2].into());
-        let first = connections
-            .sit_down(here, limits)
-            .expect("the first of two");
-        let _second = connections
-            .sit_down(here, limits)
-            .expect("the second of two");
-        assert!(
-            connections.sit_down(here, limits).is_none(),
-            "two from one address are enough"
-        );
-        let _third = connections
-            .sit_down(there, limits)
-            .expect("another address");
-        assert!(
-            connections.sit_down(there, limits).is_none(),
-            "three are enough"
-        );
-        drop(first);
-        let _again = connections.sit_down(here, limits).expect("a free seat");
-        let fewer = Limits { all: 2, ..limits };
-        assert!(
-            connections.sit_down(there, fewer).is_none(),
-            "there are more than that already"
-        );
     }
 }

@@ -17,8 +17,10 @@ use storage::{aborted::Aborted, log::Slice};
 
 use super::{CURRENT_LEADER, Limits, throttled};
 use crate::{
-    broker::Broker,
-    fetch_sessions::{Look, Told, Wanted},
+    broker::{
+        Broker,
+        fetch_sessions::{Look, Told, Wanted},
+    },
     request::Error,
 };
 

@@ -21,7 +21,10 @@ use tokio::{task::JoinSet, time::Instant};
 use tracing::{error, warn};
 
 use super::{remote, runtime::Job};
-use crate::{broker::Broker, request::Error, turns::Turns};
+use crate::{
+    broker::{Broker, yield_budget::Turns},
+    request::Error,
+};
 
 const LOG: &str = "sordini::coordinator::transaction::markers";
 

@@ -11,8 +11,7 @@ use tracing::{info, warn};
 
 use super::{METRICS_LISTENER, StartError};
 use crate::{
-    broker::{Broker, health::Health},
-    certificates::Certificates,
+    broker::{Broker, certificates::Certificates, health::Health},
     http,
     metrics::Metrics,
     request::Role,

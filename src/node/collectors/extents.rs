@@ -8,8 +8,8 @@ use std::{
 
 use tokio::runtime::Handle;
 
-use crate::{
-    broker::Broker,
+use crate::broker::{
+    Broker,
     share::{
         lag::{self, Extents},
         session::Place,

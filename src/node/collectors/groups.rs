@@ -12,9 +12,8 @@ use tokio::runtime::Handle;
 
 use super::{extents::extents, label::shortened};
 use crate::{
-    broker::Broker,
+    broker::{Broker, share::session::Place},
     metrics::{Metric, Scrape, list},
-    share::session::Place,
 };
 
 /// Groups, their topics and their partitions, all counted together.

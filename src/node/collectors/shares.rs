@@ -14,9 +14,11 @@ use tokio::runtime::Handle;
 
 use super::{extents::extents, label::shortened};
 use crate::{
-    broker::Broker,
+    broker::{
+        Broker,
+        share::{figures, lag, session::Place},
+    },
     metrics::{Scrape, list},
-    share::{figures, lag, session::Place},
 };
 
 pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {

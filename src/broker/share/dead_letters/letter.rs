@@ -7,7 +7,7 @@ use protocol::{
     record::Record,
 };
 
-use crate::share::partition::archiving::{Cause, GivenUp};
+use crate::broker::share::partition::archiving::{Cause, GivenUp};
 
 /// More than a record's sizes, times and counts take, and those of a header.
 const RECORD_OVERHEAD: usize = 32;
@@ -111,7 +111,7 @@ impl Letters<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::share::partition::Range;
+    use crate::broker::share::partition::Range;
 
     const GIVEN_UP: GivenUp = GivenUp {
         range: Range { first: 5, last: 9 },

@@ -39,6 +39,8 @@ use self::letter::{Letters, Originals};
 use super::{Share, partition::archiving::GivenUp, persister, store};
 use crate::{broker::Broker, request::Error};
 
+const LOG: &str = "sordini::share::dead_letters";
+
 /// The first pause between two attempts, and the longest. Each one is twice as long as the one before.
 const BACKOFF: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
@@ -107,14 +109,20 @@ async fn write(broker: &Arc<Broker>, share: &Share, given_up: &GivenUp) {
                 backoff = BACKOFF;
             }
             Err(Problem::Passing(code)) => {
-                debug!(partition = %share.partition.name(), ?code, "dead letters have to wait");
+                debug!(
+                    target: LOG,
+                    partition = %share.partition.name(), ?code, "dead letters have to wait"
+                );
                 tokio::time::sleep(backoff).await;
                 backoff = (2 * backoff).min(BACKOFF_MAX);
             }
             Err(Problem::Lasting(why)) => {
                 share.count(|it| it.lost(last - next + 1));
                 let (partition, group_id) = (share.partition.name(), &*share.key.group_id);
-                warn!(%partition, group_id, next, last, "records are not in the dead letter queue: {why}");
+                warn!(
+                    target: LOG,
+                    %partition, group_id, next, last, "records are not in the dead letter queue: {why}"
+                );
                 return;
             }
         }

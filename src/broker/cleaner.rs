@@ -28,7 +28,9 @@ use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use crate::broker::Broker;
+use super::Broker;
+
+const LOG: &str = "sordini::cleaner";
 
 /// What a batch may decompress to. What was let in must be let through, so this is no setting.
 const DECOMPRESSED_MAX: usize = 1 << 30;
@@ -159,7 +161,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                 }
                 Ok(None) => break,
                 Err(err) => {
-                    error!(%err, "cannot search for logs to compact");
+                    error!(target: LOG, %err, "cannot search for logs to compact");
                     break;
                 }
             }
@@ -174,7 +176,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                     Ok(Turn::Done) => break,
                     Ok(Turn::InVain) => (),
                     Err(err) => {
-                        error!(%err, "a compaction failed");
+                        error!(target: LOG, %err, "a compaction failed");
                         break;
                     }
                 },
@@ -292,12 +294,14 @@ impl Cleaner {
         };
         if done.records_without_key > 0 {
             warn!(
+                target: LOG,
                 log = job.place.name,
                 records = done.records_without_key,
                 "dropped records without a key from a compacted log"
             );
         }
         info!(
+            target: LOG,
             log = job.place.name,
             from = job.dirty.first_dirty,
             to = cleaned,
@@ -332,6 +336,7 @@ impl Cleaner {
 
     fn give_up(&self, place: Place, err: &dyn fmt::Display, bytes: u64) {
         error!(
+            target: LOG,
             dir = %place.directory.display(),
             log = place.name,
             %err,

@@ -25,7 +25,9 @@ use tokio::{sync::Notify, time::MissedTickBehavior};
 use tracing::{debug, error, info, warn};
 use uuid::Uuid;
 
-use crate::broker::Broker;
+use super::Broker;
+
+const LOG: &str = "sordini::in_sync";
 
 /// The pause before what has failed is asked for again.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -82,9 +84,9 @@ pub(crate) async fn keep(broker: &Broker) {
         let asked = ask(broker).await;
         match &asked {
             Err(reason) if !has_failed => {
-                warn!("cannot change in-sync replicas, and keeps trying: {reason}");
+                warn!(target: LOG, "cannot change in-sync replicas, and keeps trying: {reason}");
             }
-            Err(reason) => debug!("still cannot change in-sync replicas: {reason}"),
+            Err(reason) => debug!(target: LOG, "still cannot change in-sync replicas: {reason}"),
             Ok(()) => (),
         }
         has_failed = asked.is_err();
@@ -200,7 +202,10 @@ fn take_over(
         false => (&in_sync.expands, "expands"),
     };
     counter.fetch_add(1, Relaxed);
-    info!(partition = %partition.name(), from = ?wish.isr_before, to = ?isr, "the in-sync set {change}");
+    info!(
+        target: LOG,
+        partition = %partition.name(), from = ?wish.isr_before, to = ?isr, "the in-sync set {change}"
+    );
     for id in wish.isr_before.iter().filter(|id| !isr.contains(id)) {
         tell_of_laggard(broker, *id);
     }
@@ -215,6 +220,7 @@ fn tell_of_laggard(broker: &Broker, id: i32) {
     let address = broker.address_of(broker.node_id()).unwrap_or_default();
     if broker.image().is_active(id) && broker.is_new_fault(&format!("{id} lags")) {
         warn!(
+            target: LOG,
             "broker {id} is alive and has not kept up for replica.lag.time.max.ms: can it connect to this broker at {address} \
              (advertised.listeners)?"
         );
@@ -241,7 +247,10 @@ fn is_settled(
             | ErrorCode::NewLeaderElected,
         ) => (),
         Some(ErrorCode::InvalidRequest) => {
-            error!(partition = %partition.name(), ?wish, "the controller calls an in-sync set invalid");
+            error!(
+                target: LOG,
+                partition = %partition.name(), ?wish, "the controller calls an in-sync set invalid"
+            );
         }
         _ => return false,
     }

@@ -6,7 +6,7 @@ use config::Config;
 use protocol::topic_name;
 use replication::cluster::{ClusterImage, ResourceKind};
 
-use crate::internal_topics::{
+use super::internal_topics::{
     OFFSETS_REPLICATION_FACTOR, Replicas, SHARE_STATE_REPLICATION_FACTOR, STATE_LOG_MIN_ISR,
     STATE_LOG_REPLICATION_FACTOR,
 };

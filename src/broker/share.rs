@@ -58,10 +58,10 @@ use self::{
     partition::{Answer, Range, Refusal, Rules, SharePartition, Stored, Write},
     session::{Member, Place, Sessions},
 };
-use crate::{
-    broker::{Broker, coordinators::runtime::Runtime},
-    request::Error,
-};
+use super::{Broker, coordinators::runtime::Runtime};
+use crate::request::Error;
+
+const LOG: &str = "sordini::share";
 
 /// How long to wait before locks are looked at again that could not be ended.
 const RETRY_MS: i64 = 1000;
@@ -324,7 +324,10 @@ impl Shares {
         let rules = rules(&share.config(broker));
         let expired = share.change(|records| records.expire(&rules, now));
         if let Some((state_epoch, write)) = expired {
-            debug!(partition = %share.partition.name(), group_id = &*share.key.group_id, "locks of records have ended");
+            debug!(
+                target: LOG,
+                partition = %share.partition.name(), group_id = &*share.key.group_id, "locks of records have ended"
+            );
             // It is finished whoever waits for it.
             drop(store(broker, share, state_epoch, write));
         }
@@ -509,7 +512,10 @@ async fn load(broker: Arc<Broker>, share: Arc<Share>) {
             }
         }
         Err(code) => {
-            debug!(partition = %share.partition.name(), ?code, "a share group's state cannot be read");
+            debug!(
+                target: LOG,
+                partition = %share.partition.name(), ?code, "a share group's state cannot be read"
+            );
             share.fail(code);
         }
     }
@@ -535,6 +541,7 @@ async fn begin(broker: &Arc<Broker>, share: &Arc<Share>, state: State) -> Result
     }
     if log.end_offset() < start {
         warn!(
+            target: LOG,
             partition = %share.partition.name(),
             group_id = &*share.key.group_id,
             start,
@@ -559,7 +566,7 @@ async fn offset_since(log: Arc<Log>, timestamp: i64) -> Result<i64, ErrorCode> {
         Ok(Ok(Some(found))) => Ok(found.offset),
         Ok(Ok(None)) => Err(ErrorCode::OffsetNotAvailable),
         Ok(Err(err)) => {
-            error!(%err, "cannot find where a share group begins");
+            error!(target: LOG, %err, "cannot find where a share group begins");
             Err(ErrorCode::KafkaStorageError)
         }
         Err(_) => Err(ErrorCode::UnknownServerError),

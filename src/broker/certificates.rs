@@ -8,6 +8,8 @@ use network::clock;
 use security::tls;
 use tracing::{error, info, warn};
 
+const LOG: &str = "sordini::certificates";
+
 /// By listener: those that are served, and those that this node connects to.
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
@@ -79,7 +81,7 @@ impl Certificates {
         for name in added {
             match open(config, [name].into_iter()) {
                 Ok(opened) => servers.extend(opened),
-                Err(err) => error!("{err}"),
+                Err(err) => error!(target: LOG, "{err}"),
             }
         }
         self.servers.store(Arc::new(servers));
@@ -110,6 +112,7 @@ impl Certificates {
         for (listener, server) in &**self.servers.load() {
             if exchange(config, listener, server) {
                 info!(
+                    target: LOG,
                     listener,
                     "the listener has a new certificate or new settings for TLS"
                 );
@@ -156,6 +159,7 @@ fn exchange<C: tls::Side>(config: &Config, listener: &str, endpoint: &tls::Endpo
         Ok(()) => true,
         Err(err) => {
             error!(
+                target: LOG,
                 listener,
                 "the certificates of before stay in use, because the new ones cannot be used: {err}"
             );
@@ -177,11 +181,13 @@ fn warn_of_end(listener: &str, ends_at: Option<u64>) {
     };
     if left <= 0 {
         warn!(
+            target: LOG,
             listener,
             "the listener's certificate has expired, and clients refuse it (ssl.keystore.location)"
         );
     } else if left < 14 * DAY {
         warn!(
+            target: LOG,
             listener,
             "the listener's certificate expires in {} days (ssl.keystore.location)",
             left / DAY
