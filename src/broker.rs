@@ -84,9 +84,9 @@ pub use self::{
     start::{StartError, start, start_on},
 };
 use crate::{
-    complaints::Complaints,
     controller::warnings,
     metrics::Metrics,
+    process::log_throttle::Complaints,
     request::{Context, quotas::Quotas},
 };
 

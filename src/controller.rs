@@ -33,7 +33,7 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use self::{firewalls::Searches, observers::Observers, probe::Connection};
-use crate::{complaints::Complaints, request::Error};
+use crate::{process::log_throttle::Complaints, request::Error};
 
 /// Between tries to learn whether a process has ended.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);

@@ -3,17 +3,13 @@
 mod api;
 mod broker;
 pub mod cli;
-mod complaints;
 mod controller;
-pub mod descriptors;
 mod http;
-pub mod logging;
 mod node;
+mod process;
 mod request;
-pub mod resident;
 mod server;
 mod upkeep;
-pub mod workers;
 
 /// A node's metrics, and the HTTP endpoint that serves them to Prometheus.
 pub mod metrics {
@@ -31,7 +27,10 @@ mod internal {
 
 pub use broker::{Failure, Running, StartError, start, start_on};
 
-pub use self::config::Config;
+pub use self::{
+    config::Config,
+    process::{descriptors, logging, resident, workers},
+};
 
 /// The configuration of a node. [`Config::single_node`] and [`Config::load`] make one.
 pub mod config {

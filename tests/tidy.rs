@@ -217,7 +217,7 @@ fn every_module_that_logs_has_a_logger() {
     let mut modules: Vec<String> = files.flat_map(|path| loggers(&path)).collect();
     modules.sort();
     modules.dedup();
-    let list = "src/logging/modules.rs";
+    let list = "src/process/logging/modules.rs";
     let text = read(&root().join(list));
     let listed = text
         .lines()

@@ -19,7 +19,7 @@ use super::{
     config_resource::{invalid, node},
     incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT},
 };
-use crate::logging::{
+use crate::process::logging::{
     self,
     levels::{Level, ROOT},
 };

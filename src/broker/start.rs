@@ -73,9 +73,9 @@ use super::{
 };
 use crate::{
     controller::{ActiveController, config_rules::Rules, warnings},
-    descriptors::Shares,
     metrics::Metrics,
     node::collectors,
+    process::descriptors::Shares,
     request::{Role, quotas::Quotas},
     server::Early,
     upkeep,

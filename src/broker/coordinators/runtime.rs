@@ -37,7 +37,7 @@ use tokio::sync::{Notify, oneshot};
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use crate::{complaints::Complaints, request::Error as ApiError};
+use crate::{process::log_throttle::Complaints, request::Error as ApiError};
 
 const LOG: &str = "sordini::coordinator::runtime";
 

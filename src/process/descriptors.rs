@@ -12,6 +12,8 @@ use nix::{
     unistd::close,
 };
 
+const LOG: &str = "sordini::descriptors";
+
 /// Open files of each log directory, at most: who has more partitions at work gains nothing by more.
 const FILES_MAX: usize = 4096;
 
@@ -43,6 +45,7 @@ impl Shares {
         let shares = Self::of(usize::try_from(limit).unwrap_or(usize::MAX), directories);
         if limit < FEW as u64 {
             tracing::warn!(
+                target: LOG,
                 limit,
                 connections = shares.connections,
                 files = shares.files,

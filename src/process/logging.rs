@@ -29,10 +29,12 @@ use tracing_subscriber::{
 
 use levels::Levels;
 
+const LOG: &str = "sordini::logging";
+
 const DEFAULT: &str = "info,openraft=off";
 
 /// The process has one log, and so has `tracing`.
-static LOG: LazyLock<Mutex<Log>> = LazyLock::new(|| Mutex::new(Log::of(DEFAULT.to_owned())));
+static CURRENT: LazyLock<Mutex<Log>> = LazyLock::new(|| Mutex::new(Log::of(DEFAULT.to_owned())));
 
 struct Log {
     /// What the environment asked for, in the words of `tracing`. It may say more than levels.
@@ -54,7 +56,7 @@ impl Log {
 }
 
 fn log() -> MutexGuard<'static, Log> {
-    LOG.lock().unwrap_or_else(PoisonError::into_inner)
+    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Starts logging; once, before anything logs.
@@ -84,7 +86,7 @@ pub fn init() {
         ..Log::of(filter)
     };
     if let Some(refused) = refused {
-        tracing::warn!("{refused}, logging at level info");
+        tracing::warn!(target: LOG, "{refused}, logging at level info");
     }
 }
 

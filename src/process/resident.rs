@@ -5,6 +5,8 @@ use std::{fs, num::NonZero, ptr::NonNull};
 use nix::sys::mman::{MmapAdvise, madvise};
 use tracing::debug;
 
+const LOG: &str = "sordini::resident";
+
 /// Lets go of the code that has been executed so far, of which a start is most and serving is little. What is executed
 /// again is mapped again from the page cache, 64 KiB at a time.
 ///
@@ -14,7 +16,7 @@ pub fn release_code() {
     let maps = match fs::read_to_string("/proc/self/maps") {
         Ok(maps) => maps,
         Err(err) => {
-            debug!(%err, "cannot read /proc/self/maps");
+            debug!(target: LOG, %err, "cannot read /proc/self/maps");
             return;
         }
     };
@@ -27,7 +29,7 @@ pub fn release_code() {
         // read from there when they are touched again, by whichever thread.
         let released = unsafe { madvise(start, size, MmapAdvise::MADV_DONTNEED) };
         if let Err(err) = released {
-            debug!(%err, "cannot release the memory of code");
+            debug!(target: LOG, %err, "cannot release the memory of code");
         }
     }
 }

@@ -1,0 +1,8 @@
+//! What belongs to the process and not to one node: its log, its file descriptors, its memory and its threads.
+//!
+//! Only `main.rs` sets these up. A program that embeds a broker keeps its own.
+pub mod descriptors;
+pub(crate) mod log_throttle;
+pub mod logging;
+pub mod resident;
+pub mod workers;
