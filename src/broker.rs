@@ -1,9 +1,4 @@
-//! Owns everything, and knows the order of starting and stopping.
-//!
-//! ```text
-//! start   ports reserved -> probes served -> directories locked -> controller -> registration -> logs opened -> ports opened
-//! stop    nothing new accepted -> answers in flight -> connections cut -> controller -> logs closed, clean shutdown marked
-//! ```
+//! The state of a running broker, which handlers work with: its partitions, its coordinators and its link to the controllers.
 
 pub(crate) mod certificates;
 pub(crate) mod cleaner;
@@ -15,24 +10,22 @@ pub(crate) mod fetch_sessions;
 mod first_topics;
 mod following;
 mod for_clients;
-mod health;
 pub(crate) mod isr;
 mod lifecycle;
 mod link;
-mod listeners;
+pub(crate) mod listeners;
 mod missing_topics;
-mod outgoing;
+pub(crate) mod outgoing;
+mod parts;
 mod peers;
 mod producer_ids;
 mod refusals;
-mod running;
 pub(crate) mod share;
-mod start;
+mod stopping;
 pub(crate) mod yield_budget;
 
 use std::{
     collections::BTreeMap,
-    future::Future,
     net::IpAddr,
     sync::{
         Arc, Mutex, PoisonError,
@@ -61,6 +54,7 @@ use tokio::sync::watch;
 use tracing::{error, warn};
 use uuid::Uuid;
 
+pub use self::stopping::Failure;
 use self::{
     certificates::Certificates,
     cleaner::Cleaner,
@@ -78,10 +72,8 @@ use self::{
 pub(crate) use self::{
     contact::Contact,
     link::{BACKOFF, Link, PATIENCE},
-};
-pub use self::{
-    running::{Failure, Running},
-    start::{StartError, start, start_on},
+    parts::Parts,
+    stopping::STOPPING,
 };
 use crate::{
     controller::warnings,
@@ -138,6 +130,11 @@ pub struct Broker {
 }
 
 impl Broker {
+    /// The configuration of the start, without dynamic changes.
+    pub(crate) fn fixed_config(&self) -> &Config {
+        &self.fixed_config
+    }
+
     pub(crate) fn node_id(&self) -> i32 {
         self.node_id
     }
@@ -515,15 +512,6 @@ impl Broker {
         self.fail(why);
     }
 
-    /// The broker cannot go on.
-    fn fail(&self, why: Failure) {
-        self.failed.send_if_modified(|failed| {
-            let first = failed.is_none();
-            failed.get_or_insert(why);
-            first
-        });
-    }
-
     /// Whether to tell of the end of a client's connection: not each time, if it comes back as often as it is closed.
     pub(crate) fn is_news(&self, client: IpAddr, reason: &str) -> bool {
         let mut faults = self
@@ -540,19 +528,6 @@ impl Broker {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         complaints.is_news(fault, clock::steady_now())
-    }
-
-    pub(crate) fn is_stopping(&self) -> bool {
-        *self.stopping.borrow()
-    }
-
-    /// Completes when the broker begins to stop.
-    pub(crate) fn stopping(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
-        let mut stopping = self.stopping.subscribe();
-        async move {
-            // An error means that the broker is gone, which is as good a reason.
-            let _ = stopping.wait_for(|stopping| *stopping).await;
-        }
     }
 }
 

@@ -9,7 +9,6 @@ mod node;
 mod process;
 mod request;
 mod server;
-mod upkeep;
 
 /// A node's metrics, and the HTTP endpoint that serves them to Prometheus.
 pub mod metrics {
@@ -25,10 +24,10 @@ mod internal {
     pub(crate) mod metrics;
 }
 
-pub use broker::{Failure, Running, StartError, start, start_on};
-
 pub use self::{
+    broker::Failure,
     config::Config,
+    node::{Running, StartError, start, start_on},
     process::{descriptors, logging, resident, workers},
 };
 

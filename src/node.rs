@@ -1,3 +1,17 @@
-//! A node: the layer above the broker and its servers.
+//! A node: starts the layers below it in order, runs their background tasks, and stops them.
+//!
+//! ```text
+//! start   ports reserved -> probes served -> directories locked -> controller -> registration -> logs opened -> ports opened
+//! stop    nothing new accepted -> answers in flight -> connections cut -> controller -> logs closed, clean shutdown marked
+//! ```
 
-pub(crate) mod collectors;
+mod background;
+mod collectors;
+mod health;
+mod running;
+mod start;
+
+pub use self::{
+    running::Running,
+    start::{StartError, start, start_on},
+};

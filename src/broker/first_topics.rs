@@ -14,7 +14,7 @@ use super::Broker;
 
 impl Broker {
     /// Creates them. If they need more brokers than there are, this waits for others to come.
-    pub(super) async fn create_first_topics(self: Arc<Self>) {
+    pub(crate) async fn create_first_topics(self: Arc<Self>) {
         let topics = self.fixed_config.first_topics.iter();
         let mut topics: Vec<NewTopic> = topics.map(new_topic).collect();
         let mut images = self.link().watch();

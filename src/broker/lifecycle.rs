@@ -71,7 +71,7 @@ impl Broker {
     ///
     /// Waits for an active controller without a limit: this node may be needed for the majority. While the session of an earlier
     /// process is alive the controller refuses, and is asked again for `initial.broker.registration.timeout.ms`.
-    pub(super) async fn register(
+    pub(crate) async fn register(
         &self,
         registration: Registration,
     ) -> Result<Result<(), Refusal>, Error> {
@@ -157,13 +157,13 @@ impl Broker {
 
     /// Returns when the metadata here has this broker's registration. An image from before may be as old as the last stop, or
     /// empty: partitions that it lacks would be taken for deleted ones.
-    pub(super) async fn is_registered(&self) {
+    pub(crate) async fn is_registered(&self) {
         self.is_known_as(|_| true).await;
     }
 
     /// Returns when the cluster lets this broker serve. A node that is the whole quorum decides that itself, and must have reported
     /// its lost logs by now.
-    pub(super) async fn may_serve(&self) -> Result<Result<(), Refusal>, Error> {
+    pub(crate) async fn may_serve(&self) -> Result<Result<(), Refusal>, Error> {
         if self.link.is_alone() && self.is_fenced() {
             let controller = self.link.decisions()?;
             let unfenced = controller
@@ -195,7 +195,7 @@ impl Broker {
 
     /// Sends heartbeats until the controller lets this broker stop. The broker fails if another process gets its id: both would
     /// lead the same partitions, and acknowledge different records.
-    pub(super) async fn keep_alive(&self, interval: Duration) {
+    pub(crate) async fn keep_alive(&self, interval: Duration) {
         tokio::select! {
             () = self.send_heartbeats(interval) => (),
             Some(()) = self.is_replaced() => self.fail(Failure::Process(format!(
@@ -272,7 +272,7 @@ impl Broker {
     }
 
     /// Others take over what this broker leads. It serves until they have.
-    pub(super) async fn leave(&self) {
+    pub(crate) async fn leave(&self) {
         if !self.fixed_config.is_broker {
             return;
         }

@@ -64,7 +64,7 @@ struct Others {
 
 impl Link {
     /// To the quorum that the controller of this node belongs to. `security` is that of connections to other controllers.
-    pub(super) fn here(controller: ActiveController, security: &Security) -> Self {
+    pub(crate) fn here(controller: ActiveController, security: &Security) -> Self {
         let decisions = controller.decisions();
         let others = || Others::new(controller.node_id(), decisions.way_to_active(), security);
         Self {
@@ -75,7 +75,7 @@ impl Link {
     }
 
     /// To controllers of other nodes, whose metadata is followed.
-    pub(super) fn there(
+    pub(crate) fn there(
         node_id: i32,
         images: Arc<Images>,
         active: Active,

@@ -50,7 +50,7 @@ impl Open {
 
 impl Listeners {
     /// Also returns where listeners arrive that are to be served.
-    pub(super) fn new(
+    pub(crate) fn new(
         bound: BTreeMap<String, SocketAddr>,
     ) -> (Self, mpsc::UnboundedReceiver<Listener>) {
         let open = bound
@@ -78,7 +78,7 @@ impl Listeners {
     }
 
     /// What clients are told of these listeners, with the ports that were really bound.
-    pub(super) fn endpoints(&self, advertised: &[config::Listener]) -> Vec<Endpoint> {
+    pub(crate) fn endpoints(&self, advertised: &[config::Listener]) -> Vec<Endpoint> {
         let endpoint = |listener: &config::Listener| {
             let bound = self.address(&listener.name)?;
             Some(Endpoint {
@@ -149,7 +149,7 @@ impl Listeners {
     }
 
     /// The broker serves: the ports of added listeners are opened, now and as soon as they are added.
-    pub(super) fn begin_serving(&self) {
+    pub(crate) fn begin_serving(&self) {
         for listener in self.reserved().take().into_iter().flatten() {
             self.listen(listener);
         }

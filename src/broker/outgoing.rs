@@ -9,15 +9,15 @@ use security::sasl::client::Login;
 use super::certificates::Certificates;
 
 #[derive(Debug)]
-pub(super) struct Outgoing {
+pub(crate) struct Outgoing {
     /// To `inter.broker.listener.name`.
-    pub(super) brokers: Security,
+    pub(crate) brokers: Security,
     /// To the first of `controller.listener.names`.
-    pub(super) controllers: Security,
+    pub(crate) controllers: Security,
 }
 
 impl Outgoing {
-    pub(super) fn new(config: &Config, certificates: &Certificates) -> Self {
+    pub(crate) fn new(config: &Config, certificates: &Certificates) -> Self {
         let with = |login: &Option<Arc<Login>>, tls| Security {
             login: login.clone(),
             tls,

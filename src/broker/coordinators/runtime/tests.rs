@@ -20,7 +20,7 @@ use replication::controller::topics::NewTopic;
 use tempfile::TempDir;
 
 use super::*;
-use crate::broker::{Broker, Running};
+use crate::{broker::Broker, node::Running};
 
 const TOPIC: &str = "counted";
 

@@ -1,13 +1,11 @@
 //! The health of a node, as probes and `kafka_server_kafkaserver_brokerstate` show it from the first moment of a start.
 
-use std::sync::{Arc, Weak, atomic::Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 
-use super::Broker;
+use crate::broker::{Broker, STOPPING};
 use crate::metrics::{Metrics, list};
-
-const STOPPING: &str = "the node is shutting down";
 
 #[derive(Default)]
 pub(super) struct Health(ArcSwap<Phase>);
@@ -57,26 +55,6 @@ impl Health {
             Phase::Recovery | Phase::Fenced => 2,
             Phase::Running(broker) if broker.upgrade().is_some_and(|it| !it.is_stopping()) => 3,
             Phase::Running(_) => 6,
-        }
-    }
-}
-
-impl Broker {
-    /// A broker stays ready without an active controller. It still serves its partitions then, and an outage of the controllers
-    /// must not take all brokers out of a load balancer.
-    fn readiness(&self) -> Result<(), &'static str> {
-        if self.is_stopping() || self.wants_shutdown.load(Relaxed) {
-            return Err(STOPPING);
-        }
-        let has_leader = || {
-            self.link
-                .own()
-                .is_some_and(|it| 0 <= it.decisions().quorum().leader)
-        };
-        match self.fixed_config.is_broker {
-            true if self.is_fenced() => Err("the active controller has fenced the broker"),
-            false if !has_leader() => Err("the quorum has no active controller"),
-            _ => Ok(()),
         }
     }
 }

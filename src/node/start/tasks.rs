@@ -5,7 +5,7 @@ use std::sync::Arc;
 use replication::{controller::Failed, metadata};
 use tokio::task::JoinHandle;
 
-use super::super::{Broker, Failure};
+use crate::broker::{Broker, Failure};
 use crate::controller::ActiveController;
 
 /// A node whose controller has failed cannot go on either.
@@ -45,14 +45,14 @@ pub(super) fn fail_with_metadata(broker: &Arc<Broker>, followed: metadata::Task)
 pub(super) fn watch_sessions(broker: &Arc<Broker>) -> JoinHandle<()> {
     let broker = Arc::clone(broker);
     tokio::spawn(async move {
-        let Some(controller) = broker.link.own() else {
+        let Some(controller) = broker.link().own() else {
             return;
         };
         tokio::select! {
             () = controller.watch_sessions() => (),
             () = controller.find_addresses() => (),
-            () = controller.balance(&broker.fixed_config) => (),
-            () = controller.forget_tokens(&broker.fixed_config) => (),
+            () = controller.balance(broker.fixed_config()) => (),
+            () = controller.forget_tokens(broker.fixed_config()) => (),
             () = broker.stopping() => (),
         }
     })
@@ -60,12 +60,12 @@ pub(super) fn watch_sessions(broker: &Arc<Broker>) -> JoinHandle<()> {
 
 /// Controllers of other nodes hear that this broker lives.
 pub(super) fn send_heartbeats(broker: &Arc<Broker>) -> Option<JoinHandle<()>> {
-    if broker.link.is_alone() {
+    if broker.link().is_alone() {
         return None;
     }
     let broker = Arc::clone(broker);
     Some(tokio::spawn(async move {
-        let interval = broker.fixed_config.broker_heartbeat_interval;
+        let interval = broker.fixed_config().broker_heartbeat_interval;
         tokio::select! {
             () = broker.keep_alive(interval) => (),
             () = broker.stopping() => (),

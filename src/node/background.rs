@@ -11,6 +11,8 @@ use tracing::{error, warn};
 
 use crate::broker::{Broker, cleaner, isr};
 
+const LOG: &str = "sordini::upkeep";
+
 /// How often it is looked whether a topic's `flush.ms` is over and whether deleted files may go.
 const TICK: Duration = Duration::from_secs(1);
 
@@ -171,7 +173,7 @@ async fn blocking(broker: &Arc<Broker>, work: impl FnOnce(&Broker) + Send + 'sta
     let broker = Arc::clone(broker);
     let done = tokio::task::spawn_blocking(move || work(&broker)).await;
     if let Err(err) = done {
-        error!(%err, "a background task failed");
+        error!(target: LOG, %err, "a background task failed");
     }
 }
 
@@ -198,7 +200,7 @@ fn flush_what_is_due(broker: &Broker) {
             && let Err(err) = home.directory.flush(&home.log, home.log.end_offset())
             && !matches!(err, Error::Gone { .. })
         {
-            error!(partition = %partition.name(), %err, "cannot flush");
+            error!(target: LOG, partition = %partition.name(), %err, "cannot flush");
         }
     }
 }
@@ -211,7 +213,10 @@ fn remove_deleted(broker: &Broker) {
         if let Err(err) = partition.log().remove_deleted(now)
             && !matches!(err, Error::Gone { .. } | Error::Offline { .. })
         {
-            error!(partition = %partition.name(), %err, "cannot remove deleted segments");
+            error!(
+                target: LOG,
+                partition = %partition.name(), %err, "cannot remove deleted segments"
+            );
         }
     }
 }
@@ -222,7 +227,7 @@ fn expire_producers(broker: &Broker) {
         if let Err(err) = partition.log().expire_producers(now)
             && !matches!(err, Error::Gone { .. } | Error::Offline { .. })
         {
-            error!(partition = %partition.name(), %err, "cannot expire producers");
+            error!(target: LOG, partition = %partition.name(), %err, "cannot expire producers");
         }
     }
 }
@@ -236,7 +241,9 @@ fn retain(broker: &Broker) {
             Ok(segment) => postponed.extend(segment.map(|segment| (partition, segment))),
             // A topic may be deleted, with all its files, before its turn comes.
             Err(Error::Gone { .. }) => (),
-            Err(err) => error!(partition = %partition.name(), %err, "cannot apply retention"),
+            Err(err) => {
+                error!(target: LOG, partition = %partition.name(), %err, "cannot apply retention")
+            }
         }
     }
     warn_of_postponed(&postponed);
@@ -248,6 +255,7 @@ fn warn_of_postponed(segments: &[(Arc<Partition>, Postponed)]) {
     const NAMED_MAX: usize = 10;
     for (partition, segment) in segments.iter().take(NAMED_MAX) {
         warn!(
+            target: LOG,
             partition = %partition.name(),
             base_offset = segment.base_offset,
             largest_timestamp = segment.largest_timestamp,
@@ -255,14 +263,14 @@ fn warn_of_postponed(segments: &[(Arc<Partition>, Postponed)]) {
         );
     }
     if let Some(count @ 1..) = segments.len().checked_sub(NAMED_MAX) {
-        warn!("segments of {count} more partitions contain future timestamp(s)");
+        warn!(target: LOG, "segments of {count} more partitions contain future timestamp(s)");
     }
 }
 
 fn checkpoint(broker: &Broker, write: fn(&Directory) -> Result<(), Error>) {
     for directory in broker.partitions().directories() {
         if let Err(err) = write(directory) {
-            error!(%err, "cannot write a checkpoint");
+            error!(target: LOG, %err, "cannot write a checkpoint");
         }
     }
 }

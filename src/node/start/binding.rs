@@ -11,12 +11,15 @@ use tracing::{info, warn};
 
 use super::{METRICS_LISTENER, StartError};
 use crate::{
-    broker::{Broker, certificates::Certificates, health::Health},
+    broker::{Broker, certificates::Certificates},
     http,
     metrics::Metrics,
+    node::health::Health,
     request::Role,
     server::{Listener, Port},
 };
+
+const LOG: &str = "sordini::broker::start::binding";
 
 /// Reserves the ports of all listeners.
 pub(super) async fn bind(
@@ -53,7 +56,7 @@ pub(super) fn listen(
                 source,
             }
         })?;
-        info!(listener = name, %address, "serving");
+        info!(target: LOG, listener = name, %address, "serving");
         Ok(open)
     };
     listeners.into_iter().map(open).collect()
@@ -69,7 +72,7 @@ pub(super) fn serve_added(
     broker: &Arc<Broker>,
     mut added: UnboundedReceiver<Listener>,
 ) -> JoinHandle<()> {
-    broker.listeners.begin_serving();
+    broker.listeners().begin_serving();
     let broker = Arc::clone(broker);
     tokio::spawn(async move {
         let stopping = broker.stopping();
@@ -93,6 +96,7 @@ pub(super) async fn bind_metrics(config: &Config) -> Result<Option<http::Endpoin
         Ok(endpoint) => Ok(Some(endpoint)),
         Err(err) if !config.is_set(METRICS_LISTENER) => {
             warn!(
+                target: LOG,
                 "metrics are not served, because {address} cannot be bound ({err}); set {METRICS_LISTENER} to another \
                  address, or to nothing to turn metrics off"
             );
@@ -118,6 +122,7 @@ pub(super) fn serve_metrics(
     stopping: &watch::Sender<bool>,
 ) -> JoinHandle<()> {
     info!(
+        target: LOG,
         address = endpoint.address().ok().map(display),
         "metrics are served"
     );

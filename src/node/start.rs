@@ -14,13 +14,12 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     pin::Pin,
-    sync::{Arc, Mutex, OnceLock, atomic::AtomicI64},
+    sync::Arc,
     time::Duration,
 };
 
 use arc_swap::ArcSwap;
-use config::{Compression, Config, TopicConfig, Users, features};
-use coordinator::group::figures::Figures;
+use config::{Config, Users, features};
 use network::{clock, oauth::jwks, stream::Security};
 use replication::{
     cluster::Endpoint,
@@ -32,13 +31,9 @@ use replication::{
         topics::Defaults,
         voters::{Timeouts, Voters},
     },
-    metadata, partition,
-    partitions::Partitions,
+    metadata,
 };
-use security::{
-    acl::access::Authorization,
-    sasl::scram::{Credential, ITERATIONS, new_salt},
-};
+use security::sasl::scram::{Credential, ITERATIONS, new_salt};
 use storage::{
     directory::{self, Directory},
     disk::{self, Disk},
@@ -54,35 +49,25 @@ use self::{
     tasks::{fail_with_controller, fail_with_metadata, send_heartbeats, watch_sessions},
 };
 use super::{
-    Broker, Contact, Link, Running,
-    certificates::Certificates,
-    cleaner::Cleaner,
-    connections::{Connections, OwnLimits, Unresolved},
-    coordinators,
-    coordinators::{regex_resolver::Threads, runtime::Host, transactions::Transactions},
-    departures::Departures,
-    fetch_sessions::FetchSessions,
-    following::fetchers,
+    Running, background, collectors,
     health::{Health, Phase},
-    isr::InSync,
-    listeners::Listeners,
-    outgoing::Outgoing,
-    peers::Peers,
-    producer_ids::ProducerIds,
-    share,
 };
 use crate::{
+    broker::{
+        Broker, Link, Parts,
+        certificates::Certificates,
+        connections::{Connections, OwnLimits, Unresolved},
+        listeners::Listeners,
+        outgoing::Outgoing,
+    },
     controller::{ActiveController, config_rules::Rules, warnings},
     metrics::Metrics,
-    node::collectors,
     process::descriptors::Shares,
-    request::{Role, quotas::Quotas},
+    request::Role,
     server::Early,
-    upkeep,
 };
 
-/// Partitions that all fetch sessions together may remember. A partition costs about 200 bytes.
-const SESSION_PARTITIONS_MAX: usize = 1_000_000;
+const LOG: &str = "sordini::broker::start";
 
 const OWN_LIMITS: &str = "max.connections.per.ip.overrides";
 
@@ -217,93 +202,32 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         Link::there(config.node_id, images, active, &outgoing.controllers)
     };
 
-    let config_of = {
-        let config = Arc::clone(&shared_config);
-        move |overrides: &BTreeMap<String, String>| partition_config(config.load().topic(overrides))
-    };
-    let epoch = Arc::new(AtomicI64::new(-1));
-    let partitions = Partitions::new(
-        config.node_id,
+    let parts = Parts {
+        config,
+        shared_config,
+        link,
         directories,
         unusable,
-        config.num_recovery_threads_per_data_dir,
-        Box::new(config_of),
-        fetchers(&config, &epoch, &link, &outgoing.brokers),
-        now,
-    )?;
-    let partitions = Arc::new(partitions);
-    let host = || Host {
-        node_id: config.node_id,
-        partitions: Arc::clone(&partitions),
-        config: Arc::clone(&shared_config),
-        image: {
-            let images = link.watch();
-            Box::new(move || Arc::clone(&images.borrow()))
-        },
-    };
-    let group_figures = Arc::new(Figures::default());
-    // What coordinators want done is done by the broker that has them, once it is there.
-    let done_by = Arc::new(OnceLock::new());
-    let groups = coordinators::groups(host(), &group_figures, &done_by);
-    let transactions = coordinators::transactions(host(), &done_by);
-    // The session that counts is in the controller's file, and may be longer than the one here.
-    let session = config.broker_session_timeout;
-    let contact = Arc::new(Contact::new(
-        session.max(2 * config.broker_heartbeat_interval),
-    ));
-    let share_coordinators = coordinators::shares(host());
-    let sessions_max = config.share.max_share_sessions;
-    let broker = Arc::new(Broker {
-        node_id: config.node_id,
-        epoch,
-        departures: Departures::default(),
-        contact: Arc::clone(&contact),
-        fetch_sessions: Mutex::new(FetchSessions::new(
-            config.max_incremental_fetch_session_cache_slots,
-            SESSION_PARTITIONS_MAX,
-        )),
-        in_sync: InSync::default(),
-        leader_throttle: Mutex::new(config.fetching.throttle()),
-        quotas: Arc::new(Quotas::new(config.quotas)),
         certificates,
         keys,
+        outgoing,
         listeners: open,
-        connections: Arc::new(Connections::new(shares.connections, own_limits)),
-        group_threads: Threads::new(config.groups.background_threads),
-        config: shared_config,
-        peers: Peers::new(config.node_id, &outgoing.brokers),
-        authorization: Authorization::new(config.authorizer.clone()),
-        fixed_config: config,
-        overrides: Mutex::default(),
-        link,
-        partitions,
-        groups: Arc::new(groups),
-        group_figures,
-        transactions: Transactions::new(transactions, contact),
-        shares: share::Shares::new(share_coordinators, sessions_max, SESSION_PARTITIONS_MAX),
-        producer_ids: ProducerIds::default(),
-        complaints: Mutex::default(),
-        clients_faults: Mutex::default(),
-        refusals: Mutex::default(),
+        connections: Connections::new(shares.connections, own_limits),
         metrics,
-        cleaner: Cleaner::default(),
-        wants_shutdown: false.into(),
         stopping,
-        failed: watch::Sender::new(None),
-    });
-    // Nothing is coordinated yet, and so there is nothing to be done either.
-    let _ = done_by.set(Arc::downgrade(&broker));
+    };
+    let broker = Broker::new(parts, now)?;
 
     // Somebody has to be active before anybody can register.
     let controllers = match early {
         Some(early) => early.end().await,
-        None => listen(controllers, &broker.fixed_config)?,
+        None => listen(controllers, broker.fixed_config())?,
     };
     let mut tasks = serve(&broker, controllers);
     tasks.extend(scrapes);
     collectors::register_quorum(&broker, followed.as_ref());
     tasks.extend(followed.map(|task| fail_with_metadata(&broker, task)));
-    if let Some(controller) = broker.link.own() {
+    if let Some(controller) = broker.link().own() {
         tasks.push(fail_with_controller(&broker, controller));
         tasks.push(watch_sessions(&broker));
     }
@@ -313,13 +237,13 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         joined = join_cluster(&broker, registration, &health, &mut tasks) => joined?,
         why = broker.failure() => return Err(StartError::Failed(why)),
     }
-    tasks.extend(serve(&broker, listen(listeners, &broker.fixed_config)?));
+    tasks.extend(serve(&broker, listen(listeners, broker.fixed_config())?));
     tasks.push(serve_added(&broker, added));
     warn_of_metadata(&broker);
     health.enter(Phase::Running(Arc::downgrade(&broker)));
     // Apache Kafka's words: the Testcontainers modules of Rust and of Java wait for these two lines.
-    info!("Kafka Server started");
-    info!("Transitioning from RECOVERY to RUNNING");
+    info!(target: LOG, "Kafka Server started");
+    info!(target: LOG, "Transitioning from RECOVERY to RUNNING");
     Ok(Running {
         broker,
         metrics_address,
@@ -334,18 +258,18 @@ async fn join_cluster(
     health: &Health,
     tasks: &mut Vec<JoinHandle<()>>,
 ) -> Result<(), StartError> {
-    if broker.fixed_config.is_broker {
+    if broker.fixed_config().is_broker {
         health.enter(Phase::Registration);
         broker.register(registration).await??;
         tasks.extend(send_heartbeats(broker));
         broker.is_registered().await;
     }
     health.enter(Phase::Recovery);
-    tasks.extend(upkeep::start(broker).await);
-    if broker.fixed_config.is_broker {
+    tasks.extend(background::start(broker).await);
+    if broker.fixed_config().is_broker {
         health.enter(Phase::Fenced);
         broker.may_serve().await??;
-        if !broker.fixed_config.first_topics.is_empty() {
+        if !broker.fixed_config().first_topics.is_empty() {
             tasks.push(tokio::spawn(Arc::clone(broker).create_first_topics()));
         }
     }
@@ -459,7 +383,7 @@ fn open_directories(
         match open(path) {
             Ok(directory) => directories.push(Arc::new(directory)),
             Err(err @ storage::error::Error::Io { .. }) if *path != config.metadata_log_dir => {
-                error!(%err, dir = %path.display(), "the log directory is offline");
+                error!(target: LOG, %err, dir = %path.display(), "the log directory is offline");
                 unusable.push(path.clone());
             }
             Err(err) => return Err(err.into()),
@@ -496,13 +420,14 @@ fn following(
 
 fn warn_of_metadata(broker: &Broker) {
     for warning in warnings::of_replication(&broker.config(), &broker.image()) {
-        warn!("{warning}");
+        warn!(target: LOG, "{warning}");
     }
-    if let Some(warning) = warnings::of_overridden_min_isr(&broker.fixed_config, &broker.config()) {
-        warn!("{warning}");
+    if let Some(warning) = warnings::of_overridden_min_isr(broker.fixed_config(), &broker.config())
+    {
+        warn!(target: LOG, "{warning}");
     }
     if let Some(warning) = warnings::of_rules(&broker.config(), &broker.image()) {
-        error!("{warning}");
+        error!(target: LOG, "{warning}");
     }
 }
 
@@ -585,25 +510,5 @@ fn controller_config(
             replication_factor: config.default_replication_factor,
         },
         rules: Arc::new(Rules::new(shared)),
-    }
-}
-
-/// What partitions need of a topic's configuration.
-fn partition_config(config: TopicConfig) -> partition::Config {
-    partition::Config {
-        rules: replication::admission::Rules {
-            max_message_bytes: config.max_message_bytes,
-            max_decompressed_bytes: config.max_decompressed_message_bytes,
-            timestamp_type: config.message_timestamp_type,
-            timestamp_before_max_ms: config.message_timestamp_before_max_ms,
-            timestamp_after_max_ms: config.message_timestamp_after_max_ms,
-            compression: match config.compression_type {
-                Compression::Producer => None,
-                Compression::Codec(codec, level) => Some((codec, level)),
-            },
-            keys_required: config.log.compact,
-        },
-        min_insync_replicas: config.min_insync_replicas,
-        log: config.log,
     }
 }

@@ -1,0 +1,95 @@
+//! A broker that serves, until it is stopped.
+
+use std::{net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
+
+use tokio::task::JoinHandle;
+use tracing::{error, info, warn};
+
+use crate::broker::{Broker, Failure};
+
+const LOG: &str = "sordini::broker::running";
+
+/// How long answers in flight are waited for when the broker stops.
+const DRAIN_MAX: Duration = Duration::from_secs(5);
+
+/// A broker that serves. Dropping it stops nothing: call [`Running::stop`].
+pub struct Running {
+    pub(super) broker: Arc<Broker>,
+    pub(super) metrics_address: Option<SocketAddr>,
+    pub(super) tasks: Vec<JoinHandle<()>>,
+}
+
+impl Running {
+    pub fn broker(&self) -> &Arc<Broker> {
+        &self.broker
+    }
+
+    /// Where a listener is bound.
+    pub fn address(&self, listener: &str) -> Option<SocketAddr> {
+        self.broker.listeners().address(listener)
+    }
+
+    /// Where metrics are served, if they are.
+    pub fn metrics_address(&self) -> Option<SocketAddr> {
+        self.metrics_address
+    }
+
+    /// Returns when the broker cannot go on, with the reason. There is nothing left to stop in good order:
+    /// the process should end.
+    pub async fn failed(&self) -> Failure {
+        self.broker.failure().await
+    }
+
+    /// Stops: what is in flight is answered, logs are closed, and the next start finds nothing to do.
+    // Boxed for the reason that `start_on` has.
+    #[inline(never)]
+    pub fn stop(self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(self.close())
+    }
+
+    async fn close(self) {
+        info!(target: LOG, "stopping");
+        let broker = self.broker;
+        broker.leave().await;
+        if let (Some(own), Some(_)) = (broker.link().own(), broker.link().voters()) {
+            // Another controller takes over at once.
+            own.decisions().shutdown().await;
+        }
+        broker.begin_stop();
+        if tokio::time::timeout(DRAIN_MAX, broker.connections().gone())
+            .await
+            .is_err()
+        {
+            warn!(
+                target: LOG,
+                connections = broker.connections().count(),
+                "clients are still connected after {} s: closing their connections",
+                DRAIN_MAX.as_secs()
+            );
+        }
+        for task in self.tasks {
+            // A task that has panicked has said so.
+            let _ = task.await;
+        }
+        // What they would append from now on could be neither synced nor checked by the next start.
+        broker.connections().cut_off();
+        let _ = tokio::time::timeout(DRAIN_MAX, broker.connections().gone()).await;
+        if let Some(own) = broker.link().own() {
+            own.decisions().shutdown().await;
+        }
+        let close_logs = move || {
+            broker.partitions().close();
+            broker.partitions().write_high_watermarks();
+            for directory in broker.partitions().directories() {
+                if let Err(err) = directory.close(broker.epoch()) {
+                    error!(
+                        target: LOG,
+                        %err, "cannot close a log directory cleanly; the next start will recover it"
+                    );
+                }
+            }
+        };
+        let _ = tokio::task::spawn_blocking(close_logs).await;
+        info!(target: LOG, "stopped");
+    }
+}
