@@ -1,6 +1,9 @@
 //! One file per API key, named as Kafka names it. A handler takes the decoded request and returns the
 //! response; `server::dispatch` does everything around it.
 
+#[macro_use]
+pub(crate) mod response;
+
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
 pub(crate) mod again;

@@ -8,7 +8,6 @@
 //! Requests do not count through the crate `metrics`. Its Prometheus recorder keeps every sample of a histogram until the next
 //! scrape, and a broker serves 100,000 requests a second.
 
-pub(crate) mod codes;
 mod histogram;
 pub mod list;
 mod listeners;

@@ -5,14 +5,15 @@ mod connection;
 mod dispatch;
 mod door;
 mod files;
+mod forwarding;
 mod listener;
 mod outbox;
 mod own_address;
 mod port;
 mod refusal;
+mod reply;
 mod voters;
 
-pub(crate) use dispatch::{Answer, Reply, decide, dispatch, is_for_controllers};
 pub(crate) use listener::Listener;
 pub(crate) use own_address::is_own_address;
 pub(crate) use port::Port;

@@ -185,11 +185,9 @@ impl TxnOffsetCommitRequest {
     }
 }
 
-impl TxnOffsetCommitResponse {
-    /// Understands the body of an answer.
-    pub fn decode(body: Bytes, version: i16) -> Result<Self, DecodeError> {
-        schema::decode(body, Self::form(version))
-    }
+schema::responses! {
+    TxnOffsetCommitResponse,
+    DescribeLogDirsResponse,
 }
 
 impl From<&messages::DeleteGroupsResponse> for DeleteGroupsResponse {
@@ -203,13 +201,6 @@ impl From<&messages::DeleteGroupsResponse> for DeleteGroupsResponse {
             throttle_time_ms: response.throttle_time_ms,
             results: results.collect(),
         }
-    }
-}
-
-impl DescribeLogDirsResponse {
-    /// Understands the body of an answer.
-    pub fn decode(body: Bytes, version: i16) -> Result<Self, DecodeError> {
-        schema::decode(body, Self::form(version))
     }
 }
 

@@ -1,9 +1,9 @@
-//! An answer becomes the bytes that go to the socket: size, header, body.
+//! A response becomes the bytes that go to the socket: size, header, body.
 //!
 //! Everything that is odd about response headers is here and only here:
-//! - The answer to ApiVersions has header version 0 in all its versions, because the client may not
+//! - The response to ApiVersions has header version 0 in all its versions, because the client may not
 //!   know yet what the broker speaks.
-//! - The answer to an ApiVersions request of a version we do not serve is written as version 0.
+//! - The response to an ApiVersions request of a version we do not serve is written as version 0.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ResponseKind;
@@ -18,10 +18,10 @@ use crate::{
     versions,
 };
 
-/// An answer with file ranges in it.
+/// A response with file ranges in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Encoded {
-    /// All of the answer that is not in a file. Its size prefix counts the holes too.
+    /// All of the response that is not in a file. Its size prefix counts the holes too.
     pub head: Bytes,
     /// What is in files, in the order in which it goes out.
     pub holes: Vec<Hole>,
@@ -34,7 +34,7 @@ impl Encoded {
     }
 }
 
-/// The bytes of an answer that has no file ranges.
+/// The bytes of a response that has no file ranges.
 ///
 /// Fails if the body has a value that the version cannot carry, or more than 2 GiB.
 pub fn encode(header: &Header, body: &ResponseKind) -> Result<Bytes, EncodeError> {
@@ -57,34 +57,28 @@ pub fn encode(header: &Header, body: &ResponseKind) -> Result<Bytes, EncodeError
     Ok(bytes.freeze())
 }
 
-/// As [`encode`], for an answer to TxnOffsetCommit.
+/// As [`encode`], for a response to TxnOffsetCommit.
 pub fn encode_txn_offset_commit(
     header: &Header,
     body: &TxnOffsetCommitResponse,
 ) -> Result<Bytes, EncodeError> {
-    let mut out = start(header);
-    body.write(&mut out, TxnOffsetCommitResponse::form(header.version))?;
-    finish(out).map(|encoded| encoded.head)
+    body.encode(header).map(|encoded| encoded.head)
 }
 
-/// As [`encode`], for an answer to DescribeLogDirs.
+/// As [`encode`], for a response to DescribeLogDirs.
 pub fn encode_log_dirs(
     header: &Header,
     body: &DescribeLogDirsResponse,
 ) -> Result<Bytes, EncodeError> {
-    let mut out = start(header);
-    body.write(&mut out, DescribeLogDirsResponse::form(header.version))?;
-    finish(out).map(|encoded| encoded.head)
+    body.encode(header).map(|encoded| encoded.head)
 }
 
-/// As [`encode`], for an answer to Fetch whose records are in files.
+/// As [`encode`], for a response to Fetch whose records are in files.
 pub fn encode_fetch(header: &Header, body: &FetchResponse) -> Result<Encoded, EncodeError> {
-    let mut out = start(header);
-    body.write(&mut out, FetchResponse::form(header.version))?;
-    finish(out)
+    encode_own(header, body, FetchResponse::form(header.version))
 }
 
-/// As [`encode`], for answers that have a table of their own.
+/// As [`encode`], for responses that have a table of their own.
 pub(crate) fn encode_own(
     header: &Header,
     body: &impl Field,
@@ -173,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn an_api_versions_version_from_the_future_is_answered_in_version_0() {
+    fn an_api_versions_version_from_the_future_gets_a_response_in_version_0() {
         let keys = vec![ApiVersion::default().with_api_key(18).with_max_version(4)];
         let body = ApiVersionsResponse::default()
             .with_error_code(35)

@@ -66,3 +66,5 @@ async fn add(
         .await?;
     Ok(())
 }
+
+impl_response!(AddOffsetsToTxnResponse, quota: throttled, errors: [error_code]);

@@ -219,3 +219,12 @@ fn results(
     });
     topics.collect()
 }
+
+impl_response!(
+    AddPartitionsToTxnResponse,
+    quota: throttled,
+    errors: [
+        results_by_transaction.topic_results.results_by_partition.partition_error_code,
+        results_by_topic_v3_and_below.results_by_partition.partition_error_code
+    ]
+);

@@ -27,3 +27,5 @@ async fn allocate(
     let block = decisions.allocate_producer_ids(req.broker_id.0, req.broker_epoch);
     Ok(block.await??)
 }
+
+impl_response!(AllocateProducerIdsResponse, quota: exempt, errors: []);

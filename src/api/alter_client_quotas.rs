@@ -83,3 +83,5 @@ fn answer(entry: Asked, err: Option<&Error>) -> EntryData {
             .with_error_message(err.message().map(Into::into)),
     }
 }
+
+impl_response!(AlterClientQuotasResponse, quota: throttled, errors: [entries.error_code]);

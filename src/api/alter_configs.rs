@@ -67,3 +67,5 @@ fn wanted(resource: &AlterConfigsResource) -> Vec<(String, Option<String>)> {
         .map(|config| (config.name.to_string(), value(config)))
         .collect()
 }
+
+impl_response!(AlterConfigsResponse, quota: throttled, errors: [responses.error_code]);

@@ -78,3 +78,5 @@ fn stands(answer: PartitionData, granted: Granted) -> PartitionData {
         .with_leader_recovery_state(i8::from(granted.recovering))
         .with_partition_epoch(granted.partition_epoch)
 }
+
+impl_response!(AlterPartitionResponse, quota: exempt, errors: []);

@@ -101,3 +101,5 @@ fn refused(
         .with_error_code(err.code().code())
         .with_error_message(err.explained().map(Into::into))
 }
+
+impl_response!(AlterPartitionReassignmentsResponse, quota: throttled, errors: [error_code, responses.partitions.error_code]);

@@ -87,3 +87,5 @@ fn relocate(
         .relocate(&partition, Arc::clone(to), clock::now);
     Ok(())
 }
+
+impl_response!(AlterReplicaLogDirsResponse, quota: throttled, errors: [results.partitions.error_code]);

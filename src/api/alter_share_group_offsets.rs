@@ -158,3 +158,5 @@ pub(super) async fn empty_group(
         Err(code) => Err(code.into()),
     }
 }
+
+impl_response!(AlterShareGroupOffsetsResponse, quota: muted, errors: [error_code]);

@@ -59,3 +59,5 @@ fn row(user: String, err: Option<&Error>) -> AlterUserScramCredentialsResult {
         .with_error_code(err.map_or(0, |err| err.code().code()))
         .with_error_message(err.and_then(Error::message).map(Into::into))
 }
+
+impl_response!(AlterUserScramCredentialsResponse, quota: throttled, errors: []);

@@ -138,6 +138,8 @@ fn is_well_formed(name: &str) -> bool {
     }
 }
 
+impl_response!(ApiVersionsResponse, quota: throttled, errors: [error_code]);
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -63,3 +63,5 @@ fn check(image: &ClusterImage, broker: i32, topic: Uuid, index: i32) -> Option<E
         Some(_) => None,
     }
 }
+
+impl_response!(AssignReplicasToDirsResponse, quota: exempt, errors: []);

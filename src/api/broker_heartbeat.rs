@@ -53,3 +53,5 @@ async fn answer(
     };
     controller.heartbeat(heartbeat, epoch).await
 }
+
+impl_response!(BrokerHeartbeatResponse, quota: exempt, errors: []);

@@ -61,3 +61,5 @@ fn registration(req: BrokerRegistrationRequest) -> Registration {
         ready: false,
     }
 }
+
+impl_response!(BrokerRegistrationResponse, quota: exempt, errors: []);

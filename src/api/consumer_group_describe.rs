@@ -65,3 +65,5 @@ fn refused(group_id: &str, code: ErrorCode) -> DescribedGroup {
         .with_group_id(GroupId(group_id.to_owned().into()))
         .with_error_code(code.code())
 }
+
+impl_response!(ConsumerGroupDescribeResponse, quota: throttled, errors: [groups.error_code]);

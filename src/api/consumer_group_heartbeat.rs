@@ -80,3 +80,5 @@ pub(crate) async fn handle(
 pub(super) fn is_served(broker: &Broker) -> bool {
     broker.config().groups.consumer_protocol && broker.image().feature("group.version") >= 1
 }
+
+impl_response!(ConsumerGroupHeartbeatResponse, quota: throttled, errors: [error_code]);

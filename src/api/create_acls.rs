@@ -69,3 +69,5 @@ fn result(outcome: &Result<(), Error>) -> AclCreationResult {
             .with_error_message(err.explained().map(Into::into)),
     }
 }
+
+impl_response!(CreateAclsResponse, quota: throttled, errors: [results.error_code]);

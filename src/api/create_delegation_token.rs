@@ -93,3 +93,5 @@ async fn create(
     let hmac = tokens.key.hmac(&token.token_id);
     Ok((token, hmac))
 }
+
+impl_response!(CreateDelegationTokenResponse, quota: throttled, errors: []);

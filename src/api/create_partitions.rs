@@ -117,3 +117,5 @@ fn result(name: TopicName, err: Option<&Error>) -> CreatePartitionsTopicResult {
             .with_error_message(err.message().map(Into::into)),
     }
 }
+
+impl_response!(CreatePartitionsResponse, quota: throttled, errors: [results.error_code]);

@@ -241,3 +241,5 @@ pub(crate) fn refused(name: &TopicName, err: &Error) -> CreatableTopicResult {
         .with_num_partitions(-1)
         .with_replication_factor(-1)
 }
+
+impl_response!(CreateTopicsResponse, quota: throttled, errors: [topics.error_code]);

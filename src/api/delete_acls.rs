@@ -78,3 +78,5 @@ fn found(acls: &[Arc<Acl>]) -> DeleteAclsFilterResult {
         .with_error_message(None)
         .with_matching_acls(acls.collect())
 }
+
+impl_response!(DeleteAclsResponse, quota: throttled, errors: [filter_results.error_code]);

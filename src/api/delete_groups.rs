@@ -82,3 +82,5 @@ fn refused(group_id: &str, code: ErrorCode) -> DeletableGroupResult {
         .with_group_id(GroupId(group_id.to_owned().into()))
         .with_error_code(code.code())
 }
+
+impl_response!(DeleteGroupsResponse, quota: throttled, errors: [results.error_code]);

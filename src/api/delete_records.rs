@@ -131,3 +131,5 @@ fn result(index: i32, outcome: Result<i64, Error>) -> DeleteRecordsPartitionResu
             .with_error_code(err.code().code()),
     }
 }
+
+impl_response!(DeleteRecordsResponse, quota: throttled, errors: [topics.partitions.error_code]);

@@ -115,3 +115,5 @@ async fn delete_states(
     }
     Ok(())
 }
+
+impl_response!(DeleteShareGroupOffsetsResponse, quota: muted, errors: [error_code]);

@@ -36,3 +36,5 @@ pub(crate) async fn handle(
     }
     DeleteShareGroupStateResponse::default().with_results(results)
 }
+
+impl_response!(DeleteShareGroupStateResponse, quota: muted, errors: [results.partitions.error_code]);

@@ -220,3 +220,5 @@ fn result(name: Option<TopicName>, id: Uuid, outcome: Result<(), &Error>) -> Del
 fn response(results: impl IntoIterator<Item = DeletableTopicResult>) -> DeleteTopicsResponse {
     DeleteTopicsResponse::default().with_responses(results.into_iter().collect())
 }
+
+impl_response!(DeleteTopicsResponse, quota: throttled, errors: [responses.error_code]);

@@ -65,3 +65,5 @@ pub(crate) fn handle(
         .with_error_message(None)
         .with_resources(resources.collect())
 }
+
+impl_response!(DescribeAclsResponse, quota: throttled, errors: [error_code]);

@@ -113,3 +113,5 @@ fn entry((entity, limits): (&QuotaEntity, &BTreeMap<String, f64>)) -> EntryData 
         .with_entity(parts.collect())
         .with_values(limits.collect())
 }
+
+impl_response!(DescribeClientQuotasResponse, quota: throttled, errors: [error_code]);

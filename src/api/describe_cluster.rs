@@ -131,3 +131,5 @@ fn controllers(image: &ClusterImage, ctx: &Context) -> Vec<DescribeClusterBroker
     });
     described.collect()
 }
+
+impl_response!(DescribeClusterResponse, quota: throttled, errors: [error_code]);

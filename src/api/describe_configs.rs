@@ -216,3 +216,5 @@ fn result(entry: Entry) -> DescribeConfigsResourceResult {
         .with_config_type(entry.kind.map_or(0, Kind::code))
         .with_documentation(Some(entry.documentation.into()))
 }
+
+impl_response!(DescribeConfigsResponse, quota: throttled, errors: [results.error_code]);

@@ -89,3 +89,5 @@ fn row(
         .with_hmac(tokens.key.hmac(&token.token_id).into())
         .with_renewers(renewers.collect())
 }
+
+impl_response!(DescribeDelegationTokenResponse, quota: throttled, errors: []);

@@ -78,3 +78,5 @@ fn refused(group_id: &Arc<str>, code: ErrorCode) -> DescribedGroup {
         .with_group_id(GroupId((**group_id).to_owned().into()))
         .with_error_code(code.code())
 }
+
+impl_response!(DescribeGroupsResponse, quota: throttled, errors: [groups.error_code]);

@@ -172,3 +172,5 @@ fn shown(path: &Path) -> String {
 fn saturated(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
+
+impl_response!(DescribeLogDirsResponse, quota: throttled, errors: [error_code], own_schema);

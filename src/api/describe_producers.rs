@@ -86,3 +86,5 @@ fn state((id, producer): &(i64, Producer)) -> ProducerState {
         .with_coordinator_epoch(producer.coordinator_epoch)
         .with_current_txn_start_offset(producer.current_txn_first_offset.unwrap_or(-1))
 }
+
+impl_response!(DescribeProducersResponse, quota: throttled, errors: [topics.partitions.error_code]);

@@ -154,3 +154,5 @@ fn refused(index: i32) -> PartitionData {
         .with_error_code(err.code().code())
         .with_error_message(err.explained().map(Into::into))
 }
+
+impl_response!(DescribeQuorumResponse, quota: muted, errors: [error_code]);

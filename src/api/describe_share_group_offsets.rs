@@ -177,3 +177,5 @@ async fn summary(broker: &Arc<Broker>, key: Key) -> Summary {
         _ => Summary::default(),
     }
 }
+
+impl_response!(DescribeShareGroupOffsetsResponse, quota: throttled, errors: success, own_schema);

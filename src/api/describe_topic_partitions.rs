@@ -168,3 +168,5 @@ fn refused(
     });
     DescribeTopicPartitionsResponse::default().with_topics(topics.collect())
 }
+
+impl_response!(DescribeTopicPartitionsResponse, quota: throttled, errors: [topics.error_code]);

@@ -56,3 +56,5 @@ pub(crate) async fn handle(
 fn refused(code: ErrorCode) -> TransactionState {
     TransactionState::default().with_error_code(code.code())
 }
+
+impl_response!(DescribeTransactionsResponse, quota: throttled, errors: [transaction_states.error_code]);

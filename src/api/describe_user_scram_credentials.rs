@@ -74,3 +74,5 @@ pub(crate) fn handle(
     DescribeUserScramCredentialsResponse::default()
         .with_results(users.into_iter().map(describe).collect())
 }
+
+impl_response!(DescribeUserScramCredentialsResponse, quota: throttled, errors: []);

@@ -99,3 +99,9 @@ fn refused(ctx: &Context, req: &ElectLeadersRequest, err: &Error) -> ElectLeader
     }
     response.with_error_code(err.code().code())
 }
+
+impl_response!(
+    ElectLeadersResponse,
+    quota: throttled,
+    errors: [error_code, replica_election_results.partition_result.error_code]
+);

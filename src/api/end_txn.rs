@@ -76,3 +76,5 @@ async fn end(broker: &Broker, ctx: &Context, req: &EndTxnRequest) -> Result<Prod
         }
     }
 }
+
+impl_response!(EndTxnResponse, quota: throttled, errors: [error_code]);

@@ -1,43 +1,31 @@
 //! Envelope (key 58), v0: a client's request that its broker passes on to the active controller (KIP-590).
 //!
-//! The request and its answer travel as the client sent and expects them, header included. Whatever a controllers' listener
-//! serves to tools can be passed on.
+//! The request and its response travel as the client sent and expects them, header included. Whatever a controllers' listener
+//! serves to tools can be passed on. `server::forwarding` dispatches the request between [`unpack`] and [`pack`].
 
-use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    sync::Arc,
-};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bytes::Bytes;
 use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
-use protocol::{error::ErrorCode, principal, request, versions};
+use protocol::{
+    error::ErrorCode,
+    principal,
+    request::{self, Request},
+    versions,
+};
 use security::principal::Principal;
 
-use crate::{
-    broker::Broker,
-    request::Context,
-    server::{Answer, Reply, decide, dispatch, is_for_controllers},
-};
+use crate::{broker::Broker, request::Context};
 
-/// What stands before each answer on a connection, and not in an envelope.
+/// Bytes of the size that precedes a response on a connection, but not in an envelope.
 const SIZE_PREFIX: usize = 4;
 
-pub(crate) async fn handle(
-    broker: &Arc<Broker>,
+/// The request in the envelope, with the context of the client that sent it.
+pub(crate) fn unpack(
+    broker: &Broker,
     ctx: &Context,
     req: EnvelopeRequest,
-) -> EnvelopeResponse {
-    match answer(broker, ctx, req).await {
-        Ok(answer) => EnvelopeResponse::default().with_response_data(Some(answer)),
-        Err(code) => EnvelopeResponse::default().with_error_code(code.code()),
-    }
-}
-
-async fn answer(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    req: EnvelopeRequest,
-) -> Result<Bytes, ErrorCode> {
+) -> Result<(Context, Request), ErrorCode> {
     let peer = address(&req.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
     let principal = req.request_principal.as_ref().and_then(principal::decode);
     let principal = principal.and_then(|(kind, name)| Principal::parse(&format!("{kind}:{name}")));
@@ -54,21 +42,16 @@ async fn answer(
         peer,
         ..ctx.clone()
     };
-    let reply = match is_for_controllers(&request) {
-        // No envelope is in another, but the compiler cannot know.
-        true => Box::pin(decide(broker, &ctx, request)).await,
-        false => Some(match dispatch(broker, ctx, request) {
-            Answer::Ready(reply) => reply,
-            Answer::InOrder(pending) | Answer::Later(pending) => pending.await,
-        }),
-    };
-    // The broker asks the other one, and the client does not hear of it.
-    let reply = reply.ok_or(ErrorCode::NotController)?;
-    match reply {
-        Reply::Bytes(bytes) => Ok(bytes.slice(SIZE_PREFIX..)),
-        Reply::None | Reply::Files(..) | Reply::Close(_) | Reply::Charged(..) => {
-            Err(ErrorCode::UnknownServerError)
+    Ok((ctx, request))
+}
+
+/// Wraps the frame of the response to that request.
+pub(crate) fn pack(frame: Result<Bytes, ErrorCode>) -> EnvelopeResponse {
+    match frame {
+        Ok(frame) => {
+            EnvelopeResponse::default().with_response_data(Some(frame.slice(SIZE_PREFIX..)))
         }
+        Err(code) => EnvelopeResponse::default().with_error_code(code.code()),
     }
 }
 
@@ -79,3 +62,5 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
         _ => None,
     }
 }
+
+impl_response!(EnvelopeResponse, quota: exempt, errors: []);

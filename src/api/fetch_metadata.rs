@@ -208,3 +208,5 @@ fn read(
         },
     )
 }
+
+impl_response!(FetchResponse, quota: exempt, errors: []);

@@ -83,3 +83,5 @@ fn answer(controller: &ActiveController, asked: &Asked, size_max: usize) -> Part
         }
     }
 }
+
+impl_response!(FetchSnapshotResponse, quota: exempt, errors: []);

@@ -152,3 +152,13 @@ fn is_share_key(key: &str) -> bool {
     let group = parts.next().is_some_and(|part| !part.is_empty());
     partition.is_some() && topic_id && group
 }
+
+impl_response!(FindCoordinatorResponse, quota: throttled, errors: error_codes);
+
+/// Before version 4 there is one coordinator, and its code is at the top level.
+fn error_codes(response: &FindCoordinatorResponse, each: &mut dyn FnMut(i16)) {
+    if response.coordinators.is_empty() {
+        each(response.error_code);
+    }
+    error_codes!(response, each, [coordinators.error_code]);
+}

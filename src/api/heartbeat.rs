@@ -29,3 +29,5 @@ pub(crate) async fn handle(
         Err(code) => HeartbeatResponse::default().with_error_code(code.code()),
     }
 }
+
+impl_response!(HeartbeatResponse, quota: throttled, errors: [error_code]);

@@ -102,3 +102,5 @@ fn operation(config: &AlterableConfig) -> Result<Operation, Refusal> {
         value: config.value.as_deref().map(str::to_owned),
     })
 }
+
+impl_response!(IncrementalAlterConfigsResponse, quota: throttled, errors: [responses.error_code]);

@@ -139,3 +139,5 @@ async fn init(
         }
     }
 }
+
+impl_response!(InitProducerIdResponse, quota: throttled, errors: [error_code]);

@@ -42,3 +42,5 @@ pub(crate) async fn handle(
     }
     InitializeShareGroupStateResponse::default().with_results(results)
 }
+
+impl_response!(InitializeShareGroupStateResponse, quota: muted, errors: [results.partitions.error_code]);

@@ -40,3 +40,5 @@ pub(crate) async fn handle(
     }
     response
 }
+
+impl_response!(JoinGroupResponse, quota: throttled, errors: [error_code]);

@@ -39,3 +39,5 @@ pub(crate) async fn handle(
         Err(code) => LeaveGroupResponse::default().with_error_code(code.code()),
     }
 }
+
+impl_response!(LeaveGroupResponse, quota: throttled, errors: [error_code, members.error_code]);

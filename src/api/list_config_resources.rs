@@ -72,3 +72,5 @@ fn names(image: &ClusterImage, kind: i8) -> Vec<String> {
     names.sort();
     names
 }
+
+impl_response!(ListConfigResourcesResponse, quota: throttled, errors: [error_code]);

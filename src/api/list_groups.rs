@@ -35,3 +35,5 @@ pub(crate) async fn handle(
     }
     ListGroupsResponse::default().with_groups(groups)
 }
+
+impl_response!(ListGroupsResponse, quota: throttled, errors: [error_code]);

@@ -188,3 +188,5 @@ fn respond(
             .with_offset(-1),
     }
 }
+
+impl_response!(ListOffsetsResponse, quota: throttled, errors: [topics.partitions.error_code]);

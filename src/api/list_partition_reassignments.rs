@@ -78,3 +78,5 @@ fn describe(index: i32, partition: &PartitionInfo) -> OngoingPartitionReassignme
         .with_adding_replicas(ids(&partition.adding_replicas))
         .with_removing_replicas(ids(&partition.removing_replicas))
 }
+
+impl_response!(ListPartitionReassignmentsResponse, quota: throttled, errors: [error_code]);

@@ -103,3 +103,5 @@ fn whole(pattern: &str) -> Option<Regex> {
     build(pattern)?;
     build(&format!("\\A(?:{pattern})\\z"))
 }
+
+impl_response!(ListTransactionsResponse, quota: throttled, errors: [error_code]);

@@ -237,3 +237,5 @@ fn refuse(asked: MetadataRequestTopic, err: &Error) -> MetadataResponseTopic {
         .with_topic_id(asked.topic_id)
         .with_is_internal(is_internal)
 }
+
+impl_response!(MetadataResponse, quota: throttled, errors: [topics.error_code]);

@@ -50,3 +50,5 @@ pub(crate) async fn handle(
     let topics = both::<OffsetCommitRequestTopic>(refused, answered);
     OffsetCommitResponse::default().with_topics(topics)
 }
+
+impl_response!(OffsetCommitResponse, quota: throttled, errors: [topics.partitions.error_code]);

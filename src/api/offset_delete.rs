@@ -89,3 +89,5 @@ fn both(
         first.partitions.extend(later.partitions);
     })
 }
+
+impl_response!(OffsetDeleteResponse, quota: throttled, errors: [error_code, topics.partitions.error_code]);

@@ -244,3 +244,18 @@ fn refused(topic: &OffsetFetchRequestTopics, code: i16) -> OffsetFetchResponseTo
         .with_topic_id(topic.topic_id)
         .with_partitions(partitions.collect())
 }
+
+impl_response!(OffsetFetchResponse, quota: throttled, errors: error_codes);
+
+/// Before version 8 there is one group, and its code is at the top level.
+fn error_codes(response: &OffsetFetchResponse, each: &mut dyn FnMut(i16)) {
+    if response.groups.is_empty() {
+        each(response.error_code);
+    }
+    error_codes!(response, each, [topics.partitions.error_code]);
+    error_codes!(
+        response,
+        each,
+        [groups.error_code, groups.topics.partitions.error_code]
+    );
+}

@@ -66,3 +66,5 @@ fn result(asked: &OffsetForLeaderPartition, outcome: Result<(i32, i64), Error>) 
         Err(err) => result.with_error_code(err.code().code()),
     }
 }
+
+impl_response!(OffsetForLeaderEpochResponse, quota: throttled, errors: [topics.partitions.error_code]);

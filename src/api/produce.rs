@@ -641,6 +641,8 @@ fn count(counts: &Counts, writes: &[Write]) {
     }
 }
 
+impl_response!(ProduceResponse, quota: produced, errors: [responses.partition_responses.error_code]);
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -65,3 +65,5 @@ pub(crate) async fn handle(
     }
     ReadShareGroupStateResponse::default().with_results(results)
 }
+
+impl_response!(ReadShareGroupStateResponse, quota: muted, errors: [results.partitions.error_code]);

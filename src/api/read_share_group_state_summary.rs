@@ -56,3 +56,5 @@ pub(crate) async fn handle(
     }
     ReadShareGroupStateSummaryResponse { results }
 }
+
+impl_response!(ReadShareGroupStateSummaryResponse, quota: exempt, errors: success, own_schema);

@@ -40,3 +40,5 @@ async fn renew(
     let done = done.await.map_err(|err| Error::from(err).code())?;
     done.map_err(|refusal| Error::from(refusal).code())
 }
+
+impl_response!(RenewDelegationTokenResponse, quota: throttled, errors: []);

@@ -14,3 +14,5 @@ pub(crate) fn handle(_: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
         .with_error_code(ErrorCode::IllegalSaslState.code())
         .with_error_message(Some(why.into()))
 }
+
+impl_response!(SaslAuthenticateResponse, quota: muted, errors: []);

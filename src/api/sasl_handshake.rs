@@ -11,3 +11,5 @@ use protocol::error::ErrorCode;
 pub(crate) fn handle(_: SaslHandshakeRequest) -> SaslHandshakeResponse {
     SaslHandshakeResponse::default().with_error_code(ErrorCode::IllegalSaslState.code())
 }
+
+impl_response!(SaslHandshakeResponse, quota: muted, errors: []);

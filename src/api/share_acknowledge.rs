@@ -89,3 +89,5 @@ pub(crate) async fn handle(
         ..ShareAcknowledgeResponse::default()
     }
 }
+
+impl_response!(ShareAcknowledgeResponse, quota: throttled, errors: [error_code], own_schema);

@@ -22,6 +22,9 @@ use std::{
 use protocol::{
     error::ErrorCode,
     fetch::Records,
+    request::Header,
+    response::Encoded,
+    schema::EncodeError,
     share::{
         AcquiredRecords, FetchTopic, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
         ShareFetchRequest, ShareFetchResponse, ShareFetchableTopicResponse,
@@ -36,6 +39,7 @@ use storage::log::Slice;
 
 use super::{
     leader_hints,
+    response::{Frame, Response},
     share_group_heartbeat::{is_member_id, is_served},
 };
 use crate::{
@@ -49,7 +53,10 @@ use crate::{
             session::{Member, Place, Plan, Refusal},
         },
     },
-    request::{Context, Error},
+    request::{
+        Context, Error,
+        quotas::{Bill, Receipt, throttle_time},
+    },
 };
 
 /// First version with exact limits and renewals.
@@ -58,18 +65,24 @@ const RENEWALS: i16 = 2;
 /// `ShareAcquireMode` that asks for no record more than the limit.
 const STRICT: i8 = 1;
 
-/// Returns the answer, and the ranges of files that its records refer to.
+/// A response, with the ranges of files that its records refer to.
+#[derive(Default)]
+pub(crate) struct Acquired {
+    response: ShareFetchResponse,
+    slices: Vec<Slice>,
+    /// Kept from measuring the response for the quotas, unless they changed it.
+    encoded: Option<Encoded>,
+}
+
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
     req: ShareFetchRequest,
-) -> (ShareFetchResponse, Vec<Slice>) {
+) -> Acquired {
     let refused = |code: ErrorCode| {
-        let response = ShareFetchResponse {
-            error_code: code.code(),
-            ..ShareFetchResponse::default()
-        };
-        (response, Vec::new())
+        let mut refused = Acquired::default();
+        refused.response.error_code = code.code();
+        refused
     };
     let member = match member(
         broker,
@@ -397,12 +410,7 @@ impl Answer {
         data.acquired_records = acquired.collect();
     }
 
-    fn response(
-        self,
-        broker: &Broker,
-        ctx: &Context,
-        lock_ms: i32,
-    ) -> (ShareFetchResponse, Vec<Slice>) {
+    fn response(self, broker: &Broker, ctx: &Context, lock_ms: i32) -> Acquired {
         let partitions = self.partitions.values();
         let leaders = partitions.filter(|it| it.error_code != 0);
         let leaders = leaders.map(|it| it.current_leader.leader_id);
@@ -423,7 +431,33 @@ impl Answer {
             node_endpoints,
             ..ShareFetchResponse::default()
         };
-        (response, self.slices)
+        Acquired {
+            response,
+            slices: self.slices,
+            encoded: None,
+        }
+    }
+}
+
+impl Response for Acquired {
+    fn error_codes(&self, each: &mut dyn FnMut(i16)) {
+        each(self.response.error_code);
+    }
+
+    /// Unlike those of a Fetch, the records are never withheld: the member holds their locks already.
+    fn throttle(&mut self, header: &Header, bill: &Arc<Bill>) -> Option<Receipt> {
+        let encoded = self.response.encode(header).ok();
+        let receipt = bill.shared(encoded.as_ref().map_or(0, Encoded::size));
+        self.response.throttle_time_ms = throttle_time::in_ms(receipt.pause);
+        self.encoded = encoded.filter(|_| self.response.throttle_time_ms == 0);
+        Some(receipt)
+    }
+
+    fn into_frame(self, header: &Header) -> Result<Frame, EncodeError> {
+        let encoded = self
+            .encoded
+            .map_or_else(|| self.response.encode(header), Ok)?;
+        Ok((encoded, self.slices))
     }
 }
 

@@ -87,3 +87,5 @@ pub(super) fn is_served(broker: &Broker) -> bool {
 pub(super) fn is_member_id(id: &str) -> bool {
     !id.is_empty() && id.encode_utf16().count() <= MEMBER_ID_MAX
 }
+
+impl_response!(ShareGroupHeartbeatResponse, quota: muted, errors: [error_code]);

@@ -99,3 +99,10 @@ fn refused(group_id: &str, code: ErrorCode) -> DescribedGroup {
         ..DescribedGroup::default()
     }
 }
+
+impl_response!(StreamsGroupDescribeResponse, quota: throttled, errors: first_error_code, own_schema);
+
+fn first_error_code(response: &StreamsGroupDescribeResponse, each: &mut dyn FnMut(i16)) {
+    let failed = response.groups.iter().find(|group| group.error_code != 0);
+    each(failed.map_or(0, |group| group.error_code));
+}

@@ -140,3 +140,5 @@ async fn create(broker: &Broker, ctx: &Context, topics: Vec<NewTopic>) -> Vec<St
     }
     failures
 }
+
+impl_response!(StreamsGroupHeartbeatResponse, quota: throttled, errors: [error_code], own_schema);

@@ -13,3 +13,5 @@ pub(crate) fn handle() -> StreamsGroupTopologyDescriptionUpdateResponse {
         ..StreamsGroupTopologyDescriptionUpdateResponse::default()
     }
 }
+
+impl_response!(StreamsGroupTopologyDescriptionUpdateResponse, quota: exempt, errors: [error_code], own_schema);

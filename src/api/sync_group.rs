@@ -34,3 +34,5 @@ pub(crate) async fn handle(
         Err(code) => SyncGroupResponse::default().with_error_code(code.code()),
     }
 }
+
+impl_response!(SyncGroupResponse, quota: throttled, errors: [error_code]);

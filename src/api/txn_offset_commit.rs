@@ -150,6 +150,8 @@ fn unverified(code: ErrorCode) -> ErrorCode {
     }
 }
 
+impl_response!(TxnOffsetCommitResponse, quota: throttled, errors: [topics.partitions.error_code], own_schema);
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -27,3 +27,5 @@ async fn unregister(broker: &Broker, ctx: &Context, id: i32) -> Result<(), Error
     ctx.rights.cluster(Operation::ALTER)?;
     Ok(broker.controller()?.unregister_broker(id).await??)
 }
+
+impl_response!(UnregisterBrokerResponse, quota: throttled, errors: [error_code]);

@@ -98,3 +98,5 @@ fn failed(refusal: Refusal) -> Refusal {
         ),
     )
 }
+
+impl_response!(UpdateFeaturesResponse, quota: throttled, errors: [error_code, results.error_code]);

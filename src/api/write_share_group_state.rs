@@ -48,3 +48,5 @@ pub(crate) async fn handle(
     }
     WriteShareGroupStateResponse::default().with_results(results)
 }
+
+impl_response!(WriteShareGroupStateResponse, quota: exempt, errors: [results.partitions.error_code]);

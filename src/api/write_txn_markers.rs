@@ -143,6 +143,8 @@ fn each_once(results: Vec<WritableTxnMarkerResult>) -> Vec<WritableTxnMarkerResu
     producers
 }
 
+impl_response!(WriteTxnMarkersResponse, quota: exempt, errors: [markers.topics.partitions.error_code]);
+
 #[cfg(test)]
 mod tests {
     use std::{

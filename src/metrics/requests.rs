@@ -11,10 +11,10 @@ use std::{
     time::Duration,
 };
 
-use kafka_protocol::{ResponseError, messages::ResponseKind};
-use protocol::{ApiKey, fetch::FetchResponse};
+use kafka_protocol::ResponseError;
+use protocol::ApiKey;
 
-use super::{Histogram, Scrape, codes, histogram::Snapshot, list, micros, rate::Rate};
+use super::{Histogram, Scrape, histogram::Snapshot, list, micros, rate::Rate};
 
 /// More than any API key of Kafka.
 const API_COUNT: usize = 128;
@@ -170,33 +170,14 @@ impl Api {
         }
     }
 
-    /// Counts the codes of an answer.
-    pub(crate) fn answered_with(&self, body: &ResponseKind) {
+    /// Counts the error codes of a response, which `codes` passes to its argument.
+    pub(crate) fn answered_with(&self, codes: impl FnOnce(&mut dyn FnMut(i16))) {
         // Successes are many and counted in one addition.
         let mut fine = 0;
-        codes::each(body, &mut |code| match code {
+        codes(&mut |code| match code {
             0 => fine += 1,
             code => self.answered(code, 1),
         });
-        self.answered(0, fine);
-    }
-
-    /// The same for a fetch, whose answer is a type of its own.
-    pub(crate) fn answered_with_fetch(&self, response: &FetchResponse) {
-        let mut fine = u64::from(response.error_code == 0);
-        if response.error_code != 0 {
-            self.answered(response.error_code, 1);
-        }
-        for partition in response
-            .responses
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-        {
-            match partition.error_code {
-                0 => fine += 1,
-                code => self.answered(code, 1),
-            }
-        }
         self.answered(0, fine);
     }
 }

@@ -42,10 +42,11 @@ use tracing::{debug, info};
 
 use super::{
     authentication::{self, Accounts, Ended, Entrance, Met, Session},
-    dispatch::{self, Answer, Reply},
+    dispatch,
     door::Guest,
-    files,
+    files, forwarding,
     outbox::{Meter, Outbox},
+    reply::{Dispatched, Reply},
     voters,
 };
 use crate::{
@@ -470,22 +471,22 @@ impl Connection {
             self.heartbeats_of = Some((beat.broker_id.0, beat.broker_epoch));
         }
         self.has_share_sessions |= api_key == ApiKey::ShareFetch;
-        let answer = match passed_on {
+        let dispatched = match passed_on {
             Some(frame)
-                if dispatch::is_for_controllers(&request)
-                    && !dispatch::is_refused_here(&self.broker, &ctx, &request) =>
+                if forwarding::is_for_controllers(&request)
+                    && !forwarding::is_refused_here(&self.broker, &ctx, &request) =>
             {
-                dispatch::ask_controllers(&self.broker, ctx, request, frame)
+                forwarding::forward(&self.broker, ctx, request, frame)
             }
             _ => dispatch::dispatch(&self.broker, ctx, request),
         };
-        match charged(answer, bill) {
-            Answer::Ready(reply) if self.outbox.is_empty() => self.write(meter, reply).await?,
-            Answer::Ready(reply) => {
+        match charged(dispatched, bill) {
+            Dispatched::Ready(reply) if self.outbox.is_empty() => self.write(meter, reply).await?,
+            Dispatched::Ready(reply) => {
                 meter.queued_at = Some(Instant::now());
                 self.outbox.push(meter, reply);
             }
-            Answer::InOrder(pending) => {
+            Dispatched::InOrder(pending) => {
                 // The next request may not be looked at before this one is done, but answers that
                 // were waiting before it may leave meanwhile.
                 if meter.api_key == ApiKey::Fetch {
@@ -500,7 +501,7 @@ impl Connection {
                     _ => self.answer().await?,
                 }
             }
-            Answer::Later(pending) => {
+            Dispatched::Later(pending) => {
                 meter.parked_at = Some(Instant::now());
                 self.outbox.push_pending(meter, pending);
             }
@@ -591,15 +592,17 @@ fn count_software(
 }
 
 /// Has the client pay for the work that is still to be done.
-fn charged(answer: Answer, bill: Option<Arc<Bill>>) -> Answer {
-    let Some(bill) = bill else { return answer };
+fn charged(dispatched: Dispatched, bill: Option<Arc<Bill>>) -> Dispatched {
+    let Some(bill) = bill else { return dispatched };
     bill.put_down();
-    match answer {
-        Answer::Ready(reply) => Answer::Ready(reply),
-        Answer::InOrder(pending) => {
-            Answer::InOrder(Box::pin(async move { bill.work(pending).await }))
+    match dispatched {
+        Dispatched::Ready(reply) => Dispatched::Ready(reply),
+        Dispatched::InOrder(pending) => {
+            Dispatched::InOrder(Box::pin(async move { bill.work(pending).await }))
         }
-        Answer::Later(pending) => Answer::Later(Box::pin(async move { bill.work(pending).await })),
+        Dispatched::Later(pending) => {
+            Dispatched::Later(Box::pin(async move { bill.work(pending).await }))
+        }
     }
 }
 

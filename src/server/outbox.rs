@@ -5,20 +5,16 @@
 
 use std::{
     collections::VecDeque,
-    future::{Future, poll_fn},
+    future::poll_fn,
     ops::Range,
-    pin::Pin,
     task::Poll,
     time::{Duration, Instant},
 };
 
 use protocol::ApiKey;
 
-use super::dispatch::Reply;
+use super::reply::{Pending, Reply};
 use crate::metrics::{Metrics, Served, Stages};
-
-/// An answer that is not there yet.
-pub(super) type Pending = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
 enum Slot {
     Ready(Reply),

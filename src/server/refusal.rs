@@ -1,4 +1,4 @@
-//! Answers that refuse all of a request, whatever it asks for.
+//! Responses that refuse a whole request with one error code.
 
 use kafka_protocol::messages::{
     self, RequestKind as Req, ResponseKind as Res,
@@ -11,53 +11,30 @@ use kafka_protocol::messages::{
 };
 use protocol::error::{ErrorCode, sentence};
 
-/// `None` for a request whose answer could not say so.
+/// `None` for a request whose response is not listed here.
 pub(super) fn of_all(body: &Req, code: ErrorCode) -> Option<Res> {
     macro_rules! refused {
-        ($($api:ident: $response:ident),+) => {
+        ($($api:ident)+) => {
             match body {
-                $(Req::$api(_) => Res::$api(messages::$response::default().with_error_code(code.code())),)+
-                _ => return of_each(body, code),
+                $(Req::$api(req) => Some(Res::$api(empty_response(req).with_error_code(code.code()))),)+
+                _ => of_each(body, code),
             }
         };
     }
-    Some(refused!(
-        AddOffsetsToTxn: AddOffsetsToTxnResponse,
-        AllocateProducerIds: AllocateProducerIdsResponse,
-        AlterPartition: AlterPartitionResponse,
-        AlterPartitionReassignments: AlterPartitionReassignmentsResponse,
-        AssignReplicasToDirs: AssignReplicasToDirsResponse,
-        BrokerHeartbeat: BrokerHeartbeatResponse,
-        BrokerRegistration: BrokerRegistrationResponse,
-        ConsumerGroupHeartbeat: ConsumerGroupHeartbeatResponse,
-        CreateDelegationToken: CreateDelegationTokenResponse,
-        DescribeAcls: DescribeAclsResponse,
-        DescribeClientQuotas: DescribeClientQuotasResponse,
-        DescribeCluster: DescribeClusterResponse,
-        DescribeDelegationToken: DescribeDelegationTokenResponse,
-        DescribeQuorum: DescribeQuorumResponse,
-        DescribeUserScramCredentials: DescribeUserScramCredentialsResponse,
-        EndTxn: EndTxnResponse,
-        Envelope: EnvelopeResponse,
-        ExpireDelegationToken: ExpireDelegationTokenResponse,
-        FetchSnapshot: FetchSnapshotResponse,
-        Heartbeat: HeartbeatResponse,
-        InitProducerId: InitProducerIdResponse,
-        JoinGroup: JoinGroupResponse,
-        LeaveGroup: LeaveGroupResponse,
-        ListConfigResources: ListConfigResourcesResponse,
-        ListGroups: ListGroupsResponse,
-        ListPartitionReassignments: ListPartitionReassignmentsResponse,
-        ListTransactions: ListTransactionsResponse,
-        OffsetDelete: OffsetDeleteResponse,
-        RenewDelegationToken: RenewDelegationTokenResponse,
-        ShareGroupHeartbeat: ShareGroupHeartbeatResponse,
-        SyncGroup: SyncGroupResponse,
-        UnregisterBroker: UnregisterBrokerResponse
-    ))
+    refused! {
+        AddOffsetsToTxn AllocateProducerIds AlterPartition AlterPartitionReassignments AssignReplicasToDirs BrokerHeartbeat
+        BrokerRegistration ConsumerGroupHeartbeat CreateDelegationToken DescribeAcls DescribeClientQuotas DescribeCluster
+        DescribeDelegationToken DescribeQuorum DescribeUserScramCredentials EndTxn Envelope ExpireDelegationToken
+        FetchSnapshot Heartbeat InitProducerId JoinGroup LeaveGroup ListConfigResources ListGroups ListPartitionReassignments
+        ListTransactions OffsetDelete RenewDelegationToken ShareGroupHeartbeat SyncGroup UnregisterBroker
+    }
 }
 
-/// Answers that have a code for each thing that was asked for.
+fn empty_response<R: kafka_protocol::protocol::Request<Response: Default>>(_: &R) -> R::Response {
+    R::Response::default()
+}
+
+/// Responses that have an error code for each item of the request.
 fn of_each(body: &Req, code: ErrorCode) -> Option<Res> {
     let error_code = code.code();
     let message = || sentence(code).map(Into::into);
@@ -96,7 +73,7 @@ fn of_each(body: &Req, code: ErrorCode) -> Option<Res> {
             let response = messages::FetchResponse::default().with_error_code(error_code);
             Res::Fetch(response.with_responses(topics.collect()))
         }
-        // Before version 4 a client asks for one coordinator, and the code is that of the answer.
+        // Before version 4 a client asks for one coordinator, and the code is at the top level.
         Req::FindCoordinator(req) if req.coordinator_keys.is_empty() => Res::FindCoordinator(
             messages::FindCoordinatorResponse::default()
                 .with_error_code(error_code)

@@ -1,0 +1,158 @@
+//! Forwarding of clients' requests to the active controller (KIP-590): the broker's side, then the controller's.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse, RequestKind as Req};
+use protocol::{
+    ApiKey,
+    error::ErrorCode,
+    request::{Body, Header, Request},
+    versions,
+};
+use replication::metadata::Way;
+
+use super::{
+    dispatch::{self, dispatch},
+    reply::{Call, Dispatched, Reply},
+};
+use crate::{
+    api::{self, envelope, response::Response},
+    broker::{BACKOFF, Broker, PATIENCE},
+    request::{Context, quotas::throttle_time},
+};
+
+/// How long to wait for a remote controller beyond the request's timeout, which that controller enforces itself.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// Whether the active controller serves this request, and not the broker that received it. Logger levels are each broker's own.
+pub(super) fn is_for_controllers(request: &Request) -> bool {
+    const BROKER_LOGGER: i8 = 8;
+    match &request.body {
+        Body::Codec(Req::IncrementalAlterConfigs(req)) => {
+            let mut resources = req.resources.iter();
+            resources.all(|resource| resource.resource_type != BROKER_LOGGER)
+        }
+        _ => versions::PASSED_ON.contains(&request.header.api_key),
+    }
+}
+
+/// Whether this broker refuses a request that [`is_for_controllers`], for a reason that controllers cannot see.
+pub(super) fn is_refused_here(broker: &Broker, ctx: &Context, request: &Request) -> bool {
+    match &request.body {
+        Body::Codec(Req::AlterConfigs(req)) => {
+            let mut changes = req.resources.iter().map(api::alter_configs::change);
+            changes.any(|change| change.is_refused_here(broker, ctx))
+        }
+        Body::Codec(Req::IncrementalAlterConfigs(req)) => {
+            let mut changes = req
+                .resources
+                .iter()
+                .map(api::incremental_alter_configs::change);
+            changes.any(|change| change.is_refused_here(broker, ctx))
+        }
+        _ => api::tokens::is_refused(ctx, request.header.api_key),
+    }
+}
+
+/// Has the active controller serve a client's request: this node's own while it is active, else a remote one, which gets `frame`
+/// unchanged. If none is active within the request's timeout, the local handler refuses every part of the request.
+pub(super) fn forward(
+    broker: &Arc<Broker>,
+    ctx: Context,
+    request: Request,
+    frame: Bytes,
+) -> Dispatched {
+    let broker = Arc::clone(broker);
+    Dispatched::InOrder(Box::pin(async move {
+        let link = broker.link();
+        let deadline = ctx.received_at + timeout(&request).min(PATIENCE);
+        loop {
+            let reply = match link.way(deadline).await {
+                Ok(Way::Here) => serve_if_active(&broker, ctx.clone(), request.clone()).await,
+                Ok(remote) => {
+                    let response = link.forward(&remote, frame.clone(), &ctx);
+                    let response = tokio::time::timeout_at((deadline + GRACE).into(), response);
+                    response
+                        .await
+                        .unwrap_or_default()
+                        .map(|response| match response {
+                            Ok(response) => relay(&ctx, &request.header, response),
+                            Err(why) => Reply::Close(why),
+                        })
+                }
+                Err(_) => return dispatch(&broker, ctx, request).reply().await,
+            };
+            match reply {
+                Some(reply) => return reply,
+                None => tokio::time::sleep(BACKOFF).await,
+            }
+        }
+    }))
+}
+
+/// How long the client gives the controllers.
+fn timeout(request: &Request) -> Duration {
+    let Body::Codec(body) = &request.body else {
+        return PATIENCE;
+    };
+    let timeout_ms = match body {
+        Req::CreateTopics(req) => req.timeout_ms,
+        Req::DeleteTopics(req) => req.timeout_ms,
+        Req::CreatePartitions(req) => req.timeout_ms,
+        Req::ElectLeaders(req) => req.timeout_ms,
+        Req::AlterPartitionReassignments(req) => req.timeout_ms,
+        Req::ListPartitionReassignments(req) => req.timeout_ms,
+        Req::UpdateFeatures(req) => req.timeout_ms,
+        _ => return PATIENCE,
+    };
+    Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
+}
+
+/// Passes a remote controller's response on unchanged. The connection is muted for at least the throttle time in it.
+fn relay(ctx: &Context, header: &Header, response: Bytes) -> Reply {
+    let receipt = ctx.bill.as_ref().map(|bill| {
+        let mut remote_ms = throttle_time::of_controller(header.api_key, header.version, &response);
+        throttle_time::raise(&mut remote_ms, bill.served())
+    });
+    Reply::Bytes(response).charged(receipt)
+}
+
+/// Serves the request in an envelope as if its client had sent it here.
+pub(super) async fn serve_envelope(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    req: EnvelopeRequest,
+) -> EnvelopeResponse {
+    let frame = async {
+        let (ctx, request) = envelope::unpack(broker, ctx, req)?;
+        let reply = match is_for_controllers(&request) {
+            true => serve_if_active(broker, ctx, request).await,
+            false => Some(dispatch(broker, ctx, request).reply().await),
+        };
+        // On this error the broker tries another controller, and the client does not see it.
+        let reply = reply.ok_or(ErrorCode::NotController)?;
+        reply.into_bytes().ok_or(ErrorCode::UnknownServerError)
+    };
+    envelope::pack(frame.await)
+}
+
+/// The reply of this node's controller to a request that [`is_for_controllers`]. `None` if another controller is active.
+async fn serve_if_active(broker: &Arc<Broker>, ctx: Context, request: Request) -> Option<Reply> {
+    let mut call = Call::new(broker, ctx, request.header);
+    call.withholds = is_from_inactive_controller;
+    match dispatch::handle(call, request.body).reply().await {
+        Reply::None => None,
+        reply => Some(reply),
+    }
+}
+
+fn is_from_inactive_controller(call: &Call, response: &dyn Response) -> bool {
+    let mut is_inactive = false;
+    response.error_codes(&mut |code| {
+        is_inactive |= code == ErrorCode::NotController.code()
+            || (code == ErrorCode::NotLeaderOrFollower.code()
+                && call.header.api_key == ApiKey::DescribeQuorum);
+    });
+    is_inactive && !call.broker.link().is_alone()
+}

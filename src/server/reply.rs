@@ -1,0 +1,148 @@
+//! Replies: what a connection sends for a request, and when.
+
+use std::{pin::Pin, sync::Arc};
+
+use bytes::Bytes;
+use protocol::{ApiKey, request::Header, response::Encoded, schema::EncodeError};
+use storage::log::Slice;
+
+use crate::{
+    api::response::{Frame, Response},
+    broker::Broker,
+    request::{
+        Context,
+        quotas::{Bill, Receipt},
+    },
+};
+
+/// What goes to the socket.
+pub(super) enum Reply {
+    /// Nothing: the request is a Produce with `acks=0`, or the response is [withheld](Call::withholds).
+    None,
+    Bytes(Bytes),
+    /// A response with holes, each filled from one of the slices.
+    Files(Encoded, Vec<Slice>),
+    /// No response: the connection is closed for this reason.
+    Close(String),
+    /// A reply whose request was charged to the client's quotas.
+    Charged(Box<Reply>, Receipt),
+}
+
+/// A reply that is not ready yet.
+pub(super) type Pending = Pin<Box<dyn Future<Output = Reply> + Send>>;
+
+/// When the reply to a request is ready.
+pub(super) enum Dispatched {
+    Ready(Reply),
+    /// Not ready, and the connection serves nothing else before it is.
+    InOrder(Pending),
+    /// Not ready, but what had to happen in order has happened: the next request may be served.
+    Later(Pending),
+}
+
+/// A request without its body: the arguments of its handler, and all that is needed to reply.
+pub(super) struct Call {
+    pub(super) broker: Arc<Broker>,
+    pub(super) ctx: Context,
+    pub(super) header: Header,
+    /// If this holds for the response, it is neither counted nor charged, and the reply is [`Reply::None`].
+    pub(super) withholds: fn(&Call, &dyn Response) -> bool,
+}
+
+impl Reply {
+    /// Counts the response's error codes, charges the request to `bill`, and encodes the response.
+    pub(super) fn new(
+        broker: &Broker,
+        header: &Header,
+        bill: Option<&Arc<Bill>>,
+        mut response: impl Response,
+    ) -> Reply {
+        let receipt = account(broker, header, bill, &mut response);
+        Reply::encoded(response.into_frame(header), receipt)
+    }
+
+    /// Closes the connection if the response could not be encoded.
+    pub(super) fn encoded(frame: Result<Frame, EncodeError>, receipt: Option<Receipt>) -> Reply {
+        match frame {
+            Ok((encoded, _)) if encoded.holes.is_empty() => {
+                Reply::Bytes(encoded.head).charged(receipt)
+            }
+            Ok((encoded, slices)) => Reply::Files(encoded, slices).charged(receipt),
+            Err(err) => Reply::Close(format!("cannot encode the answer: {err}")),
+        }
+    }
+
+    pub(super) fn charged(self, receipt: Option<Receipt>) -> Reply {
+        match receipt {
+            None => self,
+            Some(receipt) => Reply::Charged(Box::new(self), receipt),
+        }
+    }
+
+    /// Bytes that go to the socket.
+    pub(super) fn size(&self) -> usize {
+        match self {
+            Reply::None | Reply::Close(_) => 0,
+            Reply::Charged(reply, _) => reply.size(),
+            Reply::Bytes(bytes) => bytes.len(),
+            Reply::Files(encoded, _) => encoded.size(),
+        }
+    }
+
+    /// `None` for every variant but [`Reply::Bytes`].
+    pub(super) fn into_bytes(self) -> Option<Bytes> {
+        match self {
+            Reply::Bytes(bytes) => Some(bytes),
+            _ => None,
+        }
+    }
+}
+
+impl Dispatched {
+    pub(super) async fn reply(self) -> Reply {
+        match self {
+            Dispatched::Ready(reply) => reply,
+            Dispatched::InOrder(pending) | Dispatched::Later(pending) => pending.await,
+        }
+    }
+}
+
+impl Call {
+    pub(super) fn new(broker: &Arc<Broker>, ctx: Context, header: Header) -> Call {
+        Call {
+            broker: Arc::clone(broker),
+            ctx,
+            header,
+            withholds: |_, _| false,
+        }
+    }
+
+    pub(super) fn reply(&self, response: impl Response) -> Reply {
+        match (self.withholds)(self, &response) {
+            true => Reply::None,
+            false => Reply::new(&self.broker, &self.header, self.ctx.bill.as_ref(), response),
+        }
+    }
+
+    pub(super) fn unhandled(&self) -> Reply {
+        Reply::Close(format!("{:?} has no handler", self.header.api_key))
+    }
+}
+
+/// Takes a trait object, so that it is compiled once and not for each type of response.
+fn account(
+    broker: &Broker,
+    header: &Header,
+    bill: Option<&Arc<Bill>>,
+    response: &mut dyn Response,
+) -> Option<Receipt> {
+    let api = match header.api_key {
+        // A fetch of the metadata log, which only nodes read.
+        ApiKey::Fetch => Some(broker.metrics().follower_fetches()),
+        key => broker.metrics().api(key),
+    };
+    if let Some(api) = api {
+        api.answered_with(|each| response.error_codes(each));
+    }
+    response.throttle(header, bill?)
+}
