@@ -5,6 +5,10 @@
 
 use std::fmt::{self, Write};
 
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
@@ -51,7 +55,7 @@ impl fmt::Display for Json {
             Json::Int(value) => write!(f, "{value}"),
             Json::Float(value) => write_float(*value, f),
             Json::Text(text) => write_text(text, f),
-            Json::Bytes(bytes) => write!(f, "\"{}\"", base64(bytes, STANDARD, true)),
+            Json::Bytes(bytes) => write!(f, "\"{}\"", STANDARD.encode(bytes)),
             Json::Array(elements) => {
                 f.write_char('[')?;
                 for (at, element) in elements.iter().enumerate() {
@@ -111,27 +115,6 @@ fn write_float(value: f64, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     write!(f, "{digits}{fraction}E{exponent}")
 }
 
-const STANDARD: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-const IN_URLS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
-fn base64(bytes: &[u8], alphabet: &[u8; 64], padded: bool) -> String {
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let byte = |at: usize| u32::from(chunk.get(at).copied().unwrap_or(0));
-        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for at in 0..4 {
-            // So many digits as it takes to say these bytes.
-            if at <= chunk.len() {
-                let digit = (bits >> (18 - 6 * at)) & 63;
-                out.push(char::from(alphabet[digit as usize]));
-            } else if padded {
-                out.push('=');
-            }
-        }
-    }
-    out
-}
-
 /// `leader_epoch` as Kafka's schemas have it: `leaderEpoch`.
 pub(crate) fn camel(name: &str) -> String {
     let mut words = name.split('_');
@@ -174,7 +157,7 @@ impl From<StrBytes> for Json {
 
 impl From<Uuid> for Json {
     fn from(id: Uuid) -> Json {
-        Json::Text(base64(id.as_bytes(), IN_URLS, false))
+        Json::Text(URL_SAFE_NO_PAD.encode(id))
     }
 }
 

@@ -3,6 +3,12 @@
 
 use std::path::Path;
 
+use base64::{
+    Engine,
+    alphabet::URL_SAFE,
+    engine::{GeneralPurpose, general_purpose::NO_PAD},
+};
+use chrono::DateTime;
 use uuid::Uuid;
 
 use crate::error::Error;
@@ -14,41 +20,18 @@ pub struct Identity {
     pub node_id: i32,
 }
 
+/// The last of an id's 22 characters has four spare bits. Java ignores them, and cluster ids that people make up often set them.
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
+
 /// Kafka's way to write an id: 16 bytes in URL-safe base64 without padding, 22 characters.
 pub fn encode_uuid(id: Uuid) -> String {
-    let mut text = String::with_capacity(22);
-    for chunk in id.as_bytes().chunks(3) {
-        let mut group = [0; 4];
-        group[1..=chunk.len()].copy_from_slice(chunk);
-        let bits = u32::from_be_bytes(group);
-        for at in 0..=chunk.len() {
-            let index = bits >> (18 - 6 * at) & 0x3f;
-            text.push(char::from(ALPHABET[index as usize]));
-        }
-    }
-    text
+    BASE64.encode(id)
 }
 
+/// The inverse of [`encode_uuid`]. `None` unless `text` is 22 characters of that alphabet.
 pub fn decode_uuid(text: &str) -> Option<Uuid> {
-    if text.len() != 22 {
-        return None;
-    }
-    let mut bits: u128 = 0;
-    let (last, rest) = text.as_bytes().split_last()?;
-    for byte in rest {
-        bits = bits << 6 | value(*byte)?;
-    }
-    // 21 characters are 126 bits; the last one has the other two in front.
-    Some(Uuid::from_u128(bits << 2 | value(*last)? >> 4))
-}
-
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
-fn value(byte: u8) -> Option<u128> {
-    ALPHABET
-        .iter()
-        .position(|known| *known == byte)
-        .map(|at| at as u128)
+    Uuid::from_slice(&BASE64.decode(text).ok()?).ok()
 }
 
 /// A random id that does not begin with `-`, which would look like an option on a command line.
@@ -129,34 +112,10 @@ pub(crate) fn check_meta(
 }
 
 /// A time in milliseconds as Java's `Properties.store` writes it into its comment, in UTC.
+/// A time more than 262,000 years away is written as 1970: nothing reads the comment.
 fn java_date(now: i64) -> String {
-    let days = now.div_euclid(86_400_000);
-    let seconds = now.rem_euclid(86_400_000) / 1000;
-    let weekday = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-    let months = [
-        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-    ];
-    // Days since 1 March 0000 in eras of 400 years: leap days come last in each year then.
-    let shifted = days + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let day_of_era = shifted.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = (shifted_month + 2) % 12;
-    let year = era * 400 + year_of_era + i64::from(month < 2);
-    let name = |names: &[&'static str], at: i64| names[usize::try_from(at).unwrap_or(0)];
-    format!(
-        "{} {} {:02} {:02}:{:02}:{:02} UTC {year}",
-        name(&weekday, days.rem_euclid(7)),
-        name(&months, month),
-        day,
-        seconds / 3600,
-        seconds / 60 % 60,
-        seconds % 60
-    )
+    let date = DateTime::from_timestamp_millis(now).unwrap_or_default();
+    date.format("%a %b %d %T UTC %Y").to_string()
 }
 
 pub(crate) fn partition_metadata(topic_id: Uuid) -> String {
@@ -201,6 +160,12 @@ mod tests {
             assert_eq!(encode_uuid(Uuid::from_u128(number)), text);
             assert_eq!(decode_uuid(text), Some(Uuid::from_u128(number)));
         }
+        assert_eq!(
+            decode_uuid("AAAAAAAAAAAAAAAAAAAAAf"),
+            Some(Uuid::from_u128(1)),
+            "spare bits are ignored"
+        );
+        assert_eq!(decode_uuid("AAAAAAAAAAAAAAAAAAAAAQ=="), None);
         assert_eq!(decode_uuid("short"), None);
         assert_eq!(decode_uuid("AAAAAAAAAAAAAAAAAAAAA="), None);
         let id = new_directory_id();
@@ -241,6 +206,7 @@ mod tests {
         assert_eq!(java_date(1_582_934_399_000), "Fri Feb 28 23:59:59 UTC 2020");
         assert_eq!(java_date(1_582_934_400_000), "Sat Feb 29 00:00:00 UTC 2020");
         assert_eq!(java_date(1_795_219_200_000), "Sat Nov 21 00:00:00 UTC 2026");
+        assert_eq!(java_date(i64::MAX), java_date(0));
     }
 
     #[test]
