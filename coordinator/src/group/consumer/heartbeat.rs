@@ -15,6 +15,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::{error::ErrorCode, records::group::GroupRecord};
+use storage::properties::encode_uuid;
 use uuid::Uuid;
 
 use super::{
@@ -531,16 +532,8 @@ fn assignment(assigned: &Owned) -> Assignment {
 
 /// An id as Kafka makes them: a random UUID in base 64 as it stands in URLs, and never a dash in front.
 pub(super) fn new_member_id(env: &mut Env<'_>) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     loop {
-        let bits = (env.new_id)().as_u128();
-        // 21 digits of six bits, and the last two bits as the first ones of another.
-        let digit = |at: u32| {
-            let shift = 122_u32.checked_sub(6 * at);
-            let digit = shift.map_or_else(|| bits << 4, |shift| bits >> shift) & 63;
-            char::from(ALPHABET[usize::try_from(digit).unwrap_or(0)])
-        };
-        let id: String = (0..22).map(digit).collect();
+        let id = encode_uuid((env.new_id)());
         if !id.starts_with('-') {
             return id;
         }
