@@ -589,6 +589,13 @@ mod tests {
             "streams.num.standby.replicas must be less than or equal to 2",
         );
         group("share.auto.offset.reset=by_duration:P1DT2H", "");
+        group("share.auto.offset.reset=by_duration:P1DT-2H", "");
+        group(
+            "share.auto.offset.reset=by_duration:PT-1S",
+            "Invalid value by_duration:PT-1S for configuration share.auto.offset.reset: Invalid value \
+             `by_duration:PT-1S` for configuration share.auto.offset.reset. The value must be either 'earliest', \
+             'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.",
+        );
         group(
             "share.auto.offset.reset=by_duration:-P1D",
             "Invalid value by_duration:-P1D for configuration share.auto.offset.reset: Invalid value \

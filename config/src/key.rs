@@ -399,47 +399,6 @@ fn is_offset_reset(text: &str) -> bool {
     matches!(text, "latest" | "earliest")
         || text
             .strip_prefix("by_duration:")
-            .is_some_and(|text| duration_ms(text).is_some())
-}
-
-/// The milliseconds of `PnDTnHnMn.nS`, as `java.time.Duration` reads it. `None` for a negative one, which makes no sense here.
-pub(super) fn duration_ms(text: &str) -> Option<i64> {
-    const UNITS: [(char, f64); 3] = [('H', 3_600_000.0), ('M', 60_000.0), ('S', 1000.0)];
-    const DAY: f64 = 24.0 * UNITS[0].1;
-    let text = text.to_ascii_uppercase();
-    let rest = text.strip_prefix('P')?;
-    let (days, mut time) = match rest.split_once('T') {
-        Some((_, "")) => return None,
-        Some((days, time)) => (days, time),
-        None => (rest, ""),
-    };
-    if days.is_empty() && time.is_empty() {
-        return None;
-    }
-    let whole = |digits: &str| {
-        let is_whole = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-        is_whole.then(|| digits.parse::<f64>().ok()).flatten()
-    };
-    let mut ms = match days {
-        "" => 0.0,
-        days => DAY * whole(days.strip_suffix('D')?)?,
-    };
-    for (unit, unit_ms) in UNITS {
-        let Some((digits, after)) = time.split_once(unit) else {
-            continue;
-        };
-        let number = match digits.split_once('.').filter(|_| unit == 'S') {
-            Some((seconds, fraction)) => {
-                whole(seconds)?;
-                whole(fraction)?;
-                digits.parse::<f64>().ok()?
-            }
-            None => whole(digits)?,
-        };
-        ms += unit_ms * number;
-        time = after;
-    }
-    // A float that is too large becomes the largest number.
-    #[allow(clippy::cast_possible_truncation)]
-    time.is_empty().then_some(ms as i64)
+            .and_then(crate::duration_ms)
+            .is_some_and(|ms| 0 <= ms)
 }

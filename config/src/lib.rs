@@ -14,6 +14,7 @@ mod check;
 mod cluster;
 mod describe;
 mod directories;
+mod duration;
 mod dynamic;
 mod environment;
 mod error;
@@ -50,6 +51,7 @@ use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time
 
 pub use check::Refused;
 pub use describe::{Entry, Source, Synonym};
+pub use duration::duration_ms;
 pub use dynamic::{Ignored, Layer};
 pub use environment::FirstTopic;
 pub use error::{Error, Problem};

@@ -2,12 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{
-    Config,
-    key::{self, Value},
-    settings::Reader,
-    table,
-};
+use crate::{Config, duration_ms, key::Value, settings::Reader, table};
 
 /// The broker's keys for share groups and their state. A field is named after the end of its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,9 +126,9 @@ impl Config {
 
 impl OffsetReset {
     fn parse(text: &str) -> Self {
-        let duration = text.strip_prefix("by_duration:").and_then(key::duration_ms);
+        let duration = text.strip_prefix("by_duration:").and_then(duration_ms);
         match (text, duration) {
-            (_, Some(ms)) => Self::ByDuration(ms),
+            (_, Some(ms @ 0..)) => Self::ByDuration(ms),
             ("earliest", _) => Self::Earliest,
             _ => Self::Latest,
         }

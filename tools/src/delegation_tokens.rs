@@ -1,5 +1,6 @@
 //! `sordini delegation-tokens`: what `kafka-delegation-tokens.sh` does. Times are in UTC.
 
+use chrono::{DateTime, Datelike};
 use clap::Args;
 use client::refused;
 use kafka_protocol::{
@@ -269,22 +270,11 @@ fn table(rows: &[[String; 8]], console: &mut Console) -> Result<(), Failure> {
 
 /// `2026-11-21T14:30`, in UTC.
 fn date(ms: i64) -> String {
-    let minutes = ms.div_euclid(60_000);
-    let (days, minute) = (minutes.div_euclid(1440), minutes.rem_euclid(1440));
-    // Years are counted from March on, so that a leap day is the last day of one; eras have 400 years.
-    let days = days + 719_468;
-    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day = day_of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    let year = era * 400 + year + i64::from(month <= 2);
-    format!(
-        "{year:04}-{month:02}-{day:02}T{:02}:{:02}",
-        minute / 60,
-        minute % 60
-    )
+    // A token may last until `i64::MAX`, far beyond chrono's range. The calendar repeats every 400 years.
+    const CYCLE_MS: i64 = 146_097 * 86_400_000;
+    let date = DateTime::from_timestamp_millis(ms.rem_euclid(CYCLE_MS)).unwrap_or_default();
+    let year = i64::from(date.year()) + 400 * ms.div_euclid(CYCLE_MS);
+    format!("{year:04}-{}", date.format("%m-%dT%H:%M"))
 }
 
 #[cfg(test)]
@@ -299,6 +289,8 @@ mod tests {
             (1_700_000_000_000, "2023-11-14T22:13"),
             (4_107_542_399_999, "2100-02-28T23:59"),
             (-1, "1969-12-31T23:59"),
+            (i64::MAX, "292278994-08-17T07:12"),
+            (i64::MIN, "-292275055-05-16T16:47"),
         ] {
             assert_eq!(date(ms), want);
         }

@@ -1,6 +1,7 @@
 //! Points and spans of time as the reset of offsets takes them: ISO 8601, in UTC unless a zone is named (pure).
 
-const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+use chrono::{NaiveDate, NaiveTime};
+use config::duration_ms;
 
 /// `2026-11-21T14:30:00.000`, and after it nothing, `Z`, `+01`, `+0100` or `+01:00`: milliseconds since the epoch.
 pub(crate) fn datetime(text: &str) -> Result<i64, String> {
@@ -12,7 +13,7 @@ pub(crate) fn datetime(text: &str) -> Result<i64, String> {
     };
     let parsed = || {
         let (clock, zone_ms) = zone(clock)?;
-        Some(day(date)? * DAY_MS + time_of_day(clock)? - zone_ms)
+        Some(midnight_ms(date)? + time_of_day(clock)? - zone_ms)
     };
     parsed().ok_or_else(|| {
         format!("Unparseable date: \"{text}\" (YYYY-MM-DDThh:mm:ss.sss is expected)")
@@ -32,35 +33,23 @@ fn zone(clock: &str) -> Option<(&str, i64)> {
     let digits = zone[1..].replace(':', "");
     let (hours, minutes) = match digits.len() {
         2 => (number(&digits, 0..=18)?, 0),
-        4 => (number(&digits[..2], 0..=18)?, number(&digits[2..], 0..=59)?),
+        4 => (
+            number(digits.get(..2)?, 0..=18)?,
+            number(&digits[2..], 0..=59)?,
+        ),
         _ => return None,
     };
     Some((clock, sign * (hours * 60 + minutes) * 60_000))
 }
 
-/// Days since the epoch, by counting the days of the years before in the Gregorian calendar.
-fn day(date: &str) -> Option<i64> {
-    let mut parts = date.split('-');
-    let year = number(parts.next()?, 1..=9999)?;
-    let month = number(parts.next()?, 1..=12)?;
-    let day = number(parts.next()?, 1..=days_of(year, month))?;
-    if parts.next().is_some() {
-        return None;
-    }
-    let leap_days = |year: i64| year / 4 - year / 100 + year / 400;
-    let before_year = (year - 1970) * 365 + leap_days(year - 1) - leap_days(1969);
-    let before_month: i64 = (1..month).map(|month| days_of(year, month)).sum();
-    Some(before_year + before_month + day - 1)
-}
-
-fn days_of(year: i64, month: i64) -> i64 {
-    let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    match month {
-        2 if is_leap => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
+/// The start of a day in UTC, in milliseconds since the epoch.
+fn midnight_ms(date: &str) -> Option<i64> {
+    let mut parts = date.splitn(3, '-');
+    let year = number(parts.next()?, 1..=9999)?.try_into().ok()?;
+    let month = number(parts.next()?, 1..=12)?.try_into().ok()?;
+    let day = number(parts.next()?, 1..=31)?.try_into().ok()?;
+    let midnight = NaiveDate::from_ymd_opt(year, month, day)?.and_time(NaiveTime::MIN);
+    Some(midnight.and_utc().timestamp_millis())
 }
 
 fn time_of_day(clock: &str) -> Option<i64> {
@@ -90,50 +79,11 @@ fn number(text: &str, range: std::ops::RangeInclusive<i64>) -> Option<i64> {
 
 /// `P1DT2H3M4.5S`, any part of it, in milliseconds.
 pub(super) fn duration(text: &str) -> Result<i64, String> {
-    parse_duration(text).ok_or_else(|| {
+    duration_ms(text).ok_or_else(|| {
         format!(
             "Text cannot be parsed to a Duration: {text} (PnDTnHnMnS is expected, as in PT1H30M)"
         )
     })
-}
-
-fn parse_duration(text: &str) -> Option<i64> {
-    let rest = text.strip_prefix(['P', 'p'])?;
-    let (days, clock) = match rest.split_once(['T', 't']) {
-        Some((days, clock)) if !clock.is_empty() => (days, clock),
-        Some(_) => return None,
-        None => (rest, ""),
-    };
-    if days.is_empty() && clock.is_empty() {
-        return None;
-    }
-    let mut total: i64 = 0;
-    let mut units = [('D', DAY_MS), ('H', 3_600_000), ('M', 60_000), ('S', 1000)].into_iter();
-    for (part, date_part) in [(days, true), (clock, false)] {
-        let mut rest = part;
-        while !rest.is_empty() {
-            let end = rest.find(|c: char| c.is_ascii_alphabetic())?;
-            let unit = rest[end..].chars().next()?.to_ascii_uppercase();
-            // Units come in their order, so each is looked for after the last.
-            let (name, ms) = units.find(|(name, _)| *name == unit)?;
-            if (name == 'D') != date_part {
-                return None;
-            }
-            let amount = match rest[..end].split_once('.') {
-                Some((whole, fraction)) if name == 'S' && (1..=3).contains(&fraction.len()) => {
-                    let whole: i64 = whole.parse().ok()?;
-                    whole
-                        .checked_mul(1000)?
-                        .checked_add(number(&format!("{fraction:0<3}"), 0..=999)?)?
-                }
-                Some(_) => return None,
-                None => rest[..end].parse::<i64>().ok()?.checked_mul(ms)?,
-            };
-            total = total.checked_add(amount)?;
-            rest = &rest[end + 1..];
-        }
-    }
-    Some(total)
 }
 
 #[cfg(test)]
@@ -161,6 +111,8 @@ mod tests {
             "2020-01-01T24:00:00.000",
             "2020-01-01T00:00",
             "2020-01-01T00:00:00.000+1",
+            "2020-01-01T00:00:00.000+1é1",
+            "2020-01-01-01T00:00:00",
             "2020-01-01T+1:00:00",
         ] {
             assert!(datetime(wrong).is_err(), "{wrong}");
@@ -170,18 +122,5 @@ mod tests {
                 .unwrap_err()
                 .contains("does not contain a 'T'")
         );
-    }
-
-    #[test]
-    fn spans_are_days_hours_minutes_and_seconds_in_that_order() {
-        assert_eq!(duration("PT0S"), Ok(0));
-        assert_eq!(duration("P1DT2H3M4.5S"), Ok(93_784_500));
-        assert_eq!(duration("P7D"), Ok(7 * DAY_MS));
-        assert_eq!(duration("pt90m"), Ok(5_400_000));
-        for wrong in [
-            "", "P", "PT", "1H", "P1H", "PT1D", "PT1S1M", "PTxS", "PT1", "P1DT",
-        ] {
-            assert!(duration(wrong).is_err(), "{wrong}");
-        }
     }
 }
