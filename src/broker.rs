@@ -36,7 +36,7 @@ use std::{
 
 use arc_swap::{ArcSwap, Guard};
 use config::{Config, Ignored, Refused};
-use coordinator::group::{GroupCoordinator, figures::Figures};
+use coordinator::group::{GroupCoordinator, stats::Stats};
 use network::{clock, oauth::jwks};
 use replication::{
     cluster::{ClusterImage, ResourceKind},
@@ -59,10 +59,10 @@ use self::{
     certificates::Certificates,
     cleaner::Cleaner,
     connections::{Connections, OwnLimits, Unresolved},
-    coordinators::{regex_resolver::Threads, runtime::Runtime, transactions::Transactions},
+    coordinators::{regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions},
     departures::Departures,
     fetch_sessions::FetchSessions,
-    isr::InSync,
+    isr::IsrUpdates,
     listeners::Listeners,
     peers::Peers,
     producer_ids::ProducerIds,
@@ -78,7 +78,7 @@ pub(crate) use self::{
 use crate::{
     controller::warnings,
     metrics::Metrics,
-    process::log_throttle::Complaints,
+    process::log_throttle::LogThrottle,
     request::{Context, quotas::Quotas},
 };
 
@@ -105,21 +105,21 @@ pub struct Broker {
     departures: Departures,
     contact: Arc<Contact>,
     fetch_sessions: Mutex<FetchSessions>,
-    in_sync: InSync,
+    isr_updates: IsrUpdates,
     /// What this broker has sent of throttled partitions.
     leader_throttle: Mutex<Throttle>,
     quotas: Arc<Quotas>,
     producer_ids: ProducerIds,
     connections: Arc<Connections>,
     groups: Arc<Runtime<GroupCoordinator>>,
-    group_figures: Arc<Figures>,
-    group_threads: Threads,
+    group_stats: Arc<Stats>,
+    regex_resolver: RegexResolver,
     transactions: Transactions,
     shares: Shares,
     /// Why topics could not be created automatically, and what is wrong with partitions here.
-    complaints: Mutex<Complaints>,
+    log_throttle: Mutex<LogThrottle>,
     /// Of clients, apart from those for them: a crowd of the ones shall not hide the others.
-    clients_faults: Mutex<Complaints>,
+    clients_faults: Mutex<LogThrottle>,
     refusals: Mutex<Refusals>,
     metrics: Arc<Metrics>,
     cleaner: Cleaner,
@@ -198,13 +198,13 @@ impl Broker {
     }
 
     /// What groups have counted.
-    pub(crate) fn group_figures(&self) -> &Figures {
-        &self.group_figures
+    pub(crate) fn group_stats(&self) -> &Stats {
+        &self.group_stats
     }
 
     /// Where members' expressions are compiled.
-    pub(crate) fn group_threads(&self) -> &Threads {
-        &self.group_threads
+    pub(crate) fn regex_resolver(&self) -> &RegexResolver {
+        &self.regex_resolver
     }
 
     /// Transactional ids and what becomes of their transactions.
@@ -218,8 +218,8 @@ impl Broker {
     }
 
     /// Which in-sync sets the partitions that are led here want.
-    pub(crate) fn in_sync(&self) -> &InSync {
-        &self.in_sync
+    pub(crate) fn isr_updates(&self) -> &IsrUpdates {
+        &self.isr_updates
     }
 
     pub(crate) fn leader_throttle(&self) -> &Mutex<Throttle> {
@@ -513,21 +513,21 @@ impl Broker {
     }
 
     /// Whether to tell of the end of a client's connection: not each time, if it comes back as often as it is closed.
-    pub(crate) fn is_news(&self, client: IpAddr, reason: &str) -> bool {
+    pub(crate) fn should_log(&self, client: IpAddr, reason: &str) -> bool {
         let mut faults = self
             .clients_faults
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        faults.is_news(&format!("{client}: {reason}"), clock::steady_now())
+        faults.should_log(&format!("{client}: {reason}"), clock::steady_now())
     }
 
     /// Whether to tell of a fault of this broker, which a client may meet again and again.
     pub(crate) fn is_new_fault(&self, fault: &str) -> bool {
-        let mut complaints = self
-            .complaints
+        let mut log_throttle = self
+            .log_throttle
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        complaints.is_news(fault, clock::steady_now())
+        log_throttle.should_log(fault, clock::steady_now())
     }
 }
 

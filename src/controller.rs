@@ -33,7 +33,7 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use self::{firewalls::Searches, observers::Observers, probe::Connection};
-use crate::{process::log_throttle::Complaints, request::Error};
+use crate::{process::log_throttle::LogThrottle, request::Error};
 
 /// Between tries to learn whether a process has ended.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
@@ -54,7 +54,7 @@ pub(crate) struct ActiveController {
     searches: Mutex<Searches>,
     observers: Mutex<Observers>,
     /// Why brokers were refused. They come again soon.
-    complaints: Mutex<Complaints>,
+    log_throttle: Mutex<LogThrottle>,
 }
 
 /// What a broker is told about itself.
@@ -86,7 +86,7 @@ impl ActiveController {
             sessions: Mutex::new(Sessions::new(timeout_ms)),
             searches: Mutex::default(),
             observers: Mutex::default(),
-            complaints: Mutex::default(),
+            log_throttle: Mutex::default(),
         }
     }
 
@@ -172,11 +172,11 @@ impl ActiveController {
         ));
     }
 
-    fn complain(&self, complaint: String) {
-        let complaints = self.complaints.lock();
-        let mut complaints = complaints.unwrap_or_else(PoisonError::into_inner);
-        if complaints.is_news(&complaint, clock::steady_now()) {
-            warn!("{complaint}");
+    fn complain(&self, message: String) {
+        let log_throttle = self.log_throttle.lock();
+        let mut log_throttle = log_throttle.unwrap_or_else(PoisonError::into_inner);
+        if log_throttle.should_log(&message, clock::steady_now()) {
+            warn!("{message}");
         }
     }
 

@@ -165,9 +165,9 @@ fn every_api_asks_for_a_right() {
         let file = format!("src/api/{}.rs", snake(name));
         let code = code(&root().join(&file));
         let asks = [
-            "rights",
+            "access",
             "partition_for(",
-            "ask_group_for(",
+            "call_group_for(",
             "config_resource::",
             "share_fetch::",
             "share_state::",

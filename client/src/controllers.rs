@@ -13,7 +13,7 @@ const CONTROLLERS: i8 = 2;
 impl Client {
     /// Sends all further requests to the active controller. Fails if the client is connected to a broker's listener.
     pub async fn turn_to_active_controller(&mut self) -> Result<(), Error> {
-        self.asks_controllers = true;
+        self.uses_controllers = true;
         loop {
             let active = self.describe_controllers().await?.controller_id.0;
             if let Some(address) = self.addresses.get(&active)
@@ -28,8 +28,8 @@ impl Client {
         }
     }
 
-    pub fn asks_controllers(&self) -> bool {
-        self.asks_controllers
+    pub fn uses_controllers(&self) -> bool {
+        self.uses_controllers
     }
 
     /// The answer has the controllers in place of the brokers.

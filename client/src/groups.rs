@@ -127,8 +127,8 @@ impl Client {
         request: &R,
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, Error> {
-        let patience = self.request_timeout();
-        self.in_group_for(group, newest, request, code, patience)
+        let timeout = self.request_timeout();
+        self.in_group_for(group, newest, request, code, timeout)
             .await
     }
 
@@ -139,11 +139,11 @@ impl Client {
         newest: i16,
         request: &R,
         code: impl Fn(&R::Response) -> i16,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<R::Response, Error> {
         loop {
             let node = self.coordinator(group).await?;
-            let response = self.at_for(node, newest, request, patience).await?;
+            let response = self.at_for(node, newest, request, timeout).await?;
             let moves = matches!(
                 ErrorCode::try_from_code(code(&response)),
                 Some(
@@ -201,14 +201,14 @@ impl Client {
         let coordinator = self.coordinator(id).await?;
         let request = ConsumerGroupDescribeRequest::default()
             .with_group_ids(vec![GroupId(id.to_owned().into())]);
-        let answer = self
+        let outcome = self
             .in_group(id, 1, &request, |response| {
                 response.groups.first().map_or(0, |group| group.error_code)
             })
             .await;
-        match answer {
+        match outcome {
             Ok(response) => {
-                let group = response.groups.into_iter().next().ok_or(no_answer())?;
+                let group = response.groups.into_iter().next().ok_or(no_response())?;
                 match refused(group.error_code, group.error_message.as_ref()) {
                     Ok(()) => return Ok(consumer_group(group, coordinator)),
                     // It may be a group of the older protocol.
@@ -226,7 +226,7 @@ impl Client {
                 response.groups.first().map_or(0, |group| group.error_code)
             })
             .await?;
-        let group = response.groups.into_iter().next().ok_or(no_answer())?;
+        let group = response.groups.into_iter().next().ok_or(no_response())?;
         refused(group.error_code, group.error_message.as_ref())?;
         Ok(classic_group(group, coordinator))
     }
@@ -348,7 +348,7 @@ fn is_another_kind(refusal: &Refusal) -> bool {
     )
 }
 
-pub(super) fn no_answer() -> Refusal {
+pub(super) fn no_response() -> Refusal {
     Refusal {
         code: ErrorCode::UnknownServerError,
         message: Some("The coordinator's answer does not mention the group.".to_owned()),

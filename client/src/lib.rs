@@ -59,7 +59,7 @@ pub struct Client {
     /// Brokers that have been where they say they are.
     reached: BTreeSet<i32>,
     /// The nodes are controllers, which serve no Metadata.
-    asks_controllers: bool,
+    uses_controllers: bool,
     deadline: Instant,
 }
 
@@ -88,7 +88,7 @@ impl Client {
             addresses: BTreeMap::new(),
             peers: BTreeMap::new(),
             reached: BTreeSet::new(),
-            asks_controllers: false,
+            uses_controllers: false,
             deadline,
         };
         let mut told = false;
@@ -171,15 +171,15 @@ impl Client {
         newest: i16,
         request: &R,
     ) -> Result<R::Response, Error> {
-        let patience = self.settings.request_timeout;
+        let timeout = self.settings.request_timeout;
         let first = self.first().await?;
         let version = first.version::<R>(newest)?;
-        let answer = first.call(version, request, patience).await;
-        if answer.is_err() {
+        let response = first.call(version, request, timeout).await;
+        if response.is_err() {
             // Its answer may still be on the way; the next request must not take it for its own.
             self.first = None;
         }
-        Ok(answer?)
+        Ok(response?)
     }
 
     /// Asks the broker with this number.
@@ -189,8 +189,8 @@ impl Client {
         newest: i16,
         request: &R,
     ) -> Result<R::Response, Error> {
-        let patience = self.settings.request_timeout;
-        self.at_for(node, newest, request, patience).await
+        let timeout = self.settings.request_timeout;
+        self.at_for(node, newest, request, timeout).await
     }
 
     /// The same for a request that the broker may keep for long.
@@ -199,15 +199,15 @@ impl Client {
         node: i32,
         newest: i16,
         request: &R,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<R::Response, Error> {
         let peer = self.peer(node).await?;
         let version = peer.version::<R>(newest)?;
-        let answer = peer.call(version, request, patience).await;
-        if answer.is_err() {
+        let response = peer.call(version, request, timeout).await;
+        if response.is_err() {
             self.peers.remove(&node);
         }
-        Ok(answer?)
+        Ok(response?)
     }
 
     /// Sends the broker with this number a request that has no answer.
@@ -217,10 +217,10 @@ impl Client {
         newest: i16,
         request: &R,
     ) -> Result<(), Error> {
-        let patience = self.settings.request_timeout;
+        let timeout = self.settings.request_timeout;
         let peer = self.peer(node).await?;
         let version = peer.version::<R>(newest)?;
-        let sent = peer.send(version, request, patience).await;
+        let sent = peer.send(version, request, timeout).await;
         if sent.is_err() {
             self.peers.remove(&node);
         }
@@ -260,7 +260,7 @@ impl Client {
 
     /// The brokers, by number, and where they say they are. A client of controllers gets the controllers.
     pub async fn brokers(&mut self) -> Result<BTreeMap<i32, String>, Error> {
-        if self.asks_controllers {
+        if self.uses_controllers {
             self.describe_controllers().await?;
         } else {
             self.metadata(Some(&[])).await?;
@@ -270,7 +270,7 @@ impl Client {
 
     /// Very old brokers know no id.
     pub async fn cluster_id(&mut self) -> Result<Option<StrBytes>, Error> {
-        Ok(match self.asks_controllers {
+        Ok(match self.uses_controllers {
             true => Some(self.describe_controllers().await?.cluster_id),
             false => self.metadata(Some(&[])).await?.cluster_id,
         })

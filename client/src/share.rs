@@ -18,7 +18,7 @@ use kafka_protocol::{
 };
 use protocol::{ApiKey, share::DescribeShareGroupOffsetsResponse};
 
-use crate::{Client, Error, Partition, Refusal, groups::no_answer, refused, topic_name};
+use crate::{Client, Error, Partition, Refusal, groups::no_response, refused, topic_name};
 
 /// How far a share group has come in a partition. What is not known is `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,12 +32,12 @@ pub struct Progress {
 impl Client {
     pub async fn describe_share_group(&mut self, id: &str) -> Result<DescribedGroup, Error> {
         let request = ShareGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
-        let answer = self
+        let outcome = self
             .in_group(id, 1, &request, |response| {
                 response.groups.first().map_or(0, |group| group.error_code)
             })
             .await?;
-        let group = answer.groups.into_iter().next().ok_or(no_answer())?;
+        let group = outcome.groups.into_iter().next().ok_or(no_response())?;
         refused(group.error_code, group.error_message.as_ref())?;
         Ok(group)
     }
@@ -48,7 +48,7 @@ impl Client {
         id: &str,
     ) -> Result<BTreeMap<Partition, Progress>, Error> {
         let coordinator = self.coordinator(id).await?;
-        let patience = self.request_timeout();
+        let timeout = self.request_timeout();
         let group = DescribeShareGroupOffsetsRequestGroup::default()
             .with_group_id(group_id(id))
             .with_topics(None);
@@ -56,14 +56,14 @@ impl Client {
         let mut body = BytesMut::new();
         // The request is the same in both versions.
         let encoded = request.encode(&mut body, 0);
-        encoded.map_err(|_| no_answer())?;
+        encoded.map_err(|_| no_response())?;
         let peer = self.peer(coordinator).await?;
         let key = ApiKey::DescribeShareGroupOffsets;
         let version = peer.version_within(key, DescribeShareGroupOffsetsResponse::VERSIONS)?;
-        let answer = peer.call_written(key, version, &body, patience).await?;
-        let answer = DescribeShareGroupOffsetsResponse::decode(answer, version);
-        let answer = answer.map_err(|_| no_answer())?;
-        let group = answer.groups.into_iter().next().ok_or(no_answer())?;
+        let response = peer.call_written(key, version, &body, timeout).await?;
+        let response = DescribeShareGroupOffsetsResponse::decode(response, version);
+        let response = response.map_err(|_| no_response())?;
+        let group = response.groups.into_iter().next().ok_or(no_response())?;
         refused(group.error_code, group.error_message.as_ref())?;
         let known = |number: i64| (0 <= number).then_some(number);
         let mut progress = BTreeMap::new();
@@ -107,10 +107,10 @@ impl Client {
         let request = AlterShareGroupOffsetsRequest::default()
             .with_group_id(group_id(id))
             .with_topics(topics);
-        let answer = self.in_group(id, 0, &request, |response| response.error_code);
-        let answer = answer.await?;
-        refused(answer.error_code, answer.error_message.as_ref())?;
-        for partition in answer.responses.iter().flat_map(|topic| &topic.partitions) {
+        let outcome = self.in_group(id, 0, &request, |response| response.error_code);
+        let outcome = outcome.await?;
+        refused(outcome.error_code, outcome.error_message.as_ref())?;
+        for partition in outcome.responses.iter().flat_map(|topic| &topic.partitions) {
             refused(partition.error_code, partition.error_message.as_ref())?;
         }
         Ok(())
@@ -128,10 +128,10 @@ impl Client {
         let request = DeleteShareGroupOffsetsRequest::default()
             .with_group_id(group_id(id))
             .with_topics(topics.collect());
-        let answer = self.in_group(id, 0, &request, |response| response.error_code);
-        let answer = answer.await?;
-        refused(answer.error_code, answer.error_message.as_ref())?;
-        let topics = answer.responses.iter().map(|topic| {
+        let reply = self.in_group(id, 0, &request, |response| response.error_code);
+        let reply = reply.await?;
+        refused(reply.error_code, reply.error_message.as_ref())?;
+        let topics = reply.responses.iter().map(|topic| {
             let outcome = refused(topic.error_code, topic.error_message.as_ref());
             (topic.topic_name.to_string(), outcome)
         });

@@ -69,7 +69,7 @@ impl Client {
         &mut self,
         wanted: &BTreeMap<Partition, i64>,
     ) -> Result<BTreeMap<Partition, Result<Listed, Refusal>>, Error> {
-        let mut answers: BTreeMap<Partition, Result<Listed, Refusal>> = BTreeMap::new();
+        let mut responses: BTreeMap<Partition, Result<Listed, Refusal>> = BTreeMap::new();
         let mut open = wanted.clone();
         loop {
             let mut topics: Vec<&str> = open.keys().map(|(topic, _)| topic.as_str()).collect();
@@ -78,8 +78,8 @@ impl Client {
             let mut by_leader: BTreeMap<i32, BTreeMap<Partition, i64>> = BTreeMap::new();
             for (partition, time) in &open {
                 match leaders.get(partition) {
-                    None => drop(answers.insert(partition.clone(), Err(unknown_partition()))),
-                    Some(-1) => drop(answers.insert(partition.clone(), Err(leaderless()))),
+                    None => drop(responses.insert(partition.clone(), Err(unknown_partition()))),
+                    Some(-1) => drop(responses.insert(partition.clone(), Err(leaderless()))),
                     Some(&leader) => {
                         let group = by_leader.entry(leader).or_default();
                         group.insert(partition.clone(), *time);
@@ -87,11 +87,11 @@ impl Client {
                 }
             }
             for (leader, wanted) in by_leader {
-                answers.extend(self.list_offsets_at(leader, &wanted).await?);
+                responses.extend(self.list_offsets_at(leader, &wanted).await?);
             }
-            open.retain(|partition, _| answers.get(partition).is_none_or(may_pass));
+            open.retain(|partition, _| responses.get(partition).is_none_or(may_pass));
             if open.is_empty() || !self.pause().await {
-                return Ok(answers);
+                return Ok(responses);
             }
         }
     }
@@ -118,18 +118,18 @@ impl Client {
             .with_topics(topics.into_iter().map(topic).collect())
             .with_timeout_ms(self.timeout_ms());
         let response = self.at(leader, LIST_OFFSETS, &request).await?;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for topic in response.topics {
-            for answer in topic.partitions {
-                let partition = (topic.name.to_string(), answer.partition_index);
-                let listed = refused(answer.error_code, None).map(|()| Listed {
-                    offset: answer.offset,
-                    leader_epoch: answer.leader_epoch,
+            for outcome in topic.partitions {
+                let partition = (topic.name.to_string(), outcome.partition_index);
+                let listed = refused(outcome.error_code, None).map(|()| Listed {
+                    offset: outcome.offset,
+                    leader_epoch: outcome.leader_epoch,
                 });
-                answers.push((partition, listed));
+                responses.push((partition, listed));
             }
         }
-        Ok(answers)
+        Ok(responses)
     }
 }
 
@@ -150,8 +150,8 @@ pub fn leaderless() -> Refusal {
 }
 
 /// Is it worth asking again?
-fn may_pass(answer: &Result<Listed, Refusal>) -> bool {
-    answer.as_ref().is_err_and(|refusal| {
+fn may_pass(response: &Result<Listed, Refusal>) -> bool {
+    response.as_ref().is_err_and(|refusal| {
         refusal.code.is_retriable() && refusal.code != ErrorCode::UnknownTopicOrPartition
     })
 }

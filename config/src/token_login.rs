@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use network::oauth::{source::Source, token::OwnToken};
+use network::oauth::{source::Source, token::TokenProvider};
 use security::{
     sasl::{
         Mechanism,
@@ -117,7 +117,7 @@ fn issued(
         Source::File(_) => (format!("of {source}"), None),
         Source::Web(_) => grant(entry, value).map(|(id, grant)| (id, Some(grant)))?,
     };
-    let tokens = Arc::new(OwnToken::new(source, grant, Extensions::of(entry)?));
+    let tokens = Arc::new(TokenProvider::new(source, grant, Extensions::of(entry)?));
     Ok(Login::Issued { user, tokens })
 }
 

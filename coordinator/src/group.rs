@@ -8,13 +8,13 @@
 mod assignor;
 mod classic;
 mod consumer;
-pub mod figures;
 mod members;
 mod offsets;
 mod protocols;
 mod record;
 pub mod request;
 pub mod share;
+pub mod stats;
 pub mod streams;
 
 use std::{collections::HashMap, sync::Arc};
@@ -32,13 +32,13 @@ pub use self::consumer::ResolveExpressions;
 use self::{
     classic::ClassicGroup,
     consumer::ConsumerGroup,
-    figures::Figures,
     offsets::Offsets,
     request::{Request, Response},
     share::{InitializeStates, ShareGroup},
+    stats::Stats,
     streams::StreamsGroup,
 };
-use crate::{Answer, Env, Machine, Origin, Producer, Ticket, timers::Timers};
+use crate::{Env, Machine, Origin, Outcome, Producer, Ticket, timers::Timers};
 
 pub type Effects = crate::Effects<GroupCoordinator>;
 
@@ -46,10 +46,10 @@ pub type Effects = crate::Effects<GroupCoordinator>;
 #[derive(Debug, Default)]
 pub struct GroupCoordinator {
     groups: HashMap<Arc<str>, Group>,
-    classic: classic::Figures,
+    classic: classic::Stats,
     offsets: Offsets,
     timers: Timers<Timer>,
-    figures: Arc<Figures>,
+    stats: Arc<Stats>,
     /// Who waited in a group when the record was replayed that ended it.
     called_off: Vec<Ticket>,
     /// What was written before has been replayed: what is replayed now happens now.
@@ -106,9 +106,9 @@ pub enum Task {
 
 impl GroupCoordinator {
     /// A partition of which nothing has been replayed yet, and which counts here.
-    pub fn counting(figures: Arc<Figures>) -> Self {
+    pub fn counting(stats: Arc<Stats>) -> Self {
         Self {
-            figures,
+            stats,
             ..Self::default()
         }
     }
@@ -310,7 +310,7 @@ impl Machine for GroupCoordinator {
             R::GroupMetadata { key, value } => self.replay_classic(key, value),
             R::ConsumerGroupMetadata { ref value, .. } => {
                 if value.is_some() && self.is_live {
-                    self.figures.consumer_rebalances.add(1);
+                    self.stats.consumer_rebalances.add(1);
                 }
                 self.replay_member(record, Kind::Consumer);
             }
@@ -375,7 +375,7 @@ impl Machine for GroupCoordinator {
         records: Vec<GroupRecord>,
         code: ErrorCode,
         env: &mut Env<'_>,
-    ) -> Vec<(Ticket, Answer<Self>)> {
+    ) -> Vec<(Ticket, Outcome<Self>)> {
         self.offsets_append_failed(&records, env);
         self.classic_append_failed(&records, code, env)
     }

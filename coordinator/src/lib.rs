@@ -79,7 +79,7 @@ pub struct Effects<M: Machine> {
     pub producer: Option<Producer>,
     /// Given when what is appended here, and before, has committed. If it cannot be appended, each of these gets
     /// the error instead.
-    pub answers: Vec<(Ticket, Answer<M>)>,
+    pub responses: Vec<(Ticket, Outcome<M>)>,
     /// Done when what is appended here has been replayed, or could not be appended.
     pub then: Option<Then<M>>,
     /// Begun when what is appended here, and before, has committed; never if it cannot be appended.
@@ -90,12 +90,12 @@ pub struct Effects<M: Machine> {
 pub struct Then<M: Machine>(Box<Follow<M>>);
 
 type Follow<M> =
-    dyn FnOnce(&mut M, Result<(), ErrorCode>, &mut Env<'_>) -> Vec<(Ticket, Answer<M>)>;
+    dyn FnOnce(&mut M, Result<(), ErrorCode>, &mut Env<'_>) -> Vec<(Ticket, Outcome<M>)>;
 
 impl<M: Machine> Then<M> {
     /// `follow` is told whether it could be appended, and returns answers that are given at once.
     pub(crate) fn new(
-        follow: impl FnOnce(&mut M, Result<(), ErrorCode>, &mut Env<'_>) -> Vec<(Ticket, Answer<M>)>
+        follow: impl FnOnce(&mut M, Result<(), ErrorCode>, &mut Env<'_>) -> Vec<(Ticket, Outcome<M>)>
         + 'static,
     ) -> Self {
         Self(Box::new(follow))
@@ -103,7 +103,7 @@ impl<M: Machine> Then<M> {
 
     /// The same for what follows only if it could.
     pub(crate) fn if_written(
-        follow: impl FnOnce(&mut M, &mut Env<'_>) -> Vec<(Ticket, Answer<M>)> + 'static,
+        follow: impl FnOnce(&mut M, &mut Env<'_>) -> Vec<(Ticket, Outcome<M>)> + 'static,
     ) -> Self {
         Self::new(|machine, written, env| match written {
             Ok(()) => follow(machine, env),
@@ -116,7 +116,7 @@ impl<M: Machine> Then<M> {
         machine: &mut M,
         written: Result<(), ErrorCode>,
         env: &mut Env<'_>,
-    ) -> Vec<(Ticket, Answer<M>)> {
+    ) -> Vec<(Ticket, Outcome<M>)> {
         (self.0)(machine, written, env)
     }
 }
@@ -128,14 +128,14 @@ impl<M: Machine> fmt::Debug for Then<M> {
 }
 
 /// An answer, or the code it was refused with; the API's handler knows where in its response a code goes.
-pub type Answer<M> = Result<<M as Machine>::Response, ErrorCode>;
+pub type Outcome<M> = Result<<M as Machine>::Response, ErrorCode>;
 
 impl<M: Machine> Default for Effects<M> {
     fn default() -> Self {
         Self {
             append: Vec::new(),
             producer: None,
-            answers: Vec::new(),
+            responses: Vec::new(),
             then: None,
             tasks: Vec::new(),
         }
@@ -144,9 +144,9 @@ impl<M: Machine> Default for Effects<M> {
 
 impl<M: Machine> Effects<M> {
     /// Nothing but this answer.
-    pub fn answer(ticket: Ticket, answer: Answer<M>) -> Self {
+    pub fn respond(ticket: Ticket, response: Outcome<M>) -> Self {
         Self {
-            answers: vec![(ticket, answer)],
+            responses: vec![(ticket, response)],
             ..Self::default()
         }
     }
@@ -155,7 +155,7 @@ impl<M: Machine> Effects<M> {
     pub fn append(records: Vec<M::Record>, ticket: Ticket, response: M::Response) -> Self {
         Self {
             append: records,
-            answers: vec![(ticket, Ok(response))],
+            responses: vec![(ticket, Ok(response))],
             ..Self::default()
         }
     }
@@ -233,5 +233,5 @@ pub trait Machine: Sized + Send + 'static {
         records: Vec<Self::Record>,
         code: ErrorCode,
         env: &mut Env<'_>,
-    ) -> Vec<(Ticket, Answer<Self>)>;
+    ) -> Vec<(Ticket, Outcome<Self>)>;
 }

@@ -31,7 +31,7 @@ use self::{
     request::{Request, Response},
     state::ShareState,
 };
-use crate::{Answer, Env, Machine, Origin, Producer, Ticket, timers::Timers};
+use crate::{Env, Machine, Origin, Outcome, Producer, Ticket, timers::Timers};
 
 pub type Effects = crate::Effects<ShareCoordinator>;
 
@@ -110,7 +110,7 @@ impl Machine for ShareCoordinator {
         };
         match decided {
             Ok((append, response)) => Effects::append(append, ticket, response),
-            Err(code) => Effects::answer(ticket, Err(code)),
+            Err(code) => Effects::respond(ticket, Err(code)),
         }
     }
 
@@ -175,7 +175,7 @@ impl Machine for ShareCoordinator {
         _records: Vec<ShareRecord>,
         _code: ErrorCode,
         _env: &mut Env<'_>,
-    ) -> Vec<(Ticket, Answer<Self>)> {
+    ) -> Vec<(Ticket, Outcome<Self>)> {
         Vec::new()
     }
 }

@@ -35,7 +35,7 @@ use self::{
     request::{ListFilter, Request, Response},
     state::{Next, Partitions, State, Status, Transaction},
 };
-use crate::{Answer, Env, Machine, Origin, Producer, Then, Ticket, timers::Timers};
+use crate::{Env, Machine, Origin, Outcome, Producer, Then, Ticket, timers::Timers};
 
 const LOG: &str = "sordini::coordinator::transaction";
 
@@ -116,7 +116,7 @@ impl Machine for TransactionCoordinator {
                 partitions,
             } => self
                 .verify(&transactional_id, producer, partitions)
-                .map(Decided::answer),
+                .map(Decided::respond),
             Request::End {
                 transactional_id,
                 producer,
@@ -140,12 +140,14 @@ impl Machine for TransactionCoordinator {
             } => self.markers_written(&transactional_id, producer, new_id, env),
             Request::Describe(transactional_id) => self
                 .describe(&transactional_id)
-                .map(|described| Decided::answer(Response::Described(Box::new(described)))),
-            Request::List(filter) => Ok(Decided::answer(Response::Listed(self.list(&filter, env)))),
+                .map(|described| Decided::respond(Response::Described(Box::new(described)))),
+            Request::List(filter) => {
+                Ok(Decided::respond(Response::Listed(self.list(&filter, env))))
+            }
         };
         match decided {
             Ok(decided) => decided.effects(ticket),
-            Err(code) => Effects::answer(ticket, Err(code)),
+            Err(code) => Effects::respond(ticket, Err(code)),
         }
     }
 
@@ -245,7 +247,7 @@ impl Machine for TransactionCoordinator {
         records: Vec<TransactionRecord>,
         _code: ErrorCode,
         env: &mut Env<'_>,
-    ) -> Vec<(Ticket, Answer<Self>)> {
+    ) -> Vec<(Ticket, Outcome<Self>)> {
         for record in records {
             let TransactionRecord::TransactionLog { key, .. } = record else {
                 continue;
@@ -267,15 +269,15 @@ impl Machine for TransactionCoordinator {
 struct Decided {
     append: Vec<TransactionRecord>,
     tasks: Vec<WriteMarkers>,
-    answer: Result<Response, ErrorCode>,
+    response: Result<Response, ErrorCode>,
 }
 
 impl Decided {
-    fn answer(response: Response) -> Self {
+    fn respond(response: Response) -> Self {
         Self {
             append: Vec::new(),
             tasks: Vec::new(),
-            answer: Ok(response),
+            response: Ok(response),
         }
     }
 
@@ -283,7 +285,7 @@ impl Decided {
         Effects {
             append: self.append,
             tasks: self.tasks,
-            answers: vec![(ticket, self.answer)],
+            responses: vec![(ticket, self.response)],
             ..Effects::default()
         }
     }
@@ -314,14 +316,14 @@ impl TransactionCoordinator {
     ) -> Result<Decided, ErrorCode> {
         let Some(known) = self.transactions.get_mut(transactional_id) else {
             let Some(id) = new_id else {
-                return Ok(Decided::answer(Response::NeedsId));
+                return Ok(Decided::respond(Response::NeedsId));
             };
             // Whatever it says it was: nobody knows better.
             let state = State::fresh(id, timeout_ms, env.now);
             return Ok(Decided {
                 append: vec![record::row(transactional_id, &state)],
                 tasks: Vec::new(),
-                answer: Ok(Response::Producer(state.producer)),
+                response: Ok(Response::Producer(state.producer)),
             });
         };
         let next = known.init(expected, timeout_ms, new_id, env.now)?;
@@ -347,23 +349,23 @@ impl TransactionCoordinator {
         told: impl Fn(&State) -> Response,
     ) -> Decided {
         match next {
-            Next::NeedsId => Decided::answer(Response::NeedsId),
+            Next::NeedsId => Decided::respond(Response::NeedsId),
             Next::Unchanged => match self.transactions.get(transactional_id) {
-                Some(known) => Decided::answer(told(known.state())),
-                None => Decided::answer(Response::Done),
+                Some(known) => Decided::respond(told(known.state())),
+                None => Decided::respond(Response::Done),
             },
             Next::Write(state) if state.status.is_prepared() => {
                 let (append, tasks) = prepare(transactional_id, &state, env.now);
                 Decided {
                     append,
                     tasks,
-                    answer: Ok(told(&state)),
+                    response: Ok(told(&state)),
                 }
             }
             Next::Write(state) => Decided {
                 append: vec![record::row(transactional_id, &state)],
                 tasks: Vec::new(),
-                answer: Ok(told(&state)),
+                response: Ok(told(&state)),
             },
         }
     }
@@ -395,14 +397,14 @@ impl TransactionCoordinator {
             return Err(ErrorCode::InvalidTxnState);
         }
         if state.needs_successor() && new_id.is_none() {
-            return Ok(Decided::answer(Response::NeedsId));
+            return Ok(Decided::respond(Response::NeedsId));
         }
         let completed = state.completed(new_id, env.now);
         let completed = completed.ok_or(ErrorCode::InvalidTxnState)?;
         Ok(Decided {
             append: vec![record::row(transactional_id, &completed)],
             tasks: Vec::new(),
-            answer: Ok(Response::Done),
+            response: Ok(Response::Done),
         })
     }
 
@@ -482,8 +484,8 @@ impl TransactionCoordinator {
 
 impl Decided {
     fn refused_if(mut self, response: Response, code: ErrorCode) -> Self {
-        if self.answer.as_ref() == Ok(&response) {
-            self.answer = Err(code);
+        if self.response.as_ref() == Ok(&response) {
+            self.response = Err(code);
         }
         self
     }

@@ -77,20 +77,16 @@ pub enum Error {
 }
 
 impl Peer {
-    /// Connects to `host:port` and asks which versions are served there, all within `patience`.
-    pub async fn connect(
-        address: &str,
-        caller: &Caller,
-        patience: Duration,
-    ) -> Result<Peer, Error> {
-        let connecting = Self::open(address, caller, patience);
-        match tokio::time::timeout(patience, connecting).await {
+    /// Connects to `host:port` and asks which versions are served there, all within `timeout`.
+    pub async fn connect(address: &str, caller: &Caller, timeout: Duration) -> Result<Peer, Error> {
+        let connecting = Self::open(address, caller, timeout);
+        match tokio::time::timeout(timeout, connecting).await {
             Ok(peer) => peer,
-            Err(_) => Err(silent(address, patience)),
+            Err(_) => Err(silent(address, timeout)),
         }
     }
 
-    async fn open(address: &str, caller: &Caller, patience: Duration) -> Result<Peer, Error> {
+    async fn open(address: &str, caller: &Caller, timeout: Duration) -> Result<Peer, Error> {
         let connected = caller.connect(address).await;
         let (stream, ends_at) = connected.map_err(|failure| unconnected(address, failure))?;
         let mut peer = Peer {
@@ -102,22 +98,20 @@ impl Peer {
             correlation_id: 0,
             versions: ApiVersionsResponse::default(),
         };
-        peer.versions = peer.ask_versions(patience).await?;
+        peer.versions = peer.request_versions(timeout).await?;
         Ok(peer)
     }
 
     /// A broker that does not know our version of the question answers in version 0, and says there how new a question it
     /// understands.
-    async fn ask_versions(&mut self, patience: Duration) -> Result<ApiVersionsResponse, Error> {
+    async fn request_versions(&mut self, timeout: Duration) -> Result<ApiVersionsResponse, Error> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("sordini"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let mut version = API_VERSIONS;
         loop {
-            self.send(version, &request, patience).await?;
-            let body = self
-                .receive::<ApiVersionsRequest>(version, patience)
-                .await?;
+            self.send(version, &request, timeout).await?;
+            let body = self.receive::<ApiVersionsRequest>(version, timeout).await?;
             let refused = body.first_chunk::<2>().is_some_and(|code| {
                 i16::from_be_bytes(*code) == ErrorCode::UnsupportedVersion.code()
             });
@@ -179,17 +173,17 @@ impl Peer {
         })
     }
 
-    /// Sends a request in `version` and waits for its response. Each of the two may take `patience`.
+    /// Sends a request in `version` and waits for its response. Each of the two may take `timeout`.
     ///
     /// After an error the connection is of no more use: an answer may still be on its way.
     pub async fn call<R: Request>(
         &mut self,
         version: i16,
         request: &R,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<R::Response, Error> {
-        self.send(version, request, patience).await?;
-        let body = self.receive::<R>(version, patience).await?;
+        self.send(version, request, timeout).await?;
+        let body = self.receive::<R>(version, timeout).await?;
         let known = versions::in_codec(key::<R>(), version);
         self.decode(body, key::<R>(), |body| R::Response::decode(body, known))
     }
@@ -200,20 +194,20 @@ impl Peer {
         request: ApiKey,
         version: i16,
         body: &[u8],
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, Error> {
         self.write(
             request,
             version,
             request.request_header_version(version),
-            patience,
+            timeout,
             |frame| {
                 frame.put_slice(body);
                 Ok(())
             },
         )
         .await?;
-        self.read(request, request.response_header_version(version), patience)
+        self.read(request, request.response_header_version(version), timeout)
             .await
     }
 
@@ -222,10 +216,10 @@ impl Peer {
         &mut self,
         version: i16,
         request: &R,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), Error> {
         let header_version = R::header_version(version);
-        self.write(key::<R>(), version, header_version, patience, |frame| {
+        self.write(key::<R>(), version, header_version, timeout, |frame| {
             let encoded = request.encode(frame, versions::in_codec(key::<R>(), version));
             encoded.map_err(|err| err.to_string())
         })
@@ -237,7 +231,7 @@ impl Peer {
         request: ApiKey,
         version: i16,
         header_version: i16,
-        patience: Duration,
+        timeout: Duration,
         body: impl FnOnce(&mut BytesMut) -> Result<(), String>,
     ) -> Result<(), Error> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
@@ -258,8 +252,8 @@ impl Peer {
             .map_err(|_| unsendable("it is larger than 2 GiB".to_owned()))?;
         frame[..4].copy_from_slice(&size.to_be_bytes());
         // A request that is larger than the socket's buffer waits for the other side, which may be cut off.
-        let sent = tokio::time::timeout(patience, self.stream.send(&frame)).await;
-        let sent = sent.map_err(|_| silent(&self.address, patience))?;
+        let sent = tokio::time::timeout(timeout, self.stream.send(&frame)).await;
+        let sent = sent.map_err(|_| silent(&self.address, timeout))?;
         sent.map_err(|err| self.broken(err))
     }
 
@@ -267,21 +261,21 @@ impl Peer {
     async fn receive<R: Request>(
         &mut self,
         version: i16,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, Error> {
         let header_version = R::Response::header_version(version);
-        self.read(key::<R>(), header_version, patience).await
+        self.read(key::<R>(), header_version, timeout).await
     }
 
     async fn read(
         &mut self,
         request: ApiKey,
         header_version: i16,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, Error> {
-        let mut frame = match tokio::time::timeout(patience, self.frame(request)).await {
+        let mut frame = match tokio::time::timeout(timeout, self.frame(request)).await {
             Ok(frame) => frame?,
-            Err(_) => return Err(silent(&self.address, patience)),
+            Err(_) => return Err(silent(&self.address, timeout)),
         };
         let header = ResponseHeader::decode(&mut frame, header_version)
             .map_err(|err| self.not_kafka(err.to_string()))?;
@@ -443,7 +437,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
     static CALLER: LazyLock<Caller> = LazyLock::new(|| Caller::plain("test"));
 
@@ -452,7 +446,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();
         drop(listener);
-        let refused = Peer::connect(&address, &CALLER, PATIENCE)
+        let refused = Peer::connect(&address, &CALLER, REQUEST_TIMEOUT)
             .await
             .unwrap_err();
         assert_eq!(refused.to_string(), format!("cannot connect to {address}"));
@@ -460,7 +454,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_address_without_a_port_is_none() {
-        let refused = Peer::connect("localhost", &CALLER, PATIENCE)
+        let refused = Peer::connect("localhost", &CALLER, REQUEST_TIMEOUT)
             .await
             .unwrap_err();
         assert!(matches!(refused, Error::Address { .. }), "{refused}");
@@ -468,11 +462,11 @@ mod tests {
 
     #[tokio::test]
     async fn an_answer_that_is_not_kafkas_is_told_from_silence() {
-        let said = error_after(b"HTTP/1.1 400 Bad Request\r\n\r\n", PATIENCE).await;
+        let said = error_after(b"HTTP/1.1 400 Bad Request\r\n\r\n", REQUEST_TIMEOUT).await;
         assert!(matches!(said, Error::NotKafka { .. }), "{said}");
-        let said = error_after(b"\0\0\0\x04\0\0\0\x09", PATIENCE).await;
+        let said = error_after(b"\0\0\0\x04\0\0\0\x09", REQUEST_TIMEOUT).await;
         assert!(said.to_string().contains("answered as number 9"), "{said}");
-        let said = error_after(b"", PATIENCE).await;
+        let said = error_after(b"", REQUEST_TIMEOUT).await;
         assert!(matches!(said, Error::Closed { .. }), "{said}");
     }
 
@@ -492,15 +486,16 @@ mod tests {
         let address = listener.local_addr().expect("its address").to_string();
         let server = async {
             let (mut socket, _) = listener.accept().await.expect("a client");
-            answer(&mut socket, API_VERSIONS, 0, None).await;
+            respond(&mut socket, API_VERSIONS, 0, None).await;
             socket
         };
-        let (peer, _unread) = tokio::join!(Peer::connect(&address, &CALLER, PATIENCE), server);
+        let (peer, _unread) =
+            tokio::join!(Peer::connect(&address, &CALLER, REQUEST_TIMEOUT), server);
         let mut peer = peer.expect("it is connected");
         // More than the buffers of both sockets hold.
         let body = vec![0; 64 << 20];
         let call = peer.call_written(ApiKey::Produce, 9, &body, Duration::from_millis(20));
-        let ended = tokio::time::timeout(PATIENCE, call).await;
+        let ended = tokio::time::timeout(REQUEST_TIMEOUT, call).await;
         assert!(matches!(ended, Ok(Err(Error::Silent { .. }))), "{ended:?}");
     }
 
@@ -512,10 +507,11 @@ mod tests {
         for (understood, asked) in [(Some(3), 3), (Some(2), 2), (Some(9), 3), (None, 0)] {
             let server = async {
                 let (mut socket, _) = listener.accept().await.expect("a client");
-                assert_eq!(answer(&mut socket, 0, 35, understood).await, 4);
-                assert_eq!(answer(&mut socket, asked, 0, Some(3)).await, asked);
+                assert_eq!(respond(&mut socket, 0, 35, understood).await, 4);
+                assert_eq!(respond(&mut socket, asked, 0, Some(3)).await, asked);
             };
-            let (peer, ()) = tokio::join!(Peer::connect(&address, &CALLER, PATIENCE), server);
+            let (peer, ()) =
+                tokio::join!(Peer::connect(&address, &CALLER, REQUEST_TIMEOUT), server);
             let peer = peer.expect("it is connected");
             assert_eq!(
                 served(peer.versions(), ApiVersionsRequest::KEY),
@@ -525,7 +521,7 @@ mod tests {
     }
 
     /// Answers one request in this version, and tells the version that the request had.
-    async fn answer(
+    async fn respond(
         socket: &mut TcpStream,
         version: i16,
         code: i16,
@@ -551,8 +547,8 @@ mod tests {
         i16::from_be_bytes([request[2], request[3]])
     }
 
-    /// What a client makes of a server that reads its first request, says `answer` and leaves.
-    async fn error_after(answer: &'static [u8], patience: Duration) -> Error {
+    /// What a client makes of a server that reads its first request, says `outcome` and leaves.
+    async fn error_after(response: &'static [u8], timeout: Duration) -> Error {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();
         let server = async {
@@ -560,9 +556,9 @@ mod tests {
             let size = socket.read_u32().await.expect("a size");
             let mut request = vec![0; size as usize];
             socket.read_exact(&mut request).await.expect("a request");
-            socket.write_all(answer).await.expect("the client reads");
+            socket.write_all(response).await.expect("the client reads");
         };
-        let (connected, ()) = tokio::join!(Peer::connect(&address, &CALLER, patience), server);
+        let (connected, ()) = tokio::join!(Peer::connect(&address, &CALLER, timeout), server);
         connected.unwrap_err()
     }
 }

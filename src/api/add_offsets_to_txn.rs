@@ -39,9 +39,9 @@ async fn add(
     ctx: &Context,
     req: AddOffsetsToTxnRequest,
 ) -> Result<(), ErrorCode> {
-    let rights = &ctx.rights;
-    rights.transactional_id(Operation::WRITE, &req.transactional_id)?;
-    rights.group(Operation::READ, &req.group_id)?;
+    let access = &ctx.access;
+    access.transactional_id(Operation::WRITE, &req.transactional_id)?;
+    access.group(Operation::READ, &req.group_id)?;
     if req.transactional_id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -62,7 +62,7 @@ async fn add(
     let patience = broker.config().transactions.add_partitions_retry_max;
     let transactions = broker.transactions();
     transactions
-        .ask_patiently(&transactional_id, request, patience, || ())
+        .call_with_retries(&transactional_id, request, patience, || ())
         .await?;
     Ok(())
 }

@@ -46,7 +46,7 @@ pub(crate) async fn handle(
     req: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
     if BATCHES <= ctx.version {
-        if let Err(forbidden) = ctx.rights.cluster(Operation::CLUSTER_ACTION) {
+        if let Err(forbidden) = ctx.access.cluster(Operation::CLUSTER_ACTION) {
             let code = ErrorCode::from(forbidden).code();
             return AddPartitionsToTxnResponse::default().with_error_code(code);
         }
@@ -88,7 +88,7 @@ async fn answer(
     let is_client = ctx.version < BATCHES;
     if is_client
         && let Err(Forbidden(code)) = ctx
-            .rights
+            .access
             .transactional_id(Operation::WRITE, &transactional_id)
     {
         return results(&topics, |_, _| Some(code));
@@ -100,7 +100,7 @@ async fn answer(
     let mut forbidden = HashSet::new();
     if is_client {
         let asked = topics.iter().map(|topic| &topic.name);
-        let is_forbidden = |name: &&TopicName| ctx.rights.topic(Operation::WRITE, name).is_err();
+        let is_forbidden = |name: &&TopicName| ctx.access.topic(Operation::WRITE, name).is_err();
         forbidden.extend(asked.filter(is_forbidden).cloned());
     }
     let may_not = |topic: &TopicName, index: i32| match forbidden.contains(topic) {
@@ -194,7 +194,7 @@ async fn ask(
     };
     match broker
         .transactions()
-        .ask_patiently(&id, request, patience, || ())
+        .call_with_retries(&id, request, patience, || ())
         .await?
     {
         Response::Missing(missing) => Ok(missing),

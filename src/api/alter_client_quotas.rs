@@ -23,7 +23,7 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
-    if let Err(forbidden) = ctx.rights.cluster(Operation::ALTER_CONFIGS) {
+    if let Err(forbidden) = ctx.access.cluster(Operation::ALTER_CONFIGS) {
         let err = Error::from(forbidden);
         let entries = req.entries.into_iter();
         let entries = entries.map(|entry| answer(entry, Some(&err))).collect();

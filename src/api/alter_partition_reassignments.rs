@@ -25,7 +25,7 @@ pub(crate) async fn handle(
     let response = AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(may_change_factor)
         .with_error_message(None);
-    if let Err(forbidden) = ctx.rights.cluster(Operation::ALTER) {
+    if let Err(forbidden) = ctx.access.cluster(Operation::ALTER) {
         // Unlike other refusals, Apache Kafka tells this one of every partition, too.
         let err = Error::from(forbidden);
         let topics = req.topics.into_iter().map(|topic| {

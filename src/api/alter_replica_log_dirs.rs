@@ -29,7 +29,7 @@ pub(crate) fn handle(
     ctx: &Context,
     req: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    let allowed = ctx.rights.cluster(Operation::ALTER);
+    let allowed = ctx.access.cluster(Operation::ALTER);
     let results = req.dirs.into_iter().flat_map(|dir| {
         let to = directory(broker, &dir.path);
         dir.topics.into_iter().map(move |topic| {

@@ -84,7 +84,7 @@ async fn alter(
         let topic_id = image
             .topic(&topic.topic_name)
             .map_or(Uuid::nil(), |it| it.id);
-        let allowed = ctx.rights.topic(Operation::READ, &topic.topic_name);
+        let allowed = ctx.access.topic(Operation::READ, &topic.topic_name);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
             let key = Key {
@@ -101,7 +101,7 @@ async fn alter(
                 Ok(()) if topic_id.is_nil() => Err(ErrorCode::UnknownTopicOrPartition),
                 Ok(()) => {
                     let request = Request::Initialize(key, initial);
-                    share::persister::ask_patiently(broker, request).await
+                    share::persister::call_with_retries(broker, request).await
                 }
             };
             let response = AlterShareGroupOffsetsResponsePartition::default()
@@ -125,7 +125,7 @@ async fn alter(
         );
     }
     if !changed.begun.is_empty() {
-        broker.groups().ask_group(&group_id, changed).await?;
+        broker.groups().call_group(&group_id, changed).await?;
     }
     Ok(responses)
 }
@@ -140,7 +140,7 @@ pub(super) async fn empty_group(
     if !is_served(broker) {
         return Err(ErrorCode::UnsupportedVersion.into());
     }
-    ctx.rights
+    ctx.access
         .group(operation, group_id)
         .map_err(ErrorCode::from)?;
     if group_id.is_empty() {
@@ -148,7 +148,7 @@ pub(super) async fn empty_group(
     }
     let group_id: Arc<str> = Arc::from(group_id);
     let states = StatesOf(Arc::clone(&group_id));
-    match broker.groups().ask_group(&group_id, states).await {
+    match broker.groups().call_group(&group_id, states).await {
         Ok(known) if known.is_empty => Ok((group_id, known)),
         Ok(_) => Err(ErrorCode::NonEmptyGroup.into()),
         Err(code @ ErrorCode::GroupIdNotFound) => Err(Refusal::new(

@@ -36,7 +36,7 @@ pub(crate) async fn handle(
     let changes: Vec<Change> = deletions.chain(upsertions).collect();
     let users: Vec<String> = changes.iter().map(|change| change.user.clone()).collect();
     let altered = async {
-        ctx.rights.cluster(Operation::ALTER)?;
+        ctx.access.cluster(Operation::ALTER)?;
         let altered = broker.controller()?.alter_scram_credentials(changes);
         Ok::<_, Error>(altered.await?)
     };

@@ -147,7 +147,7 @@ pub(super) fn sort<T: CommittedTopic>(
         let name = found.map_or(&**topic.name(), |found| &*found.name);
         let forbidden = match (by, found) {
             (By::Id, None) => None,
-            _ => ctx.rights.topic(Operation::READ, name).err(),
+            _ => ctx.access.topic(Operation::READ, name).err(),
         };
         let code = forbidden.map_or(code, ErrorCode::from);
         let Some(found) = found.filter(|_| forbidden.is_none()) else {

@@ -105,9 +105,9 @@ pub(super) fn allow(
     name: &str,
 ) -> Result<(), Forbidden> {
     match kind {
-        TOPIC => ctx.rights.topic(operation, name),
-        GROUP => ctx.rights.group(operation, name),
-        BROKER | BROKER_LOGGER | CLIENT_METRICS => ctx.rights.cluster(operation),
+        TOPIC => ctx.access.topic(operation, name),
+        GROUP => ctx.access.group(operation, name),
+        BROKER | BROKER_LOGGER | CLIENT_METRICS => ctx.access.cluster(operation),
         // Nothing is of this kind, which its handler says.
         _ => Ok(()),
     }
@@ -184,7 +184,7 @@ impl<'a, T> Change<'a, T> {
     /// Does the broker refuse this change of its own configs? It must not be passed on then: a controller would accept it.
     pub(crate) fn is_refused_here(&self, broker: &Broker, ctx: &Context) -> bool {
         self.kind == BROKER
-            && ctx.rights.has_cluster(Operation::ALTER_CONFIGS)
+            && ctx.access.has_cluster(Operation::ALTER_CONFIGS)
             && self.judge(broker, ctx).is_err()
     }
 

@@ -57,7 +57,7 @@ fn sees_topics(ctx: &Context, member: &Member) -> bool {
     let assigned = assignments.flat_map(|assignment| &assignment.topic_partitions);
     let assigned = assigned.map(|topic| &topic.topic_name);
     let mut topics = subscribed.chain(assigned);
-    topics.all(|topic| ctx.rights.sees_topic(topic))
+    topics.all(|topic| ctx.access.sees_topic(topic))
 }
 
 fn refused(group_id: &str, code: ErrorCode) -> DescribedGroup {

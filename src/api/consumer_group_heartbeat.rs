@@ -39,12 +39,12 @@ pub(crate) async fn handle(
         return refused(ErrorCode::UnsupportedVersion);
     }
     let group_id = req.group_id.clone();
-    if let Err(forbidden) = ctx.rights.group(Operation::READ, &group_id) {
+    if let Err(forbidden) = ctx.access.group(Operation::READ, &group_id) {
         return refused(forbidden.into());
     }
     let mut topics = req.subscribed_topic_names.iter().flatten();
     if let Some(forbidden) =
-        topics.find_map(|topic| ctx.rights.topic(Operation::DESCRIBE, topic).err())
+        topics.find_map(|topic| ctx.access.topic(Operation::DESCRIBE, topic).err())
     {
         return refused(forbidden.into());
     }
@@ -59,13 +59,13 @@ pub(crate) async fn handle(
         false => ConsumerHeartbeat::new(sent),
         true => {
             let compile = move || ConsumerHeartbeat::new(sent);
-            match broker.group_threads().run(compile).await {
+            match broker.regex_resolver().run(compile).await {
                 Some(ask) => ask,
                 None => return refused(ErrorCode::UnknownServerError),
             }
         }
     };
-    match broker.groups().ask_group(&group_id, ask).await {
+    match broker.groups().call_group(&group_id, ask).await {
         Ok(response) => {
             if subscribes && ctx.software == Software::Librdkafka && response.assignment.is_some() {
                 tokio::time::sleep(SETTLING).await;

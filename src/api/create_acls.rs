@@ -36,8 +36,8 @@ async fn create(
     ctx: &Context,
     req: &CreateAclsRequest,
 ) -> Result<Vec<Result<(), Error>>, Error> {
-    ctx.rights.cluster(Operation::ALTER)?;
-    if !ctx.rights.are_guarded() {
+    ctx.access.cluster(Operation::ALTER)?;
+    if !ctx.access.is_guarded() {
         return Err(Error::NoAuthorizer);
     }
     let wanted = req.creations.iter().map(acl).collect();

@@ -44,7 +44,7 @@ pub(crate) async fn handle(
     repeated.dedup_by(|a, b| a.name == b.name);
 
     let may_not = |topic: &mut CreatePartitionsTopic| {
-        let asked = ctx.rights.topic(Operation::ALTER, &topic.name);
+        let asked = ctx.access.topic(Operation::ALTER, &topic.name);
         asked.is_err()
     };
     let forbidden: Vec<_> = once.extract_if(.., may_not).collect();

@@ -50,7 +50,7 @@ pub(crate) async fn handle(
     req: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
     let (mut topics, repeated) = set_repeated_apart(req.topics);
-    let forbidden = topics.extract_if(.., |topic| ctx.rights.create_topic(&topic.name).is_err());
+    let forbidden = topics.extract_if(.., |topic| ctx.access.create_topic(&topic.name).is_err());
     let forbidden: Vec<TopicName> = forbidden.map(|topic| topic.name).collect();
     let mut limit = Mutations::new(broker, ctx, QUOTAS);
     let (topics, throttled) = limit.split(topics, |topic| new_partitions(broker, topic));
@@ -211,7 +211,7 @@ fn described(
     if ctx.version < CONFIGS {
         return result;
     }
-    if !ctx.rights.sees_configs(name) {
+    if !ctx.access.sees_configs(name) {
         return result
             .with_topic_config_error_code(ErrorCode::TopicAuthorizationFailed.code())
             .with_num_partitions(-1)

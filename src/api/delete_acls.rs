@@ -41,8 +41,8 @@ async fn delete(
     ctx: &Context,
     req: &DeleteAclsRequest,
 ) -> Result<Vec<Vec<Arc<Acl>>>, Error> {
-    ctx.rights.cluster(Operation::ALTER)?;
-    if !ctx.rights.are_guarded() {
+    ctx.access.cluster(Operation::ALTER)?;
+    if !ctx.access.is_guarded() {
         return Err(Error::NoAuthorizer);
     }
     let filters = req.filters.iter().map(filter).collect();

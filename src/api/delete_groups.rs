@@ -36,7 +36,7 @@ pub(crate) async fn handle(
         if !seen.insert(group_id.clone()) {
             continue;
         }
-        if let Err(forbidden) = ctx.rights.group(Operation::DELETE, &group_id) {
+        if let Err(forbidden) = ctx.access.group(Operation::DELETE, &group_id) {
             results.push(refused(&group_id, forbidden.into()));
             continue;
         }
@@ -61,7 +61,7 @@ pub(crate) async fn handle(
         // Some at a time, and of one with many offsets some of these.
         while !group_ids.is_empty() {
             let groups = DeleteGroups(group_ids.clone());
-            match broker.groups().ask_groups(index, groups).await {
+            match broker.groups().call_groups(index, groups).await {
                 Ok(deleted) => {
                     let done: HashSet<&str> = deleted.iter().map(|it| &**it.group_id).collect();
                     group_ids.retain(|group_id| !done.contains(&**group_id));

@@ -58,7 +58,7 @@ async fn delete(
             .topic(&topic.topic_name)
             .map_or(Uuid::nil(), |it| it.id);
         let partitions = known.initialized.get(&topic_id);
-        let allowed = ctx.rights.topic(Operation::READ, &topic.topic_name);
+        let allowed = ctx.access.topic(Operation::READ, &topic.topic_name);
         let unknown = ErrorCode::UnknownTopicOrPartition;
         let outcome = match (allowed, partitions) {
             (Err(Forbidden(code)), _) => Err(code.into()),
@@ -94,7 +94,7 @@ async fn delete(
             begun: BTreeMap::new(),
             forgotten,
         };
-        broker.groups().ask_group(&group_id, changed).await?;
+        broker.groups().call_group(&group_id, changed).await?;
     }
     Ok(responses)
 }
@@ -111,7 +111,7 @@ async fn delete_states(
             topic_id,
             partition,
         };
-        share::persister::ask_patiently(broker, Request::Delete(key)).await?;
+        share::persister::call_with_retries(broker, Request::Delete(key)).await?;
     }
     Ok(())
 }

@@ -65,7 +65,7 @@ pub(crate) async fn handle(
     let mut results = Vec::with_capacity(asked.len());
     let mut targets = Vec::with_capacity(asked.len());
     let image = broker.image();
-    let may_all = ctx.rights.has_cluster(Operation::DELETE);
+    let may_all = ctx.access.has_cluster(Operation::DELETE);
     for topic in Named::sort(&image, asked) {
         if let Some(refusal) = topic.refusal {
             results.push(result(topic.name, topic.id, Err(&refusal.into())));
@@ -74,12 +74,12 @@ pub(crate) async fn handle(
         let known = image.topic_by_id(topic.id).map(|topic| &*topic.name);
         let name = topic.name.as_deref().map(|name| &**name).or(known);
         let allowed = name.filter(|_| !may_all);
-        let allowed = allowed.map_or(Ok(()), |name| ctx.rights.topic(Operation::DELETE, name));
+        let allowed = allowed.map_or(Ok(()), |name| ctx.access.topic(Operation::DELETE, name));
         match allowed {
             Ok(()) => targets.push(topic),
             Err(forbidden) => {
                 // Who may see the topic is told its name.
-                let seen = known.filter(|name| ctx.rights.sees_topic(name));
+                let seen = known.filter(|name| ctx.access.sees_topic(name));
                 let name = seen.map(|name| TopicName(name.to_owned().into()));
                 let name = topic.name.or(name);
                 results.push(result(name, topic.id, Err(&forbidden.into())));

@@ -20,8 +20,8 @@ pub(crate) fn handle(
     ctx: &Context,
     req: DescribeAclsRequest,
 ) -> DescribeAclsResponse {
-    let allowed = ctx.rights.cluster(Operation::DESCRIBE).map_err(Error::from);
-    let allowed = allowed.and_then(|()| match ctx.rights.are_guarded() {
+    let allowed = ctx.access.cluster(Operation::DESCRIBE).map_err(Error::from);
+    let allowed = allowed.and_then(|()| match ctx.access.is_guarded() {
         true => Ok(()),
         false => Err(Error::NoAuthorizer),
     });

@@ -33,7 +33,7 @@ pub(crate) fn handle(
     ctx: &Context,
     req: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
-    let allowed = ctx.rights.cluster(Operation::DESCRIBE_CONFIGS);
+    let allowed = ctx.access.cluster(Operation::DESCRIBE_CONFIGS);
     let filter = match allowed
         .map_err(Error::from)
         .and_then(|()| Ok(filter(&req)?))

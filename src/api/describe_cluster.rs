@@ -60,7 +60,7 @@ pub(crate) fn handle(
 
     if ctx.role == Role::Controller
         // Brokers ask which cluster it is before they join it. Apache Kafka's do not.
-        && !ctx.rights.has_cluster(Operation::ALTER)
+        && !ctx.access.has_cluster(Operation::ALTER)
         && let Err(forbidden) = broker.admit_node(ctx)
     {
         let err = Error::from(forbidden);

@@ -52,9 +52,9 @@ fn is_of(token: &DelegationTokenRecord, principal: &str) -> bool {
 
 fn is_seen(ctx: &Context, token: &DelegationTokenRecord) -> bool {
     is_of(token, ctx.principal.as_str())
-        || ctx.rights.sees_token(&token.token_id)
+        || ctx.access.sees_token(&token.token_id)
         || Principal::parse(&token.owner)
-            .is_some_and(|owner| ctx.rights.may_of_user(Operation::DESCRIBE_TOKENS, &owner))
+            .is_some_and(|owner| ctx.access.may_of_user(Operation::DESCRIBE_TOKENS, &owner))
 }
 
 fn row(

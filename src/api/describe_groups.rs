@@ -30,7 +30,7 @@ pub(crate) async fn handle(
     let mut by_partition: BTreeMap<Option<i32>, Vec<Arc<str>>> = BTreeMap::new();
     let mut described = Vec::with_capacity(req.groups.len());
     for group_id in &req.groups {
-        if let Err(forbidden) = ctx.rights.group(Operation::DESCRIBE, group_id) {
+        if let Err(forbidden) = ctx.access.group(Operation::DESCRIBE, group_id) {
             described.push(refused(&Arc::from(&***group_id), forbidden.into()));
             continue;
         }
@@ -64,7 +64,7 @@ async fn describe(
         version: ctx.version,
     };
     let answer = match partition {
-        Some(partition) => broker.groups().ask_groups(partition, ask).await,
+        Some(partition) => broker.groups().call_groups(partition, ask).await,
         None => Err(ErrorCode::NotCoordinator),
     };
     answer.unwrap_or_else(|code| {

@@ -39,7 +39,7 @@ pub(crate) fn handle(
     ctx: &Context,
     req: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
-    if let Err(forbidden) = ctx.rights.cluster(Operation::DESCRIBE) {
+    if let Err(forbidden) = ctx.access.cluster(Operation::DESCRIBE) {
         return DescribeLogDirsResponse {
             error_code: ErrorCode::from(forbidden).code(),
             ..DescribeLogDirsResponse::default()

@@ -33,7 +33,7 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
-    if let Err(forbidden) = ctx.rights.cluster(Operation::DESCRIBE) {
+    if let Err(forbidden) = ctx.access.cluster(Operation::DESCRIBE) {
         let err = Error::from(forbidden);
         return DescribeQuorumResponse::default()
             .with_error_code(err.code().code())

@@ -88,10 +88,10 @@ async fn describe(
     ctx: &Context,
     group: &DescribeShareGroupOffsetsRequestGroup,
 ) -> Result<Vec<OffsetsOfTopic>, ErrorCode> {
-    ctx.rights.group(Operation::DESCRIBE, &group.group_id)?;
+    ctx.access.group(Operation::DESCRIBE, &group.group_id)?;
     let group_id: Arc<str> = Arc::from(&*group.group_id.0);
     let states = StatesOf(Arc::clone(&group_id));
-    let initialized = match broker.groups().ask_group(&group_id, states).await {
+    let initialized = match broker.groups().call_group(&group_id, states).await {
         Ok(known) => known.initialized,
         // A group of another kind has no such offsets.
         Err(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
@@ -104,7 +104,7 @@ async fn describe(
         None => {
             for (topic_id, indexes) in initialized {
                 if let Some(topic) = image.topic_by_id(topic_id)
-                    && ctx.rights.sees_topic(&topic.name)
+                    && ctx.access.sees_topic(&topic.name)
                 {
                     asked.insert(topic.name.to_string(), (topic_id, indexes));
                 }
@@ -122,7 +122,7 @@ async fn describe(
     }
     let mut topics = Vec::with_capacity(asked.len());
     for (name, (topic_id, indexes)) in asked {
-        if let Err(Forbidden(code)) = ctx.rights.topic(Operation::DESCRIBE, &name) {
+        if let Err(Forbidden(code)) = ctx.access.topic(Operation::DESCRIBE, &name) {
             topics.push(forbidden(name, &indexes, code));
             continue;
         }
@@ -172,7 +172,7 @@ fn forbidden(name: String, indexes: &BTreeSet<i32>, code: ErrorCode) -> OffsetsO
 
 /// What the share coordinator knows. Trouble there shows as a state that nobody knows.
 async fn summary(broker: &Arc<Broker>, key: Key) -> Summary {
-    match share::persister::ask_patiently(broker, Request::Summarize(key)).await {
+    match share::persister::call_with_retries(broker, Request::Summarize(key)).await {
         Ok(Response::Summary(summary)) => summary,
         _ => Summary::default(),
     }

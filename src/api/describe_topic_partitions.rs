@@ -40,7 +40,7 @@ pub(crate) fn handle(
     let names = if everything {
         image
             .topics()
-            .filter(|topic| ctx.rights.sees_topic(&topic.name))
+            .filter(|topic| ctx.access.sees_topic(&topic.name))
             .map(|topic| StrBytes::from(topic.name.to_string()))
             .collect()
     } else {
@@ -79,7 +79,7 @@ fn page(
             response.next_cursor = Some(cursor(name, 0));
             break;
         }
-        if !everything && let Err(forbidden) = ctx.rights.topic(Operation::DESCRIBE, name) {
+        if !everything && let Err(forbidden) = ctx.access.topic(Operation::DESCRIBE, name) {
             response.topics.push(refused_topic(name, forbidden.into()));
             continue;
         }

@@ -29,7 +29,7 @@ pub(crate) async fn handle(
             continue;
         }
         if let Err(forbidden) = ctx
-            .rights
+            .access
             .transactional_id(Operation::DESCRIBE, &transactional_id)
         {
             let refused = refused(forbidden.into());
@@ -37,14 +37,14 @@ pub(crate) async fn handle(
             continue;
         }
         let request = Request::Describe(Arc::from(&**transactional_id));
-        let described = match broker.transactions().ask(&transactional_id, request).await {
+        let described = match broker.transactions().call(&transactional_id, request).await {
             Ok(Response::Described(described)) => *described,
             Ok(_) => refused(ErrorCode::UnknownServerError),
             Err(code) => refused(code),
         };
         let mut described = described.with_transactional_id(transactional_id);
         let topics = &mut described.topics;
-        topics.retain(|topic| ctx.rights.sees_topic(&topic.topic));
+        topics.retain(|topic| ctx.access.sees_topic(&topic.topic));
         if !is_new {
             room.take(&described, ctx.version);
         }

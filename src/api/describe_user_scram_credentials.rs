@@ -23,7 +23,7 @@ pub(crate) fn handle(
     ctx: &Context,
     req: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    if let Err(forbidden) = ctx.rights.cluster(Operation::DESCRIBE) {
+    if let Err(forbidden) = ctx.access.cluster(Operation::DESCRIBE) {
         let err = Error::from(forbidden);
         return DescribeUserScramCredentialsResponse::default()
             .with_error_code(err.code().code())

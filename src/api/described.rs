@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use coordinator::group::request::Ask;
+use coordinator::group::request::TypedRequest;
 use kafka_protocol::{messages::GroupId, protocol::Encodable};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
@@ -27,7 +27,7 @@ pub(super) async fn describe<A, T>(
     refused: fn(&str, ErrorCode) -> T,
 ) -> Vec<T>
 where
-    A: Ask<Answer = Vec<T>>,
+    A: TypedRequest<Response = Vec<T>>,
     T: Encodable + Clone,
 {
     let mut by_partition: BTreeMap<Option<i32>, Vec<Arc<str>>> = BTreeMap::new();
@@ -38,7 +38,7 @@ where
             described.push(refused(&group_id, ErrorCode::UnsupportedVersion));
         } else if group_id.is_empty() {
             described.push(refused(&group_id, ErrorCode::InvalidGroupId));
-        } else if let Err(forbidden) = ctx.rights.group(Operation::DESCRIBE, &group_id) {
+        } else if let Err(forbidden) = ctx.access.group(Operation::DESCRIBE, &group_id) {
             described.push(refused(&group_id, forbidden.into()));
         } else {
             let partition = broker.groups().partition_of(&group_id);
@@ -52,7 +52,7 @@ where
             Some(partition) => {
                 broker
                     .groups()
-                    .ask_groups(partition, ask(once.clone()))
+                    .call_groups(partition, ask(once.clone()))
                     .await
             }
             None => Err(ErrorCode::NotCoordinator),

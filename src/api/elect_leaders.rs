@@ -44,7 +44,7 @@ async fn elect(
     ctx: &Context,
     req: &ElectLeadersRequest,
 ) -> Result<Vec<Elected>, Error> {
-    ctx.rights.cluster(Operation::ALTER)?;
+    ctx.access.cluster(Operation::ALTER)?;
     let election = match req.election_type {
         0 => Election::Preferred,
         1 => Election::Unclean,

@@ -47,8 +47,8 @@ pub(crate) async fn handle(broker: &Broker, ctx: &Context, req: EndTxnRequest) -
 }
 
 async fn end(broker: &Broker, ctx: &Context, req: &EndTxnRequest) -> Result<Producer, ErrorCode> {
-    let rights = &ctx.rights;
-    rights.transactional_id(Operation::WRITE, &req.transactional_id)?;
+    let access = &ctx.access;
+    access.transactional_id(Operation::WRITE, &req.transactional_id)?;
     let transactional_id: Arc<str> = Arc::from(&**req.transactional_id);
     let mut new_id = None;
     loop {
@@ -64,7 +64,7 @@ async fn end(broker: &Broker, ctx: &Context, req: &EndTxnRequest) -> Result<Prod
         };
         match broker
             .transactions()
-            .ask(&transactional_id, request)
+            .call(&transactional_id, request)
             .await?
         {
             Response::Producer(producer) => return Ok(producer),

@@ -37,7 +37,7 @@ pub(crate) fn unpack(
     let ctx = Context {
         version: request.header.version,
         client_id: request.header.client_id.clone(),
-        rights: broker.rights(&principal, peer, request.header.api_key),
+        access: broker.access(&principal, peer, request.header.api_key),
         principal,
         peer,
         ..ctx.clone()

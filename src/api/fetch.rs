@@ -47,7 +47,7 @@ use replication::{
 };
 use security::acl::{
     Operation,
-    access::{Forbidden, Rights},
+    access::{Access, Forbidden},
 };
 use storage::log::Slice;
 use tracing::error;
@@ -125,7 +125,7 @@ enum Readable {
     All,
     /// It says that it is one.
     None,
-    Some(Rights),
+    Some(Access),
 }
 
 impl Readable {
@@ -133,7 +133,7 @@ impl Readable {
         match self {
             Self::All => Ok(()),
             Self::None => Err(Forbidden(ErrorCode::TopicAuthorizationFailed)),
-            Self::Some(rights) => rights.topic(Operation::READ, topic),
+            Self::Some(access) => access.topic(Operation::READ, topic),
         }
     }
 }
@@ -216,8 +216,8 @@ fn limits(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Limits {
             Some(_) => Vec::new(),
         },
         readable: match follower {
-            None => Readable::Some(ctx.rights.clone()),
-            Some(_) => match ctx.rights.cluster(Operation::CLUSTER_ACTION) {
+            None => Readable::Some(ctx.access.clone()),
+            Some(_) => match ctx.access.cluster(Operation::CLUSTER_ACTION) {
                 Ok(()) => Readable::All,
                 Err(_) => Readable::None,
             },

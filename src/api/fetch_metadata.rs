@@ -73,12 +73,12 @@ pub(crate) async fn handle(
     let answer = loop {
         images.borrow_and_update();
         let answer = answer(controller, asked, size_max);
-        let is_news = answer.error_code != 0
+        let should_log = answer.error_code != 0
             || answer.records.as_ref().is_some_and(|it| !it.is_empty())
             || answer.snapshot_id != SnapshotId::default()
             || answer.diverging_epoch != EpochEndOffset::default()
             || asked.high_watermark < answer.high_watermark;
-        if is_news {
+        if should_log {
             break answer;
         }
         match tokio::time::timeout_at(deadline.into(), images.changed()).await {

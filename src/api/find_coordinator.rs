@@ -108,9 +108,9 @@ fn find(broker: &Arc<Broker>, ctx: &Context, key_type: i8, key: StrBytes) -> Coo
 
 fn check(ctx: &Context, key_type: i8, key: &str) -> Result<(), Forbidden> {
     match key_type {
-        GROUP => ctx.rights.group(Operation::DESCRIBE, key),
-        TRANSACTION => ctx.rights.transactional_id(Operation::DESCRIBE, key),
-        SHARE => ctx.rights.cluster(Operation::CLUSTER_ACTION),
+        GROUP => ctx.access.group(Operation::DESCRIBE, key),
+        TRANSACTION => ctx.access.transactional_id(Operation::DESCRIBE, key),
+        SHARE => ctx.access.cluster(Operation::CLUSTER_ACTION),
         _ => Ok(()),
     }
 }

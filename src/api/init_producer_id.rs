@@ -78,7 +78,7 @@ fn tell(broker: &Broker, ctx: &Context, transactional_id: &str, outcome: &Result
         ),
         Err(err) if err.code() == ErrorCode::ProducerFenced => {
             // It may ask again and again.
-            if broker.is_news(peer, &format!("{transactional_id} is fenced")) {
+            if broker.should_log(peer, &format!("{transactional_id} is fenced")) {
                 info!(
                     ?transactional_id,
                     %peer, client_id,
@@ -96,8 +96,8 @@ async fn init(
     req: &InitProducerIdRequest,
 ) -> Result<Producer, Error> {
     match &req.transactional_id {
-        Some(id) => ctx.rights.transactional_id(Operation::WRITE, id)?,
-        None => ctx.rights.idempotent_write()?,
+        Some(id) => ctx.access.transactional_id(Operation::WRITE, id)?,
+        None => ctx.access.idempotent_write()?,
     }
     let is_known = req.producer_id.0 != NO_ID;
     if is_known != (req.producer_epoch != NO_EPOCH) {
@@ -129,7 +129,7 @@ async fn init(
             timeout_ms: req.transaction_timeout_ms,
             new_id,
         };
-        let answer = broker.transactions().ask(&transactional_id, request).await;
+        let answer = broker.transactions().call(&transactional_id, request).await;
         match answer.map_err(|code| Error::Transaction(code, None))? {
             Response::Producer(producer) => return Ok(producer),
             Response::NeedsId if new_id.is_none() => {

@@ -25,7 +25,7 @@ pub(crate) async fn handle(
     let member_id = req.member_id.clone();
     let ask = ctx.sent(req);
     let mut response = match broker
-        .ask_group_for(ctx, Operation::READ, &group_id, ask)
+        .call_group_for(ctx, Operation::READ, &group_id, ask)
         .await
     {
         Ok(response) => response,

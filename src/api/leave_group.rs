@@ -27,7 +27,7 @@ pub(crate) async fn handle(
     let group_id = req.group_id.clone();
     let ask = ctx.sent(req);
     match broker
-        .ask_group_for(ctx, Operation::READ, &group_id, ask)
+        .call_group_for(ctx, Operation::READ, &group_id, ask)
         .await
     {
         Ok(response) if ctx.version < MANY => {

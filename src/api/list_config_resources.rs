@@ -30,7 +30,7 @@ pub(crate) fn handle(
     ctx: &Context,
     req: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
-    if let Err(forbidden) = ctx.rights.cluster(Operation::DESCRIBE_CONFIGS) {
+    if let Err(forbidden) = ctx.access.cluster(Operation::DESCRIBE_CONFIGS) {
         return ListConfigResourcesResponse::default()
             .with_error_code(ErrorCode::from(forbidden).code());
     }

@@ -23,15 +23,15 @@ pub(crate) async fn handle(
     );
     let mut groups = Vec::new();
     for partition in broker.groups().coordinated() {
-        match broker.groups().ask_groups(partition, filter.clone()).await {
+        match broker.groups().call_groups(partition, filter.clone()).await {
             Ok(listed) => groups.extend(listed),
             // Another broker has come to lead it just now, and lists its groups.
             Err(ErrorCode::NotCoordinator) => (),
             Err(code) => return ListGroupsResponse::default().with_error_code(code.code()),
         }
     }
-    if !ctx.rights.has_cluster(Operation::DESCRIBE) {
-        groups.retain(|group| ctx.rights.sees_group(&group.group_id));
+    if !ctx.access.has_cluster(Operation::DESCRIBE) {
+        groups.retain(|group| ctx.access.sees_group(&group.group_id));
     }
     ListGroupsResponse::default().with_groups(groups)
 }

@@ -25,7 +25,7 @@ pub(crate) fn handle(
     ctx: &Context,
     req: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
-    if let Err(forbidden) = ctx.rights.cluster(Operation::DESCRIBE) {
+    if let Err(forbidden) = ctx.access.cluster(Operation::DESCRIBE) {
         let err = Error::from(forbidden);
         return ListPartitionReassignmentsResponse::default()
             .with_error_code(err.code().code())

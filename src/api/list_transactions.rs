@@ -60,14 +60,14 @@ pub(crate) async fn handle(
     let mut listed = Vec::new();
     for index in runtime.coordinated() {
         let request = Request::List(filter.clone());
-        match runtime.ask_partition(index, request).await {
+        match runtime.call_partition(index, request).await {
             Ok(Response::Listed(states)) => listed.extend(states),
             // It has just gone to another broker, or cannot be read.
             Ok(_) | Err(ErrorCode::NotCoordinator) => (),
             Err(code) => return response.with_error_code(code.code()),
         }
     }
-    listed.retain(|one| ctx.rights.sees_transactional_id(&one.transactional_id));
+    listed.retain(|one| ctx.access.sees_transactional_id(&one.transactional_id));
     response
         .with_unknown_state_filters(unknown)
         .with_transaction_states(listed)

@@ -67,7 +67,7 @@ pub(crate) async fn handle(
                             .name
                             .as_ref()
                             .map_or_else(String::new, |it| it.to_string());
-                        let err = match ctx.rights.create_topic(&name) {
+                        let err = match ctx.access.create_topic(&name) {
                             Ok(()) => {
                                 missing.push(name);
                                 Error::UnknownTopicOrPartition
@@ -83,7 +83,7 @@ pub(crate) async fn handle(
         }
         _ => image
             .topics()
-            .filter(|topic| ctx.rights.sees_topic(&topic.name))
+            .filter(|topic| ctx.access.sees_topic(&topic.name))
             .map(|topic| describe(&image, ctx, topic))
             .collect(),
     };
@@ -148,13 +148,13 @@ fn find<'a>(
     if !asked.topic_id.is_nil() {
         let topic = image.topic_by_id(asked.topic_id);
         let topic = topic.ok_or(Error::UnknownTopicId)?;
-        ctx.rights.topic(Operation::DESCRIBE, &topic.name)?;
+        ctx.access.topic(Operation::DESCRIBE, &topic.name)?;
         return Ok(topic);
     }
     let Some(name) = &asked.name else {
         return Err(Error::UnknownTopicOrPartition);
     };
-    ctx.rights.topic(Operation::DESCRIBE, name)?;
+    ctx.access.topic(Operation::DESCRIBE, name)?;
     match image.topic(name) {
         Some(topic) => Ok(topic),
         None if topic_name::check(name).is_err() => Err(Error::InvalidTopicName),

@@ -29,7 +29,7 @@ pub(crate) async fn handle(
         TOPIC_IDS.. => By::Id,
         _ => By::Name,
     };
-    if let Err(forbidden) = ctx.rights.group(Operation::READ, &req.group_id) {
+    if let Err(forbidden) = ctx.access.group(Operation::READ, &req.group_id) {
         let named = asked.iter().map(Named::new).collect();
         let topics = refuse::<OffsetCommitRequestTopic>(named, forbidden.into());
         return OffsetCommitResponse::default().with_topics(topics);
@@ -43,7 +43,7 @@ pub(crate) async fn handle(
     req.topics = known;
     let group_id = req.group_id.clone();
     let commit = ctx.sent(req);
-    let answered = match broker.groups().ask_group(&group_id, commit).await {
+    let answered = match broker.groups().call_group(&group_id, commit).await {
         Ok(answer) => answer.topics,
         Err(code) => refuse::<OffsetCommitRequestTopic>(named, code),
     };

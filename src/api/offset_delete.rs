@@ -22,11 +22,11 @@ pub(crate) async fn handle(
     mut req: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     let group_id = req.group_id.clone();
-    if let Err(forbidden) = ctx.rights.group(Operation::DELETE, &group_id) {
+    if let Err(forbidden) = ctx.access.group(Operation::DELETE, &group_id) {
         return refused(forbidden.into());
     }
     let missing = take_missing(&broker.image(), ctx, &mut req.topics);
-    match broker.groups().ask_named_group(&group_id, req).await {
+    match broker.groups().call_named_group(&group_id, req).await {
         Ok(answer) => {
             let topics = both(missing, answer.topics);
             OffsetDeleteResponse::default().with_topics(topics)
@@ -47,7 +47,7 @@ fn take_missing(
 ) -> Vec<OffsetDeleteResponseTopic> {
     let mut missing = Vec::new();
     for topic in topics.iter_mut() {
-        let allowed = ctx.rights.topic(Operation::READ, &topic.name);
+        let allowed = ctx.access.topic(Operation::READ, &topic.name);
         let found = image.topic(&topic.name).filter(|_| allowed.is_ok());
         let code = match allowed {
             Ok(()) => ErrorCode::UnknownTopicOrPartition,

@@ -120,7 +120,7 @@ async fn fetch(
     named: &mut Named,
 ) -> OffsetFetchResponseGroup {
     let group_id = group.group_id.clone();
-    if let Err(forbidden) = ctx.rights.group(Operation::DESCRIBE, &group_id) {
+    if let Err(forbidden) = ctx.access.group(Operation::DESCRIBE, &group_id) {
         return OffsetFetchResponseGroup::default()
             .with_group_id(group_id)
             .with_error_code(ErrorCode::from(forbidden).code());
@@ -142,7 +142,7 @@ async fn fetch(
     }
     if let Some(topics) = &mut group.topics {
         let forbidden = topics.extract_if(.., |topic| {
-            let asked = ctx.rights.topic(Operation::DESCRIBE, &topic.name);
+            let asked = ctx.access.topic(Operation::DESCRIBE, &topic.name);
             asked.is_err()
         });
         let code = ErrorCode::TopicAuthorizationFailed.code();
@@ -165,11 +165,11 @@ async fn fetch(
         group,
         require_stable,
     };
-    match broker.groups().ask_group(&group_id, fetch).await {
+    match broker.groups().call_group(&group_id, fetch).await {
         Ok(mut answer) => {
             if asks_for_all {
                 let topics = &mut answer.topics;
-                topics.retain(|topic| ctx.rights.sees_topic(&topic.name));
+                topics.retain(|topic| ctx.access.sees_topic(&topic.name));
             }
             if ctx.version >= TOPIC_IDS {
                 // Of a topic that is gone only the name is known, and that is not asked for.

@@ -26,11 +26,11 @@ pub(crate) fn handle(
     ctx: &Context,
     req: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    let is_broker = ctx.rights.has_cluster(Operation::CLUSTER_ACTION);
+    let is_broker = ctx.access.has_cluster(Operation::CLUSTER_ACTION);
     let topics = req.topics.into_iter().map(|topic| {
         let allowed = match is_broker {
             true => Ok(()),
-            false => ctx.rights.topic(Operation::DESCRIBE, &topic.topic),
+            false => ctx.access.topic(Operation::DESCRIBE, &topic.topic),
         };
         let partitions = topic
             .partitions

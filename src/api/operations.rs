@@ -21,19 +21,19 @@ const CLUSTER: i32 = bit(5) | bit(7) | bit(8) | bit(9) | bit(10) | bit(11) | bit
 
 /// What the client may do to the topic.
 pub(crate) fn of_topic(ctx: &Context, name: &str) -> i32 {
-    ctx.rights.operations(TOPIC, ResourceType::TOPIC, name)
+    ctx.access.operations(TOPIC, ResourceType::TOPIC, name)
 }
 
 /// What the client may do to the group.
 pub(crate) fn of_group(ctx: &Context, id: &str) -> i32 {
-    ctx.rights.operations(GROUP, ResourceType::GROUP, id)
+    ctx.access.operations(GROUP, ResourceType::GROUP, id)
 }
 
 /// What the client may do to the cluster. Who may not describe it is told nothing.
 pub(crate) fn of_cluster(ctx: &Context) -> i32 {
-    match ctx.rights.has_cluster(Operation::DESCRIBE) {
+    match ctx.access.has_cluster(Operation::DESCRIBE) {
         true => ctx
-            .rights
+            .access
             .operations(CLUSTER, ResourceType::CLUSTER, CLUSTER_NAME),
         false => 0,
     }

@@ -185,7 +185,7 @@ pub(crate) fn start(broker: &Broker, ctx: &Context, req: ProduceRequest) -> Prod
     let topic_data = once_each(req.topic_data);
     // Kafka asks this of the request before it looks at any partition.
     let may_write = |id: &TransactionalId| {
-        let asked = ctx.rights.transactional_id(Operation::WRITE, id);
+        let asked = ctx.access.transactional_id(Operation::WRITE, id);
         asked.is_ok()
     };
     let has_id = req.transactional_id.as_ref().is_some_and(may_write);
@@ -523,7 +523,7 @@ fn find(
     id: Uuid,
 ) -> Result<Arc<TopicPartitions>, fn() -> Error> {
     let may_write = |name: &str| {
-        let asked = ctx.rights.topic(Operation::WRITE, name);
+        let asked = ctx.access.topic(Operation::WRITE, name);
         asked.map_err(|_| (|| Error::Forbidden(TOPIC)) as fn() -> Error)
     };
     let topic = if TOPIC_IDS <= ctx.version {

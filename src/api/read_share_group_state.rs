@@ -32,7 +32,7 @@ pub(crate) async fn handle(
             let read = |key| Request::Read(key, partition.leader_epoch);
             let asked = match is_again && !room.is_left() {
                 true => Err(again::REFUSED),
-                false => states.ask(topic.topic_id, partition.partition, read).await,
+                false => states.call(topic.topic_id, partition.partition, read).await,
             };
             let result = PartitionResult::default().with_partition(partition.partition);
             let result = match asked {

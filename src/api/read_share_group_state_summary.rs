@@ -25,7 +25,7 @@ pub(crate) async fn handle(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
             let asked = states
-                .ask(topic.topic_id, partition.partition, Request::Summarize)
+                .call(topic.topic_id, partition.partition, Request::Summarize)
                 .await;
             let result = SummaryOfPartition {
                 partition: partition.partition,

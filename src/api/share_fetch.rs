@@ -49,7 +49,7 @@ use crate::{
             Content, Given, Limits, Share,
             acknowledgement::{self, Allowed},
             group_config,
-            partition::Wish,
+            partition::RecordLimits,
             session::{Member, Place, Plan, Refusal},
         },
     },
@@ -149,7 +149,7 @@ pub(super) fn member(
     }
     match (group_id, member_id) {
         (Some(group_id), Some(id)) if is_member_id(id) => {
-            ctx.rights.group(Operation::READ, group_id)?;
+            ctx.access.group(Operation::READ, group_id)?;
             Ok(Member {
                 group_id: Arc::from(group_id),
                 id: Arc::from(id),
@@ -243,7 +243,7 @@ pub(super) async fn acknowledge(
 /// May the member read the topic? Of one that is not there the next question tells.
 fn allow(broker: &Broker, ctx: &Context, place: Place) -> Result<(), Forbidden> {
     match broker.partitions().topic_by_id(place.topic_id) {
-        Some(topic) => ctx.rights.topic(Operation::READ, topic.name()),
+        Some(topic) => ctx.access.topic(Operation::READ, topic.name()),
         None => Ok(()),
     }
 }
@@ -313,7 +313,7 @@ async fn fetch(
                     0 => usize::MAX,
                     size => answer_max.saturating_sub(size),
                 },
-                wish: Wish {
+                wanted: RecordLimits {
                     records_max: left,
                     is_strict: req.share_acquire_mode == STRICT,
                     batch_size: i64::from(req.batch_size.max(1)),

@@ -53,7 +53,7 @@ fn sees_topics(ctx: &Context, member: &Member) -> bool {
     let assigned = member.assignment.topic_partitions.iter();
     let assigned = assigned.map(|topic| &topic.topic_name);
     let mut topics = member.subscribed_topic_names.iter().chain(assigned);
-    topics.all(|topic| ctx.rights.sees_topic(topic))
+    topics.all(|topic| ctx.access.sees_topic(topic))
 }
 
 fn refused(group_id: &str, code: ErrorCode) -> DescribedGroup {

@@ -36,9 +36,9 @@ pub(crate) async fn handle(
         return refused(ErrorCode::InvalidRequest);
     }
     let mut topics = req.subscribed_topic_names.iter().flatten();
-    let allowed = ctx.rights.group(Operation::READ, &req.group_id);
+    let allowed = ctx.access.group(Operation::READ, &req.group_id);
     let allowed =
-        allowed.and_then(|()| topics.try_for_each(|it| ctx.rights.topic(Operation::DESCRIBE, it)));
+        allowed.and_then(|()| topics.try_for_each(|it| ctx.access.topic(Operation::DESCRIBE, it)));
     if let Err(forbidden) = allowed {
         return refused(forbidden.into());
     }
@@ -75,7 +75,7 @@ async fn ask(
     req: ShareGroupHeartbeatRequest,
 ) -> Result<ShareGroupHeartbeatResponse, ErrorCode> {
     let group_id = req.group_id.clone();
-    broker.groups().ask_group(&group_id, ctx.sent(req)).await
+    broker.groups().call_group(&group_id, ctx.sent(req)).await
 }
 
 /// Does this cluster have share groups?

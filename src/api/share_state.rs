@@ -25,13 +25,13 @@ impl<'a> States<'a> {
     pub(super) fn of(group_id: &str, broker: &'a Broker, ctx: &Context) -> States<'a> {
         States {
             broker,
-            allowed: ctx.rights.cluster(Operation::CLUSTER_ACTION),
+            allowed: ctx.access.cluster(Operation::CLUSTER_ACTION),
             group_id: Arc::from(group_id),
         }
     }
 
     /// Asks the coordinator about the state of one partition.
-    pub(super) async fn ask(
+    pub(super) async fn call(
         &self,
         topic_id: Uuid,
         partition: i32,
@@ -45,7 +45,7 @@ impl<'a> States<'a> {
         };
         let text = key.text();
         let coordinator = self.broker.shares().coordinator();
-        coordinator.ask(&text, request(key)).await
+        coordinator.call(&text, request(key)).await
     }
 
     /// The same, where the answer says only whether it was done: 0, or the code of the error.
@@ -55,7 +55,7 @@ impl<'a> States<'a> {
         partition: i32,
         request: impl FnOnce(Key) -> Request,
     ) -> i16 {
-        let asked = self.ask(topic_id, partition, request).await;
+        let asked = self.call(topic_id, partition, request).await;
         asked.err().map_or(0, |code| code.code())
     }
 }

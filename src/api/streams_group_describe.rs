@@ -41,7 +41,7 @@ pub(crate) async fn handle(
             groups.push(refused(&group_id, ErrorCode::UnsupportedVersion));
         } else if group_id.is_empty() {
             groups.push(refused(&group_id, ErrorCode::InvalidGroupId));
-        } else if let Err(forbidden) = ctx.rights.group(Operation::DESCRIBE, &group_id) {
+        } else if let Err(forbidden) = ctx.access.group(Operation::DESCRIBE, &group_id) {
             groups.push(refused(&group_id, forbidden.into()));
         } else {
             let partition = broker.groups().partition_of(&group_id);
@@ -51,7 +51,7 @@ pub(crate) async fn handle(
     for (partition, group_ids) in by_partition {
         let ask = DescribeStreamsGroups(group_ids.clone());
         let answer = match partition {
-            Some(partition) => broker.groups().ask_groups(partition, ask).await,
+            Some(partition) => broker.groups().call_groups(partition, ask).await,
             None => Err(ErrorCode::NotCoordinator),
         };
         groups.extend(answer.unwrap_or_else(|code| {
@@ -87,8 +87,8 @@ fn sees_topics(ctx: &Context, group: &DescribedGroup) -> bool {
         let internal = it.repartition_source_topics.iter();
         let mut internal = internal.chain(&it.state_changelog_topics);
         let mut named = it.source_topics.iter().chain(&it.repartition_sink_topics);
-        named.all(|name| ctx.rights.sees_topic(name))
-            && internal.all(|topic| ctx.rights.sees_topic(&topic.name))
+        named.all(|name| ctx.access.sees_topic(name))
+            && internal.all(|topic| ctx.access.sees_topic(&topic.name))
     })
 }
 

@@ -31,7 +31,7 @@ pub(crate) async fn handle(
     if !is_served(broker) {
         return refused(ErrorCode::UnsupportedVersion, None);
     }
-    if let Err(forbidden) = ctx.rights.group(Operation::READ, &req.group_id) {
+    if let Err(forbidden) = ctx.access.group(Operation::READ, &req.group_id) {
         return refused(forbidden.into(), None);
     }
     if let Some(topology) = &req.topology {
@@ -39,14 +39,14 @@ pub(crate) async fn handle(
             return refused(ErrorCode::StreamsInvalidTopology, Some(why));
         }
         let mut topics = topics(topology);
-        let forbidden = topics.find_map(|topic| ctx.rights.topic(Operation::DESCRIBE, topic).err());
+        let forbidden = topics.find_map(|topic| ctx.access.topic(Operation::DESCRIBE, topic).err());
         if let Some(forbidden) = forbidden {
             return refused(forbidden.into(), None);
         }
     }
     let group_id = req.group_id.clone();
     let sent = ctx.sent(req);
-    match broker.groups().ask_group(&group_id, sent).await {
+    match broker.groups().call_group(&group_id, sent).await {
         Ok(Heartbeat { response, missing }) if missing.is_empty() => response,
         Ok(Heartbeat {
             mut response,
@@ -111,7 +111,7 @@ fn check_names(topology: &StreamsGroupTopologyValue) -> Result<(), String> {
 
 /// Says why topics could not be created.
 async fn create(broker: &Broker, ctx: &Context, topics: Vec<NewTopic>) -> Vec<String> {
-    let may = |topic: &NewTopic| ctx.rights.create_topic(&topic.name).is_ok();
+    let may = |topic: &NewTopic| ctx.access.create_topic(&topic.name).is_ok();
     let (allowed, forbidden): (Vec<_>, Vec<_>) = topics.into_iter().partition(may);
     let mut failures = Vec::new();
     if !forbidden.is_empty() {

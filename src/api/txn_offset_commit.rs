@@ -16,7 +16,7 @@ use std::{
 
 use coordinator::{
     Producer,
-    group::request::{Ask, Sent},
+    group::request::{Sent, TypedRequest},
 };
 use protocol::{
     error::ErrorCode,
@@ -55,9 +55,9 @@ pub(crate) async fn handle(
         _ => By::Name,
     };
     let may_write = ctx
-        .rights
+        .access
         .transactional_id(Operation::WRITE, &req.transactional_id);
-    let allowed = may_write.and_then(|()| ctx.rights.group(Operation::READ, &req.group_id));
+    let allowed = may_write.and_then(|()| ctx.access.group(Operation::READ, &req.group_id));
     if let Err(forbidden) = allowed {
         let named = asked.iter().map(Named::new).collect();
         return TxnOffsetCommitResponse {
@@ -99,8 +99,9 @@ async fn commit(
     };
     let request = ctx.sent(req).request();
     let groups = broker.groups();
-    let answer = groups.ask_in_transaction(index, request, standing).await?;
-    <Sent<TxnOffsetCommitRequest> as Ask>::answer(answer).ok_or(ErrorCode::UnknownServerError)
+    let answer = groups.call_in_transaction(index, request, standing).await?;
+    <Sent<TxnOffsetCommitRequest> as TypedRequest>::response(answer)
+        .ok_or(ErrorCode::UnknownServerError)
 }
 
 /// Is the partition that keeps the group part of the transaction?

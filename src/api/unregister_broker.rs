@@ -24,7 +24,7 @@ pub(crate) async fn handle(
 }
 
 async fn unregister(broker: &Broker, ctx: &Context, id: i32) -> Result<(), Error> {
-    ctx.rights.cluster(Operation::ALTER)?;
+    ctx.access.cluster(Operation::ALTER)?;
     Ok(broker.controller()?.unregister_broker(id).await??)
 }
 

@@ -52,7 +52,7 @@ pub(crate) async fn handle(
 }
 
 async fn update(broker: &Broker, ctx: &Context, req: &UpdateFeaturesRequest) -> Result<(), Error> {
-    ctx.rights.cluster(Operation::ALTER)?;
+    ctx.access.cluster(Operation::ALTER)?;
     let updates: Result<Vec<Update>, Refusal> = req
         .feature_updates
         .iter()

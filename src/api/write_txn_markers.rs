@@ -22,7 +22,7 @@ use security::acl::Operation;
 
 use super::merge::merged;
 use crate::{
-    broker::{Broker, coordinators::markers, yield_budget::Turns},
+    broker::{Broker, coordinators::markers, yield_budget::YieldBudget},
     request::{Context, Error},
 };
 
@@ -42,11 +42,11 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
-    let allowed = match ctx.rights.has_cluster(Operation::ALTER) {
+    let allowed = match ctx.access.has_cluster(Operation::ALTER) {
         true => Ok(()),
-        false => ctx.rights.cluster(Operation::CLUSTER_ACTION),
+        false => ctx.access.cluster(Operation::CLUSTER_ACTION),
     };
-    let mut turns = Turns::default();
+    let mut budget = YieldBudget::default();
     let mut writes = Vec::new();
     for marker in &req.markers {
         let written = Marker {
@@ -71,7 +71,7 @@ pub(crate) async fn handle(
                     _ => Err(Error::Nonsense("a marker without an epoch")),
                 };
                 outcomes.push((index, outcome));
-                turns.step().await;
+                budget.step().await;
             }
             writes.push(Write {
                 producer_id: ProducerId(marker.producer_id),
@@ -83,13 +83,13 @@ pub(crate) async fn handle(
     let deadline = ctx.received_at + broker.config().groups.offsets_commit_timeout;
     let mut results = Vec::with_capacity(writes.len());
     for write in writes {
-        results.push(write.answer(deadline, &mut turns).await);
+        results.push(write.answer(deadline, &mut budget).await);
     }
     WriteTxnMarkersResponse::default().with_markers(each_once(results))
 }
 
 impl Write {
-    async fn answer(self, deadline: Instant, turns: &mut Turns) -> WritableTxnMarkerResult {
+    async fn answer(self, deadline: Instant, budget: &mut YieldBudget) -> WritableTxnMarkerResult {
         let mut partitions = Vec::with_capacity(self.outcomes.len());
         for (index, outcome) in self.outcomes {
             partitions.push(
@@ -97,7 +97,7 @@ impl Write {
                     .with_partition_index(index)
                     .with_error_code(code(outcome, deadline).await),
             );
-            turns.step().await;
+            budget.step().await;
         }
         let topic = WritableTxnMarkerTopicResult::default()
             .with_name(self.topic)
@@ -173,12 +173,12 @@ mod tests {
         let running = crate::start(config.expect("a configuration"))
             .await
             .expect("a broker");
-        let turns = Arc::new(AtomicUsize::new(0));
+        let budget = Arc::new(AtomicUsize::new(0));
         let others = tokio::spawn({
-            let turns = Arc::clone(&turns);
+            let budget = Arc::clone(&budget);
             async move {
                 loop {
-                    turns.fetch_add(1, Relaxed);
+                    budget.fetch_add(1, Relaxed);
                     tokio::task::yield_now().await;
                 }
             }
@@ -190,7 +190,7 @@ mod tests {
             client_id: None,
             software: crate::request::Software::Other,
             principal: Principal::anonymous(),
-            rights: Default::default(),
+            access: Default::default(),
             by_token: false,
             peer: IpAddr::V4(Ipv4Addr::LOCALHOST),
             port: 0,
@@ -209,12 +209,12 @@ mod tests {
         let request = WriteTxnMarkersRequest {
             markers: vec![marker],
         };
-        let before = turns.load(Relaxed);
+        let before = budget.load(Relaxed);
         let answer = handle(running.broker(), &ctx, request).await;
-        let turns = turns.load(Relaxed) - before;
+        let budget = budget.load(Relaxed) - before;
         let partitions = &answer.markers[0].topics[0].partitions;
         assert_eq!(partitions.len(), 6_400);
-        assert!(100 <= turns, "{turns}");
+        assert!(100 <= budget, "{budget}");
         others.abort();
         running.stop().await;
     }

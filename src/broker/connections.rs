@@ -45,13 +45,13 @@ pub(crate) struct Connections {
     max: usize,
     /// `max.connections.per.ip.overrides`.
     own_limits: ArcSwap<OwnLimits>,
-    seats: Mutex<Seats>,
+    permits: Mutex<Permits>,
     /// Woken when the last connection has ended.
     empty: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Seats {
+struct Permits {
     taken: usize,
     by_ip: HashMap<IpAddr, usize>,
     /// The listener and what serves each of them, by the seat's number; not known at first.
@@ -67,7 +67,7 @@ pub(crate) struct Limits {
 }
 
 /// One connection's place; free again when dropped.
-pub(crate) struct Seat {
+pub(crate) struct ConnectionPermit {
     connections: Arc<Connections>,
     ip: IpAddr,
     pub(crate) id: u64,
@@ -78,7 +78,7 @@ impl Connections {
         Self {
             max,
             own_limits: ArcSwap::from_pointee(own_limits),
-            seats: Mutex::default(),
+            permits: Mutex::default(),
             empty: Notify::new(),
         }
     }
@@ -93,7 +93,7 @@ impl Connections {
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.seats().taken
+        self.permits().taken
     }
 
     /// Returns when nobody is connected any more.
@@ -107,18 +107,22 @@ impl Connections {
         }
     }
 
-    pub(crate) fn sit_down(self: &Arc<Self>, ip: IpAddr, limits: Limits) -> Option<Seat> {
-        let mut seats = self.seats();
-        let from_ip = seats.by_ip.get(&ip).copied().unwrap_or(0);
-        if limits.all.min(self.max) <= seats.taken || limits.from_one_ip <= from_ip {
+    pub(crate) fn acquire(
+        self: &Arc<Self>,
+        ip: IpAddr,
+        limits: Limits,
+    ) -> Option<ConnectionPermit> {
+        let mut permits = self.permits();
+        let from_ip = permits.by_ip.get(&ip).copied().unwrap_or(0);
+        if limits.all.min(self.max) <= permits.taken || limits.from_one_ip <= from_ip {
             return None;
         }
-        seats.taken += 1;
-        seats.by_ip.insert(ip, from_ip + 1);
-        let id = seats.next_id;
-        seats.next_id += 1;
-        seats.tasks.insert(id, None);
-        Some(Seat {
+        permits.taken += 1;
+        permits.by_ip.insert(ip, from_ip + 1);
+        let id = permits.next_id;
+        permits.next_id += 1;
+        permits.tasks.insert(id, None);
+        Some(ConnectionPermit {
             connections: Arc::clone(self),
             ip,
             id,
@@ -127,44 +131,44 @@ impl Connections {
 
     /// `task` is what serves the connection, which may have ended by now.
     pub(crate) fn remember(&self, id: u64, listener: Arc<str>, task: AbortHandle) {
-        if let Some(known) = self.seats().tasks.get_mut(&id) {
+        if let Some(known) = self.permits().tasks.get_mut(&id) {
             *known = Some((listener, task));
         }
     }
 
     /// Ends every connection, whatever it waits for.
     pub(crate) fn cut_off(&self) {
-        for (_, task) in self.seats().tasks.values().flatten() {
+        for (_, task) in self.permits().tasks.values().flatten() {
             task.abort();
         }
     }
 
     /// The same, for the connections of one listener.
     pub(crate) fn cut_off_those_of(&self, listener: &str) {
-        for (own, task) in self.seats().tasks.values().flatten() {
+        for (own, task) in self.permits().tasks.values().flatten() {
             if **own == *listener {
                 task.abort();
             }
         }
     }
 
-    fn seats(&self) -> MutexGuard<'_, Seats> {
-        self.seats.lock().unwrap_or_else(PoisonError::into_inner)
+    fn permits(&self) -> MutexGuard<'_, Permits> {
+        self.permits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut seats = self.connections.seats();
-        seats.taken -= 1;
-        seats.tasks.remove(&self.id);
-        if seats.taken == 0 {
+        let mut permits = self.connections.permits();
+        permits.taken -= 1;
+        permits.tasks.remove(&self.id);
+        if permits.taken == 0 {
             self.connections.empty.notify_waiters();
         }
-        if let Some(count) = seats.by_ip.get_mut(&self.ip) {
+        if let Some(count) = permits.by_ip.get_mut(&self.ip) {
             *count -= 1;
             if *count == 0 {
-                seats.by_ip.remove(&self.ip);
+                permits.by_ip.remove(&self.ip);
             }
         }
     }
@@ -182,28 +186,24 @@ mod tests {
             from_one_ip: 2,
         };
         let (here, there) = ([127, 0, 0, 1].into(), [127, 0, 0, 2].into());
-        let first = connections
-            .sit_down(here, limits)
-            .expect("the first of two");
+        let first = connections.acquire(here, limits).expect("the first of two");
         let _second = connections
-            .sit_down(here, limits)
+            .acquire(here, limits)
             .expect("the second of two");
         assert!(
-            connections.sit_down(here, limits).is_none(),
+            connections.acquire(here, limits).is_none(),
             "two from one address are enough"
         );
-        let _third = connections
-            .sit_down(there, limits)
-            .expect("another address");
+        let _third = connections.acquire(there, limits).expect("another address");
         assert!(
-            connections.sit_down(there, limits).is_none(),
+            connections.acquire(there, limits).is_none(),
             "three are enough"
         );
         drop(first);
-        let _again = connections.sit_down(here, limits).expect("a free seat");
+        let _again = connections.acquire(here, limits).expect("a free seat");
         let fewer = Limits { all: 2, ..limits };
         assert!(
-            connections.sit_down(there, fewer).is_none(),
+            connections.acquire(there, fewer).is_none(),
             "there are more than that already"
         );
     }

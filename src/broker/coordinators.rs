@@ -11,7 +11,7 @@ pub(crate) mod verification;
 use std::sync::{Arc, OnceLock, Weak};
 
 use coordinator::{
-    group::{GroupCoordinator, Task, figures::Figures},
+    group::{GroupCoordinator, Task, stats::Stats},
     share::{DeleteBefore, ShareCoordinator},
     transaction::TransactionCoordinator,
 };
@@ -25,11 +25,11 @@ const LOG: &str = "sordini::broker::start::coordinators";
 
 pub(super) fn groups(
     host: Host,
-    figures: &Arc<Figures>,
+    stats: &Arc<Stats>,
     done_by: &Arc<OnceLock<Weak<Broker>>>,
 ) -> Runtime<GroupCoordinator> {
-    let figures = Arc::clone(figures);
-    let empty = move || GroupCoordinator::counting(Arc::clone(&figures));
+    let stats = Arc::clone(stats);
+    let empty = move || GroupCoordinator::counting(Arc::clone(&stats));
     let done_by = Arc::clone(done_by);
     let begin = move |job: Job<GroupCoordinator>| {
         let Some(broker) = done_by.get().and_then(Weak::upgrade) else {

@@ -553,16 +553,16 @@ mod tests {
     fn a_session_keeps_neither_the_frame_of_a_request_nor_a_long_name() {
         let frame = bytes::Bytes::from(vec![b't'; 1000]);
         let mut sessions = FetchSessions::new(10, 100);
-        let mut ask = |session_id, epoch, length| {
+        let mut call = |session_id, epoch, length| {
             let mut request = request(session_id, epoch, &[(0, 5)]);
             request.wanted[0].0.topic =
                 TopicName(StrBytes::from_utf8(frame.slice(..length)).unwrap());
             id(sessions.plan(request, 0, || 7))
         };
-        assert_eq!(ask(0, 0, 250), Ok(0));
-        assert_eq!(ask(0, 0, 249), Ok(7));
-        assert_eq!(ask(7, 1, 1), Ok(7));
-        assert_eq!(ask(7, 2, 250), Err(Refusal::NotFound));
+        assert_eq!(call(0, 0, 250), Ok(0));
+        assert_eq!(call(0, 0, 249), Ok(7));
+        assert_eq!(call(7, 1, 1), Ok(7));
+        assert_eq!(call(7, 2, 250), Err(Refusal::NotFound));
         assert!(frame.is_unique());
     }
 

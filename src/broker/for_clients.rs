@@ -2,13 +2,13 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use coordinator::group::request::Ask;
+use coordinator::group::request::TypedRequest;
 use protocol::{ApiKey, error::ErrorCode};
 use replication::partition::Partition;
 use security::{
     acl::{
         Operation,
-        access::{Authorization, Forbidden, Rights},
+        access::{Access, Authorization, Forbidden},
     },
     principal::Principal,
 };
@@ -24,18 +24,18 @@ impl Broker {
     }
 
     /// What the sender of a request may do.
-    pub(crate) fn rights(&self, principal: &Principal, host: IpAddr, api_key: ApiKey) -> Rights {
+    pub(crate) fn access(&self, principal: &Principal, host: IpAddr, api_key: ApiKey) -> Access {
         let Some(authorization) = &self.authorization else {
-            return Rights::default();
+            return Access::default();
         };
         let acls = Arc::clone(&self.image().acls);
-        authorization.rights(acls, principal.clone(), host, api_key)
+        authorization.access(acls, principal.clone(), host, api_key)
     }
 
     /// Another node asks. If it may not, the log says what to do: it can only try again.
     pub(crate) fn admit_node(&self, ctx: &Context) -> Result<(), Forbidden> {
-        let allowed = ctx.rights.cluster(Operation::CLUSTER_ACTION);
-        if allowed.is_err() && self.is_news(ctx.peer, "no CLUSTER_ACTION") {
+        let allowed = ctx.access.cluster(Operation::CLUSTER_ACTION);
+        if allowed.is_err() && self.should_log(ctx.peer, "no CLUSTER_ACTION") {
             let (peer, principal) = (ctx.peer, &ctx.principal);
             warn!(
                 %peer, %principal,
@@ -53,19 +53,19 @@ impl Broker {
         topic: &str,
         index: i32,
     ) -> Result<Arc<Partition>, Error> {
-        ctx.rights.topic(operation, topic)?;
+        ctx.access.topic(operation, topic)?;
         Ok(self.partition(topic, index)?)
     }
 
     /// Asks the coordinator of a group, for a client that may do this to it.
-    pub(crate) async fn ask_group_for<A: Ask>(
+    pub(crate) async fn call_group_for<A: TypedRequest>(
         &self,
         ctx: &Context,
         operation: Operation,
         group_id: &str,
         ask: A,
-    ) -> Result<A::Answer, ErrorCode> {
-        ctx.rights.group(operation, group_id)?;
-        self.groups().ask_named_group(group_id, ask).await
+    ) -> Result<A::Response, ErrorCode> {
+        ctx.access.group(operation, group_id)?;
+        self.groups().call_named_group(group_id, ask).await
     }
 }

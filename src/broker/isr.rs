@@ -36,7 +36,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const PARTITIONS_MAX: usize = 10_000;
 
 #[derive(Default)]
-pub(crate) struct InSync {
+pub(crate) struct IsrUpdates {
     /// Partitions that want another in-sync set.
     wanting: Mutex<Wanting>,
     news: Notify,
@@ -48,7 +48,7 @@ pub(crate) struct InSync {
 /// By topic id and index.
 type Wanting = BTreeMap<(Uuid, i32), Arc<Partition>>;
 
-impl InSync {
+impl IsrUpdates {
     /// The partition has a new wish.
     pub(crate) fn wanted_by(&self, partition: &Arc<Partition>) {
         let name = partition.name();
@@ -77,11 +77,11 @@ pub(crate) async fn keep(broker: &Broker) {
     let mut has_failed = false;
     loop {
         tokio::select! {
-            () = broker.in_sync().news.notified(), if !has_failed => (),
+            () = broker.isr_updates().news.notified(), if !has_failed => (),
             () = tokio::time::sleep(PAUSE), if has_failed => (),
             _ = looks.tick() => look_for_laggards(broker, lag_max),
         }
-        let asked = ask(broker).await;
+        let asked = call(broker).await;
         match &asked {
             Err(reason) if !has_failed => {
                 warn!(target: LOG, "cannot change in-sync replicas, and keeps trying: {reason}");
@@ -98,14 +98,14 @@ fn look_for_laggards(broker: &Broker, lag_max: Duration) {
     let now = clock::now();
     for partition in broker.partitions().all() {
         if partition.look_for_laggards(lag_max_ms, now) {
-            broker.in_sync().wanted_by(&partition);
+            broker.isr_updates().wanted_by(&partition);
         }
     }
 }
 
 /// Asks for all that is wanted. An error says why something has to be asked for again.
-async fn ask(broker: &Broker) -> Result<(), String> {
-    let wanting = broker.in_sync().take().into_iter();
+async fn call(broker: &Broker) -> Result<(), String> {
+    let wanting = broker.isr_updates().take().into_iter();
     let wanting: BTreeMap<(Uuid, i32), (Arc<Partition>, InSyncWish)> = wanting
         .filter_map(|(key, partition)| {
             let wish = partition.in_sync_wish()?;
@@ -131,28 +131,28 @@ async fn ask(broker: &Broker) -> Result<(), String> {
         .with_broker_id(BrokerId(broker.node_id()))
         .with_broker_epoch(broker.epoch())
         .with_topics(topics);
-    let answer = broker.link().alter_partitions(request).await;
-    let answer = answer.map_err(|err| err.to_string()).and_then(check);
-    let mut answers = match answer {
-        Ok(answers) => answers,
+    let response = broker.link().alter_partitions(request).await;
+    let response = response.map_err(|err| err.to_string()).and_then(check);
+    let mut responses = match response {
+        Ok(responses) => responses,
         Err(reason) => {
             let partitions = wanting.values().map(|(partition, _)| partition);
-            partitions.for_each(|partition| broker.in_sync().wanted_by(partition));
+            partitions.for_each(|partition| broker.isr_updates().wanted_by(partition));
             return Err(reason);
         }
     };
     let mut outcome = Ok(());
     for (key, (partition, wish)) in wanting {
-        let code = match answers.remove(&key) {
+        let code = match responses.remove(&key) {
             None => Err(None),
-            Some(answer) if answer.error_code == 0 => Ok(answer),
-            Some(answer) => Err(ErrorCode::try_from_code(answer.error_code)),
+            Some(response) if response.error_code == 0 => Ok(response),
+            Some(response) => Err(ErrorCode::try_from_code(response.error_code)),
         };
         match code {
             Ok(granted) => take_over(broker, &partition, &wish, granted),
             Err(code) if is_settled(broker, &partition, &wish, code) => (),
             Err(code) => {
-                broker.in_sync().wanted_by(&partition);
+                broker.isr_updates().wanted_by(&partition);
                 outcome = Err(format!("{} is answered {code:?}", partition.name()));
             }
         }
@@ -160,15 +160,15 @@ async fn ask(broker: &Broker) -> Result<(), String> {
     outcome
 }
 
-type Answers = BTreeMap<(Uuid, i32), answered::PartitionData>;
+type Responses = BTreeMap<(Uuid, i32), answered::PartitionData>;
 
 /// The answer for each partition, unless the whole request was refused.
-fn check(answer: AlterPartitionResponse) -> Result<Answers, String> {
-    if answer.error_code != 0 {
-        let code = ErrorCode::try_from_code(answer.error_code);
+fn check(response: AlterPartitionResponse) -> Result<Responses, String> {
+    if response.error_code != 0 {
+        let code = ErrorCode::try_from_code(response.error_code);
         return Err(format!("the controller answers {code:?}"));
     }
-    let topics = answer.topics.into_iter().flat_map(|topic| {
+    let topics = response.topics.into_iter().flat_map(|topic| {
         let partitions = topic.partitions.into_iter();
         partitions.map(move |it| ((topic.topic_id, it.partition_index), it))
     });
@@ -196,10 +196,10 @@ fn take_over(
     granted: answered::PartitionData,
 ) {
     let isr: Vec<i32> = granted.isr.iter().map(|id| id.0).collect();
-    let in_sync = broker.in_sync();
+    let isr_updates = broker.isr_updates();
     let (counter, change) = match isr.len() < wish.isr_before.len() {
-        true => (&in_sync.shrinks, "shrinks"),
-        false => (&in_sync.expands, "expands"),
+        true => (&isr_updates.shrinks, "shrinks"),
+        false => (&isr_updates.expands, "expands"),
     };
     counter.fetch_add(1, Relaxed);
     info!(
@@ -234,7 +234,7 @@ fn is_settled(
     wish: &InSyncWish,
     code: Option<ErrorCode>,
 ) -> bool {
-    broker.in_sync().failed_updates.fetch_add(1, Relaxed);
+    broker.isr_updates().failed_updates.fetch_add(1, Relaxed);
     match code {
         // A follower is fenced or was restarted. It may join when it fetches again.
         Some(ErrorCode::IneligibleReplica) => partition.wish_refused(wish),

@@ -73,13 +73,14 @@ impl Broker {
 
     /// Says why a topic cannot be created that a client waits for. The client only sees that the topic is not there.
     fn complain(&self, name: &str, refusal: &Refusal) {
-        let mut complaints = self
-            .complaints
+        let mut log_throttle = self
+            .log_throttle
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let is_news = complaints.is_news(&format!("{name}: {refusal}"), clock::steady_now());
-        drop(complaints);
-        if !is_news {
+        let should_log =
+            log_throttle.should_log(&format!("{name}: {refusal}"), clock::steady_now());
+        drop(log_throttle);
+        if !should_log {
             return;
         }
         let why = warnings::of_factor(&self.config(), &self.image(), name)

@@ -8,7 +8,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use config::{Compression, Config, TopicConfig};
-use coordinator::group::figures::Figures;
+use coordinator::group::stats::Stats;
 use network::oauth::jwks;
 use replication::{partition, partitions::Partitions};
 use security::acl::access::Authorization;
@@ -20,11 +20,13 @@ use super::{
     certificates::Certificates,
     cleaner::Cleaner,
     connections::Connections,
-    coordinators::{self, regex_resolver::Threads, runtime::Host, transactions::Transactions},
+    coordinators::{
+        self, regex_resolver::RegexResolver, runtime::Host, transactions::Transactions,
+    },
     departures::Departures,
     fetch_sessions::FetchSessions,
     following::fetchers,
-    isr::InSync,
+    isr::IsrUpdates,
     listeners::Listeners,
     outgoing::Outgoing,
     peers::Peers,
@@ -100,10 +102,10 @@ impl Broker {
                 Box::new(move || Arc::clone(&images.borrow()))
             },
         };
-        let group_figures = Arc::new(Figures::default());
+        let group_stats = Arc::new(Stats::default());
         // What coordinators want done is done by the broker that has them, once it is there.
         let done_by = Arc::new(OnceLock::new());
-        let groups = coordinators::groups(host(), &group_figures, &done_by);
+        let groups = coordinators::groups(host(), &group_stats, &done_by);
         let transactions = coordinators::transactions(host(), &done_by);
         // The session that counts is in the controller's file, and may be longer than the one here.
         let session = config.broker_session_timeout;
@@ -121,14 +123,14 @@ impl Broker {
                 config.max_incremental_fetch_session_cache_slots,
                 SESSION_PARTITIONS_MAX,
             )),
-            in_sync: InSync::default(),
+            isr_updates: IsrUpdates::default(),
             leader_throttle: Mutex::new(config.fetching.throttle()),
             quotas: Arc::new(Quotas::new(config.quotas)),
             certificates,
             keys,
             listeners,
             connections: Arc::new(connections),
-            group_threads: Threads::new(config.groups.background_threads),
+            regex_resolver: RegexResolver::new(config.groups.background_threads),
             config: shared_config,
             peers: Peers::new(config.node_id, &outgoing.brokers),
             authorization: Authorization::new(config.authorizer.clone()),
@@ -137,11 +139,11 @@ impl Broker {
             link,
             partitions,
             groups: Arc::new(groups),
-            group_figures,
+            group_stats,
             transactions: Transactions::new(transactions, contact),
             shares: share::Shares::new(share_coordinators, sessions_max, SESSION_PARTITIONS_MAX),
             producer_ids: ProducerIds::default(),
-            complaints: Mutex::default(),
+            log_throttle: Mutex::default(),
             clients_faults: Mutex::default(),
             refusals: Mutex::default(),
             metrics,

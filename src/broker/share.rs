@@ -13,7 +13,6 @@
 pub(crate) mod acknowledgement;
 mod batches;
 mod dead_letters;
-pub(crate) mod figures;
 pub(crate) mod lag;
 #[cfg(test)]
 mod model;
@@ -21,6 +20,7 @@ pub(crate) mod partition;
 pub(crate) mod persister;
 mod reading;
 pub(crate) mod session;
+pub(crate) mod stats;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -54,9 +54,9 @@ pub(crate) use self::{
     reading::{Given, Limits},
 };
 use self::{
-    figures::{Counts, Figures},
-    partition::{Answer, Range, Refusal, Rules, SharePartition, Stored, Write},
+    partition::{AcknowledgeType, Range, Refusal, Rules, SharePartition, Stored, Write},
     session::{Member, Place, Sessions},
+    stats::{Counts, Stats},
 };
 use super::{Broker, coordinators::runtime::Runtime};
 use crate::request::Error;
@@ -82,7 +82,7 @@ pub(crate) struct Shares {
     locks: Mutex<Timers<Key>>,
     /// A lock ends earlier than all others.
     sooner: Notify,
-    figures: Mutex<Figures>,
+    stats: Mutex<Stats>,
     coordinator: Arc<Runtime<ShareCoordinator>>,
 }
 
@@ -127,7 +127,7 @@ impl Shares {
             open: Mutex::default(),
             locks: Mutex::default(),
             sooner: Notify::new(),
-            figures: Mutex::default(),
+            stats: Mutex::default(),
             coordinator: Arc::new(coordinator),
         }
     }
@@ -192,7 +192,7 @@ impl Shares {
                 continue;
             };
             let request = Request::Summarize(share.key.clone());
-            match persister::ask_patiently(broker, request)
+            match persister::call_with_retries(broker, request)
                 .await
                 .map_err(told)
             {
@@ -215,10 +215,10 @@ impl Shares {
     }
 
     /// How many records members work on now, and what was counted, by group and topic.
-    pub(crate) fn figures(&self) -> BTreeMap<figures::Place, (i64, Arc<Counts>)> {
+    pub(crate) fn stats(&self) -> BTreeMap<stats::Place, (i64, Arc<Counts>)> {
         let mut rows: BTreeMap<_, _> = {
-            let mut figures = lock(&self.figures);
-            let all = figures.all(clock::steady_now());
+            let mut stats = lock(&self.stats);
+            let all = stats.all(clock::steady_now());
             all.map(|(place, counts)| (place.clone(), (0, Arc::clone(counts))))
                 .collect()
         };
@@ -363,12 +363,12 @@ impl Share {
         self: &Arc<Self>,
         broker: &Arc<Broker>,
         member: &str,
-        answers: &[(Range, Answer)],
+        responses: &[(Range, AcknowledgeType)],
     ) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
         let rules = rules(&self.config(broker));
         let now = clock::steady_now();
         let noted = self.look(|ready| {
-            let write = ready.records.acknowledge(member, answers, &rules, now);
+            let write = ready.records.acknowledge(member, responses, &rules, now);
             write.map(|write| (ready.state_epoch, write))
         });
         let storing = match noted {
@@ -378,12 +378,12 @@ impl Share {
             Ok(Ok((_, None))) => Ok(None),
             Ok(Ok((state_epoch, Some(write)))) => Ok(Some(store(broker, self, state_epoch, write))),
         };
-        let (share, answers) = (Arc::clone(self), answers.to_vec());
+        let (share, responses) = (Arc::clone(self), responses.to_vec());
         async move {
             if let Some(storing) = storing? {
                 storing.await?;
             }
-            share.count(|it| it.acknowledged(&answers));
+            share.count(|it| it.acknowledged(&responses));
             Ok(())
         }
     }
@@ -458,7 +458,7 @@ fn store(
             share.key.clone(),
             persister::write(&write, state_epoch, share.leader_epoch),
         );
-        let stored = persister::ask_patiently(&broker, request).await;
+        let stored = persister::call_with_retries(&broker, request).await;
         match stored {
             // Another leader has the state, or the group has begun anew.
             Err(code @ (ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch)) => {
@@ -493,7 +493,7 @@ fn store(
 /// Reads the state of a share from the share coordinator.
 async fn load(broker: Arc<Broker>, share: Arc<Share>) {
     let request = Request::Read(share.key.clone(), share.leader_epoch);
-    let ready = match persister::ask_patiently(&broker, request).await {
+    let ready = match persister::call_with_retries(&broker, request).await {
         Ok(Response::State(state)) => begin(&broker, &share, state).await,
         Ok(_) => Err(ErrorCode::UnknownServerError),
         Err(code) => Err(told(code)),
@@ -502,7 +502,7 @@ async fn load(broker: Arc<Broker>, share: Arc<Share>) {
         Ok(ready) => {
             share.counts.get_or_init(|| {
                 let (group_id, topic) = (&share.key.group_id, &share.partition.name().topic);
-                lock(&broker.shares().figures).of(group_id, topic, clock::steady_now())
+                lock(&broker.shares().stats).of(group_id, topic, clock::steady_now())
             });
             let left = ready.records.dead_letters(&rules(&share.config(&broker)));
             *lock(&share.state) = Phase::Ready(ready);
@@ -536,7 +536,7 @@ async fn begin(broker: &Arc<Broker>, share: &Arc<Share>, state: State) -> Result
         // The next leader is to begin there too: members may have had records until then that nobody has acknowledged.
         let write = persister::start(start, state.state_epoch, share.leader_epoch);
         let request = Request::Write(share.key.clone(), write);
-        let stored = persister::ask_patiently(broker, request).await;
+        let stored = persister::call_with_retries(broker, request).await;
         stored.map_err(told)?;
     }
     if log.end_offset() < start {

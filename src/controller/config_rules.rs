@@ -10,14 +10,14 @@ use replication::{
     error::{Reason, Refusal},
 };
 
-pub(crate) struct Rules {
+pub(crate) struct ConfigValidator {
     /// In force now: some limits are the broker's own keys.
     config: Arc<ArcSwap<Config>>,
     /// The topic configs by the node's file.
     static_values: BTreeMap<String, String>,
 }
 
-impl Rules {
+impl ConfigValidator {
     /// `config` has no dynamic overrides yet.
     pub(crate) fn new(config: Arc<ArcSwap<Config>>) -> Self {
         let entries = config.load().describe_topic(&BTreeMap::new()).into_iter();
@@ -31,7 +31,7 @@ impl Rules {
     }
 }
 
-impl ConfigRules for Rules {
+impl ConfigRules for ConfigValidator {
     fn validate(
         &self,
         resource: &Resource,

@@ -150,7 +150,7 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
     ] {
         to.gauge(metric, &[], count as f64);
     }
-    let updates = broker.in_sync();
+    let updates = broker.isr_updates();
     for (metric, count) in [
         (&list::ISR_SHRINKS, &updates.shrinks),
         (&list::ISR_EXPANDS, &updates.expands),

@@ -60,9 +60,9 @@ use crate::{
         listeners::Listeners,
         outgoing::Outgoing,
     },
-    controller::{ActiveController, config_rules::Rules, warnings},
+    controller::{ActiveController, config_rules::ConfigValidator, warnings},
     metrics::Metrics,
-    process::descriptors::Shares,
+    process::descriptors::DescriptorBudget,
     request::Role,
     server::Early,
 };
@@ -153,13 +153,13 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         }
         (None, None) => {
             let setup = following(&config, String::new(), &[], &outgoing.controllers);
-            let patience = config.initial_broker_registration_timeout;
-            let asked = metadata::cluster_id(&setup, patience).await;
+            let timeout = config.initial_broker_registration_timeout;
+            let asked = metadata::cluster_id(&setup, timeout).await;
             asked.map_err(StartError::Metadata)?
         }
     };
-    let shares = Shares::of_process(config.log_dirs.len());
-    let (directories, unusable) = open_directories(&disk, &config, &cluster_id, shares.files, now)?;
+    let budget = DescriptorBudget::of_process(config.log_dirs.len());
+    let (directories, unusable) = open_directories(&disk, &config, &cluster_id, budget.files, now)?;
 
     let (open, added) = Listeners::new(addresses);
     let shared_config = Arc::new(ArcSwap::from_pointee(config.clone()));
@@ -212,7 +212,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         keys,
         outgoing,
         listeners: open,
-        connections: Connections::new(shares.connections, own_limits),
+        connections: Connections::new(budget.connections, own_limits),
         metrics,
         stopping,
     };
@@ -509,6 +509,6 @@ fn controller_config(
             partition_count: config.num_partitions,
             replication_factor: config.default_replication_factor,
         },
-        rules: Arc::new(Rules::new(shared)),
+        rules: Arc::new(ConfigValidator::new(shared)),
     }
 }

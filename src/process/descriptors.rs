@@ -31,29 +31,29 @@ const TABLE_SIZE: RawFd = 16 << 10;
 
 /// Who may have how many.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Shares {
+pub(crate) struct DescriptorBudget {
     /// Files that a log directory keeps open.
     pub(crate) files: usize,
     /// Clients' connections, whatever `max.connections` says.
     pub(crate) connections: usize,
 }
 
-impl Shares {
+impl DescriptorBudget {
     /// Of the process's limit as it is now.
     pub(crate) fn of_process(directories: usize) -> Self {
         let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
-        let shares = Self::of(usize::try_from(limit).unwrap_or(usize::MAX), directories);
+        let budget = Self::of(usize::try_from(limit).unwrap_or(usize::MAX), directories);
         if limit < FEW as u64 {
             tracing::warn!(
                 target: LOG,
                 limit,
-                connections = shares.connections,
-                files = shares.files,
+                connections = budget.connections,
+                files = budget.files,
                 "the limit of open files (ulimit -n) is low: the broker accepts fewer connections, and opens and closes log \
                  files often"
             );
         }
-        shares
+        budget
     }
 
     fn of(limit: usize, directories: usize) -> Self {
@@ -106,14 +106,14 @@ mod tests {
 
     #[test]
     fn logs_have_their_share_and_connections_what_is_left() {
-        let shares = |limit, directories| {
-            let Shares { files, connections } = Shares::of(limit, directories);
+        let budget = |limit, directories| {
+            let DescriptorBudget { files, connections } = DescriptorBudget::of(limit, directories);
             (files, connections)
         };
-        assert_eq!(shares(1024, 1), (448, 448));
-        assert_eq!(shares(1024, 2), (224, 448));
-        assert_eq!(shares(20_000, 1), (4096, 15_776));
-        assert_eq!(shares(0, 3), (16, 1));
-        assert_eq!(shares(usize::MAX, 1).0, 4096);
+        assert_eq!(budget(1024, 1), (448, 448));
+        assert_eq!(budget(1024, 2), (224, 448));
+        assert_eq!(budget(20_000, 1), (4096, 15_776));
+        assert_eq!(budget(0, 3), (16, 1));
+        assert_eq!(budget(usize::MAX, 1).0, 4096);
     }
 }

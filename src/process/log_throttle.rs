@@ -10,19 +10,19 @@ const AGAIN_MS: i64 = 600_000;
 const COUNT_MAX: usize = 100;
 
 #[derive(Debug, Default)]
-pub(crate) struct Complaints {
+pub(crate) struct LogThrottle {
     since_ms: i64,
     made: BTreeSet<String>,
 }
 
-impl Complaints {
+impl LogThrottle {
     /// Whether this one should be made. `now_ms` is from a clock that nobody sets.
-    pub(crate) fn is_news(&mut self, complaint: &str, now_ms: i64) -> bool {
+    pub(crate) fn should_log(&mut self, message: &str, now_ms: i64) -> bool {
         if AGAIN_MS <= now_ms - self.since_ms {
             self.since_ms = now_ms;
             self.made.clear();
         }
-        self.made.len() < COUNT_MAX && self.made.insert(complaint.to_owned())
+        self.made.len() < COUNT_MAX && self.made.insert(message.to_owned())
     }
 }
 
@@ -33,22 +33,26 @@ mod tests {
     /// Two topics that were asked for in turn were complained of each time.
     #[test]
     fn each_complaint_is_made_once_in_ten_minutes() {
-        let mut complaints = Complaints::default();
-        for (complaint, now_ms, is_news) in [
+        let mut log_throttle = LogThrottle::default();
+        for (message, now_ms, should_log) in [
             ("a", 0, true),
             ("b", 100, true),
             ("a", 200, false),
             ("b", 599_999, false),
             ("a", 600_000, true),
         ] {
-            assert_eq!(complaints.is_news(complaint, now_ms), is_news, "{now_ms}");
+            assert_eq!(
+                log_throttle.should_log(message, now_ms),
+                should_log,
+                "{now_ms}"
+            );
         }
     }
 
     #[test]
     fn a_client_that_makes_up_names_does_not_fill_the_log() {
-        let mut complaints = Complaints::default();
-        let made = (0..10_000).filter(|name| complaints.is_news(&name.to_string(), 0));
+        let mut log_throttle = LogThrottle::default();
+        let made = (0..10_000).filter(|name| log_throttle.should_log(&name.to_string(), 0));
         assert_eq!(made.count(), COUNT_MAX);
     }
 }

@@ -29,8 +29,8 @@ pub fn start() -> io::Result<Runtime> {
         .enable_all()
         .build()?;
     let handle = runtime.handle().clone();
-    let watchman = thread::Builder::new().name("watchman".to_owned());
-    watchman.spawn(move || watch(&handle))?;
+    let watchdog = thread::Builder::new().name("watchdog".to_owned());
+    watchdog.spawn(move || watch(&handle))?;
     Ok(runtime)
 }
 
@@ -68,7 +68,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
 
     #[test]
     fn other_connections_are_served_while_a_worker_is_held_up() {
@@ -89,7 +89,7 @@ mod tests {
             }
             for (mut client, name) in [(&slow, "slow"), (&other, "other")] {
                 client.write_all(b"request").unwrap();
-                assert_eq!(events.recv_timeout(PATIENCE), Ok(name));
+                assert_eq!(events.recv_timeout(EVENT_TIMEOUT), Ok(name));
             }
         }
     }

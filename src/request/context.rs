@@ -10,7 +10,7 @@ use std::{
 use coordinator::group::request::{Client, Sent};
 use kafka_protocol::protocol::StrBytes;
 use protocol::{ApiKey, messages::ApiVersionsRequest, versions};
-use security::{acl::access::Rights, principal::Principal};
+use security::{acl::access::Access, principal::Principal};
 
 use super::{Error, quotas::Bill};
 
@@ -28,7 +28,7 @@ pub(crate) struct Context {
     /// Who the client is.
     pub(crate) principal: Principal,
     /// What it may do.
-    pub(crate) rights: Rights,
+    pub(crate) access: Access,
     /// Has it logged in by a delegation token?
     pub(crate) by_token: bool,
     /// Where the client is.
@@ -92,7 +92,7 @@ impl Context {
             version: self.version,
             id: Arc::from(self.client_id.as_deref().unwrap_or_default()),
             address: self.peer,
-            rights: self.rights.clone(),
+            access: self.access.clone(),
         };
         Sent { client, body }
     }

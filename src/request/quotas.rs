@@ -9,7 +9,7 @@
 //! Limits count for each broker alone, as in Apache Kafka. Without any quota a request costs one look at a flag.
 
 mod bill;
-mod figures;
+mod stats;
 pub(crate) mod throttle_time;
 
 use std::{
@@ -31,10 +31,10 @@ use security::{
     quotas::{buckets::Buckets, key::Key, rate::Rate, rules::Rules, tokens::Tokens},
 };
 
-use self::figures::Figures;
+use self::stats::Stats;
 pub(crate) use self::{
     bill::{Bill, Receipt, Verdict},
-    figures::Waited,
+    stats::Waited,
 };
 
 /// The longest wait for request time and for connections: one span of the window, as in Apache Kafka. What is used up there
@@ -56,7 +56,7 @@ pub(crate) struct Quotas {
     connected: Mutex<Buckets<Rate>>,
     /// New connections from all addresses.
     accepted: Mutex<Rate>,
-    figures: Mutex<Figures>,
+    stats: Mutex<Stats>,
 }
 
 /// The rules, and the part of the cluster image that they were made of.
@@ -84,7 +84,7 @@ impl Quotas {
             mutated: Mutex::default(),
             connected: Mutex::default(),
             accepted: Mutex::default(),
-            figures: Mutex::default(),
+            stats: Mutex::default(),
         }
     }
 
@@ -263,14 +263,14 @@ impl Quotas {
     ) -> Duration {
         let waits = milliseconds(waits_ms);
         if !waits.is_zero() {
-            lock(&self.figures).add(key, user, client_id, waits, now);
+            lock(&self.stats).add(key, user, client_id, waits, now);
         }
         waits
     }
 
     /// Who had to wait lately, and how long in all.
     pub(crate) fn waited(&self) -> Vec<Waited> {
-        lock(&self.figures).all(clock::steady_now())
+        lock(&self.stats).all(clock::steady_now())
     }
 }
 

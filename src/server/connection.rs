@@ -162,8 +162,8 @@ impl Connection {
     pub(super) async fn serve_voter(self, voters: &Voters) {
         let (broker, principal) = (&self.broker, &self.principal);
         let is_authorized = || {
-            let rights = broker.rights(principal, self.peer.ip(), ApiKey::Vote);
-            rights.cluster(Operation::CLUSTER_ACTION).is_ok()
+            let access = broker.access(principal, self.peer.ip(), ApiKey::Vote);
+            access.cluster(Operation::CLUSTER_ACTION).is_ok()
         };
         let admission = voters::Admission {
             ends_at: self.session.as_ref().and_then(|it| it.ends_at()),
@@ -295,7 +295,7 @@ impl Connection {
     /// Says why the connection is closed, unless the same was said of this client a short while ago.
     fn tell(&self, reason: &str) {
         let (peer, client_id) = (self.peer, self.client_id.as_deref());
-        if self.broker.is_news(peer.ip(), reason) {
+        if self.broker.should_log(peer.ip(), reason) {
             info!(%peer, client_id, "closing the connection: {reason}");
         } else {
             debug!(%peer, client_id, "closing the connection: {reason}");
@@ -403,7 +403,7 @@ impl Connection {
             software: self.software,
             principal: self.principal.clone(),
             by_token: self.session.as_ref().is_some_and(|it| it.is_by_token()),
-            rights: self.broker.rights(&self.principal, self.peer.ip(), api_key),
+            access: self.broker.access(&self.principal, self.peer.ip(), api_key),
             peer: self.peer.ip(),
             port: self.peer.port(),
             listener: Arc::clone(&self.listener),
@@ -466,7 +466,7 @@ impl Connection {
             queued_at: None,
         };
         if let Body::Codec(RequestKind::BrokerHeartbeat(beat)) = &request.body
-            && ctx.rights.has_cluster(Operation::CLUSTER_ACTION)
+            && ctx.access.has_cluster(Operation::CLUSTER_ACTION)
         {
             self.heartbeats_of = Some((beat.broker_id.0, beat.broker_epoch));
         }

@@ -50,7 +50,7 @@ pub(super) fn turn_away(
     if is_refusal {
         counts.refused_login(None);
     }
-    if is_refusal && broker.is_news(peer.ip(), &failure.to_string()) {
+    if is_refusal && broker.should_log(peer.ip(), &failure.to_string()) {
         info!(%peer, listener, "closing the connection: {failure}");
     } else {
         debug!(%peer, listener, "closing the connection: {failure}");

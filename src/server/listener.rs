@@ -184,13 +184,13 @@ impl Listener {
         };
         // Only this task opens connections here, so there are no more by the time that it does.
         let open = counts.created.load(Relaxed) - counts.closed.load(Relaxed);
-        let seat = match config.limits_of(&self.name).max_connections {
+        let permit = match config.limits_of(&self.name).max_connections {
             Some(max) if max as u64 <= open => None,
-            _ => broker.connections().sit_down(peer.ip(), limits),
+            _ => broker.connections().acquire(peer.ip(), limits),
         };
-        let Some(seat) = seat else {
+        let Some(permit) = permit else {
             counts.refused.fetch_add(1, Relaxed);
-            if broker.is_news(peer.ip(), REFUSED) {
+            if broker.should_log(peer.ip(), REFUSED) {
                 info!(%peer, "{REFUSED}");
             } else {
                 debug!(%peer, "{REFUSED}");
@@ -204,13 +204,13 @@ impl Listener {
             // A client that is closed at once comes back at once.
             tokio::spawn(async move {
                 tokio::time::sleep(held_for).await;
-                drop((socket, seat));
+                drop((socket, permit));
             });
             return;
         }
         counts.created.fetch_add(1, Relaxed);
         let open = Open(Arc::clone(counts));
-        let id = seat.id;
+        let id = permit.id;
         let voters = match self.role {
             Role::Broker => None,
             Role::Controller => broker.link().voters().cloned(),
@@ -237,7 +237,7 @@ impl Listener {
                 }
                 _ => connection.serve().await,
             }
-            drop((seat, open));
+            drop((permit, open));
         });
         let name = Arc::clone(&self.name);
         broker.connections().remember(id, name, task.abort_handle());

@@ -83,7 +83,7 @@ async fn list_endpoints(
         ("include-fenced-brokers", fenced),
     )?;
     let mut client = connection.open("sordini-cluster", console).await?;
-    if client.asks_controllers() {
+    if client.uses_controllers() {
         return list_controllers(&mut client, console).await;
     }
     if fenced && client.version::<DescribeClusterRequest>(2).await? < 2 {

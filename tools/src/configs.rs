@@ -397,7 +397,7 @@ async fn alter(
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let response = match broker_of(entity) {
         // Only the active controller stores a change. Levels of loggers are not stored.
-        Some(_) if client.asks_controllers() && entity.kind == Kind::Broker => {
+        Some(_) if client.uses_controllers() && entity.kind == Kind::Broker => {
             client.any(1, &request).await?
         }
         Some(broker) => client.at(broker, 1, &request).await?,
@@ -455,7 +455,7 @@ async fn describe(
 ) -> Result<(), Failure> {
     let known = match &entity.name {
         // A controller lists neither topics nor groups, but describes one that is named.
-        Some(name) if client.asks_controllers() => vec![name.clone()],
+        Some(name) if client.uses_controllers() => vec![name.clone()],
         _ => known(entity.kind, client).await?,
     };
     let names = match &entity.name {

@@ -55,7 +55,7 @@ impl Console {
     }
 
     /// Prints a line on standard error.
-    pub(super) fn complain(&mut self, text: &str) {
+    pub(super) fn error(&mut self, text: &str) {
         // Nobody is left to tell when neither can be written to.
         let _ = self.out.flush();
         let _ = self
@@ -64,9 +64,9 @@ impl Console {
     }
 
     /// Prints a blank line on standard error, and then a line.
-    pub(super) fn complain_in_paragraph(&mut self, text: &str) {
-        self.complain("");
-        self.complain(text);
+    pub(super) fn error_paragraph(&mut self, text: &str) {
+        self.error("");
+        self.error(text);
     }
 }
 

@@ -169,7 +169,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let closed = session.close().await;
     let count = session.printed;
     let told = console.flush();
-    console.complain(&format!("Processed a total of {count} messages"));
+    console.error(&format!("Processed a total of {count} messages"));
     if options.enable_systest_events {
         console.line("shutdown_complete")?;
     }
@@ -309,13 +309,13 @@ impl Session<'_> {
             None => self.take_all().await?,
             Some(_) => self.join().await?,
         }
-        let patience = self.options.timeout_ms.filter(|&ms| 0 <= ms);
-        let patience = patience.map(|ms| Duration::from_millis(ms.unsigned_abs()));
+        let timeout = self.options.timeout_ms.filter(|&ms| 0 <= ms);
+        let timeout = timeout.map(|ms| Duration::from_millis(ms.unsigned_abs()));
         let limit = self.options.max_messages.filter(|&max| 0 <= max);
         let mut heard_at = Instant::now();
         let mut told = false;
         while limit.is_none_or(|limit| self.printed < limit) && !stopping.load(Ordering::Relaxed) {
-            let left = patience.map(|patience| patience.saturating_sub(heard_at.elapsed()));
+            let left = timeout.map(|timeout| timeout.saturating_sub(heard_at.elapsed()));
             if left.is_some_and(|left| left.is_zero()) {
                 return Ok(());
             }
@@ -338,7 +338,7 @@ impl Session<'_> {
             if let Some(err) = &away
                 && !told
             {
-                console.complain(&format!("Trying again: {err}"));
+                console.error(&format!("Trying again: {err}"));
             }
             told = away.is_some();
         }
@@ -358,7 +358,7 @@ impl Session<'_> {
             }
             match self.printer.print(record, console) {
                 Err(Failure::Refused(why)) if self.options.skip_message_on_error => {
-                    console.complain(&format!(
+                    console.error(&format!(
                         "Error processing message, skipping this message: {why}"
                     ));
                 }

@@ -97,41 +97,41 @@ struct Problems {
 impl Problems {
     fn tell(&self, console: &mut Console) {
         for (file, pairs) in &self.mismatches {
-            console.complain(&format!("Mismatches in :{}", file.display()));
+            console.error(&format!("Mismatches in :{}", file.display()));
             for (index, log) in pairs.iter().rev() {
-                console.complain(&format!("  Index offset: {index}, log offset: {log}"));
+                console.error(&format!("  Index offset: {index}, log offset: {log}"));
             }
         }
         for (file, pairs) in &self.times {
-            console.complain(&format!("Found timestamp mismatch in :{}", file.display()));
+            console.error(&format!("Found timestamp mismatch in :{}", file.display()));
             for (index, log) in pairs {
-                console.complain(&format!("  Index timestamp: {index}, log timestamp: {log}"));
+                console.error(&format!("  Index timestamp: {index}, log timestamp: {log}"));
             }
         }
         for (file, pairs) in &self.out_of_order {
-            console.complain(&format!(
+            console.error(&format!(
                 "Found out of order timestamp in :{}",
                 file.display()
             ));
             for (index, before) in pairs {
-                console.complain(&format!(
+                console.error(&format!(
                     "  Index timestamp: {index}, Previously indexed timestamp: {before}"
                 ));
             }
         }
         for (file, pairs) in &self.not_found {
             let file = file.display();
-            console.complain(&format!(
+            console.error(&format!(
                 "The following indexed offsets are not found in :{file}"
             ));
             for (index, log) in pairs {
-                console.complain(&format!("Indexed offset: {index}, found log offset: {log}"));
+                console.error(&format!("Indexed offset: {index}, found log offset: {log}"));
             }
         }
         for (file, pairs) in &self.gaps {
-            console.complain(&format!("Non-consecutive offsets in {}", file.display()));
+            console.error(&format!("Non-consecutive offsets in {}", file.display()));
             for (before, after) in pairs {
-                console.complain(&format!("  {before} is followed by {after}"));
+                console.error(&format!("  {before} is followed by {after}"));
             }
         }
     }
@@ -151,7 +151,7 @@ pub(super) fn run(options: &Options, console: &mut Console) -> Result<(), Failur
             Some("timeindex") => indexes::dump_times(file, options, &mut problems, console)?,
             Some("snapshot") => dump_producers(file, console)?,
             Some("txnindex") => dump_aborted(file, console)?,
-            _ => console.complain(&format!("Ignoring unknown file {}", file.display())),
+            _ => console.error(&format!("Ignoring unknown file {}", file.display())),
         }
     }
     problems.tell(console);
@@ -162,7 +162,7 @@ fn dump_producers(file: &Path, console: &mut Console) -> Result<(), Failure> {
     let entries = match producers::decode_snapshot(&read(file)?) {
         Ok(entries) => entries,
         Err(reason) => {
-            console.complain(&format!("{}: {reason}", file.display()));
+            console.error(&format!("{}: {reason}", file.display()));
             return Ok(());
         }
     };

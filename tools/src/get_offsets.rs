@@ -67,7 +67,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
                 continue;
             }
             match partition.leader_id.0 {
-                -1 => console.complain(&format!(
+                -1 => console.error(&format!(
                     "Skip getting offsets for topic-partition {}-{index} since it has no leader",
                     &***name
                 )),
@@ -90,7 +90,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
                     options.time
                 )));
             }
-            Err(refusal) => console.complain(&format!(
+            Err(refusal) => console.error(&format!(
                 "Skip getting offsets for topic-partition {topic}-{index} due to error: {refusal}"
             )),
         }

@@ -185,7 +185,7 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
             return usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]");
         }
         if !options.dry_run && !options.execute {
-            console.complain(
+            console.error(
                 "WARN: No action will be performed as the --execute option is missing. In version 5.0, this command will \
                  require either --dry-run or --execute to be specified. You should add the --dry-run option explicitly \
                  if you are scripting this command and want to keep the current default behavior without prompting.",

@@ -58,9 +58,9 @@ pub(super) async fn chosen(
 pub(super) async fn delete(id: &str, client: &mut Client) -> Result<Result<(), Refusal>, Error> {
     let names = vec![GroupId(id.to_owned().into())];
     let request = DeleteGroupsRequest::default().with_groups_names(names);
-    let answer = client.in_group(id, 2, &request, |response| {
+    let outcome = client.in_group(id, 2, &request, |response| {
         response.results.first().map_or(0, |it| it.error_code)
     });
-    let code = answer.await?.results.first().map_or(0, |it| it.error_code);
+    let code = outcome.await?.results.first().map_or(0, |it| it.error_code);
     Ok(refused(code, None))
 }

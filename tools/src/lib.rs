@@ -224,7 +224,7 @@ pub fn run(tool: Tool) -> ExitCode {
     {
         Ok(runtime) => runtime,
         Err(err) => {
-            console.complain(&format!("cannot start: {err}"));
+            console.error(&format!("cannot start: {err}"));
             return ExitCode::FAILURE;
         }
     };
@@ -273,8 +273,8 @@ fn conclude(
         Ok(()) | Err(Failure::Closed) => return ExitCode::SUCCESS,
         Err(Failure::Said(code)) => return ExitCode::from(code),
         Err(Failure::Usage(text)) => {
-            console.complain(&text);
-            console.complain(&format!("`sordini {name} --help` lists the options."));
+            console.error(&text);
+            console.error(&format!("`sordini {name} --help` lists the options."));
             return ExitCode::FAILURE;
         }
         Err(Failure::Client(client::Error::Refused(refusal))) => {
@@ -297,7 +297,7 @@ fn conclude(
         // Nobody is left to tell if standard output is closed.
         Stream::Out => drop(console.line(&text).and_then(|()| console.flush())),
         Stream::OutParagraph => drop(console.paragraph(&text).and_then(|()| console.flush())),
-        Stream::Err => console.complain(&text),
+        Stream::Err => console.error(&text),
     }
     code
 }
@@ -343,9 +343,9 @@ async fn connect(
     settings: Settings,
     console: &mut Console,
 ) -> Result<Client, Failure> {
-    let patience = settings.api_timeout.as_millis();
+    let timeout = settings.api_timeout.as_millis();
     let waiting = |err: &client::Error| {
-        console.complain(&format!("{err} Trying again for {patience} ms."));
+        console.error(&format!("{err} Trying again for {timeout} ms."));
     };
     Ok(Client::connect(servers, settings, waiting).await?)
 }

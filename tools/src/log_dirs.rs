@@ -52,12 +52,12 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         true => None,
         false => Some(named(&topics, &mut client).await?),
     });
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for broker in &brokers {
         let response = client.at(*broker, 4, &request).await?;
         refused(response.error_code, None)?;
         let dirs: Vec<String> = response.results.iter().map(directory).collect();
-        answers.push(format!(
+        responses.push(format!(
             "{{\"broker\":{broker},\"logDirs\":[{}]}}",
             dirs.join(",")
         ));
@@ -69,7 +69,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     ))?;
     console.line(&format!(
         "{{\"brokers\":[{}],\"version\":1}}",
-        answers.join(",")
+        responses.join(",")
     ))
 }
 

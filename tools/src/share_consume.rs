@@ -89,7 +89,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         heartbeat_interval: Duration::ZERO,
         assigned: BTreeMap::new(),
         sessions: BTreeMap::new(),
-        answers: BTreeMap::new(),
+        responses: BTreeMap::new(),
     };
     let mut printed = 0;
     let outcome = read(
@@ -103,7 +103,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     .await;
     let left = member.leave().await;
     let told = console.flush();
-    console.complain(&format!("Processed a total of {printed} messages"));
+    console.error(&format!("Processed a total of {printed} messages"));
     outcome.and(left).and(told)
 }
 
@@ -116,7 +116,7 @@ async fn read(
     console: &mut Console,
 ) -> Result<(), Failure> {
     let stopping = stop_on_signal();
-    let patience = options.timeout_ms.map(Duration::from_millis);
+    let timeout = options.timeout_ms.map(Duration::from_millis);
     let kind = match (options.release, options.reject) {
         (true, _) => RELEASE,
         (_, true) => REJECT,
@@ -125,14 +125,14 @@ async fn read(
     let is_over = |printed: u64| options.max_messages.is_some_and(|max| max <= printed);
     let mut records_at = Instant::now();
     while !is_over(*printed) && !stopping.load(Ordering::Relaxed) {
-        if patience.is_some_and(|patience| patience <= records_at.elapsed()) {
+        if timeout.is_some_and(|timeout| timeout <= records_at.elapsed()) {
             return Ok(());
         }
         member.client.begin_operation();
         member.live(topic).await?;
         for (place, records) in member.fetch().await? {
             records_at = Instant::now();
-            let mut answers = Vec::with_capacity(records.len());
+            let mut responses = Vec::with_capacity(records.len());
             for record in records {
                 let said = match is_over(*printed) {
                     true => RELEASE,
@@ -142,12 +142,12 @@ async fn read(
                         kind
                     }
                 };
-                answers.push((record.offset, said));
+                responses.push((record.offset, said));
             }
             // Records that cannot be written get no answer, so the end of the session gives them back.
             console.flush()?;
-            for (offset, said) in answers {
-                member.answer(place, offset, said);
+            for (offset, said) in responses {
+                member.response(place, offset, said);
             }
         }
     }
@@ -169,7 +169,7 @@ struct Member {
     /// By leader.
     sessions: BTreeMap<i32, Session>,
     /// What the leaders are to hear: first and last offset, and what became of the records.
-    answers: BTreeMap<Place, Vec<(i64, i64, i8)>>,
+    responses: BTreeMap<Place, Vec<(i64, i64, i8)>>,
 }
 
 /// What a leader remembers of the member.
@@ -189,11 +189,11 @@ impl Member {
         let topics = (self.epoch == 0).then(|| vec![topic_name(topic)]);
         let request = self.heartbeat().with_subscribed_topic_names(topics);
         let group = self.group.clone();
-        let answer = self
+        let outcome = self
             .client
             .in_group(&group, 1, &request, |response| response.error_code)
             .await?;
-        match refused(answer.error_code, answer.error_message.as_ref()) {
+        match refused(outcome.error_code, outcome.error_message.as_ref()) {
             Ok(()) => (),
             // The group does not know this member any more: it joins again.
             Err(refusal)
@@ -207,11 +207,11 @@ impl Member {
             }
             Err(refusal) => return Err(refusal.into()),
         }
-        self.epoch = answer.member_epoch;
+        self.epoch = outcome.member_epoch;
         self.heard_at = Instant::now();
-        let interval_ms = u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0);
+        let interval_ms = u64::try_from(outcome.heartbeat_interval_ms).unwrap_or(0);
         self.heartbeat_interval = Duration::from_millis(interval_ms);
-        if let Some(assignment) = answer.assignment {
+        if let Some(assignment) = outcome.assignment {
             let metadata = self.client.metadata(Some(&[topic])).await?;
             let mut assigned = BTreeMap::new();
             for given in assignment.topic_partitions {
@@ -264,9 +264,9 @@ impl Member {
             let mut topics: Vec<fetch::FetchTopic> = Vec::new();
             // A partition that is forgotten has its last acknowledgements in the same request.
             for place in places.union(&session.places) {
-                let mut answers = self.answers.remove(place).unwrap_or_default();
-                answers.sort_unstable();
-                let batches = answers.into_iter().map(|(first, last, kind)| {
+                let mut responses = self.responses.remove(place).unwrap_or_default();
+                responses.sort_unstable();
+                let batches = responses.into_iter().map(|(first, last, kind)| {
                     fetch::AcknowledgementBatch::default()
                         .with_first_offset(first)
                         .with_last_offset(last)
@@ -295,8 +295,8 @@ impl Member {
                 .with_batch_size(RECORDS_MAX)
                 .with_topics(topics)
                 .with_forgotten_topics_data(forgotten.collect());
-            let answer = self.client.at(leader, 1, &request).await?;
-            match refused(answer.error_code, answer.error_message.as_ref()) {
+            let response = self.client.at(leader, 1, &request).await?;
+            match refused(response.error_code, response.error_message.as_ref()) {
                 Ok(()) => (),
                 // The session is gone, and another one begins.
                 Err(refusal) if refusal.code.is_retriable() => continue,
@@ -304,7 +304,7 @@ impl Member {
             }
             let next_epoch = session.next_epoch.checked_add(1).unwrap_or(1);
             self.sessions.insert(leader, Session { next_epoch, places });
-            for topic in answer.responses {
+            for topic in response.responses {
                 for data in topic.partitions {
                     let place = (leader, topic.topic_id, data.partition_index);
                     let records = self.take(place, data)?;
@@ -352,18 +352,18 @@ impl Member {
     fn skip(&mut self, place: Place, first: i64, last: i64) {
         const GAP: i8 = 0;
         if first <= last {
-            self.answers
+            self.responses
                 .entry(place)
                 .or_default()
                 .push((first, last, GAP));
         }
     }
 
-    fn answer(&mut self, place: Place, offset: i64, kind: i8) {
-        let answers = self.answers.entry(place).or_default();
-        match answers.last_mut() {
+    fn response(&mut self, place: Place, offset: i64, kind: i8) {
+        let responses = self.responses.entry(place).or_default();
+        match responses.last_mut() {
             Some((_, last, same)) if *last + 1 == offset && *same == kind => *last = offset,
-            _ => answers.push((offset, offset, kind)),
+            _ => responses.push((offset, offset, kind)),
         }
     }
 
@@ -389,11 +389,11 @@ impl Member {
         let session = self.sessions.remove(&leader).unwrap_or_default();
         let mut topics = Vec::new();
         for place @ (_, topic_id, index) in session.places {
-            let Some(mut answers) = self.answers.remove(&place) else {
+            let Some(mut responses) = self.responses.remove(&place) else {
                 continue;
             };
-            answers.sort_unstable();
-            let batches = answers.iter().map(|(first, last, kind)| {
+            responses.sort_unstable();
+            let batches = responses.iter().map(|(first, last, kind)| {
                 acknowledge::AcknowledgementBatch::default()
                     .with_first_offset(*first)
                     .with_last_offset(*last)
@@ -413,8 +413,8 @@ impl Member {
             .with_member_id(Some(self.id.clone()))
             .with_share_session_epoch(ENDS)
             .with_topics(topics);
-        let answer = self.client.at(leader, 1, &request).await?;
-        refused(answer.error_code, answer.error_message.as_ref())?;
+        let response = self.client.at(leader, 1, &request).await?;
+        refused(response.error_code, response.error_message.as_ref())?;
         Ok(())
     }
 }

@@ -124,7 +124,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 /// What does not go together, in Kafka's words.
 fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
     if !options.delete_config.is_empty() {
-        console.complain(
+        console.error(
             "delete-config is no longer an option of this tool: `sordini configs --alter --delete-config` does it.",
         );
     }

@@ -41,7 +41,7 @@ use super::{
     Committer, Effects, Group, GroupCoordinator, RetentionBase, protocols::CONSUMER,
     request::Response,
 };
-use crate::{Answer, Env, Ticket, timers::Timers};
+use crate::{Env, Outcome, Ticket, timers::Timers};
 
 #[derive(Debug)]
 pub struct ClassicGroup {
@@ -391,12 +391,12 @@ impl<'a> Turn<'a> {
         self.wake(Timer::Session(Arc::clone(member_id)), timeout_ms);
     }
 
-    fn answer(&mut self, ticket: Ticket, response: Response) {
-        self.effects.answers.push((ticket, Ok(response)));
+    fn respond(&mut self, ticket: Ticket, response: Response) {
+        self.effects.responses.push((ticket, Ok(response)));
     }
 
     fn refuse(&mut self, ticket: Ticket, code: ErrorCode) {
-        self.effects.answers.push((ticket, Err(code)));
+        self.effects.responses.push((ticket, Err(code)));
     }
 }
 
@@ -453,7 +453,7 @@ impl GroupCoordinator {
         {
             self.classic.rebalances_completed += 1;
             if self.is_live {
-                self.figures.completed_rebalances.add(1);
+                self.stats.completed_rebalances.add(1);
             }
         }
     }
@@ -509,8 +509,8 @@ impl GroupCoordinator {
         records: &[GroupRecord],
         code: ErrorCode,
         env: &mut Env<'_>,
-    ) -> Vec<(Ticket, Answer<GroupCoordinator>)> {
-        let mut answers = Vec::new();
+    ) -> Vec<(Ticket, Outcome<GroupCoordinator>)> {
+        let mut responses = Vec::new();
         for record in records {
             let GroupRecord::GroupMetadata {
                 key,
@@ -521,16 +521,16 @@ impl GroupCoordinator {
             };
             if let Some((group, mut turn)) = self.classic(&key.group, env) {
                 group.not_written(&mut turn, value, code);
-                answers.extend(turn.effects.answers);
+                responses.extend(turn.effects.responses);
             }
         }
-        answers
+        responses
     }
 }
 
 /// What is counted over all classic groups of a partition.
 #[derive(Debug, Default)]
-pub(crate) struct Figures {
+pub(crate) struct Stats {
     /// Rebalances that ended with an assignment.
     pub rebalances_completed: u64,
 }

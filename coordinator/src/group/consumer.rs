@@ -40,7 +40,7 @@ use protocol::{
     records::group::{ConsumerGroupMetadataValue, GroupRecord, TargetAssignmentMetadataValue},
 };
 use replication::cluster::ClusterImage;
-use security::acl::access::Rights;
+use security::acl::access::Access;
 use uuid::Uuid;
 
 pub use self::resolution::ResolveExpressions;
@@ -101,7 +101,7 @@ struct Looked {
     /// What these match is more than can be written down; they are not looked at before this (ms).
     regexes_too_large: BTreeMap<Arc<str>, i64>,
     /// Of the member with an expression that spoke last. As in Apache Kafka, they hold for all expressions of the group.
-    rights: Rights,
+    access: Access,
 }
 
 impl Default for ConsumerGroup {
@@ -125,7 +125,7 @@ impl Default for ConsumerGroup {
                 regexes_rest_until: 0,
                 regexes_at_once: resolution::AT_ONCE,
                 regexes_too_large: BTreeMap::new(),
-                rights: Rights::default(),
+                access: Access::default(),
             },
         }
     }

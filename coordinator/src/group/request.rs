@@ -19,7 +19,7 @@ use protocol::{
     messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
     streams::{self, StreamsGroupHeartbeatRequest},
 };
-use security::acl::access::Rights;
+use security::acl::access::Access;
 
 use super::{
     GroupCoordinator,
@@ -45,7 +45,7 @@ pub struct Client {
     pub id: Arc<str>,
     pub address: IpAddr,
     /// Which topics it may know of.
-    pub rights: Rights,
+    pub access: Access,
 }
 
 impl Client {
@@ -106,7 +106,7 @@ impl ListFilter {
 }
 
 macro_rules! requests {
-    ($($(#[$meta:meta])* $variant:ident($body:ty) -> $answer:ty,)*) => {
+    ($($(#[$meta:meta])* $variant:ident($body:ty) -> $outcome:ty,)*) => {
         #[derive(Debug)]
         pub enum Request {
             $($(#[$meta])* $variant($body),)*
@@ -114,17 +114,17 @@ macro_rules! requests {
 
         #[derive(Debug, PartialEq)]
         pub enum Response {
-            $($variant($answer),)*
+            $($variant($outcome),)*
         }
 
-        $(impl Ask for $body {
-            type Answer = $answer;
+        $(impl TypedRequest for $body {
+            type Response = $outcome;
             fn request(self) -> Request {
                 Request::$variant(self)
             }
-            fn answer(response: Response) -> Option<$answer> {
+            fn response(response: Response) -> Option<$outcome> {
                 match response {
-                    Response::$variant(answer) => Some(answer),
+                    Response::$variant(outcome) => Some(outcome),
                     _ => None,
                 }
             }
@@ -133,11 +133,11 @@ macro_rules! requests {
 }
 
 /// A request whose answer is of a known type.
-pub trait Ask {
-    type Answer;
+pub trait TypedRequest {
+    type Response;
     fn request(self) -> <GroupCoordinator as Machine>::Request;
     /// `None` for the answer to something else.
-    fn answer(response: <GroupCoordinator as Machine>::Response) -> Option<Self::Answer>;
+    fn response(response: <GroupCoordinator as Machine>::Response) -> Option<Self::Response>;
 }
 
 requests! {

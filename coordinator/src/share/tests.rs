@@ -81,7 +81,7 @@ impl World {
         work(&mut self.machine, &mut env)
     }
 
-    fn ask(&mut self, request: Request) -> Result<Response, ErrorCode> {
+    fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
         let effects = self.with(|machine, env| machine.handle(Ticket::new(0), request, env));
         self.carry_out(effects).expect("an answer")
     }
@@ -99,7 +99,11 @@ impl World {
             self.log.push(record);
         }
         self.tasks.extend(effects.tasks);
-        effects.answers.into_iter().map(|(_, answer)| answer).next()
+        effects
+            .responses
+            .into_iter()
+            .map(|(_, response)| response)
+            .next()
     }
 
     fn pass(&mut self, ms: i64) {
@@ -110,7 +114,7 @@ impl World {
     }
 
     fn read(&mut self, leader_epoch: i32) -> Result<State, ErrorCode> {
-        match self.ask(Request::Read(key(), leader_epoch))? {
+        match self.call(Request::Read(key(), leader_epoch))? {
             Response::State(state) => Ok(state),
             other => panic!("{other:?}"),
         }
@@ -176,22 +180,22 @@ fn write(leader_epoch: i32, start_offset: i64, batches: &str) -> Request {
 fn a_state_begins_and_a_later_leader_fences_an_earlier_one() {
     let mut world = World::new();
     assert_eq!(world.read(1), Err(ErrorCode::InvalidRequest));
-    assert_eq!(world.ask(initialize(5, -1)), Ok(Response::Done));
+    assert_eq!(world.call(initialize(5, -1)), Ok(Response::Done));
     let state = world.read(3).expect("a state");
     assert_eq!((state.state_epoch, state.start_offset), (5, -1));
     assert_eq!(
-        world.ask(write(2, 0, "0-1/2/1")),
+        world.call(write(2, 0, "0-1/2/1")),
         Err(ErrorCode::FencedLeaderEpoch)
     );
-    assert_eq!(world.ask(write(3, 0, "0-1/2/1")), Ok(Response::Done));
+    assert_eq!(world.call(write(3, 0, "0-1/2/1")), Ok(Response::Done));
     assert_eq!(world.read(2), Err(ErrorCode::FencedLeaderEpoch));
     assert_eq!(
-        world.ask(initialize(4, 0)),
+        world.call(initialize(4, 0)),
         Err(ErrorCode::FencedStateEpoch)
     );
-    assert_eq!(world.ask(initialize(6, 0)), Ok(Response::Done));
+    assert_eq!(world.call(initialize(6, 0)), Ok(Response::Done));
     assert_eq!(
-        world.ask(write(3, 0, "2-3/2/1")),
+        world.call(write(3, 0, "2-3/2/1")),
         Err(ErrorCode::FencedStateEpoch)
     );
     let summary = Summary {
@@ -200,14 +204,14 @@ fn a_state_begins_and_a_later_leader_fences_an_earlier_one() {
         start_offset: 0,
         delivery_complete_count: 0,
     };
-    let summarized = world.ask(Request::Summarize(key()));
+    let summarized = world.call(Request::Summarize(key()));
     assert_eq!(summarized, Ok(Response::Summary(summary)));
 }
 
 #[test]
 fn the_newer_outcome_of_a_record_holds_and_snapshots_have_all_of_them() {
     let mut world = World::new();
-    world.ask(initialize(5, 0)).expect("a state");
+    world.call(initialize(5, 0)).expect("a state");
     for (written, known) in [
         ("0-9/0/1", "0-9/0/1"),
         ("2-3/2/2 8-12/2/1", "0-1/0/1 2-3/2/2 4-7/0/1 8-12/2/1"),
@@ -215,7 +219,7 @@ fn the_newer_outcome_of_a_record_holds_and_snapshots_have_all_of_them() {
         ("0-20/0/1", "0-1/0/1 2-3/2/2 4-12/2/1 13-20/0/1"),
         ("0-1/2/2", "0-3/2/2 4-12/2/1 13-20/0/1"),
     ] {
-        world.ask(write(0, 0, written)).expect("it is stored");
+        world.call(write(0, 0, written)).expect("it is stored");
         let kept = world.machine.states[&key()].state.read().batches.len();
         assert_eq!(kept, known.split(' ').count(), "{written}");
     }
@@ -225,7 +229,7 @@ fn the_newer_outcome_of_a_record_holds_and_snapshots_have_all_of_them() {
         2,
         "one for four writes"
     );
-    world.ask(write(0, 4, "")).expect("it is stored");
+    world.call(write(0, 4, "")).expect("it is stored");
     assert_eq!(world.batches(), "4-12/2/1 13-20/0/1");
     let before = world.machine.states[&key()].state.clone();
     let mut loaded = ShareCoordinator::default();
@@ -242,10 +246,10 @@ fn the_newer_outcome_of_a_record_holds_and_snapshots_have_all_of_them() {
 #[test]
 fn the_log_is_deleted_up_to_the_oldest_snapshot_that_counts() {
     let mut world = World::new();
-    world.ask(initialize(5, 0)).expect("a state");
+    world.call(initialize(5, 0)).expect("a state");
     for offset in 0..1000 {
         let batch = format!("{offset}-{offset}/2/1");
-        world.ask(write(0, offset, &batch)).expect("it is stored");
+        world.call(write(0, offset, &batch)).expect("it is stored");
     }
     world.pass(300_000);
     let newest = *world.tasks.last().expect("something is deleted");
@@ -263,8 +267,8 @@ fn the_log_is_pruned_at_the_configured_interval() {
     world.carry_out(effects);
     for round in 0..2 {
         for _ in 0..2 {
-            world.ask(Request::Delete(key())).expect("no state");
-            world.ask(initialize(5, 0)).expect("a state");
+            world.call(Request::Delete(key())).expect("no state");
+            world.call(initialize(5, 0)).expect("a state");
         }
         world.pass(499);
         assert_eq!(world.tasks.len(), round);
@@ -276,14 +280,14 @@ fn the_log_is_pruned_at_the_configured_interval() {
 #[test]
 fn a_deleted_topic_takes_its_states_with_it() {
     let mut world = World::new();
-    world.ask(initialize(5, 0)).expect("a state");
-    assert_eq!(world.ask(Request::Delete(key())), Ok(Response::Done));
+    world.call(initialize(5, 0)).expect("a state");
+    assert_eq!(world.call(Request::Delete(key())), Ok(Response::Done));
     assert_eq!(
-        world.ask(Request::Delete(key())),
+        world.call(Request::Delete(key())),
         Ok(Response::Done),
         "it is gone"
     );
-    world.ask(initialize(5, 0)).expect("a state");
+    world.call(initialize(5, 0)).expect("a state");
     let topic_id = TOPIC;
     world.change(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
     assert_eq!(world.read(0), Err(ErrorCode::UnknownTopicOrPartition));

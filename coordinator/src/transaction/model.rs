@@ -140,7 +140,7 @@ struct Known {
 }
 
 #[derive(Debug, Clone)]
-enum Ask {
+enum Call {
     Init {
         expected: Option<Producer>,
     },
@@ -167,7 +167,7 @@ struct Client {
     transaction: Option<usize>,
     sequences: BTreeMap<usize, i32>,
     added: BTreeSet<usize>,
-    ask: Option<Ask>,
+    request: Option<Call>,
     /// Its Produce is with the broker.
     waits: bool,
     attempts: usize,
@@ -178,14 +178,14 @@ struct Client {
 #[derive(Debug, Clone)]
 struct Late {
     client: Client,
-    ask: Ask,
+    request: Call,
 }
 
 /// A Produce on its way through the broker.
 struct Writing {
     client: Client,
     /// `None` if nobody waits for the answer.
-    answers: bool,
+    responses: bool,
     index: usize,
     sequence: i32,
     label: Label,
@@ -320,7 +320,7 @@ impl World<'_> {
             transaction: None,
             sequences: BTreeMap::new(),
             added: BTreeSet::new(),
-            ask: Some(Ask::Init { expected: None }),
+            request: Some(Call::Init { expected: None }),
             waits: false,
             attempts: 0,
             is_out_of_count: false,
@@ -335,30 +335,30 @@ impl World<'_> {
             }
             return Ok(());
         }
-        let ask = match self.clients[at].ask.clone() {
-            Some(ask) => ask,
+        let request = match self.clients[at].request.clone() {
+            Some(request) => request,
             None => self.decide(at),
         };
         let client = &mut self.clients[at];
-        client.ask = Some(ask.clone());
+        client.request = Some(request.clone());
         client.attempts += 1;
-        if let (Ask::End { commit: true }, Some(transaction)) = (&ask, client.transaction) {
+        if let (Call::End { commit: true }, Some(transaction)) = (&request, client.transaction) {
             let known = &mut self.known[transaction];
             known.commit_asked = true;
             known.is_in_doubt |= 1 < client.attempts;
         }
         let client = client.clone();
-        self.send_twice(&client, &ask)?;
-        if let Ask::Produce {
+        self.send_twice(&client, &request)?;
+        if let Call::Produce {
             index,
             sequence,
             label,
-        } = ask
+        } = request
         {
             self.clients[at].waits = true;
             self.writing.push(Writing {
                 client,
-                answers: true,
+                responses: true,
                 index,
                 sequence,
                 label,
@@ -366,12 +366,12 @@ impl World<'_> {
             });
             return Ok(());
         }
-        let answer = self.coordinate(&client, &ask);
+        let response = self.coordinate(&client, &request);
         if self.random.one_in(8) {
             // The answer is lost; it is asked again.
             return Ok(());
         }
-        self.hear(client.number, &ask, answer)
+        self.hear(client.number, &request, response)
     }
 
     /// The client waits no longer for its Produce, which may still be written, and aborts.
@@ -379,31 +379,31 @@ impl World<'_> {
         let client = &mut self.clients[at];
         client.waits = false;
         client.attempts = 0;
-        client.ask = Some(Ask::End { commit: false });
+        client.request = Some(Call::End { commit: false });
         // What it sends next would not follow what it has given up.
         client.is_out_of_count = true;
         for writing in &mut self.writing {
-            writing.answers &= writing.client.number != client.number;
+            writing.responses &= writing.client.number != client.number;
         }
     }
 
     /// A client may have sent a request before, on a connection that it gave up. What the first generation sends so
     /// is served before what it sends next; only the second is safe whenever it comes.
-    fn send_twice(&mut self, client: &Client, ask: &Ask) -> Result<(), String> {
+    fn send_twice(&mut self, client: &Client, request: &Call) -> Result<(), String> {
         if !self.random.one_in(8) {
             return Ok(());
         }
-        if let (Ask::End { commit: true }, Some(transaction)) = (ask, client.transaction) {
+        if let (Call::End { commit: true }, Some(transaction)) = (request, client.transaction) {
             self.known[transaction].is_in_doubt = true;
         }
-        let may_be_late = client.bumps || matches!(ask, Ask::Produce { .. });
+        let may_be_late = client.bumps || matches!(request, Call::Produce { .. });
         let late = Late {
             client: client.clone(),
-            ask: ask.clone(),
+            request: request.clone(),
         };
         match may_be_late {
             true => self.late.push(late),
-            false => drop(self.coordinate(&late.client, &late.ask)),
+            false => drop(self.coordinate(&late.client, &late.request)),
         }
         Ok(())
     }
@@ -412,33 +412,33 @@ impl World<'_> {
         if self.late.is_empty() {
             return Ok(());
         }
-        let Late { client, ask } = self.late.swap_remove(self.random.below(self.late.len()));
-        match ask {
-            Ask::Produce {
+        let Late { client, request } = self.late.swap_remove(self.random.below(self.late.len()));
+        match request {
+            Call::Produce {
                 index,
                 sequence,
                 label,
             } => self.writing.push(Writing {
                 client,
-                answers: false,
+                responses: false,
                 index,
                 sequence,
                 label,
                 stage: Stage::Looks,
             }),
-            _ => drop(self.coordinate(&client, &ask)),
+            _ => drop(self.coordinate(&client, &request)),
         }
         Ok(())
     }
 
     /// What a client does next that has nothing to repeat.
-    fn decide(&mut self, at: usize) -> Ask {
+    fn decide(&mut self, at: usize) -> Call {
         let end = self.random.below(8);
         let index = self.random.below(PARTITIONS);
         let client = &mut self.clients[at];
         client.attempts = 0;
         if client.producer.is_none() {
-            return Ask::Init { expected: None };
+            return Call::Init { expected: None };
         }
         let transaction = *client.transaction.get_or_insert_with(|| {
             self.known.push(Known::default());
@@ -446,20 +446,20 @@ impl World<'_> {
         });
         let sent = &mut self.known[transaction].sent;
         match end {
-            0 if !sent.is_empty() => Ask::End { commit: false },
-            1..4 if !sent.is_empty() => Ask::End { commit: true },
-            4 if end == index + 3 => Ask::Init {
+            0 if !sent.is_empty() => Call::End { commit: false },
+            1..4 if !sent.is_empty() => Call::End { commit: true },
+            4 if end == index + 3 => Call::Init {
                 expected: client.producer,
             },
             _ if client.bumps || client.added.contains(&index) => {
                 sent.push(index);
-                Ask::Produce {
+                Call::Produce {
                     index,
                     sequence: client.sequences.get(&index).copied().unwrap_or(0),
                     label: (transaction, sent.len() - 1),
                 }
             }
-            _ => Ask::Add { index },
+            _ => Call::Add { index },
         }
     }
 
@@ -467,8 +467,8 @@ impl World<'_> {
     fn hear(
         &mut self,
         number: usize,
-        ask: &Ask,
-        answer: Result<Response, ErrorCode>,
+        request: &Call,
+        response: Result<Response, ErrorCode>,
     ) -> Result<(), String> {
         let Some(client) = self.clients.iter_mut().find(|it| it.number == number) else {
             return Ok(());
@@ -477,26 +477,26 @@ impl World<'_> {
         let transaction = client.transaction;
         if let Ok(Response::Producer(Producer {
             epoch: i16::MAX, ..
-        })) = answer
+        })) = response
         {
             return Err(format!(
                 "{client:?} is given the epoch that is for fencing it"
             ));
         }
-        match (ask, answer) {
+        match (request, response) {
             (_, Err(ErrorCode::ConcurrentTransactions)) => return Ok(()),
-            (Ask::Init { .. }, Ok(Response::Producer(producer))) => {
+            (Call::Init { .. }, Ok(Response::Producer(producer))) => {
                 client.producer = Some(producer);
                 client.transaction = None;
                 client.sequences.clear();
                 client.added.clear();
                 client.is_out_of_count = false;
             }
-            (Ask::Add { index }, Ok(Response::Done)) => drop(client.added.insert(*index)),
-            (Ask::Produce { index, .. }, Ok(_)) => {
+            (Call::Add { index }, Ok(Response::Done)) => drop(client.added.insert(*index)),
+            (Call::Produce { index, .. }, Ok(_)) => {
                 *client.sequences.entry(*index).or_default() += 1;
             }
-            (Ask::End { commit }, Ok(Response::Producer(producer))) => {
+            (Call::End { commit }, Ok(Response::Producer(producer))) => {
                 if let Some(transaction) = transaction.filter(|_| *commit) {
                     self.known[transaction].is_committed = true;
                 }
@@ -510,32 +510,32 @@ impl World<'_> {
                 client.added.clear();
                 if client.is_out_of_count {
                     client.is_out_of_count = false;
-                    client.ask = Some(Ask::Init {
+                    client.request = Some(Call::Init {
                         expected: client.producer,
                     });
                     return Ok(());
                 }
             }
-            (ask, Ok(other)) => return Err(format!("{other:?} to {ask:?} of {client:?}")),
-            (Ask::Init { expected: None }, Err(code)) => {
+            (request, Ok(other)) => return Err(format!("{other:?} to {request:?} of {client:?}")),
+            (Call::Init { expected: None }, Err(code)) => {
                 return Err(format!("{code:?} to who begins anew: {client:?}"));
             }
             // It has lost its place, its epoch or its transaction.
-            (ask, Err(code)) => {
-                if let (Ask::End { commit: true }, Some(transaction)) = (ask, transaction) {
+            (request, Err(code)) => {
+                if let (Call::End { commit: true }, Some(transaction)) = (request, transaction) {
                     self.known[transaction].is_refused = true;
                 }
                 // A log that has forgotten a producer and is then told that its transaction is over knows the
                 // epoch, and no sequence: in Apache Kafka too.
                 let has_lost_count = code == ErrorCode::OutOfOrderSequenceNumber;
                 if has_lost_count && self.broken.is_none() && !self.was_silent {
-                    return Err(format!("{client:?} has lost count at {ask:?}"));
+                    return Err(format!("{client:?} has lost count at {request:?}"));
                 }
-                let resumes = matches!(ask, Ask::Produce { .. }) && client.number % 2 == 0;
+                let resumes = matches!(request, Call::Produce { .. }) && client.number % 2 == 0;
                 let id = client.id;
                 match (resumes, client.producer) {
                     (true, expected @ Some(_)) => {
-                        client.ask = Some(Ask::Init { expected });
+                        client.request = Some(Call::Init { expected });
                         client.transaction = None;
                         client.attempts = 0;
                     }
@@ -550,32 +550,32 @@ impl World<'_> {
             }
         }
         if let Some(client) = self.clients.iter_mut().find(|it| it.number == number) {
-            client.ask = None;
+            client.request = None;
         }
         Ok(())
     }
 
     /// What the coordinator answers. Ids are taken from the controller on the way, as in the API's handlers.
-    fn coordinate(&mut self, client: &Client, ask: &Ask) -> Result<Response, ErrorCode> {
+    fn coordinate(&mut self, client: &Client, call: &Call) -> Result<Response, ErrorCode> {
         let transactional_id: Arc<str> = Arc::from(format!("id-{}", client.id));
         let producer = self.claimed(client);
         let mut new_id = None;
         loop {
             let transactional_id = Arc::clone(&transactional_id);
-            let request = match ask {
-                Ask::Init { expected } => Request::Init {
+            let request = match call {
+                Call::Init { expected } => Request::Init {
                     transactional_id,
                     expected: *expected,
                     timeout_ms: TIMEOUT_MS,
                     new_id,
                 },
-                Ask::Add { index } | Ask::Produce { index, .. } => Request::Add {
+                Call::Add { index } | Call::Produce { index, .. } => Request::Add {
                     transactional_id,
                     producer,
                     partitions: partitions_of(*index),
                     client_version: if client.bumps { BUMPING } else { 0 },
                 },
-                Ask::End { commit } => Request::End {
+                Call::End { commit } => Request::End {
                     transactional_id,
                     producer,
                     commit: *commit,
@@ -583,9 +583,9 @@ impl World<'_> {
                     new_id,
                 },
             };
-            let answer = self.ask(request)?;
-            if answer != Response::NeedsId {
-                return Ok(answer);
+            let response = self.call(request)?;
+            if response != Response::NeedsId {
+                return Ok(response);
             }
             new_id = Some(self.next_id);
             self.next_id += 1;
@@ -603,7 +603,7 @@ impl World<'_> {
         }
     }
 
-    fn ask(&mut self, request: Request) -> Result<Response, ErrorCode> {
+    fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
         let effects = self.with_env(|machine, env| machine.handle(Ticket::new(0), request, env));
         self.carry_out(effects).expect("an answer")
     }
@@ -628,7 +628,7 @@ impl World<'_> {
     fn carry_out(&mut self, effects: Effects) -> Option<Result<Response, ErrorCode>> {
         let Effects {
             append,
-            mut answers,
+            mut responses,
             tasks,
             ..
         } = effects;
@@ -636,7 +636,7 @@ impl World<'_> {
         if !append.is_empty() && !self.is_resting && self.random.one_in(30) {
             let code = ErrorCode::ConcurrentTransactions;
             self.with_env(|machine, env| machine.append_failed(append, code, env));
-            return answers.pop().map(|_| Err(code));
+            return responses.pop().map(|_| Err(code));
         }
         for record in append {
             self.rows
@@ -644,7 +644,7 @@ impl World<'_> {
             self.machine.replay(record, NOWHERE);
         }
         self.tell(tasks);
-        answers.pop().map(|(_, answer)| answer)
+        responses.pop().map(|(_, response)| response)
     }
 
     fn tell(&mut self, tasks: Vec<WriteMarkers>) {
@@ -685,13 +685,13 @@ impl World<'_> {
                     new_id,
                 };
                 let request = told(None);
-                match self.ask(request) {
+                match self.call(request) {
                     Err(ErrorCode::ConcurrentTransactions) => self.telling.push(done),
                     Ok(Response::NeedsId) => {
                         let new_id = Some(self.next_id);
                         self.next_id += 1;
                         let request = told(new_id);
-                        if self.ask(request) == Err(ErrorCode::ConcurrentTransactions) {
+                        if self.call(request) == Err(ErrorCode::ConcurrentTransactions) {
                             self.telling.push(done);
                         }
                     }
@@ -734,7 +734,7 @@ impl World<'_> {
                 Ok(())
             }
             done => {
-                if !writing.answers {
+                if !writing.responses {
                     return Ok(());
                 }
                 let Writing {
@@ -749,12 +749,12 @@ impl World<'_> {
                     client.into_iter().for_each(|client| client.waits = false);
                     return Ok(());
                 }
-                let ask = Ask::Produce {
+                let request = Call::Produce {
                     index,
                     sequence,
                     label,
                 };
-                self.hear(number, &ask, done.map(|_| Response::Done))
+                self.hear(number, &request, done.map(|_| Response::Done))
             }
         }
     }
@@ -774,10 +774,10 @@ impl World<'_> {
             Stage::Asks(looked) => {
                 match client.bumps {
                     true => {
-                        let ask = Ask::Add {
+                        let call = Call::Add {
                             index: writing.index,
                         };
-                        self.coordinate(client, &ask)?;
+                        self.coordinate(client, &call)?;
                     }
                     false => {
                         let request = Request::Verify {
@@ -785,7 +785,7 @@ impl World<'_> {
                             producer,
                             partitions: partitions_of(writing.index),
                         };
-                        match self.ask(request)? {
+                        match self.call(request)? {
                             Response::Missing(missing) if missing.is_empty() => (),
                             _ => return Err(ErrorCode::InvalidTxnState),
                         }

@@ -350,7 +350,7 @@ struct World {
 
 const ID: &str = "id";
 
-/// Runs a script of `command = answer | state afterwards | what is to be done`; what is empty or as before is left out.
+/// Runs a script of `command = response | state afterwards | what is to be done`; what is empty or as before is left out.
 #[track_caller]
 fn check(script: &str) {
     let mut world = World {
@@ -454,7 +454,7 @@ impl World {
         let Effects {
             append,
             producer,
-            mut answers,
+            mut responses,
             then,
             tasks,
         } = effects;
@@ -470,7 +470,7 @@ impl World {
                 others
             });
             assert!(others.is_empty());
-            return answers.pop().map(|_| Err(code));
+            return responses.pop().map(|_| Err(code));
         }
         for record in append {
             let encoded = TransactionCoordinator::encoded(&record);
@@ -486,7 +486,7 @@ impl World {
             assert!(others.is_empty());
         }
         self.tasks.extend(tasks);
-        answers.pop().map(|(_, answer)| answer)
+        responses.pop().map(|(_, response)| response)
     }
 
     fn shown(&self) -> String {
@@ -513,27 +513,27 @@ impl World {
                     timeout_ms: timeout.map_or(60_000, |ms| ms.parse().expect("a number")),
                     new_id,
                 };
-                self.ask_with_id(request)
+                self.call_with_id(request)
             }
-            "add" => self.ask(Request::Add {
+            "add" => self.call(Request::Add {
                 transactional_id,
                 producer: producer(rest[0]),
                 partitions: partitions(&rest[1..]),
                 client_version: if bumps { BUMPING } else { 0 },
             }),
-            "verify" => self.ask(Request::Verify {
+            "verify" => self.call(Request::Verify {
                 transactional_id,
                 producer: producer(rest[0]),
                 partitions: partitions(&rest[1..]),
             }),
-            "commit" | "abort" => self.ask_with_id(|new_id| Request::End {
+            "commit" | "abort" => self.call_with_id(|new_id| Request::End {
                 transactional_id: Arc::clone(&transactional_id),
                 producer: producer(rest[0]),
                 commit: *verb == "commit",
                 bumps,
                 new_id,
             }),
-            "told" => self.ask_with_id(|new_id| Request::MarkersWritten {
+            "told" => self.call_with_id(|new_id| Request::MarkersWritten {
                 transactional_id: Arc::clone(&transactional_id),
                 producer: producer(rest[0]),
                 new_id,
@@ -569,17 +569,17 @@ impl World {
         }
     }
 
-    fn ask_with_id(&mut self, request: impl Fn(Option<i64>) -> Request) -> String {
-        let answer = self.ask(request(None));
-        if answer != "NeedsId" {
-            return answer;
+    fn call_with_id(&mut self, request: impl Fn(Option<i64>) -> Request) -> String {
+        let response = self.call(request(None));
+        if response != "NeedsId" {
+            return response;
         }
         let id = self.next_id;
         self.next_id += 1;
-        self.ask(request(Some(id)))
+        self.call(request(Some(id)))
     }
 
-    fn ask(&mut self, request: Request) -> String {
+    fn call(&mut self, request: Request) -> String {
         let effects = self.with_env(|machine, env| machine.handle(Ticket::new(0), request, env));
         match self.carry_out(effects).expect("an answer") {
             Ok(Response::Producer(Producer { id, epoch })) => format!("{id}/{epoch}"),

@@ -136,7 +136,7 @@ impl Issuer {
             Err(NotAccepted::Invalid(invalid)) => Err(invalid),
             Err(NotAccepted::UnknownKey(id)) => {
                 let mut missing = self.missing.lock().unwrap_or_else(PoisonError::into_inner);
-                if missing.is_worth_asking(&id, now_ms) {
+                if missing.should_refresh(&id, now_ms) {
                     self.wanted.notify_one();
                 }
                 let (id, source) = (shown(&id), &self.source);

@@ -80,8 +80,8 @@ impl Source {
                 let read = read.await.map_err(|err| err.to_string())?;
                 read.map_err(|err| err.to_string())
             }
-            Self::Web(address) => match tokio::time::timeout(TIME_MAX, address.ask(grant)).await {
-                Ok(answer) => answer,
+            Self::Web(address) => match tokio::time::timeout(TIME_MAX, address.call(grant)).await {
+                Ok(response) => response,
                 Err(_) => Err(format!(
                     "there is no answer within {} s",
                     TIME_MAX.as_secs()
@@ -92,7 +92,7 @@ impl Source {
 }
 
 impl Address {
-    async fn ask(&self, grant: Option<&Grant>) -> Result<String, String> {
+    async fn call(&self, grant: Option<&Grant>) -> Result<String, String> {
         let security = Security {
             tls: self.trust().await?,
             login: None,
@@ -101,17 +101,17 @@ impl Address {
         let stream = TokioIo::new(stream.map_err(|err| err.to_string())?);
         let (mut requests, connection) = http1::handshake(stream).await.map_err(reason)?;
         let exchange = async {
-            let answer = requests
+            let response = requests
                 .send_request(self.request(grant)?)
                 .await
                 .map_err(reason)?;
-            match answer.status() {
-                StatusCode::OK | StatusCode::CREATED => text(answer.into_body()).await,
+            match response.status() {
+                StatusCode::OK | StatusCode::CREATED => text(response.into_body()).await,
                 status if status.is_redirection() => Err(format!(
                     "the answer is {status}, and another address is not followed: name it itself"
                 )),
                 status => {
-                    let body = text(answer.into_body()).await.unwrap_or_default();
+                    let body = text(response.into_body()).await.unwrap_or_default();
                     Err(match issued::refusal(&body) {
                         Some(why) => format!("the answer is {status}, {why}"),
                         None => format!("the answer is {status}"),
@@ -125,7 +125,7 @@ impl Address {
             std::future::pending().await
         };
         tokio::select! {
-            answer = exchange => answer,
+            response = exchange => response,
             never = carried => never,
         }
     }

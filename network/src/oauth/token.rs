@@ -35,7 +35,7 @@ const CLOCK_CHECK: Duration = Duration::from_secs(2);
 const BETWEEN_EARLY: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub struct OwnToken {
+pub struct TokenProvider {
     source: Source,
     /// `None`: the source is a file that holds the token itself.
     grant: Option<Grant>,
@@ -45,7 +45,7 @@ pub struct OwnToken {
     refusals: Arc<Notify>,
 }
 
-impl OwnToken {
+impl TokenProvider {
     pub fn new(source: Source, grant: Option<Grant>, extensions: Extensions) -> Self {
         Self {
             source,
@@ -70,7 +70,7 @@ impl OwnToken {
     }
 }
 
-impl Tokens for OwnToken {
+impl Tokens for TokenProvider {
     fn prepare(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         Box::pin(async {
             let mut cache = self.cache.get_or_init(|| self.start()).clone();
@@ -106,7 +106,7 @@ async fn stay_current(
 ) {
     let mut next_early = Instant::now();
     loop {
-        let outcome = ask(source, grant).await;
+        let outcome = call(source, grant).await;
         let told = cache.borrow().failure().map(str::to_owned);
         match &outcome {
             Ok(_) if told.is_some() => info!(target: LOG, "got a token from {source}"),
@@ -140,7 +140,7 @@ async fn due(cache: &watch::Sender<Cache>) {
     }
 }
 
-async fn ask(source: &Source, grant: Option<&Grant>) -> Result<Token, String> {
+async fn call(source: &Source, grant: Option<&Grant>) -> Result<Token, String> {
     let text = source.read(grant).await?;
     match grant {
         Some(_) => Token::of_answer(&text, clock::now()),

@@ -15,7 +15,7 @@ use tokio::io::AsyncReadExt;
 use crate::stream::{Caller, Stream};
 
 /// The largest answer that is read.
-const ANSWER_MAX: usize = 1 << 20;
+const RESPONSE_SIZE_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
 pub struct Wire {
@@ -28,9 +28,8 @@ pub struct Wire {
 
 impl Wire {
     /// Connects to `host:port`.
-    pub async fn connect(address: &str, caller: &Caller, patience: Duration) -> io::Result<Wire> {
-        let (stream, expires_at) =
-            tokio::time::timeout(patience, caller.connect(address)).await??;
+    pub async fn connect(address: &str, caller: &Caller, timeout: Duration) -> io::Result<Wire> {
+        let (stream, expires_at) = tokio::time::timeout(timeout, caller.connect(address)).await??;
         Ok(Wire {
             stream,
             client_id: Arc::clone(&caller.client_id),
@@ -40,15 +39,15 @@ impl Wire {
     }
 
     /// Sends a request and returns the body of its answer.
-    pub async fn ask(&mut self, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
+    pub async fn call(&mut self, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let mut frame = self.head(key, version, body.len())?;
         // In one piece, which wakes the other side once.
         frame.put_slice(body);
         self.stream.send(&frame).await?;
         let mut inbox = Inbox::default();
-        let mut answer = loop {
-            let next = inbox.next(ANSWER_MAX).map_err(|err| invalid(&err))?;
+        let mut response = loop {
+            let next = inbox.next(RESPONSE_SIZE_MAX).map_err(|err| invalid(&err))?;
             if let Some(frame) = next {
                 break frame;
             }
@@ -56,8 +55,8 @@ impl Wire {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         };
-        match answer.try_get_i32() {
-            Ok(id) if id == self.correlation_id && inbox.is_empty() => Ok(answer),
+        match response.try_get_i32() {
+            Ok(id) if id == self.correlation_id && inbox.is_empty() => Ok(response),
             _ => Err(invalid(&"this is no answer to the request")),
         }
     }

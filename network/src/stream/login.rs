@@ -23,7 +23,7 @@ const HANDSHAKE: i16 = 1;
 const AUTHENTICATE: i16 = 1;
 
 /// The largest answer to a login.
-const ANSWER_MAX: usize = 1 << 20;
+const RESPONSE_SIZE_MAX: usize = 1 << 20;
 
 /// Of a login that ends, this share is used. Then the next request goes by a new connection.
 const USED: f64 = 0.85;
@@ -49,11 +49,11 @@ pub(super) async fn log_in(
     };
     let request =
         SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism.name()));
-    let answer = conversation.call(HANDSHAKE, &request).await?;
-    match ErrorCode::try_from_code(answer.error_code) {
-        None if answer.error_code == 0 => (),
+    let response = conversation.call(HANDSHAKE, &request).await?;
+    match ErrorCode::try_from_code(response.error_code) {
+        None if response.error_code == 0 => (),
         Some(ErrorCode::UnsupportedSaslMechanism) => {
-            let offered: Vec<&str> = answer.mechanisms.iter().map(|it| &**it).collect();
+            let offered: Vec<&str> = response.mechanisms.iter().map(|it| &**it).collect();
             return Err(refused(format!(
                 "the listener offers only {}",
                 offered.join(", ")
@@ -62,7 +62,7 @@ pub(super) async fn log_in(
         Some(ErrorCode::IllegalSaslState) => {
             return Err(refused("the listener asks for no login".to_owned()));
         }
-        _ => return Err(refused(format!("error {}", answer.error_code))),
+        _ => return Err(refused(format!("error {}", response.error_code))),
     }
     login.prepare().await;
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
@@ -75,15 +75,15 @@ pub(super) async fn log_in(
     let mut lifetime_ms = 0;
     while let Some(Step { message, next }) = step {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
-        let answer = conversation.call(AUTHENTICATE, &request).await?;
-        if answer.error_code != 0 {
-            let why = answer.error_message.as_deref();
-            let why = why.map_or_else(|| format!("error {}", answer.error_code), str::to_owned);
+        let response = conversation.call(AUTHENTICATE, &request).await?;
+        if response.error_code != 0 {
+            let why = response.error_message.as_deref();
+            let why = why.map_or_else(|| format!("error {}", response.error_code), str::to_owned);
             return Err(refused(why));
         }
-        lifetime_ms = answer.session_lifetime_ms;
+        lifetime_ms = response.session_lifetime_ms;
         // Keys are derived from passwords in milliseconds.
-        let taken = tokio::task::spawn_blocking(move || next.answer(&answer.auth_bytes)).await;
+        let taken = tokio::task::spawn_blocking(move || next.answer(&response.auth_bytes)).await;
         let taken = taken.map_err(|err| Failure::Login(err.to_string()))?;
         let taken = taken.inspect_err(|err| login.note_failure(err));
         step = taken.map_err(|err| refused(err.to_string()))?;
@@ -126,10 +126,12 @@ impl Conversation<'_> {
         self.stream.send(&frame).await.map_err(Failure::Io)?;
 
         let mut inbox = Inbox::default();
-        let mut answer = loop {
-            let next = inbox.next(ANSWER_MAX).map_err(|err| malformed(&err))?;
-            if let Some(answer) = next {
-                break answer;
+        let mut response = loop {
+            let next = inbox
+                .next(RESPONSE_SIZE_MAX)
+                .map_err(|err| malformed(&err))?;
+            if let Some(response) = next {
+                break response;
             }
             let read = self.stream.read_buf(&mut inbox.room()).await;
             if read.map_err(Failure::Io)? == 0 {
@@ -137,8 +139,8 @@ impl Conversation<'_> {
                 return Err(Failure::Login(why.to_owned()));
             }
         };
-        ResponseHeader::decode(&mut answer, R::Response::header_version(version))
-            .and_then(|_| R::Response::decode(&mut answer, version))
+        ResponseHeader::decode(&mut response, R::Response::header_version(version))
+            .and_then(|_| R::Response::decode(&mut response, version))
             .map_err(|err| malformed(&err))
     }
 }

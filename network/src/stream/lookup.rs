@@ -73,12 +73,12 @@ mod tests {
     #[tokio::test]
     async fn a_lookup_outlives_its_caller_and_its_result_is_not_kept_for_long() {
         let at = |port| Ok(vec![SocketAddr::from(([127, 0, 0, 1], port))]);
-        let (answer, answered) = oneshot::channel();
+        let (response, answered) = oneshot::channel();
         let slow = shared("host:1", async { answered.await.unwrap() });
         timeout(Duration::ZERO, slow).await.unwrap_err();
 
         let again = || shared("host:1", std::future::ready(at(2)));
-        let (found, sent) = tokio::join!(again(), async { answer.send(at(1)) });
+        let (found, sent) = tokio::join!(again(), async { response.send(at(1)) });
         assert_eq!((found, sent), (at(1), Ok(())));
         let deadline = Instant::now() + Duration::from_secs(10);
         while again().await != at(2) {

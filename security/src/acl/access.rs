@@ -1,6 +1,6 @@
 //! What the sender of a request may do.
 //!
-//! Every request carries its [`Rights`]. Whoever wants a topic, a group or a transactional id for a client gets it only
+//! Every request carries its [`Access`]. Whoever wants a topic, a group or a transactional id for a client gets it only
 //! with a right to it: [`Broker::partition_for`](sordini::broker::Broker::partition_for),
 //! [`Broker::ask_group_for`](sordini::broker::Broker::ask_group_for) and the like ask here first. Without an authorizer
 //! everything is allowed, and asking costs a comparison with nothing.
@@ -52,11 +52,11 @@ const OWNERS_MAX: usize = 10_000;
 /// What the sender of one request may do, by the access control lists of the moment when it came.
 ///
 /// The request's lines of the audit log are written when the last clone is dropped. State that outlives the request keeps
-/// [`Rights::detached`].
+/// [`Access::detached`].
 #[derive(Clone, Default)]
-pub struct Rights(Option<Arc<Asked>>);
+pub struct Access(Option<Arc<Requester>>);
 
-struct Asked {
+struct Requester {
     authorization: Arc<Authorization>,
     acls: Arc<Acls>,
     principal: Principal,
@@ -118,14 +118,14 @@ impl Authorization {
     }
 
     /// The rights of a client that sends a request now.
-    pub fn rights(
+    pub fn access(
         self: &Arc<Self>,
         acls: Arc<Acls>,
         principal: Principal,
         host: IpAddr,
         api_key: ApiKey,
-    ) -> Rights {
-        Rights(Some(Arc::new(Asked {
+    ) -> Access {
+        Access(Some(Arc::new(Requester {
             authorization: Arc::clone(self),
             acls,
             principal,
@@ -136,18 +136,18 @@ impl Authorization {
     }
 }
 
-impl Rights {
+impl Access {
     /// The same permissions, with lines of their own in the audit log.
-    pub fn detached(&self) -> Rights {
-        let Some(asked) = &self.0 else {
-            return Rights(None);
+    pub fn detached(&self) -> Access {
+        let Some(requester) = &self.0 else {
+            return Access(None);
         };
-        let (acls, principal) = (Arc::clone(&asked.acls), asked.principal.clone());
-        (asked.authorization).rights(acls, principal, asked.host, asked.api_key)
+        let (acls, principal) = (Arc::clone(&requester.acls), requester.principal.clone());
+        (requester.authorization).access(acls, principal, requester.host, requester.api_key)
     }
 
     /// Is there an authorizer?
-    pub fn are_guarded(&self) -> bool {
+    pub fn is_guarded(&self) -> bool {
         self.0.is_some()
     }
 
@@ -222,14 +222,16 @@ impl Rights {
 
     /// May the client number its batches, so that none is written twice?
     pub fn idempotent_write(&self) -> Result<(), Forbidden> {
-        let Some(asked) = &self.0 else { return Ok(()) };
+        let Some(requester) = &self.0 else {
+            return Ok(());
+        };
         let is_allowed = self.has_cluster(Operation::IDEMPOTENT_WRITE)
-            || asked.authorization.rules.allows_any(
-                &asked.acls,
-                &*asked
+            || requester.authorization.rules.allows_any(
+                &requester.acls,
+                &*requester
                     .authorization
-                    .entries_of(&asked.principal, &asked.acls),
-                asked.client(),
+                    .entries_of(&requester.principal, &requester.acls),
+                requester.client(),
                 Operation::WRITE,
                 ResourceType::TOPIC,
             );
@@ -252,12 +254,12 @@ impl Rights {
     fn may(&self, aim: Aim, operation: Operation, kind: ResourceType, name: &str) -> bool {
         match &self.0 {
             None => true,
-            Some(asked) => asked.may(aim, operation, kind, name),
+            Some(requester) => requester.may(aim, operation, kind, name),
         }
     }
 }
 
-impl Asked {
+impl Requester {
     fn client(&self) -> Client<'_> {
         Client {
             principal: &self.principal,
@@ -290,7 +292,7 @@ impl Asked {
     }
 }
 
-impl Drop for Asked {
+impl Drop for Requester {
     fn drop(&mut self) {
         let audit = self.audit.get_mut().unwrap_or_else(PoisonError::into_inner);
         if let Some(audit) = audit.take() {
@@ -299,11 +301,11 @@ impl Drop for Asked {
     }
 }
 
-impl fmt::Debug for Rights {
+impl fmt::Debug for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             None => f.write_str("everything"),
-            Some(asked) => write!(f, "those of {}", asked.principal),
+            Some(requester) => write!(f, "those of {}", requester.principal),
         }
     }
 }

@@ -148,7 +148,7 @@ impl One {
         match partition.followed(&position, read.leader_epoch, now) {
             Ok(has_wish) => {
                 if has_wish {
-                    broker.in_sync().wanted_by(partition);
+                    broker.isr_updates().wanted_by(partition);
                 }
                 self.is_followed = true;
                 read.high_watermark = partition.high_watermark();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coordinator::group::{
     GroupCoordinator,
-    request::{Ask, Response},
+    request::{Response, TypedRequest},
 };
 use protocol::error::ErrorCode;
 
@@ -12,37 +12,37 @@ use super::runtime::Runtime;
 
 impl Runtime<GroupCoordinator> {
     /// Asks the coordinator of this group.
-    pub(crate) async fn ask_group<A: Ask>(
+    pub(crate) async fn call_group<A: TypedRequest>(
         self: &Arc<Self>,
         group_id: &str,
-        ask: A,
-    ) -> Result<A::Answer, ErrorCode> {
-        answer::<A>(self.ask(group_id, ask.request()).await?)
+        request: A,
+    ) -> Result<A::Response, ErrorCode> {
+        typed::<A>(self.call(group_id, request.request()).await?)
     }
 
     /// The same of a group that somebody is in, which has a name.
-    pub(crate) async fn ask_named_group<A: Ask>(
+    pub(crate) async fn call_named_group<A: TypedRequest>(
         self: &Arc<Self>,
         group_id: &str,
-        ask: A,
-    ) -> Result<A::Answer, ErrorCode> {
+        request: A,
+    ) -> Result<A::Response, ErrorCode> {
         if group_id.is_empty() {
             return Err(ErrorCode::InvalidGroupId);
         }
-        self.ask_group(group_id, ask).await
+        self.call_group(group_id, request).await
     }
 
     /// Asks about all groups of this partition, or about those that the request names.
-    pub(crate) async fn ask_groups<A: Ask>(
+    pub(crate) async fn call_groups<A: TypedRequest>(
         self: &Arc<Self>,
         partition: i32,
-        ask: A,
-    ) -> Result<A::Answer, ErrorCode> {
-        answer::<A>(self.ask_partition(partition, ask.request()).await?)
+        request: A,
+    ) -> Result<A::Response, ErrorCode> {
+        typed::<A>(self.call_partition(partition, request.request()).await?)
     }
 }
 
-fn answer<A: Ask>(response: Response) -> Result<A::Answer, ErrorCode> {
+fn typed<A: TypedRequest>(response: Response) -> Result<A::Response, ErrorCode> {
     // A machine answers what it is asked.
-    A::answer(response).ok_or(ErrorCode::UnknownServerError)
+    A::response(response).ok_or(ErrorCode::UnknownServerError)
 }

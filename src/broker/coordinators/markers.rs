@@ -22,7 +22,7 @@ use tracing::{error, warn};
 
 use super::{remote, runtime::Job};
 use crate::{
-    broker::{Broker, yield_budget::Turns},
+    broker::{Broker, yield_budget::YieldBudget},
     request::Error,
 };
 
@@ -77,7 +77,7 @@ async fn tell_partitions(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>
         .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (Arc::clone(topic), *index)));
     let mut left: Vec<(Arc<str>, i32)> = targets.collect();
     let mut complain_at = Instant::now();
-    let mut turns = Turns::default();
+    let mut budget = YieldBudget::default();
     loop {
         let mut written = Vec::with_capacity(left.len());
         let mut failed = Vec::new();
@@ -99,7 +99,7 @@ async fn tell_partitions(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>
                     Fate::Later => failed.push((topic, index, err)),
                 },
             }
-            turns.step().await;
+            budget.step().await;
         }
         let deadline = std::time::Instant::now() + broker.config().groups.offsets_commit_timeout;
         for (topic, index, partition, appended) in written {
@@ -107,8 +107,8 @@ async fn tell_partitions(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>
                 failed.push((topic, index, err.into()));
             }
         }
-        while let Some(answer) = told.join_next().await {
-            let (partitions, codes) = answer.expect("sending a marker does not panic");
+        while let Some(response) = told.join_next().await {
+            let (partitions, codes) = response.expect("sending a marker does not panic");
             for ((topic, index), code) in partitions.into_iter().zip(codes) {
                 let Some(err) = Error::of_transaction(code) else {
                     continue;
@@ -174,7 +174,7 @@ async fn tell_coordinator(broker: &Broker, job: &Job<TransactionCoordinator>) {
         match broker
             .transactions()
             .runtime()
-            .ask_partition(index, request)
+            .call_partition(index, request)
             .await
         {
             Ok(Response::Done) => return,

@@ -12,9 +12,9 @@ const LOG: &str = "sordini::coordinator::group::expressions";
 
 /// The threads, `group.coordinator.background.threads` of them.
 #[derive(Debug)]
-pub(crate) struct Threads(Arc<Semaphore>);
+pub(crate) struct RegexResolver(Arc<Semaphore>);
 
-impl Threads {
+impl RegexResolver {
     pub(crate) fn new(count: usize) -> Self {
         Self(Arc::new(Semaphore::new(count)))
     }
@@ -43,8 +43,8 @@ pub(crate) async fn resolve(broker: Arc<Broker>, index: i32, task: ResolveExpres
     let resolve_and_tell = async {
         // If it has failed the coordinator asks again when it has not heard of it for long. Where the answer cannot be
         // taken, as by who does not lead the partition any more, nobody waits for it.
-        if let Some(resolution) = broker.group_threads().run(move || task.run()).await {
-            let _ = broker.groups().ask_groups(index, resolution).await;
+        if let Some(resolution) = broker.regex_resolver().run(move || task.run()).await {
+            let _ = broker.groups().call_groups(index, resolution).await;
         }
     };
     tokio::select! {

@@ -28,7 +28,7 @@ use replication::partition::marker::Marker;
 use crate::broker::Broker;
 
 /// How long another broker may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// First version in which TRANSACTION_ABORTABLE is told.
 const ADD_PARTITIONS: i16 = 5;
@@ -40,12 +40,12 @@ pub(super) async fn write_marker(
     marker: &Marker,
     partitions: &[(Arc<str>, i32)],
 ) -> Vec<i16> {
-    let answer = match send_marker(broker, node, marker, partitions).await {
-        Ok(answer) => answer,
+    let response = match send_marker(broker, node, marker, partitions).await {
+        Ok(response) => response,
         Err(code) => return vec![code.code(); partitions.len()],
     };
     let mut codes = HashMap::new();
-    for topic in answer.markers.iter().flat_map(|marker| &marker.topics) {
+    for topic in response.markers.iter().flat_map(|marker| &marker.topics) {
         for partition in &topic.partitions {
             let key = (&**topic.name, partition.partition_index);
             codes.insert(key, partition.error_code);
@@ -89,23 +89,23 @@ async fn send_marker(
         .address_of(node)
         .ok_or(ErrorCode::BrokerNotAvailable)?;
     let sent = async {
-        let mut peer = broker.peers().take(&address, PATIENCE).await?;
+        let mut peer = broker.peers().take(&address, REQUEST_TIMEOUT).await?;
         let version =
             peer.version_within(ApiKey::WriteTxnMarkers, WriteTxnMarkersRequest::VERSIONS)?;
         let Ok(body) = request.encode(version) else {
             return Ok(None);
         };
-        let answer = peer.call_written(ApiKey::WriteTxnMarkers, version, &body, PATIENCE);
-        let answer = answer.await?;
+        let response = peer.call_written(ApiKey::WriteTxnMarkers, version, &body, REQUEST_TIMEOUT);
+        let response = response.await?;
         broker.peers().keep(peer);
-        Ok::<_, peer::Error>(Some((answer, version)))
+        Ok::<_, peer::Error>(Some((response, version)))
     };
-    let (mut answer, version) = sent
+    let (mut response, version) = sent
         .await
         .map_err(|_| ErrorCode::NetworkException)?
         .ok_or(ErrorCode::UnknownServerError)?;
     let known = versions::in_codec(ApiKey::WriteTxnMarkers, version);
-    let decoded = WriteTxnMarkersResponse::decode(&mut answer, known);
+    let decoded = WriteTxnMarkersResponse::decode(&mut response, known);
     decoded.map_err(|_| ErrorCode::UnknownServerError)
 }
 
@@ -134,14 +134,14 @@ pub(super) async fn add_partitions(
     let address = broker
         .address_of(node)
         .ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    let answer = broker
+    let response = broker
         .peers()
-        .call(&address, ADD_PARTITIONS, &request, PATIENCE)
+        .call(&address, ADD_PARTITIONS, &request, REQUEST_TIMEOUT)
         .await
         .map_err(|_| ErrorCode::NetworkException)?;
-    refused(answer.error_code)?;
+    refused(response.error_code)?;
     let mut missing = Partitions::new();
-    let results = answer.results_by_transaction.iter();
+    let results = response.results_by_transaction.iter();
     for topic in results.flat_map(|transaction| &transaction.topic_results) {
         for partition in &topic.results_by_partition {
             match ErrorCode::try_from_code(partition.partition_error_code) {

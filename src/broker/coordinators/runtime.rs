@@ -22,7 +22,7 @@ use std::{
 use arc_swap::ArcSwap;
 use config::Config;
 use coordinator::{
-    Answer, Effects, Env, Machine, Origin, Producer, Ticket,
+    Effects, Env, Machine, Origin, Outcome, Producer, Ticket,
     batches::{DECOMPRESSED_MAX, batch_of},
 };
 use network::clock;
@@ -37,7 +37,7 @@ use tokio::sync::{Notify, oneshot};
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use crate::{process::log_throttle::Complaints, request::Error as ApiError};
+use crate::{process::log_throttle::LogThrottle, request::Error as ApiError};
 
 const LOG: &str = "sordini::coordinator::runtime";
 
@@ -73,7 +73,7 @@ pub(crate) struct Runtime<M: Machine> {
     wake_at: AtomicI64,
     /// `wake_at` has come closer.
     sooner: Notify,
-    complaints: Mutex<Complaints>,
+    log_throttle: Mutex<LogThrottle>,
 }
 
 /// What a machine wants done outside.
@@ -134,7 +134,7 @@ pub(crate) struct States {
 
 /// An answer, and what must have committed before it may leave.
 struct Given<M: Machine> {
-    answer: Answer<M>,
+    response: Outcome<M>,
     after: Option<Appended>,
 }
 
@@ -160,7 +160,7 @@ impl<M: Machine> Runtime<M> {
             shards: ArcSwap::default(),
             wake_at: AtomicI64::new(NEVER),
             sooner: Notify::new(),
-            complaints: Mutex::default(),
+            log_throttle: Mutex::default(),
         }
     }
 
@@ -173,34 +173,34 @@ impl<M: Machine> Runtime<M> {
     }
 
     /// Hands a request to the shard that keeps `key`, and waits for its answer.
-    pub(crate) async fn ask(self: &Arc<Self>, key: &str, request: M::Request) -> Answer<M> {
+    pub(crate) async fn call(self: &Arc<Self>, key: &str, request: M::Request) -> Outcome<M> {
         let index = self.partition_of(key).ok_or(ErrorCode::NotCoordinator)?;
-        self.ask_partition(index, request).await
+        self.call_partition(index, request).await
     }
 
     /// The same for who knows the partition.
-    pub(crate) async fn ask_partition(
+    pub(crate) async fn call_partition(
         self: &Arc<Self>,
         index: i32,
         request: M::Request,
-    ) -> Answer<M> {
-        self.ask_in_transaction(index, request, Standing::Unverified)
+    ) -> Outcome<M> {
+        self.call_in_transaction(index, request, Standing::Unverified)
             .await
     }
 
     /// The same for a request that may write records of a transaction, of which this is known.
-    pub(crate) async fn ask_in_transaction(
+    pub(crate) async fn call_in_transaction(
         self: &Arc<Self>,
         index: i32,
         request: M::Request,
         standing: Standing,
-    ) -> Answer<M> {
+    ) -> Outcome<M> {
         let shard = self.shards.load().get(&index).cloned();
         let shard = shard.ok_or(ErrorCode::NotCoordinator)?;
-        let answer = self.submit(&shard, request, standing)?;
+        let response = self.submit(&shard, request, standing)?;
         // The sender goes without a word when the shard does.
-        let given = answer.await.map_err(|_| ErrorCode::NotCoordinator)?;
-        if let Some(appended) = given.after.filter(|_| given.answer.is_ok())
+        let given = response.await.map_err(|_| ErrorCode::NotCoordinator)?;
+        if let Some(appended) = given.after.filter(|_| given.response.is_ok())
             && !shard.partition.is_committed(&appended, true)
         {
             let timeout = self.host.config.load().groups.offsets_commit_timeout;
@@ -208,7 +208,7 @@ impl<M: Machine> Runtime<M> {
             let committed = shard.partition.committed(&appended, true, deadline).await;
             committed.map_err(|err| code_of(ApiError::from(err).code()))?;
         }
-        given.answer
+        given.response
     }
 
     /// Ends a producer's transaction in one of the topic's partitions: writes the marker, and tells the machine.
@@ -436,7 +436,7 @@ impl<M: Machine> Runtime<M> {
         let Effects {
             append,
             producer,
-            answers,
+            responses,
             then,
             tasks,
         } = effects;
@@ -453,19 +453,19 @@ impl<M: Machine> Runtime<M> {
                     written = Err(code);
                     let failed =
                         |env: &mut Env<'_>| active.machine.append_failed(append, code, env);
-                    for (ticket, answer) in self.with_env(shard, failed) {
-                        active.give(ticket, answer);
+                    for (ticket, response) in self.with_env(shard, failed) {
+                        active.give(ticket, response);
                     }
                 }
             }
         }
-        for (ticket, answer) in answers {
-            active.give(ticket, written.and(answer));
+        for (ticket, response) in responses {
+            active.give(ticket, written.and(response));
         }
         if let Some(then) = then {
             let follow = |env: &mut Env<'_>| then.run(&mut active.machine, written, env);
-            for (ticket, answer) in self.with_env(shard, follow) {
-                active.give(ticket, answer);
+            for (ticket, response) in self.with_env(shard, follow) {
+                active.give(ticket, response);
             }
         }
         for task in tasks.into_iter().filter(|_| written.is_ok()) {
@@ -493,7 +493,7 @@ impl<M: Machine> Runtime<M> {
         // More than fits a record, a batch, or this log's batches.
         let batch = batch.filter(|batch| batch.bytes().len() <= partition.max_message_bytes());
         let Some(batch) = batch else {
-            self.complain_of_size(shard, records);
+            self.log_too_large(shard, records);
             return Err(ErrorCode::UnknownServerError);
         };
         // What members may write, and in which order, is for the machine to say.
@@ -508,7 +508,7 @@ impl<M: Machine> Runtime<M> {
                     partition = %name, %err, "cannot append a coordinator's records"
                 );
             // A producer that comes too late is no news, and for the others too few in-sync replicas are one piece of news.
-            } else if producer.is_none() && self.is_news(&format!("{name} {err}")) {
+            } else if producer.is_none() && self.should_log(&format!("{name} {err}")) {
                 warn!(
                     target: LOG,
                     partition = %name, %err, "cannot append a coordinator's records"
@@ -531,12 +531,12 @@ impl<M: Machine> Runtime<M> {
     }
 
     /// Whoever asked is told no more than that the server does not know what to do.
-    fn complain_of_size(&self, shard: &Shard<M>, records: &[M::Record]) {
+    fn log_too_large(&self, shard: &Shard<M>, records: &[M::Record]) {
         let partition = shard.partition.name();
         let first = records.first().map(|it| format!("{it:?}"));
         let first = first.iter().flat_map(|it| it.chars());
         let first: String = first.take(RECORD_SHOWN_MAX).collect();
-        if self.is_news(&format!("{partition} {first}")) {
+        if self.should_log(&format!("{partition} {first}")) {
             let (record_count, max) = (records.len(), shard.partition.max_message_bytes());
             error!(
                 target: LOG,
@@ -547,10 +547,10 @@ impl<M: Machine> Runtime<M> {
     }
 
     /// Whether to tell of what many requests may meet.
-    fn is_news(&self, complaint: &str) -> bool {
-        let complaints = self.complaints.lock();
-        let mut complaints = complaints.unwrap_or_else(PoisonError::into_inner);
-        complaints.is_news(complaint, clock::steady_now())
+    fn should_log(&self, message: &str) -> bool {
+        let log_throttle = self.log_throttle.lock();
+        let mut log_throttle = log_throttle.unwrap_or_else(PoisonError::into_inner);
+        log_throttle.should_log(message, clock::steady_now())
     }
 
     /// Sees to it that the machine is woken in time.
@@ -583,11 +583,11 @@ impl<M: Machine> Shard<M> {
 }
 
 impl<M: Machine> Active<M> {
-    fn give(&mut self, ticket: Ticket, answer: Answer<M>) {
+    fn give(&mut self, ticket: Ticket, response: Outcome<M>) {
         if let Some(sender) = self.waiting.remove(&ticket.number()) {
             let after = self.newest.clone();
             // Whoever asked may have gone.
-            let _ = sender.send(Given { answer, after });
+            let _ = sender.send(Given { response, after });
         }
     }
 }

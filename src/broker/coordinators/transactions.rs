@@ -40,7 +40,7 @@ impl Transactions {
         self.completed.notify_waiters();
     }
 
-    pub(crate) async fn ask(
+    pub(crate) async fn call(
         &self,
         transactional_id: &str,
         request: Request,
@@ -48,33 +48,33 @@ impl Transactions {
         if transactional_id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
-        match self.runtime.ask(transactional_id, request).await {
+        match self.runtime.call(transactional_id, request).await {
             // The producer would ask this broker again and again, and never hear who coordinates its transactions now.
             Err(ErrorCode::ConcurrentTransactions) if self.contact.is_lost(clock::steady_now()) => {
                 Err(ErrorCode::CoordinatorNotAvailable)
             }
-            answer => answer,
+            response => response,
         }
     }
 
     /// The same, but while the markers of the producer's last transaction are on their way they are waited for. Each
     /// time before the coordinator is asked, `look` is called: what it finds is as old as the answer, or older.
-    pub(crate) async fn ask_patiently(
+    pub(crate) async fn call_with_retries(
         &self,
         transactional_id: &str,
         request: Request,
-        patience: Duration,
+        timeout: Duration,
         mut look: impl FnMut(),
     ) -> Result<Response, ErrorCode> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             let completed = self.completed.notified();
             tokio::pin!(completed);
             completed.as_mut().enable();
             look();
-            let answer = self.ask(transactional_id, request.clone()).await;
-            if answer != Err(ErrorCode::ConcurrentTransactions) || deadline <= Instant::now() {
-                return answer;
+            let response = self.call(transactional_id, request.clone()).await;
+            if response != Err(ErrorCode::ConcurrentTransactions) || deadline <= Instant::now() {
+                return response;
             }
             // Either way it is asked once more.
             let _ = tokio::time::timeout_at(deadline, completed).await;

@@ -63,8 +63,8 @@ pub(crate) async fn verify(
         Client::First => ErrorCode::InvalidTxnState,
         Client::Abortable | Client::Adding => ErrorCode::TransactionAbortable,
     };
-    let answer = loop {
-        let answer = match coordinator_elsewhere(broker, transactional_id) {
+    let response = loop {
+        let response = match remote_coordinator(broker, transactional_id) {
             Some(node) => {
                 look();
                 let verify_only = !client.bumps();
@@ -79,7 +79,7 @@ pub(crate) async fn verify(
                 .await
             }
             None => {
-                ask_here(
+                call_local(
                     broker,
                     client,
                     transactional_id,
@@ -93,12 +93,12 @@ pub(crate) async fn verify(
             }
         };
         // A marker has come meanwhile. The coordinator may have waited for it, or it has ended this very transaction.
-        let is_old = answer.is_ok() && look();
+        let is_old = response.is_ok() && look();
         if !is_old {
-            break answer;
+            break response;
         }
     };
-    match answer {
+    match response {
         Ok(Response::Missing(missing)) => Ok((missing, refusal)),
         Ok(_) => Ok((Partitions::new(), refusal)),
         // To who writes it is the epoch that is wrong.
@@ -108,7 +108,7 @@ pub(crate) async fn verify(
 }
 
 /// The broker that coordinates the transaction, if it is not this one.
-fn coordinator_elsewhere(broker: &Broker, transactional_id: &str) -> Option<i32> {
+fn remote_coordinator(broker: &Broker, transactional_id: &str) -> Option<i32> {
     let index = broker
         .transactions()
         .runtime()
@@ -118,7 +118,7 @@ fn coordinator_elsewhere(broker: &Broker, transactional_id: &str) -> Option<i32>
     (0 <= leader && leader != broker.node_id()).then_some(leader)
 }
 
-async fn ask_here(
+async fn call_local(
     broker: &Broker,
     client: Client,
     transactional_id: &str,
@@ -128,7 +128,7 @@ async fn ask_here(
 ) -> Result<Response, ErrorCode> {
     let partitions = partitions.clone();
     let transactional_id: Arc<str> = Arc::from(transactional_id);
-    let (request, patience) = match client {
+    let (request, timeout) = match client {
         Client::Adding => {
             let request = Request::Add {
                 transactional_id: Arc::clone(&transactional_id),
@@ -136,8 +136,8 @@ async fn ask_here(
                 partitions,
                 client_version: BUMPING,
             };
-            let patience = broker.config().transactions.add_partitions_retry_max;
-            (request, patience)
+            let timeout = broker.config().transactions.add_partitions_retry_max;
+            (request, timeout)
         }
         Client::First | Client::Abortable => {
             let request = Request::Verify {
@@ -150,6 +150,6 @@ async fn ask_here(
     };
     let transactions = broker.transactions();
     transactions
-        .ask_patiently(&transactional_id, request, patience, look)
+        .call_with_retries(&transactional_id, request, timeout, look)
         .await
 }

@@ -2,7 +2,7 @@
 
 use protocol::share::AcknowledgementBatch;
 
-use super::partition::{Answer, Range};
+use super::partition::{AcknowledgeType, Range};
 
 /// What a request may say.
 #[derive(Debug, Clone, Copy)]
@@ -21,8 +21,8 @@ pub(crate) struct Malformed;
 pub(crate) fn read(
     batches: &[AcknowledgementBatch],
     allowed: Allowed,
-) -> Result<Vec<(Range, Answer)>, Malformed> {
-    let mut answers: Vec<(Range, Answer)> = Vec::with_capacity(batches.len());
+) -> Result<Vec<(Range, AcknowledgeType)>, Malformed> {
+    let mut acknowledgements: Vec<(Range, AcknowledgeType)> = Vec::with_capacity(batches.len());
     let mut next = 0;
     for batch in batches {
         let (first, last) = (batch.first_offset, batch.last_offset);
@@ -33,37 +33,49 @@ pub(crate) fn read(
         let types = &batch.acknowledge_types;
         match types[..] {
             [] => return Err(Malformed),
-            [one] => push(&mut answers, Range { first, last }, answer(one, allowed)?),
+            [one] => push(
+                &mut acknowledgements,
+                Range { first, last },
+                ack_type(one, allowed)?,
+            ),
             _ => {
                 if i64::try_from(types.len()) != Ok(last - first + 1) {
                     return Err(Malformed);
                 }
                 for (at, one) in (first..).zip(types) {
-                    push(&mut answers, Range::one(at), answer(*one, allowed)?);
+                    push(
+                        &mut acknowledgements,
+                        Range::one(at),
+                        ack_type(*one, allowed)?,
+                    );
                 }
             }
         }
     }
-    Ok(answers)
+    Ok(acknowledgements)
 }
 
-fn answer(number: i8, allowed: Allowed) -> Result<Answer, Malformed> {
+fn ack_type(number: i8, allowed: Allowed) -> Result<AcknowledgeType, Malformed> {
     match number {
-        0 => Ok(Answer::Gap),
-        1 => Ok(Answer::Accept),
-        2 => Ok(Answer::Release),
-        3 => Ok(Answer::Reject),
-        4 if allowed.knows_renewals && allowed.has_renewals => Ok(Answer::Renew),
+        0 => Ok(AcknowledgeType::Gap),
+        1 => Ok(AcknowledgeType::Accept),
+        2 => Ok(AcknowledgeType::Release),
+        3 => Ok(AcknowledgeType::Reject),
+        4 if allowed.knows_renewals && allowed.has_renewals => Ok(AcknowledgeType::Renew),
         _ => Err(Malformed),
     }
 }
 
-fn push(answers: &mut Vec<(Range, Answer)>, range: Range, answer: Answer) {
-    match answers.last_mut() {
-        Some((before, same)) if *same == answer && before.last + 1 == range.first => {
+fn push(
+    acknowledgements: &mut Vec<(Range, AcknowledgeType)>,
+    range: Range,
+    ack_type: AcknowledgeType,
+) {
+    match acknowledgements.last_mut() {
+        Some((before, same)) if *same == ack_type && before.last + 1 == range.first => {
             before.last = range.last;
         }
-        _ => answers.push((range, answer)),
+        _ => acknowledgements.push((range, ack_type)),
     }
 }
 
@@ -73,14 +85,14 @@ mod tests {
 
     #[test]
     fn one_type_is_for_all_offsets_and_many_are_for_one_each() {
-        let answers = all(&[(0, 4, &[1]), (5, 8, &[1, 2, 2, 0])]);
+        let acknowledgements = all(&[(0, 4, &[1]), (5, 8, &[1, 2, 2, 0])]);
         let range = |first, last| Range { first, last };
         let expected = [
-            (range(0, 5), Answer::Accept),
-            (range(6, 7), Answer::Release),
-            (range(8, 8), Answer::Gap),
+            (range(0, 5), AcknowledgeType::Accept),
+            (range(6, 7), AcknowledgeType::Release),
+            (range(8, 8), AcknowledgeType::Gap),
         ];
-        assert_eq!(answers.as_deref(), Ok(&expected[..]));
+        assert_eq!(acknowledgements.as_deref(), Ok(&expected[..]));
     }
 
     #[test]
@@ -112,7 +124,7 @@ mod tests {
         assert!(!renews(true, false) && !renews(false, true));
     }
 
-    fn all(batches: &[(i64, i64, &[i8])]) -> Result<Vec<(Range, Answer)>, Malformed> {
+    fn all(batches: &[(i64, i64, &[i8])]) -> Result<Vec<(Range, AcknowledgeType)>, Malformed> {
         let batches = batches.iter();
         let batches: Vec<_> = batches
             .map(|(first, last, types)| batch(*first, *last, types))

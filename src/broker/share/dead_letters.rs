@@ -46,7 +46,7 @@ const BACKOFF: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// How long the topic's leader may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Last version of Produce that names topics.
 const BY_NAME: i16 = 12;
@@ -256,7 +256,7 @@ async fn append(broker: &Broker, target: &Target, batch: &Batch) -> Result<(), E
     broker.metrics().count(&target.topic, |counts| {
         counts.appended(u64::from(records.unsigned_abs()), size)
     });
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + REQUEST_TIMEOUT;
     let committed = partition.committed(&appended, true, deadline).await;
     committed.map_err(failed)
 }
@@ -273,11 +273,13 @@ async fn produce(broker: &Broker, target: &Target, records: Bytes) -> Result<(),
         .with_partition_data(vec![data]);
     let request = ProduceRequest::default()
         .with_acks(-1)
-        .with_timeout_ms(i32::try_from(PATIENCE.as_millis()).unwrap_or(i32::MAX))
+        .with_timeout_ms(i32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(i32::MAX))
         .with_topic_data(vec![topic]);
-    let answer = broker.peers().call(&address, BY_NAME, &request, PATIENCE);
-    let answer = answer.await.map_err(|_| ErrorCode::NetworkException)?;
-    let mut results = answer
+    let response = broker
+        .peers()
+        .call(&address, BY_NAME, &request, REQUEST_TIMEOUT);
+    let response = response.await.map_err(|_| ErrorCode::NetworkException)?;
+    let mut results = response
         .responses
         .iter()
         .flat_map(|it| &it.partition_responses);

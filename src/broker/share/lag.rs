@@ -20,7 +20,7 @@ use super::session::Place;
 use crate::broker::Broker;
 
 /// How long other brokers may take. A scrape of metrics waits for them.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timestamps that stand for the ends of a partition.
 const EARLIEST: i64 = -2;
@@ -63,17 +63,20 @@ pub(crate) async fn extents(broker: &Arc<Broker>, places: BTreeSet<Place>) -> Ex
     }
     let mut asking = JoinSet::new();
     for (leader, places) in elsewhere {
-        asking.spawn(timeout(PATIENCE, ask(Arc::clone(broker), leader, places)));
+        asking.spawn(timeout(
+            REQUEST_TIMEOUT,
+            call(Arc::clone(broker), leader, places),
+        ));
     }
-    while let Some(answer) = asking.join_next().await {
-        if let Ok(Ok(Some(found))) = answer {
+    while let Some(response) = asking.join_next().await {
+        if let Ok(Ok(Some(found))) = response {
             extents.extend(found);
         }
     }
     extents
 }
 
-async fn ask(broker: Arc<Broker>, leader: i32, places: Vec<Place>) -> Option<Extents> {
+async fn call(broker: Arc<Broker>, leader: i32, places: Vec<Place>) -> Option<Extents> {
     let starts = list_offsets(&broker, leader, &places, EARLIEST).await?;
     let ends = list_offsets(&broker, leader, &places, LATEST).await?;
     let extent = |(place, start)| Some((place, start..*ends.get(&place)?));
@@ -102,9 +105,12 @@ async fn list_offsets(
         .with_replica_id(BrokerId(-1))
         .with_topics(topics.collect());
     let address = broker.address_of(leader)?;
-    let answer = broker.peers().call(&address, 9, &request, PATIENCE).await;
+    let response = broker
+        .peers()
+        .call(&address, 9, &request, REQUEST_TIMEOUT)
+        .await;
     let mut offsets = HashMap::new();
-    for topic in answer.ok()?.topics {
+    for topic in response.ok()?.topics {
         let topic_id = image.topic(&topic.name)?.id;
         for found in topic.partitions.iter().filter(|it| it.error_code == 0) {
             let index = found.partition_index;

@@ -40,7 +40,8 @@ use uuid::Uuid;
 
 use super::{
     partition::{
-        Answer, Range, Read, Rules, SharePartition, Stored, Wish, Write, archiving::GivenUp,
+        AcknowledgeType, Range, Read, RecordLimits, Rules, SharePartition, Stored, Write,
+        archiving::GivenUp,
     },
     persister,
 };
@@ -191,7 +192,7 @@ enum Sent {
         state_epoch: i32,
         write: Write,
         /// What a member said, with the delivery counts that it knows.
-        said: Vec<(i64, i16, Answer)>,
+        said: Vec<(i64, i16, AcknowledgeType)>,
         /// These are in the dead letter queue.
         buried: Vec<GivenUp>,
     },
@@ -297,7 +298,7 @@ fn run(seed: u64, broken: Option<Broken>, config: &Config) -> Result<usize, Stri
         state_epoch: 1,
         start_offset: -1,
     };
-    let begun = world.ask(Request::Initialize(key(), initial));
+    let begun = world.call(Request::Initialize(key(), initial));
     assert_eq!(begun, Ok(Response::Done));
     for _ in 0..MEMBERS {
         world.join();
@@ -481,7 +482,7 @@ impl World<'_> {
     fn fetch(&mut self, at: usize) -> Result<(), String> {
         let (count, records_max) = (1 + self.random.below(3), 1 + self.random.offset_below(5));
         let (rules, now, log_end) = (self.rules, self.now, self.log_end);
-        let wish = Wish {
+        let limits = RecordLimits {
             records_max,
             is_strict: self.random.one_in(3),
             batch_size: 4,
@@ -509,7 +510,7 @@ impl World<'_> {
             batches: &read,
             aborted: &[],
         };
-        let acquired = records.acquire(&id, &read, wish, &rules, now);
+        let acquired = records.acquire(&id, &read, limits, &rules, now);
         let leader_epoch = *leader_epoch;
         if let Some(first) = acquired.first() {
             self.start.get_or_insert(first.range.first);
@@ -531,13 +532,13 @@ impl World<'_> {
 
     fn acknowledge(&mut self, at: usize) -> Result<(), String> {
         let kinds = match self.is_resting {
-            true => &[Answer::Accept][..],
+            true => &[AcknowledgeType::Accept][..],
             false => &[
-                Answer::Accept,
-                Answer::Accept,
-                Answer::Release,
-                Answer::Reject,
-                Answer::Renew,
+                AcknowledgeType::Accept,
+                AcknowledgeType::Accept,
+                AcknowledgeType::Release,
+                AcknowledgeType::Reject,
+                AcknowledgeType::Renew,
             ],
         };
         let (rules, now) = (self.rules, self.now);
@@ -546,25 +547,25 @@ impl World<'_> {
             true => member.held.len(),
             false => member.held.len().min(1 + self.random.below(4)),
         };
-        let mut said: Vec<(i64, i16, Answer)> = Vec::new();
+        let mut said: Vec<(i64, i16, AcknowledgeType)> = Vec::new();
         for (offset, delivery_count) in member.held.iter().take(count) {
-            let answer = match self.known[index(*offset)].is_record {
+            let response = match self.known[index(*offset)].is_record {
                 true => kinds[self.random.below(kinds.len())],
-                false => Answer::Gap,
+                false => AcknowledgeType::Gap,
             };
-            said.push((*offset, *delivery_count, answer));
+            said.push((*offset, *delivery_count, response));
         }
         if said.is_empty() {
             return Ok(());
         }
         member.held.retain(|offset, _| {
             said.iter()
-                .all(|it| it.0 != *offset || it.2 == Answer::Renew)
+                .all(|it| it.0 != *offset || it.2 == AcknowledgeType::Renew)
         });
         let id = Arc::clone(&member.id);
-        let answers: Vec<(Range, Answer)> = said
+        let responses: Vec<(Range, AcknowledgeType)> = said
             .iter()
-            .map(|(offset, _, answer)| (Range::one(*offset), *answer))
+            .map(|(offset, _, response)| (Range::one(*offset), *response))
             .collect();
         let answers_too_soon = self.is(Broken::AnswersTooSoon);
         let Some(share) = self.leading() else {
@@ -575,18 +576,18 @@ impl World<'_> {
             return Ok(());
         };
         let state_epoch = *state_epoch;
-        let Ok(write) = records.acknowledge(&id, &answers, &rules, now) else {
+        let Ok(write) = records.acknowledge(&id, &responses, &rules, now) else {
             // The locks have ended, or another broker had given the records.
             self.members[at].held.clear();
             return Ok(());
         };
-        for (offset, _, answer) in &said {
+        for (offset, _, response) in &said {
             let known = &mut self.known[index(*offset)];
-            match (answer, &mut known.holder) {
-                (Answer::Renew, Some((holder, until, _))) if *holder == id => {
+            match (response, &mut known.holder) {
+                (AcknowledgeType::Renew, Some((holder, until, _))) if *holder == id => {
                     *until = now + LOCK_MS;
                 }
-                (Answer::Renew, _) => (),
+                (AcknowledgeType::Renew, _) => (),
                 _ => known.let_go(&id),
             }
         }
@@ -613,25 +614,25 @@ impl World<'_> {
         }
         let at = self.random.below(self.messages.len());
         let mut message = self.messages.swap_remove(at);
-        let mut answer = Err(ErrorCode::NetworkException);
+        let mut response = Err(ErrorCode::NetworkException);
         let is_lost = !self.is_resting && self.random.one_in(8);
         if !is_lost {
-            answer = self.ask(message.request(self.is(Broken::LeadersAreNotFenced)));
+            response = self.call(message.request(self.is(Broken::LeadersAreNotFenced)));
         }
         if !self.is_resting && self.random.one_in(8) {
-            answer = Err(ErrorCode::NetworkException);
+            response = Err(ErrorCode::NetworkException);
         }
         message.attempts += 1;
-        if answer == Err(ErrorCode::NetworkException) && message.attempts < ATTEMPTS {
+        if response == Err(ErrorCode::NetworkException) && message.attempts < ATTEMPTS {
             self.messages.push(message);
             return Ok(());
         }
-        self.hear(message, answer);
+        self.hear(message, response);
         self.forget();
         Ok(())
     }
 
-    fn hear(&mut self, message: Message, answer: Result<Response, ErrorCode>) {
+    fn hear(&mut self, message: Message, response: Result<Response, ErrorCode>) {
         let Message {
             share: number,
             sent,
@@ -640,7 +641,7 @@ impl World<'_> {
         let stores_start = !self.is(Broken::TheStartIsNotStored);
         let begins_late = self.begins_late;
         let share = self.shares.iter_mut().find(|it| it.number == number);
-        match (sent, answer) {
+        match (sent, response) {
             (Sent::Read, Ok(Response::State(state))) => {
                 let Some(share) = share else { return };
                 let start = match state.start_offset {
@@ -667,16 +668,16 @@ impl World<'_> {
                     buried,
                     ..
                 },
-                answer,
+                response,
             ) => {
-                let is_stored = answer.is_ok();
+                let is_stored = response.is_ok();
                 // The broker that had the records may be gone, and with it the member's connection.
                 tell(&mut self.known, &said, is_stored && share.is_some());
                 let Some(share) = share else { return };
                 let Phase::Ready(_, records) = &mut share.phase else {
                     return;
                 };
-                if answer == Err(ErrorCode::FencedLeaderEpoch) {
+                if response == Err(ErrorCode::FencedLeaderEpoch) {
                     share.phase = Phase::Failed;
                     return;
                 }
@@ -750,7 +751,7 @@ impl World<'_> {
         }
     }
 
-    fn ask(&mut self, request: Request) -> Result<Response, ErrorCode> {
+    fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
         let mut env = Env {
             now: self.now,
             steady_now: self.now,
@@ -762,7 +763,7 @@ impl World<'_> {
         let effects = self.machine.handle(Ticket::new(0), request, &mut env);
         let Effects {
             append,
-            mut answers,
+            mut responses,
             ..
         } = effects;
         for record in append {
@@ -772,7 +773,7 @@ impl World<'_> {
             self.rows.push(row.to_bytes());
             self.machine.replay(record, at(offset));
         }
-        answers.pop().expect("an answer").1
+        responses.pop().expect("an answer").1
     }
 
     /// The last leader stays, nothing is lost any more, and one member accepts all that there is.
@@ -881,20 +882,22 @@ impl Known {
 }
 
 /// A member hears what became of its words.
-fn tell(known: &mut [Known], said: &[(i64, i16, Answer)], is_stored: bool) {
-    for (offset, count, answer) in said {
+fn tell(known: &mut [Known], said: &[(i64, i16, AcknowledgeType)], is_stored: bool) {
+    for (offset, count, response) in said {
         let known = &mut known[index(*offset)];
-        match answer {
-            Answer::Accept => {
+        match response {
+            AcknowledgeType::Accept => {
                 known.is_accepted |= is_stored;
                 known.may_be_accepted = true;
             }
-            Answer::Reject => {
+            AcknowledgeType::Reject => {
                 known.is_given_up |= is_stored;
                 known.may_be_given_up = true;
             }
-            Answer::Release if is_stored => known.stored_count = known.stored_count.max(*count),
-            Answer::Release | Answer::Gap | Answer::Renew => (),
+            AcknowledgeType::Release if is_stored => {
+                known.stored_count = known.stored_count.max(*count)
+            }
+            AcknowledgeType::Release | AcknowledgeType::Gap | AcknowledgeType::Renew => (),
         }
     }
 }

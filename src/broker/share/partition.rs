@@ -50,7 +50,7 @@ impl Outcome {
 
 /// What a member says of records that it was given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum AcknowledgeType {
     /// There is no record at the offset: the log was compacted, or has a control record there.
     Gap,
     Accept,
@@ -148,7 +148,7 @@ pub(crate) struct Read<'a> {
 
 /// How many records a member wants.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Wish {
+pub(crate) struct RecordLimits {
     pub(crate) records_max: i64,
     /// Not one record more than `records_max`. Otherwise the producer's batch in which it is reached is acquired whole.
     pub(crate) is_strict: bool,
@@ -247,7 +247,7 @@ impl SharePartition {
         &mut self,
         member: &Arc<str>,
         read: &Read<'_>,
-        wish: Wish,
+        limits: RecordLimits,
         rules: &Rules,
         now: i64,
     ) -> Vec<Acquired> {
@@ -262,13 +262,13 @@ impl SharePartition {
             outcome: None,
         };
         let mut acquired = Vec::new();
-        let mut left = wish.records_max;
+        let mut left = limits.records_max;
         let mut at = first.first.max(read.from).max(self.start);
         while at <= last.last && 0 < left {
             if self.end <= at {
                 let room = rules.record_locks_max - (self.end - self.start);
                 if 0 < room {
-                    acquired.extend(self.acquire_new(at, left.min(room), read, wish, &lock));
+                    acquired.extend(self.acquire_new(at, left.min(room), read, limits, &lock));
                 }
                 break;
             }
@@ -282,11 +282,11 @@ impl SharePartition {
                 continue;
             }
             let portion = match rules.delivers_alone(span.delivery_count.saturating_add(1)) {
-                true if wish.has_others || !acquired.is_empty() => break,
+                true if limits.has_others || !acquired.is_empty() => break,
                 true => Some(1),
                 false => portion(span, rules.delivery_count_limit),
             };
-            let mut to = span_last.min(wish.reach(at, left, read.batches));
+            let mut to = span_last.min(limits.reach(at, left, read.batches));
             if let Some(portion) = portion {
                 to = to.min(at + portion - 1);
             }
@@ -316,7 +316,7 @@ impl SharePartition {
         at: i64,
         count: i64,
         read: &Read<'_>,
-        wish: Wish,
+        limits: RecordLimits,
         lock: &State,
     ) -> Vec<Acquired> {
         let mut batches = read.batches.iter();
@@ -329,11 +329,11 @@ impl SharePartition {
             // The log has no records there.
             self.append(at - 1, 0, State::Final(Outcome::Archived));
         }
-        let to = wish.reach(at, count, read.batches);
+        let to = limits.reach(at, count, read.batches);
         let ends = read.batches.iter().map(|batch| batch.last);
         let mut acquired = Vec::new();
         for end in ends.filter(|end| at <= *end && *end < to).chain([to]) {
-            if end == to || wish.batch_size <= end - self.end + 1 {
+            if end == to || limits.batch_size <= end - self.end + 1 {
                 let range = Range {
                     first: self.end,
                     last: end,
@@ -387,30 +387,30 @@ impl SharePartition {
     pub(crate) fn acknowledge(
         &mut self,
         member: &str,
-        answers: &[(Range, Answer)],
+        acknowledgements: &[(Range, AcknowledgeType)],
         rules: &Rules,
         now: i64,
     ) -> Result<Option<Write>, Refusal> {
-        for (range, _) in answers {
+        for (range, _) in acknowledgements {
             self.check_held(member, *range)?;
         }
         let mut all = Decided::default();
-        for (range, answer) in answers {
+        for (range, ack_type) in acknowledgements {
             self.split(range.first);
             self.split(range.last + 1);
             for (first, span) in self.spans.range_mut(range.first..=range.last) {
                 let State::Locked { until, outcome, .. } = &mut span.state else {
                     continue;
                 };
-                let decided = match answer {
-                    Answer::Renew => {
+                let decided = match ack_type {
+                    AcknowledgeType::Renew => {
                         *until = now.saturating_add(rules.lock_duration_ms);
                         continue;
                     }
-                    Answer::Accept => (Outcome::Acknowledged, None),
-                    Answer::Gap => (Outcome::Archived, None),
-                    Answer::Reject => rejected(rules),
-                    Answer::Release => released(span.delivery_count, rules),
+                    AcknowledgeType::Accept => (Outcome::Acknowledged, None),
+                    AcknowledgeType::Gap => (Outcome::Archived, None),
+                    AcknowledgeType::Reject => rejected(rules),
+                    AcknowledgeType::Release => released(span.delivery_count, rules),
                 };
                 *outcome = Some(decided.0);
                 let range = Range {
@@ -624,7 +624,7 @@ impl SharePartition {
     }
 }
 
-impl Wish {
+impl RecordLimits {
     /// The last offset that is acquired if `count` records from `at` on are wanted.
     fn reach(&self, at: i64, count: i64, batches: &[Range]) -> i64 {
         let last = batches.last().map_or(at, |batch| batch.last);

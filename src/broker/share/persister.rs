@@ -46,20 +46,20 @@ use crate::broker::{Broker, coordinators::runtime::Job};
 const LOG: &str = "sordini::share::coordinator";
 
 /// How long another broker may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a request is tried, and the first pause between two attempts. Each one is twice as long as the one before.
 const ATTEMPTS: u32 = 8;
 const BACKOFF: Duration = Duration::from_millis(25);
 
 /// Asks the share coordinator, and again while it is not there.
-pub(crate) async fn ask_patiently(
+pub(crate) async fn call_with_retries(
     broker: &Arc<Broker>,
     request: Request,
 ) -> Result<Response, ErrorCode> {
     let mut backoff = BACKOFF;
     for _ in 1..ATTEMPTS {
-        match ask(broker, request.clone()).await {
+        match call(broker, request.clone()).await {
             Err(
                 ErrorCode::CoordinatorLoadInProgress
                 | ErrorCode::CoordinatorNotAvailable
@@ -69,14 +69,14 @@ pub(crate) async fn ask_patiently(
                 () = tokio::time::sleep(backoff) => (),
                 () = broker.stopping() => return Err(ErrorCode::CoordinatorNotAvailable),
             },
-            answer => return answer,
+            response => return response,
         }
         backoff *= 2;
     }
-    ask(broker, request).await
+    call(broker, request).await
 }
 
-async fn ask(broker: &Arc<Broker>, request: Request) -> Result<Response, ErrorCode> {
+async fn call(broker: &Arc<Broker>, request: Request) -> Result<Response, ErrorCode> {
     let coordinator = broker.shares().coordinator();
     let Some(index) = coordinator.partition_of(&request.key().text()) else {
         broker.create_missing(vec![topic_name::SHARE_STATE.to_owned()]);
@@ -86,14 +86,14 @@ async fn ask(broker: &Arc<Broker>, request: Request) -> Result<Response, ErrorCo
     let leader = image.partition(topic_name::SHARE_STATE, index);
     match leader.map(|it| it.leader) {
         Some(leader) if leader == broker.node_id() => {
-            coordinator.ask_partition(index, request).await
+            coordinator.call_partition(index, request).await
         }
-        Some(leader) => ask_elsewhere(broker, leader, &request).await,
+        Some(leader) => call_remote(broker, leader, &request).await,
         None => Err(ErrorCode::CoordinatorNotAvailable),
     }
 }
 
-async fn ask_elsewhere(
+async fn call_remote(
     broker: &Broker,
     leader: i32,
     request: &Request,
@@ -122,9 +122,9 @@ async fn ask_elsewhere(
             let request = InitializeShareGroupStateRequest::default()
                 .with_group_id(group_id)
                 .with_topics(vec![topic]);
-            let answer = peers.call(&address, 0, &request, PATIENCE).await;
-            let answer = answer.map_err(network)?;
-            let mut results = answer.results.iter().flat_map(|topic| &topic.partitions);
+            let response = peers.call(&address, 0, &request, REQUEST_TIMEOUT).await;
+            let response = response.map_err(network)?;
+            let mut results = response.results.iter().flat_map(|topic| &topic.partitions);
             done(results.next().map(|it| it.error_code))
         }
         Request::Read(_, leader_epoch) => {
@@ -138,9 +138,9 @@ async fn ask_elsewhere(
             let request = ReadShareGroupStateRequest::default()
                 .with_group_id(group_id)
                 .with_topics(vec![topic]);
-            let answer = peers.call(&address, 0, &request, PATIENCE).await;
-            let answer = answer.map_err(network)?;
-            let mut results = answer.results.iter().flat_map(|topic| &topic.partitions);
+            let response = peers.call(&address, 0, &request, REQUEST_TIMEOUT).await;
+            let response = response.map_err(network)?;
+            let mut results = response.results.iter().flat_map(|topic| &topic.partitions);
             let result = results.next().ok_or(ErrorCode::UnknownServerError)?;
             done(Some(result.error_code))?;
             let batches = result.state_batches.iter().map(|batch| StateBatch {
@@ -171,21 +171,29 @@ async fn ask_elsewhere(
                     partitions: vec![partition],
                 }],
             };
-            let mut peer = peers.take(&address, PATIENCE).await.map_err(network)?;
+            let mut peer = peers
+                .take(&address, REQUEST_TIMEOUT)
+                .await
+                .map_err(network)?;
             let known = WriteShareGroupStateRequest::VERSIONS;
             let version = peer.version_within(ApiKey::WriteShareGroupState, known);
             let version = version.map_err(network)?;
             let body = request.encode(version);
             let body = body.map_err(|_| ErrorCode::UnknownServerError)?;
-            let answer = peer
-                .call_written(ApiKey::WriteShareGroupState, version, &body, PATIENCE)
+            let response = peer
+                .call_written(
+                    ApiKey::WriteShareGroupState,
+                    version,
+                    &body,
+                    REQUEST_TIMEOUT,
+                )
                 .await;
-            let mut answer = answer.map_err(network)?;
+            let mut response = response.map_err(network)?;
             peers.keep(peer);
             let known = versions::in_codec(ApiKey::WriteShareGroupState, version);
-            let answer = WriteShareGroupStateResponse::decode(&mut answer, known);
-            let answer = answer.map_err(|_| ErrorCode::UnknownServerError)?;
-            let mut results = answer.results.iter().flat_map(|topic| &topic.partitions);
+            let response = WriteShareGroupStateResponse::decode(&mut response, known);
+            let response = response.map_err(|_| ErrorCode::UnknownServerError)?;
+            let mut results = response.results.iter().flat_map(|topic| &topic.partitions);
             done(results.next().map(|it| it.error_code))
         }
         Request::Delete(_) => {
@@ -197,9 +205,9 @@ async fn ask_elsewhere(
             let request = DeleteShareGroupStateRequest::default()
                 .with_group_id(group_id)
                 .with_topics(vec![topic]);
-            let answer = peers.call(&address, 0, &request, PATIENCE).await;
-            let answer = answer.map_err(network)?;
-            let mut results = answer.results.iter().flat_map(|topic| &topic.partitions);
+            let response = peers.call(&address, 0, &request, REQUEST_TIMEOUT).await;
+            let response = response.map_err(network)?;
+            let mut results = response.results.iter().flat_map(|topic| &topic.partitions);
             done(results.next().map(|it| it.error_code))
         }
         Request::Summarize(_) => {
@@ -211,21 +219,29 @@ async fn ask_elsewhere(
             let request = ReadShareGroupStateSummaryRequest::default()
                 .with_group_id(group_id)
                 .with_topics(vec![topic]);
-            let mut peer = peers.take(&address, PATIENCE).await.map_err(network)?;
+            let mut peer = peers
+                .take(&address, REQUEST_TIMEOUT)
+                .await
+                .map_err(network)?;
             let known = ReadShareGroupStateSummaryResponse::VERSIONS;
             let version = peer.version_within(ApiKey::ReadShareGroupStateSummary, known);
             let version = version.map_err(network)?;
             let mut body = BytesMut::new();
             let encoded = request.encode(&mut body, 0);
             encoded.map_err(|_| ErrorCode::UnknownServerError)?;
-            let answer = peer
-                .call_written(ApiKey::ReadShareGroupStateSummary, version, &body, PATIENCE)
+            let response = peer
+                .call_written(
+                    ApiKey::ReadShareGroupStateSummary,
+                    version,
+                    &body,
+                    REQUEST_TIMEOUT,
+                )
                 .await;
-            let answer = answer.map_err(network)?;
+            let response = response.map_err(network)?;
             peers.keep(peer);
-            let answer = ReadShareGroupStateSummaryResponse::decode(answer, version);
-            let answer = answer.map_err(|_| ErrorCode::UnknownServerError)?;
-            let mut results = answer.results.iter().flat_map(|topic| &topic.partitions);
+            let response = ReadShareGroupStateSummaryResponse::decode(response, version);
+            let response = response.map_err(|_| ErrorCode::UnknownServerError)?;
+            let mut results = response.results.iter().flat_map(|topic| &topic.partitions);
             let result = results.next().ok_or(ErrorCode::UnknownServerError)?;
             done(Some(result.error_code))?;
             Ok(Response::Summary(Summary {
@@ -268,7 +284,7 @@ pub(crate) async fn initialize(broker: Arc<Broker>, job: Job<GroupCoordinator>) 
                     state_epoch: states.epoch,
                     start_offset: *start_offset,
                 };
-                match ask_patiently(&broker, Request::Initialize(key, initial)).await {
+                match call_with_retries(&broker, Request::Initialize(key, initial)).await {
                     Ok(_) => {
                         begun.entry(*topic_id).or_default().insert(*index);
                     }
@@ -289,7 +305,7 @@ pub(crate) async fn initialize(broker: Arc<Broker>, job: Job<GroupCoordinator>) 
         };
         if !initialized.partitions.is_empty() {
             let index = job.partition.name().index;
-            let _ = broker.groups().ask_groups(index, initialized).await;
+            let _ = broker.groups().call_groups(index, initialized).await;
         }
     };
     tokio::select! {
@@ -306,7 +322,7 @@ pub(crate) async fn forget(
     group_id: &Arc<str>,
 ) -> Result<(), ErrorCode> {
     let deleting = Deleting(Arc::clone(group_id));
-    let states = broker.groups().ask_groups(index, deleting).await?;
+    let states = broker.groups().call_groups(index, deleting).await?;
     for (topic_id, indexes) in states {
         for partition in indexes {
             let key = Key {
@@ -314,7 +330,7 @@ pub(crate) async fn forget(
                 topic_id,
                 partition,
             };
-            match ask_patiently(broker, Request::Delete(key)).await {
+            match call_with_retries(broker, Request::Delete(key)).await {
                 // The topic is gone, and its states with it.
                 Ok(_) | Err(ErrorCode::UnknownTopicOrPartition) => (),
                 Err(code) => return Err(code),

@@ -10,7 +10,7 @@ use super::{
     Phase, Share,
     batches::{Batches, Content},
     lock,
-    partition::{Acquired, Range, Read, Wish},
+    partition::{Acquired, Range, Read, RecordLimits},
     rules,
 };
 use crate::{broker::Broker, request::Error};
@@ -24,7 +24,7 @@ pub(crate) struct Limits {
     pub(crate) max_bytes: usize,
     /// What the answer still has room for. Not even the first batch may be larger.
     pub(crate) room_bytes: usize,
-    pub(crate) wish: Wish,
+    pub(crate) wanted: RecordLimits,
 }
 
 /// The least that is read at once.
@@ -78,7 +78,7 @@ impl Share {
         let reader = (isolation, Source::Leader);
         let now = clock::now();
         let record_size = self.record_size.load(Relaxed);
-        let size = read_size(limits.wish.records_max, record_size, limits.max_bytes);
+        let size = read_size(limits.wanted.records_max, record_size, limits.max_bytes);
         let size = size.min(limits.room_bytes);
         let read = match self.partition.read(from, size, true, reader, now) {
             Ok(read) => read,
@@ -109,8 +109,8 @@ impl Share {
         };
         let steady_now = clock::steady_now();
         let acquired = self.look(|ready| {
-            let (records, wish) = (&mut ready.records, limits.wish);
-            let acquired = records.acquire(member, &found, wish, &rules, steady_now);
+            let (records, wanted) = (&mut ready.records, limits.wanted);
+            let acquired = records.acquire(member, &found, wanted, &rules, steady_now);
             (acquired, records.fetch_offset(&rules))
         });
         let (acquired, next) = acquired.map_err(Error::Share)?;

@@ -47,7 +47,7 @@ pub(super) fn extents(
     if !remote.is_empty() {
         let timeout = match remote.iter().all(|place| extents.contains_key(place)) {
             true => LEADER_TIMEOUT,
-            false => 2 * lag::PATIENCE,
+            false => 2 * lag::REQUEST_TIMEOUT,
         };
         let (sender, response) = mpsc::channel();
         let broker = Arc::clone(broker);

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use coordinator::group::figures::{GroupView, View};
+use coordinator::group::stats::{GroupView, View};
 use tokio::runtime::Handle;
 
 use super::{extents::extents, label::shortened};
@@ -122,7 +122,7 @@ fn scrape_counts(view: &View, to: &mut Scrape<'_>) {
 }
 
 fn scrape_stats(broker: &Broker, to: &mut Scrape<'_>) {
-    let stats = broker.group_figures();
+    let stats = broker.group_stats();
     for (metric, count) in [
         (&list::OFFSET_COMMITS, &stats.offset_commits),
         (&list::OFFSET_EXPIRATIONS, &stats.offset_expirations),

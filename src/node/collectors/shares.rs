@@ -16,7 +16,7 @@ use super::{extents::extents, label::shortened};
 use crate::{
     broker::{
         Broker,
-        share::{figures, lag, session::Place},
+        share::{lag, session::Place, stats},
     },
     metrics::{Scrape, list},
 };
@@ -27,7 +27,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
         let labels = [("group", &*group), ("topic", &*topic)];
         to.gauge(&list::SHARE_LAG, &labels, lag as f64);
     }
-    for ((group, topic), (acquired, counts)) in broker.shares().figures() {
+    for ((group, topic), (acquired, counts)) in broker.shares().stats() {
         let group = shortened(&group);
         let labels = [("group", &*group), ("topic", &*topic)];
         to.gauge(&list::SHARE_ACQUIRED, &labels, acquired as f64);
@@ -53,7 +53,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
 }
 
 /// Records that are not finished, over all partitions of a topic.
-fn lags(broker: &Arc<Broker>, runtime: &Handle) -> BTreeMap<figures::Place, i64> {
+fn lags(broker: &Arc<Broker>, runtime: &Handle) -> BTreeMap<stats::Place, i64> {
     let mut positions = Vec::new();
     let coordinator = broker.shares().coordinator();
     coordinator.each(|states| positions.extend(states.positions()));

@@ -238,8 +238,8 @@ impl Fetcher {
             .with_isolation_level((self.isolation == Isolation::ReadCommitted).into())
             .with_session_epoch(-1)
             .with_topics(topics.into_iter().map(topic).collect());
-        let answer = self.client.at(leader, FETCH, &request).await;
-        let Some(response) = self.unless_away(answer).await? else {
+        let outcome = self.client.at(leader, FETCH, &request).await;
+        let Some(response) = self.unless_away(outcome).await? else {
             return Ok(());
         };
         refused(response.error_code, None)?;
@@ -259,7 +259,7 @@ impl Fetcher {
     /// next attempt.
     async fn unless_away<T>(&mut self, outcome: Result<T, Error>) -> Result<Option<T>, Error> {
         match outcome {
-            Ok(answer) => Ok(Some(answer)),
+            Ok(response) => Ok(Some(response)),
             Err(err) if err.is_away() => {
                 self.leaders.clear();
                 self.away = Some(err);

@@ -30,7 +30,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long the others may take to join; this member waits a little longer for the answer.
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
-const REBALANCE_PATIENCE: Duration = Duration::from_secs(310);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(310);
 
 /// The assignor that all of Kafka's Java clients offer.
 const ASSIGNOR: StrBytes = StrBytes::from_static_str("range");
@@ -106,7 +106,7 @@ impl Membership {
                     5,
                     &request,
                     |synced| synced.error_code,
-                    REBALANCE_PATIENCE,
+                    JOIN_TIMEOUT,
                 )
                 .await?;
             match refused(synced.error_code, None) {
@@ -145,7 +145,7 @@ impl Membership {
                 9,
                 &request,
                 |joined| joined.error_code,
-                REBALANCE_PATIENCE,
+                JOIN_TIMEOUT,
             )
             .await
     }
@@ -178,10 +178,10 @@ impl Membership {
             .with_group_id(self.group_id())
             .with_generation_id(self.generation)
             .with_member_id(self.member_id.clone());
-        let answer = client
-            .in_group(&self.group, 4, &request, |answer| answer.error_code)
+        let response = client
+            .in_group(&self.group, 4, &request, |response| response.error_code)
             .await?;
-        match refused(answer.error_code, None) {
+        match refused(response.error_code, None) {
             Ok(()) => Ok(false),
             Err(refusal) => self.judge(refusal).map(|()| true),
         }

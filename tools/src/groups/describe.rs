@@ -55,11 +55,10 @@ fn tell_state(group: &Group, console: &mut Console) -> Result<(), Failure> {
     let id = &group.id;
     match &*group.state {
         "Empty" => {
-            console.complain_in_paragraph(&format!("Consumer group '{id}' has no active members."))
+            console.error_paragraph(&format!("Consumer group '{id}' has no active members."))
         }
         "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => {
-            console
-                .complain_in_paragraph(&format!("Warning: Consumer group '{id}' is rebalancing."));
+            console.error_paragraph(&format!("Warning: Consumer group '{id}' is rebalancing."));
         }
         "Dead" => console.paragraph(&format!("Error: Consumer group '{id}' does not exist."))?,
         _ => (),

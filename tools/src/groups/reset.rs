@@ -333,11 +333,11 @@ async fn new_offsets(
 
 /// Offsets by time or by a time with a meaning.
 async fn listed(wanted: &Offsets, client: &mut Client) -> Result<Offsets, Failure> {
-    let answers = client.list_offsets(wanted).await?;
+    let responses = client.list_offsets(wanted).await?;
     let offset = |(partition, listed): (Partition, Result<client::Listed, _>)| {
         Ok((partition, listed.map_err(Error::Refused)?.offset))
     };
-    answers.into_iter().map(offset).collect()
+    responses.into_iter().map(offset).collect()
 }
 
 async fn by_time(
@@ -381,11 +381,11 @@ async fn clamp(
         };
         let name = format!("{}-{}", partition.0, partition.1);
         if offset < start {
-            console.complain(&format!(
+            console.error(&format!(
                 "New offset ({offset}) is lower than earliest offset for topic partition {name}. Value will be set to {start}"
             ));
         } else if end < offset {
-            console.complain(&format!(
+            console.error(&format!(
                 "New offset ({offset}) is higher than latest offset for topic partition {name}. Value will be set to {end}"
             ));
         }

@@ -155,7 +155,7 @@ impl Writer {
                     Some(part) => format!("{} bytes", part.len()),
                     None => "null".to_owned(),
                 };
-                console.complain(&format!(
+                console.error(&format!(
                     "Error when sending message to topic {} with key: {}, value: {} with error: {}",
                     self.topic,
                     size(&record.key),
@@ -256,7 +256,7 @@ impl Writer {
                 return Err(err);
             }
             if err.is_away() && !told {
-                console.complain(&format!("Trying again: {err}"));
+                console.error(&format!("Trying again: {err}"));
                 told = true;
             }
             tokio::time::sleep(pause).await;
@@ -324,12 +324,12 @@ impl Writer {
             return self.client.send_to(leader, PRODUCE, request).await;
         }
         let response = self.client.at(leader, PRODUCE, request).await?;
-        let answers = response
+        let responses = response
             .responses
             .iter()
             .flat_map(|topic| &topic.partition_responses);
-        for answer in answers {
-            match refused(answer.error_code, answer.error_message.as_ref()) {
+        for reply in responses {
+            match refused(reply.error_code, reply.error_message.as_ref()) {
                 // It was written by an attempt whose answer was lost.
                 Err(refusal) if refusal.code == ErrorCode::DuplicateSequenceNumber => (),
                 outcome => outcome?,

@@ -47,10 +47,10 @@ pub(super) async fn underway(
     let request = ListPartitionReassignmentsRequest::default()
         .with_topics(None)
         .with_timeout_ms(client.timeout_ms());
-    let answer = client.any(0, &request).await?;
-    refused(answer.error_code, answer.error_message.as_ref())?;
+    let response = client.any(0, &request).await?;
+    refused(response.error_code, response.error_message.as_ref())?;
     let ids = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
-    let topics = answer.topics.into_iter().flat_map(|topic| {
+    let topics = response.topics.into_iter().flat_map(|topic| {
         let partitions = topic.partitions.into_iter();
         partitions.map(move |it| {
             let underway = Underway {
@@ -144,11 +144,11 @@ pub(super) async fn homes(
         });
         let request = DescribeLogDirsRequest::default().with_topics(Some(topics.collect()));
         let mut futures = Vec::new();
-        let answer = match client.at(broker, 4, &request).await {
+        let response = match client.at(broker, 4, &request).await {
             Err(err) if is_down(&err) => continue,
-            answer => answer?,
+            response => response?,
         };
-        for dir in answer.results {
+        for dir in response.results {
             for topic in dir.topics {
                 for partition in topic.partitions {
                     let replica = (topic.name.to_string(), partition.partition_index, broker);
@@ -199,10 +199,10 @@ pub(super) async fn reassign(
         .with_topics(topics)
         .with_allow_replication_factor_change(may_change_factor)
         .with_timeout_ms(client.timeout_ms());
-    let answer = client.any(1, &request).await?;
-    refused(answer.error_code, answer.error_message.as_ref())?;
+    let response = client.any(1, &request).await?;
+    refused(response.error_code, response.error_message.as_ref())?;
     let mut refusals = BTreeMap::new();
-    for topic in answer.responses {
+    for topic in response.responses {
         for it in topic.partitions {
             if let Err(refusal) = refused(it.error_code, it.error_message.as_ref()) {
                 refusals.insert((topic.name.to_string(), it.partition_index), refusal);
@@ -227,17 +227,17 @@ pub(super) async fn move_to_directories(
             .with_topics(vec![topic]);
         brokers.entry(*broker).or_default().push(dir);
     }
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for (broker, dirs) in brokers {
         let request = AlterReplicaLogDirsRequest::default().with_dirs(dirs);
         for topic in client.at(broker, 2, &request).await?.results {
             for it in topic.partitions {
                 let replica = (topic.topic_name.to_string(), it.partition_index, broker);
-                answers.push((replica, refused(it.error_code, None).err()));
+                responses.push((replica, refused(it.error_code, None).err()));
             }
         }
     }
-    Ok(answers)
+    Ok(responses)
 }
 
 /// Limits how fast partitions move between brokers.
@@ -328,18 +328,18 @@ async fn alter<const N: usize>(
         .with_resource_name(name.to_owned().into())
         .with_configs(changes.into());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = match name.parse() {
+    let response = match name.parse() {
         // A broker's own are its own business.
         Ok(broker) if kind == BROKER => match client.at(broker, 1, &request).await {
             Err(err) if is_down(&err) => {
                 eprintln!("Warning: the throttles of broker {broker} are unchanged: {err}");
                 return Ok(());
             }
-            answer => answer?,
+            response => response?,
         },
         _ => client.any(1, &request).await?,
     };
-    for result in &answer.responses {
+    for result in &response.responses {
         if let Err(refusal) = refused(result.error_code, result.error_message.as_ref()) {
             let refusal = Error::Refused(refusal);
             return Err(Failure::Refused(refusal.with_exception()));

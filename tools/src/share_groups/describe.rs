@@ -69,7 +69,7 @@ async fn offsets(
 fn members(group: &DescribedGroup, verbose: bool, console: &mut Console) -> Result<(), Failure> {
     let id = group.group_id.to_string();
     if group.members.is_empty() {
-        console.complain_in_paragraph(&format!("Share group '{id}' has no active members."));
+        console.error_paragraph(&format!("Share group '{id}' has no active members."));
         return Ok(());
     }
     let mut columns = vec![
@@ -119,7 +119,7 @@ async fn state(
 ) -> Result<(), Failure> {
     let id = group.group_id.to_string();
     if group.members.is_empty() {
-        console.complain_in_paragraph(&format!("Share group '{id}' has no active members."));
+        console.error_paragraph(&format!("Share group '{id}' has no active members."));
     }
     let coordinator = client.coordinator(&id).await?;
     let brokers = client.brokers().await?;

@@ -33,7 +33,7 @@ pub(super) async fn run(
         other => other,
     })?;
     if group.members.is_empty() {
-        console.complain_in_paragraph(&format!("Streams group '{id}' has no active members."));
+        console.error_paragraph(&format!("Streams group '{id}' has no active members."));
     }
     let (columns, rows) = if options.members {
         members(id, &group, options.verbose)

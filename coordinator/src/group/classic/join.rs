@@ -49,7 +49,7 @@ impl GroupCoordinator {
         let groups = &env.config.groups;
         let sessions = groups.min_session_timeout_ms..=groups.max_session_timeout_ms;
         if !sessions.contains(&join.session_timeout_ms) {
-            return Effects::answer(ticket, Err(ErrorCode::InvalidSessionTimeout));
+            return Effects::respond(ticket, Err(ErrorCode::InvalidSessionTimeout));
         }
         if client.version == 0 {
             join.rebalance_timeout_ms = join.session_timeout_ms;
@@ -71,7 +71,7 @@ impl GroupCoordinator {
                 Self::refuse_join(ticket, ErrorCode::InconsistentGroupProtocol)
             }
             None if !join.member_id.is_empty() => {
-                Effects::answer(ticket, Err(ErrorCode::UnknownMemberId))
+                Effects::respond(ticket, Err(ErrorCode::UnknownMemberId))
             }
             None => Self::join_first(ticket, Sent { client, body: join }, env),
         }
@@ -80,7 +80,7 @@ impl GroupCoordinator {
     /// A group of another type refuses a classic member. As in Apache Kafka, the response does not repeat the member id.
     pub(in crate::group) fn refuse_join(ticket: Ticket, code: ErrorCode) -> Effects {
         let response = JoinGroupResponse::default().with_error_code(code.code());
-        Effects::answer(ticket, Ok(Response::Join(response)))
+        Effects::respond(ticket, Ok(Response::Join(response)))
     }
 
     fn join_classic(
@@ -91,7 +91,7 @@ impl GroupCoordinator {
         env: &mut Env<'_>,
     ) -> Effects {
         let Some((group, mut turn)) = self.classic(&join.group_id.0, env) else {
-            return Effects::answer(ticket, Err(ErrorCode::UnknownMemberId));
+            return Effects::respond(ticket, Err(ErrorCode::UnknownMemberId));
         };
         group.join(&mut turn, ticket, client, join);
         turn.effects
@@ -113,7 +113,7 @@ impl GroupCoordinator {
             // Nobody is in the group yet, so this begins no generation and writes nothing.
             let joined = machine.join_classic(ticket, &join.client, &join.body, env);
             debug_assert!(joined.append.is_empty());
-            joined.answers
+            joined.responses
         };
         Effects {
             append: vec![record],
@@ -134,7 +134,7 @@ impl ClassicGroup {
         if !self.has_room_for(&join.member_id, turn.config.max_size) {
             self.remove(turn, &join.member_id);
             let refused = refused("", ErrorCode::GroupMaxSizeReached);
-            turn.answer(ticket, Response::Join(refused));
+            turn.respond(ticket, Response::Join(refused));
         } else if !self.suits(join) {
             turn.refuse(ticket, ErrorCode::InconsistentGroupProtocol);
         } else if join.member_id.is_empty() {
@@ -196,7 +196,7 @@ impl ClassicGroup {
             let response = refused(&id, ErrorCode::MemberIdRequired);
             turn.expect(&id, join.session_timeout_ms);
             self.pending_join.insert(id);
-            turn.answer(ticket, Response::Join(response));
+            turn.respond(ticket, Response::Join(response));
         } else {
             self.add(turn, ticket, client, join, id);
         }
@@ -215,7 +215,7 @@ impl ClassicGroup {
                 // Static members are never given an id in advance. A real broker stumbles over one that has got one.
                 Some(_) => {
                     let refused = refused("", ErrorCode::UnknownServerError);
-                    turn.answer(ticket, Response::Join(refused));
+                    turn.respond(ticket, Response::Join(refused));
                 }
             };
         }
@@ -239,7 +239,7 @@ impl ClassicGroup {
         } else {
             // It may not have got the answer to its first request.
             let response = self.joined(&id);
-            turn.answer(ticket, Response::Join(response));
+            turn.respond(ticket, Response::Join(response));
         }
     }
 
@@ -306,7 +306,7 @@ impl ClassicGroup {
             turn.cancel(Timer::Session(Arc::clone(old_id)));
             if let Some(ticket) = old.joining.take() {
                 let refused = refused(old_id, ErrorCode::FencedInstanceId);
-                turn.answer(ticket, Response::Join(refused));
+                turn.respond(ticket, Response::Join(refused));
             }
             if let Some(ticket) = old.syncing.take() {
                 turn.refuse(ticket, ErrorCode::FencedInstanceId);
@@ -375,7 +375,7 @@ impl ClassicGroup {
         }
         self.staged = Some((Arc::clone(id), Box::new(member)));
         turn.effects.append.push(record);
-        turn.answer(ticket, Response::Join(response));
+        turn.respond(ticket, Response::Join(response));
     }
 }
 

@@ -42,7 +42,7 @@ impl GroupCoordinator {
         let members = members.map(|(member, left)| answered(member, left));
         let response = LeaveGroupResponse::default().with_members(members.collect());
         effects
-            .answers
+            .responses
             .push((ticket, Ok(Response::Leave(response))));
         effects
     }
@@ -53,7 +53,7 @@ pub(super) fn nobody(ticket: Ticket, leave: &LeaveGroupRequest) -> Effects {
     let unknown = |member| answered(member, Err(ErrorCode::UnknownMemberId));
     let members = leave.members.iter().map(unknown).collect();
     let response = LeaveGroupResponse::default().with_members(members);
-    Effects::answer(ticket, Ok(Response::Leave(response)))
+    Effects::respond(ticket, Ok(Response::Leave(response)))
 }
 
 fn answered(member: &MemberIdentity, left: Result<(), ErrorCode>) -> MemberResponse {

@@ -155,7 +155,7 @@ impl ClassicGroup {
             turn.expect(&id, member.session_timeout_ms);
             if let Some(ticket) = member.joining.take() {
                 let response = self.joined(&id);
-                turn.answer(ticket, Response::Join(response));
+                turn.respond(ticket, Response::Join(response));
             }
             self.pending_sync.insert(id);
         }
@@ -280,7 +280,7 @@ impl ClassicGroup {
             }
             if let Some(ticket) = member.joining {
                 let refused = refused("", ErrorCode::UnknownMemberId);
-                turn.answer(ticket, Response::Join(refused));
+                turn.respond(ticket, Response::Join(refused));
             }
             if let Some(ticket) = member.syncing {
                 turn.refuse(ticket, ErrorCode::UnknownMemberId);

@@ -29,7 +29,7 @@ impl GroupCoordinator {
         let listed = listed.map(|(group_id, group)| group.listed(group_id));
         let is_wanted = |listed: &ListedGroup| filter.has(&listed.group_state, &listed.group_type);
         let listed = listed.filter(is_wanted).collect();
-        Effects::answer(ticket, Ok(Response::List(listed)))
+        Effects::respond(ticket, Ok(Response::List(listed)))
     }
 
     pub(in crate::group) fn describe(
@@ -56,7 +56,7 @@ impl GroupCoordinator {
                 described
             }
         });
-        Effects::answer(ticket, Ok(Response::Describe(described.collect())))
+        Effects::respond(ticket, Ok(Response::Describe(described.collect())))
     }
 }
 

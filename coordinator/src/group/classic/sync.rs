@@ -32,7 +32,7 @@ impl GroupCoordinator {
                     group.sync(&mut turn, ticket, &sync.body);
                     turn.effects
                 }
-                None => Effects::answer(ticket, Err(ErrorCode::UnknownMemberId)),
+                None => Effects::respond(ticket, Err(ErrorCode::UnknownMemberId)),
             },
         }
     }
@@ -52,7 +52,7 @@ impl GroupCoordinator {
             None => Err(ErrorCode::UnknownMemberId),
         };
         let alive = || Response::Heartbeat(HeartbeatResponse::default());
-        Effects::answer(ticket, outcome.map(|()| alive()))
+        Effects::respond(ticket, outcome.map(|()| alive()))
     }
 }
 
@@ -73,7 +73,7 @@ impl ClassicGroup {
         if self.state == State::Stable {
             let assignment = member.assignment.clone();
             let response = self.synced(assignment);
-            return turn.answer(ticket, Response::Sync(response));
+            return turn.respond(ticket, Response::Sync(response));
         }
         if let Some(earlier) = member.syncing.replace(ticket) {
             // It has asked twice, and nobody can be waiting for this answer any more.
@@ -121,7 +121,7 @@ impl ClassicGroup {
             if let Some(ticket) = member.syncing.take() {
                 turn.expect(&id, member.session_timeout_ms);
                 let response = self.synced(part(&id));
-                turn.answer(ticket, Response::Sync(response));
+                turn.respond(ticket, Response::Sync(response));
             }
         }
     }

@@ -12,7 +12,7 @@ use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use crate::{
-    Answer, Effects, Env, Machine, Origin, Ticket,
+    Effects, Env, Machine, Origin, Outcome, Ticket,
     group::{
         GroupCoordinator,
         request::{Client, Request, Sent},
@@ -33,7 +33,7 @@ struct Bench {
     /// The next append fails with this.
     failure: Option<ErrorCode>,
     /// What was answered to which ticket, and not looked at yet.
-    answered: Vec<(u64, Answer<GroupCoordinator>)>,
+    answered: Vec<(u64, Outcome<GroupCoordinator>)>,
 }
 
 impl Bench {
@@ -67,7 +67,7 @@ impl Bench {
         self.with_env(|machine, env| machine.classic_loaded(env));
     }
 
-    fn ask(&mut self, request: Request) -> u64 {
+    fn call(&mut self, request: Request) -> u64 {
         self.tickets += 1;
         let number = self.tickets;
         self.waiting.insert(number);
@@ -111,7 +111,7 @@ impl Bench {
     fn carry_out(&mut self, effects: Effects<GroupCoordinator>) {
         let Effects {
             append,
-            answers,
+            responses,
             then,
             ..
         } = effects;
@@ -123,8 +123,8 @@ impl Bench {
         if let Some(code) = failure {
             let append = append.clone();
             let failed = self.with_env(|machine, env| machine.append_failed(append, code, env));
-            for (ticket, answer) in failed {
-                self.give(&ticket, answer);
+            for (ticket, response) in failed {
+                self.give(&ticket, response);
             }
         }
         for record in append.into_iter().filter(|_| written.is_ok()) {
@@ -137,25 +137,25 @@ impl Bench {
             };
             self.machine.replay(record.expect("a known one"), origin);
         }
-        for (ticket, answer) in answers {
-            self.give(&ticket, written.and(answer));
+        for (ticket, response) in responses {
+            self.give(&ticket, written.and(response));
         }
         if let Some(then) = then {
-            let answers = self.with_env(|machine, env| then.run(machine, written, env));
-            for (ticket, answer) in answers {
-                self.give(&ticket, answer);
+            let responses = self.with_env(|machine, env| then.run(machine, written, env));
+            for (ticket, response) in responses {
+                self.give(&ticket, response);
             }
         }
     }
 
-    fn give(&mut self, ticket: &Ticket, answer: Answer<GroupCoordinator>) {
+    fn give(&mut self, ticket: &Ticket, response: Outcome<GroupCoordinator>) {
         let number = ticket.number();
         // Every ticket is answered once.
         assert!(
             self.waiting.remove(&number),
-            "{answer:?} was not waited for"
+            "{response:?} was not waited for"
         );
-        self.answered.push((number, answer));
+        self.answered.push((number, response));
     }
 
     fn group(&self, group_id: &str) -> String {
@@ -172,7 +172,7 @@ fn from<T>(client_id: &str, version: i16, body: T) -> Sent<T> {
         version,
         id: Arc::from(client_id),
         address: [127, 0, 0, 1].into(),
-        rights: Default::default(),
+        access: Default::default(),
     };
     Sent { client, body }
 }

@@ -45,11 +45,11 @@ impl GroupCoordinator {
         env: &mut Env<'_>,
     ) -> Effects {
         let Some((group_id, group)) = self.consumer_group(&join.body.group_id) else {
-            return Effects::answer(ticket, Err(ErrorCode::UnknownMemberId));
+            return Effects::respond(ticket, Err(ErrorCode::UnknownMemberId));
         };
         if group.is_empty() {
             if !join.body.member_id.is_empty() {
-                return Effects::answer(ticket, Err(ErrorCode::UnknownMemberId));
+                return Effects::respond(ticket, Err(ErrorCode::UnknownMemberId));
             }
             let tombstones = group.tombstones(&group_id);
             let effects = Self::join_first(ticket, join, env);
@@ -60,7 +60,9 @@ impl GroupCoordinator {
         }
         match self.join_step(&group_id, &join, env) {
             Ok((response, mut effects)) => {
-                effects.answers.push((ticket, Ok(Response::Join(response))));
+                effects
+                    .responses
+                    .push((ticket, Ok(Response::Join(response))));
                 effects
             }
             Err(refusal) => Self::refuse_join(ticket, refusal.code),
@@ -171,7 +173,7 @@ impl GroupCoordinator {
         );
         let (group_id, member_id, member, target_epoch) = match found {
             Ok(found) => found,
-            Err(code) => return Effects::answer(ticket, Err(code)),
+            Err(code) => return Effects::respond(ticket, Err(code)),
         };
         let classic = member.about.classic.as_deref();
         let (session_timeout_ms, name) = classic.map_or((0, ""), |classic| {
@@ -185,12 +187,12 @@ impl GroupCoordinator {
         if other(sync.protocol_type.as_deref(), CONSUMER)
             || other(sync.protocol_name.as_deref(), name)
         {
-            return Effects::answer(ticket, Err(ErrorCode::InconsistentGroupProtocol));
+            return Effects::respond(ticket, Err(ErrorCode::InconsistentGroupProtocol));
         }
         // Who has something to give back first has joined again already.
         if member.current.epoch < target_epoch && member.current.state != State::Unrevoked {
             self.call_to_join(&group_id, &member_id, &member, env);
-            return Effects::answer(ticket, Err(ErrorCode::RebalanceInProgress));
+            return Effects::respond(ticket, Err(ErrorCode::RebalanceInProgress));
         }
         self.cancel_timer(&group_id, Timer::Sync(Arc::clone(&member_id)));
         self.set_timer(
@@ -203,7 +205,7 @@ impl GroupCoordinator {
             .with_protocol_type(sync.protocol_type)
             .with_protocol_name(sync.protocol_name)
             .with_assignment(assignment(&member, env.image));
-        Effects::answer(ticket, Ok(Response::Sync(response)))
+        Effects::respond(ticket, Ok(Response::Sync(response)))
     }
 
     pub(in crate::group) fn heartbeat_consumer_group(
@@ -221,7 +223,7 @@ impl GroupCoordinator {
         );
         let (group_id, member_id, member, target_epoch) = match found {
             Ok(found) => found,
-            Err(code) => return Effects::answer(ticket, Err(code)),
+            Err(code) => return Effects::respond(ticket, Err(code)),
         };
         let session_timeout_ms = member
             .about
@@ -240,13 +242,13 @@ impl GroupCoordinator {
             State::Stable | State::Unknown => false,
         };
         let has_a_step = has_a_step || self.has_to_compute(&group_id, env);
-        let answer = if has_a_step {
+        let outcome = if has_a_step {
             self.call_to_join(&group_id, &member_id, &member, env);
             Err(ErrorCode::RebalanceInProgress)
         } else {
             Ok(Response::Heartbeat(HeartbeatResponse::default()))
         };
-        Effects::answer(ticket, answer)
+        Effects::respond(ticket, outcome)
     }
 
     /// Has a classic member to join for the others' sake, so that it is computed who is to have what? Where there are
@@ -278,7 +280,7 @@ impl GroupCoordinator {
     ) -> Effects {
         let leave = leave.body;
         let Some((group_id, group)) = self.consumer_group(&leave.group_id) else {
-            return Effects::answer(ticket, Err(ErrorCode::UnknownMemberId));
+            return Effects::respond(ticket, Err(ErrorCode::UnknownMemberId));
         };
         let mut leaving = BTreeSet::new();
         let mut responses = Vec::with_capacity(leave.members.len());
@@ -311,8 +313,8 @@ impl GroupCoordinator {
         } else {
             self.remove_members(&group_id, &leaving.into_iter().collect::<Vec<_>>(), env)
         };
-        let answer = Ok(Response::Leave(response));
-        effects.answers.push((ticket, answer));
+        let outcome = Ok(Response::Leave(response));
+        effects.responses.push((ticket, outcome));
         effects
     }
 

@@ -88,14 +88,14 @@ impl GroupCoordinator {
         match outcome {
             Ok((response, mut effects)) => {
                 let response = Response::ConsumerHeartbeat(response);
-                effects.answers.push((ticket, Ok(response)));
+                effects.responses.push((ticket, Ok(response)));
                 effects
             }
             Err(Refusal { code, message }) => {
                 let response = ConsumerGroupHeartbeatResponse::default()
                     .with_error_code(code.code())
                     .with_error_message(Some(message.into()));
-                Effects::answer(ticket, Ok(Response::ConsumerHeartbeat(response)))
+                Effects::respond(ticket, Ok(Response::ConsumerHeartbeat(response)))
             }
         }
     }
@@ -131,7 +131,7 @@ impl GroupCoordinator {
         let member_id: Arc<str> = group.member_id(&request.member_id);
         let speaker = group.speaker(&group_id, &member_id, request, owned.as_ref(), env)?;
         let about = about(&speaker.member.about, client, request);
-        let rights = (!about.topic_regex.is_empty()).then(|| client.rights.detached());
+        let access = (!about.topic_regex.is_empty()).then(|| client.access.detached());
         let was_classic = speaker.member.is_classic();
         let is_itself = speaker.is_itself();
         let watched = speaker.watched();
@@ -168,15 +168,15 @@ impl GroupCoordinator {
             records.extend(step);
         }
         let then = move |machine: &mut Self, env: &mut Env<'_>| {
-            let answers = if upgrades {
+            let responses = if upgrades {
                 machine.upgraded(&group_id, env)
             } else {
                 Vec::new()
             };
-            if let Some(rights) = rights
+            if let Some(access) = access
                 && let Some(Group::Consumer(group)) = machine.groups.get_mut(&group_id)
             {
-                group.looked.rights = rights;
+                group.looked.access = access;
             }
             machine.follow_step(&group_id, &follow, env);
             machine.watch(&group_id, &member_id, watched.as_ref(), env);
@@ -185,7 +185,7 @@ impl GroupCoordinator {
                 machine.cancel_timer(&group_id, Timer::Join(Arc::clone(&member_id)));
                 machine.cancel_timer(&group_id, Timer::Sync(member_id));
             }
-            answers
+            responses
         };
         let effects = Effects {
             append: records,

@@ -30,7 +30,7 @@ use super::{
     target_epoch_record, target_record,
 };
 use crate::{
-    Answer, Env, Ticket,
+    Env, Outcome, Ticket,
     group::{
         Group, GroupCoordinator,
         assignor::Partitions,
@@ -95,7 +95,7 @@ impl GroupCoordinator {
         &mut self,
         group_id: &Arc<str>,
         env: &Env<'_>,
-    ) -> Vec<(Ticket, Answer<Self>)> {
+    ) -> Vec<(Ticket, Outcome<Self>)> {
         let members = match self.groups.get(group_id) {
             Some(Group::Consumer(group)) => group.members.iter(),
             _ => return Vec::new(),

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::error::ErrorCode;
 use replication::cluster::ClusterImage;
-use security::acl::access::Rights;
+use security::acl::access::Access;
 use tracing::warn;
 
 use super::{ConsumerGroup, Timer, epoch_record, regex::Resolved};
@@ -43,7 +43,7 @@ pub struct ResolveExpressions {
     group_id: Arc<str>,
     patterns: Vec<Arc<str>>,
     image: Arc<ClusterImage>,
-    rights: Rights,
+    access: Access,
     now: i64,
     round: Round,
 }
@@ -70,9 +70,9 @@ impl ResolveExpressions {
     pub fn run(self) -> Resolution {
         let found = self.patterns.into_iter().map(|pattern| {
             let mut resolved = Resolved::new(&pattern, &self.image, self.now);
-            if self.rights.are_guarded() {
+            if self.access.is_guarded() {
                 let topics = resolved.topics.iter();
-                let seen = topics.filter(|topic| self.rights.sees_topic(topic));
+                let seen = topics.filter(|topic| self.access.sees_topic(topic));
                 resolved.topics = seen.cloned().collect();
             }
             (pattern, resolved)
@@ -115,7 +115,7 @@ impl GroupCoordinator {
             group_id: Arc::clone(group_id),
             patterns: patterns.into_iter().cloned().collect(),
             image: Arc::clone(env.image),
-            rights: group.looked.rights.detached(),
+            access: group.looked.access.detached(),
             now: env.now,
             round: Round {
                 pass,
@@ -141,9 +141,9 @@ impl GroupCoordinator {
             found,
             round,
         } = resolution;
-        let answer = Effects::answer(ticket, Ok(Response::Resolved(())));
+        let response = Effects::respond(ticket, Ok(Response::Resolved(())));
         let Some(Group::Consumer(group)) = self.groups.get(&group_id) else {
-            return answer;
+            return response;
         };
         let mut regexes = group.regexes.clone();
         let mut append = Vec::new();
@@ -215,7 +215,7 @@ impl GroupCoordinator {
         Effects {
             append,
             then: Some(Then::new(then)),
-            ..answer
+            ..response
         }
     }
 }

@@ -45,7 +45,7 @@ impl GroupCoordinator {
                 .with_error_message(Some(refusal.message.into()))
         });
         let described = described.collect();
-        Effects::answer(ticket, Ok(Response::ConsumerDescribe(described)))
+        Effects::respond(ticket, Ok(Response::ConsumerDescribe(described)))
     }
 }
 

@@ -44,7 +44,7 @@ use super::{
     member::{Owned, State},
 };
 use crate::{
-    Answer, Env, Machine, Origin, Ticket,
+    Env, Machine, Origin, Outcome, Ticket,
     group::{
         Committer, Effects, Group, GroupCoordinator, Task, compacted,
         request::{Client, ConsumerHeartbeat, Request, Response, Sent},
@@ -65,7 +65,7 @@ struct World {
     next_ticket: u64,
     next_id: u128,
     /// Answers that nobody has looked at.
-    answers: BTreeMap<u64, Result<Response, ErrorCode>>,
+    responses: BTreeMap<u64, Result<Response, ErrorCode>>,
     /// The next append fails.
     fails: bool,
     /// What expressions match cannot be appended.
@@ -96,7 +96,7 @@ impl World {
             config: Config::single_node(&all).expect("a configuration"),
             next_ticket: 0,
             next_id: 0,
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             fails: false,
             fails_to_resolve: false,
             topics_max: usize::MAX,
@@ -150,8 +150,8 @@ impl World {
         };
         if let Err(code) = written {
             let append = std::mem::take(&mut effects.append);
-            let answers = self.with(|machine, env| machine.append_failed(append, code, env));
-            self.give(answers);
+            let responses = self.with(|machine, env| machine.append_failed(append, code, env));
+            self.give(responses);
         }
         for record in effects.append {
             let (key, value) = GroupCoordinator::encoded(&record).unwrap();
@@ -161,15 +161,15 @@ impl World {
             self.log.push(record);
             self.machine.replay(decoded, ORIGIN);
         }
-        let answers = effects.answers.into_iter();
-        let answers = answers.map(|(ticket, answer)| (ticket, written.and(answer)));
-        self.give(answers.collect());
+        let responses = effects.responses.into_iter();
+        let responses = responses.map(|(ticket, response)| (ticket, written.and(response)));
+        self.give(responses.collect());
         if let Some((name, count)) = self.meanwhile.take() {
             self.set_topic(&name, count);
         }
         if let Some(then) = effects.then {
-            let answers = self.with(|machine, env| then.run(machine, written, env));
-            self.give(answers);
+            let responses = self.with(|machine, env| then.run(machine, written, env));
+            self.give(responses);
         }
         self.check_disjoint();
         self.tasks
@@ -186,26 +186,26 @@ impl World {
     fn do_tasks(&mut self) {
         for task in std::mem::take(&mut self.tasks) {
             let ticket = self.send(Request::Resolved(task.run()));
-            assert!(self.answers.remove(&ticket).is_some());
+            assert!(self.responses.remove(&ticket).is_some());
         }
     }
 
-    fn give(&mut self, answers: Vec<(Ticket, Answer<GroupCoordinator>)>) {
-        for (ticket, answer) in answers {
+    fn give(&mut self, responses: Vec<(Ticket, Outcome<GroupCoordinator>)>) {
+        for (ticket, response) in responses {
             // Every ticket is answered once.
-            assert!(self.answers.insert(ticket.number(), answer).is_none());
+            assert!(self.responses.insert(ticket.number(), response).is_none());
         }
     }
 
-    fn ask(&mut self, request: Request) -> Result<Response, ErrorCode> {
-        self.ask_and_wait(request).expect("an answer")
+    fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
+        self.call_and_wait(request).expect("an answer")
     }
 
     /// `None` if the answer is to come later.
-    fn ask_and_wait(&mut self, request: Request) -> Option<Result<Response, ErrorCode>> {
+    fn call_and_wait(&mut self, request: Request) -> Option<Result<Response, ErrorCode>> {
         let ticket = self.send(request);
         self.pass(0);
-        self.answers.remove(&ticket)
+        self.responses.remove(&ticket)
     }
 
     fn send(&mut self, request: Request) -> u64 {
@@ -390,7 +390,7 @@ fn client(version: i16) -> Client {
         version,
         id: Arc::from("client"),
         address: IpAddr::V4(Ipv4Addr::LOCALHOST),
-        rights: Default::default(),
+        access: Default::default(),
     }
 }
 
@@ -587,8 +587,8 @@ fn keep(world: &mut World, member_id: &str, epoch: &str, words: &[&str]) -> Stri
         .with_generation_id_or_member_epoch(epoch.parse().expect("an epoch"))
         .with_topics(topics.collect());
     let client = client(9);
-    let answer = world.ask(Request::Commit(Sent { client, body }));
-    outcome(answer.map(|_| ()))
+    let response = world.call(Request::Commit(Sent { client, body }));
+    outcome(response.map(|_| ()))
 }
 
 /// `A join T U`, `A 3`, `A 3 owns T0 T1`, `A 3 reads T`, `A leave`, `A away`; `inst=i`, `regex=r`, `rt=ms`,
@@ -650,7 +650,7 @@ fn heartbeat(world: &mut World, member_id: &str, words: &[&str]) -> String {
         client: client(1),
         body: request,
     };
-    let response = match world.ask(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(request))) {
+    let response = match world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(request))) {
         Ok(Response::ConsumerHeartbeat(response)) => response,
         Ok(other) => panic!("not the answer to a heartbeat: {other:?}"),
         Err(code) => return format!("{code:?}"),
@@ -681,7 +681,7 @@ fn heartbeat(world: &mut World, member_id: &str, words: &[&str]) -> String {
 fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
     let group_id = GroupId(text(GROUP));
     let member_id = if member_id == "-" { "" } else { member_id };
-    let shown = |answer: Result<Response, ErrorCode>| match answer {
+    let shown = |response: Result<Response, ErrorCode>| match response {
         Err(code) => format!("{code:?}"),
         Ok(Response::Join(it)) if it.error_code != 0 => {
             let code = ErrorCode::try_from_code(it.error_code).unwrap();
@@ -758,8 +758,8 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
                 client: client(9),
                 body: join,
             };
-            let answer = world.ask_and_wait(Request::Join(body));
-            answer.map_or("waits".to_owned(), shown)
+            let response = world.call_and_wait(Request::Join(body));
+            response.map_or("waits".to_owned(), shown)
         }
         ["sync", generation, ref given @ ..] => {
             let assignments = given.iter().map(|given| {
@@ -779,7 +779,7 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
                 .with_protocol_type(Some(text("consumer")))
                 .with_protocol_name(Some(text("range")))
                 .with_assignments(assignments.collect());
-            shown(world.ask(Request::Sync(Sent {
+            shown(world.call(Request::Sync(Sent {
                 client: client(5),
                 body,
             })))
@@ -789,7 +789,7 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
                 .with_group_id(group_id)
                 .with_generation_id(generation.parse().expect("a generation"))
                 .with_member_id(text(member_id));
-            shown(world.ask(Request::Heartbeat(Sent {
+            shown(world.call(Request::Heartbeat(Sent {
                 client: client(4),
                 body,
             })))
@@ -799,7 +799,7 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
             let body = LeaveGroupRequest::default()
                 .with_group_id(group_id)
                 .with_members(vec![member]);
-            shown(world.ask(Request::Leave(Sent {
+            shown(world.call(Request::Leave(Sent {
                 client: client(5),
                 body,
             })))
@@ -1533,7 +1533,7 @@ fn offsets_are_deleted_in_no_time_however_much_expressions_match() {
         "1 []"
     );
     world.pass(0);
-    let mut ask = |name: &str, count: usize| {
+    let mut call = |name: &str, count: usize| {
         let partition = OffsetDeleteRequestPartition::default();
         let topic = OffsetDeleteRequestTopic::default()
             .with_name(TopicName(text(name)))
@@ -1542,16 +1542,17 @@ fn offsets_are_deleted_in_no_time_however_much_expressions_match() {
             .with_group_id(GroupId(text(GROUP)))
             .with_topics(vec![topic; count]);
         let began = Instant::now();
-        let Ok(Response::DeleteOffsets(answer)) = world.ask(Request::DeleteOffsets(delete)) else {
+        let Ok(Response::DeleteOffsets(response)) = world.call(Request::DeleteOffsets(delete))
+        else {
             panic!("offsets may be deleted while the group lives");
         };
-        let topics = answer.topics.iter();
+        let topics = response.topics.iter();
         let codes = topics.map(|topic| topic.partitions[0].error_code);
         (codes.collect::<Vec<_>>(), began.elapsed())
     };
     let refused = ErrorCode::GroupSubscribedToTopic.code();
-    assert_eq!(ask("topic-4999", 2).0, [refused; 2]);
-    let (codes, took) = ask("another", 600_000);
+    assert_eq!(call("topic-4999", 2).0, [refused; 2]);
+    let (codes, took) = call("another", 600_000);
     assert!(codes.len() == 600_000 && codes.iter().all(|code| *code == 0));
     assert!(took < Duration::from_secs(10), "{took:?}");
 }
@@ -1839,7 +1840,7 @@ fn beat(world: &mut World, consumers: &mut [Consumer], at: usize) {
         body: request,
     };
     let Ok(Response::ConsumerHeartbeat(response)) =
-        world.ask(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(request)))
+        world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(request)))
     else {
         panic!("not the answer to a heartbeat");
     };
@@ -1922,7 +1923,7 @@ proptest! {
                         .with_member_epoch(-1);
                     consumers[at] = Consumer { subscription: at % 3, ..Consumer::default() };
                     let leave = Sent { client: client(1), body: leave };
-                    let _ = world.ask(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(leave)));
+                    let _ = world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(leave)));
                 }
                 13 => world.reload(),
                 14 if grown < 9 => {

@@ -88,7 +88,7 @@ impl GroupCoordinator {
             _ => ErrorCode::IllegalGeneration,
         };
         if let Err(code) = self.check_commit(&group_id, &committer, not_found) {
-            return Effects::answer(ticket, Err(code));
+            return Effects::respond(ticket, Err(code));
         }
         if let Some(Group::Classic(_)) = self.groups.get(&*group_id) {
             self.classic_committed(&group_id, &body.member_id, env);
@@ -128,7 +128,7 @@ impl GroupCoordinator {
         });
         let response = OffsetCommitResponse::default().with_topics(topics.collect());
         let records = accepted.records;
-        self.figures.offset_commits.add(records.len());
+        self.stats.offset_commits.add(records.len());
         Effects::append(records, ticket, Response::Commit(response))
     }
 
@@ -170,7 +170,7 @@ impl GroupCoordinator {
                 }
                 code => code,
             };
-            return Effects::answer(ticket, Err(code));
+            return Effects::respond(ticket, Err(code));
         }
 
         let mut accepted = Accepted {
@@ -208,7 +208,7 @@ impl GroupCoordinator {
             ..TxnOffsetCommitResponse::default()
         };
         let records = accepted.records;
-        self.figures.offset_commits.add(records.len());
+        self.stats.offset_commits.add(records.len());
         Effects {
             producer: Some(Producer {
                 id: body.producer_id,

@@ -44,10 +44,10 @@ impl GroupCoordinator {
     ) -> Effects {
         let group_id: &str = &delete.group_id;
         let Some(group) = self.groups.get(group_id) else {
-            return Effects::answer(ticket, Err(ErrorCode::GroupIdNotFound));
+            return Effects::respond(ticket, Err(ErrorCode::GroupIdNotFound));
         };
         if let Err(code) = group.check_delete_offsets() {
-            return Effects::answer(ticket, Err(code));
+            return Effects::respond(ticket, Err(code));
         }
         let mut records = Vec::new();
         // Everything is looked for and written down once, however often it is named.
@@ -61,16 +61,16 @@ impl GroupCoordinator {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let index = partition.partition_index;
-                let mut answer =
+                let mut outcome =
                     OffsetDeleteResponsePartition::default().with_partition_index(index);
                 if subscribed {
-                    answer.error_code = ErrorCode::GroupSubscribedToTopic.code();
+                    outcome.error_code = ErrorCode::GroupSubscribedToTopic.code();
                 } else if self.has_offset(group_id, &topic.name, index)
                     && deleted.insert((&topic.name, index))
                 {
                     records.push(tombstone(group_id, &topic.name, index));
                 }
-                partitions.push(answer);
+                partitions.push(outcome);
             }
             topics.push(
                 OffsetDeleteResponseTopic::default()
@@ -78,7 +78,7 @@ impl GroupCoordinator {
                     .with_partitions(partitions),
             );
         }
-        self.figures.offset_deletions.add(records.len());
+        self.stats.offset_deletions.add(records.len());
         let response = OffsetDeleteResponse::default().with_topics(topics);
         Effects::append(records, ticket, Response::DeleteOffsets(response))
     }
@@ -113,7 +113,7 @@ impl GroupCoordinator {
                     .with_error_code(code),
             );
         }
-        self.figures.offset_deletions.add(gone.offset_count);
+        self.stats.offset_deletions.add(gone.offset_count);
         Effects::append(gone.records, ticket, Response::Delete(results))
     }
 

@@ -56,7 +56,7 @@ impl GroupCoordinator {
             }
             rest.pop();
         }
-        self.figures.offset_expirations.add(gone.offset_count);
+        self.stats.offset_expirations.add(gone.offset_count);
         let next = if rest.is_empty() {
             self.offsets.topics.drop_unused();
             env.config.groups.offsets_retention_check_interval_ms
@@ -117,7 +117,7 @@ impl GroupCoordinator {
             let at = env.steady_now + REST_MS;
             self.timers.set(Timer::DropDeletedTopics, at);
         }
-        self.figures.offset_deletions.add(gone.offset_count);
+        self.stats.offset_deletions.add(gone.offset_count);
         Effects {
             append: gone.records,
             ..Effects::default()

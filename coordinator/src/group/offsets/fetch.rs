@@ -43,7 +43,7 @@ impl GroupCoordinator {
                 match group.check_fetch(asked.member_id.as_deref(), asked.member_epoch) {
                     Ok(()) => self.offsets.committed.group(&asked.group_id),
                     Err(ErrorCode::GroupIdNotFound) => None,
-                    Err(code) => return Effects::answer(ticket, Err(code)),
+                    Err(code) => return Effects::respond(ticket, Err(code)),
                 }
             }
         };
@@ -60,10 +60,10 @@ impl GroupCoordinator {
             (None, Some(known)) => view.all(known, env),
             (None, None) => Vec::new(),
         };
-        let answer = OffsetFetchResponseGroup::default()
+        let response = OffsetFetchResponseGroup::default()
             .with_group_id(asked.group_id)
             .with_topics(topics);
-        Effects::answer(ticket, Ok(Response::FetchOffsets(answer)))
+        Effects::respond(ticket, Ok(Response::FetchOffsets(response)))
     }
 }
 
@@ -122,19 +122,19 @@ impl View<'_> {
         index: i32,
         committed: Option<&Committed>,
     ) -> OffsetFetchResponsePartitions {
-        let answer = OffsetFetchResponsePartitions::default()
+        let response = OffsetFetchResponsePartitions::default()
             .with_partition_index(index)
             .with_committed_offset(-1)
             .with_committed_leader_epoch(-1)
             .with_metadata(Some(StrBytes::default()));
         let offsets = &self.coordinator.offsets;
         if self.require_stable && offsets.is_pending(self.group_id, topic, index) {
-            return answer.with_error_code(ErrorCode::UnstableOffsetCommit.code());
+            return response.with_error_code(ErrorCode::UnstableOffsetCommit.code());
         }
         let Some(committed) = committed else {
-            return answer;
+            return response;
         };
-        answer
+        response
             .with_committed_offset(committed.offset)
             .with_committed_leader_epoch(committed.leader_epoch)
             .with_metadata(Some(StrBytes::from_string(committed.metadata().to_owned())))

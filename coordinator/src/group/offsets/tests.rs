@@ -1,6 +1,6 @@
 //! Scripts of what is committed, read, deleted and forgotten.
 //!
-//! A line is `command = answer | what was written`. An offset is `topic-partition=offset`, with `:metadata` if it has
+//! A line is `command = response | what was written`. An offset is `topic-partition=offset`, with `:metadata` if it has
 //! some; a tombstone is `topic-partition=gone`. Answers are what Apache Kafka 4.4.0 gave, but where a comment says
 //! otherwise. Every record goes through its bytes, and at the end of a script a machine that is loaded from all of
 //! them has to hold the same offsets.
@@ -85,11 +85,11 @@ fn check_with(settings: &[(&str, &str)], script: &str) {
         let nothing = || Some((line.strip_suffix(" =")?, ""));
         let parts = line.split_once(" = ").or_else(nothing);
         let (command, want) = parts.expect("command = expectation");
-        let answer = world.command(command);
+        let response = world.command(command);
         let written = std::mem::take(&mut world.written);
         let got = match written.trim() {
-            "" => answer,
-            written => format!("{answer} | {written}"),
+            "" => response,
+            written => format!("{response} | {written}"),
         };
         assert_eq!(got.trim(), want.trim(), "after `{}`", command.trim());
     }
@@ -134,13 +134,13 @@ impl World {
         )
     }
 
-    fn ask(&mut self, request: Request) -> Result<Response, ErrorCode> {
+    fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
         let effects = self.with_env(|machine, env| machine.handle(Ticket::new(0), request, env));
-        let mut answer = self.carry_out(effects);
+        let mut response = self.carry_out(effects);
         while let Some(effects) = self.with_env(Machine::tick) {
-            answer = answer.or(self.carry_out(effects));
+            response = response.or(self.carry_out(effects));
         }
-        answer.expect("an answer")
+        response.expect("an answer")
     }
 
     /// Appends and replays; what is answered, if anything.
@@ -151,7 +151,7 @@ impl World {
         let Effects {
             append,
             producer,
-            answers,
+            responses,
             then,
             tasks: _,
         } = effects;
@@ -175,14 +175,16 @@ impl World {
                 offset,
             );
         }
-        let answers = answers.into_iter();
-        let mut answers: Vec<_> = answers.map(|(_, answer)| written.and(answer)).collect();
+        let responses = responses.into_iter();
+        let mut responses: Vec<_> = responses
+            .map(|(_, response)| written.and(response))
+            .collect();
         if let Some(then) = then {
             let more = self.with_env(|machine, env| then.run(machine, written, env));
-            answers.extend(more.into_iter().map(|(_, answer)| answer));
+            responses.extend(more.into_iter().map(|(_, response)| response));
         }
-        assert!(answers.len() <= 1, "one has asked");
-        answers.pop()
+        assert!(responses.len() <= 1, "one has asked");
+        responses.pop()
     }
 
     /// The machine that another broker would make of the log.
@@ -293,7 +295,7 @@ impl World {
                     .with_retention_time_ms(number("keep", -1))
                     .with_topics(self.commits(offsets));
                 let version = i16::try_from(number("v", 9)).expect("a version");
-                shown(self.ask(Request::Commit(from(version, body))))
+                shown(self.call(Request::Commit(from(version, body))))
             }
             ("txn", [producer, group_id, offsets @ ..]) => {
                 let body = TxnOffsetCommitRequest {
@@ -306,7 +308,7 @@ impl World {
                     ..TxnOffsetCommitRequest::default()
                 };
                 let version = i16::try_from(number("v", 5)).expect("a version");
-                shown(self.ask(Request::CommitInTransaction(from(version, body))))
+                shown(self.call(Request::CommitInTransaction(from(version, body))))
             }
             ("end", [producer, outcome]) => {
                 let (producer, commit) = (parsed(producer), *outcome == "commit");
@@ -330,7 +332,7 @@ impl World {
                     .with_group_id(GroupId((*group_id).to_owned().into()))
                     .with_member_epoch(-1)
                     .with_topics((!topics.is_empty()).then_some(topics));
-                shown(self.ask(Request::FetchOffsets(FetchOffsets {
+                shown(self.call(Request::FetchOffsets(FetchOffsets {
                     group,
                     require_stable,
                 })))
@@ -348,11 +350,11 @@ impl World {
                 let body = OffsetDeleteRequest::default()
                     .with_group_id(GroupId((*group_id).to_owned().into()))
                     .with_topics(topics.collect());
-                shown(self.ask(Request::DeleteOffsets(body)))
+                shown(self.call(Request::DeleteOffsets(body)))
             }
             ("delete", group_ids) => {
                 let group_ids = group_ids.iter().map(|id| Arc::from(*id)).collect();
-                shown(self.ask(Request::Delete(DeleteGroups(group_ids))))
+                shown(self.call(Request::Delete(DeleteGroups(group_ids))))
             }
             ("groups", []) => {
                 let groups = &self.machine.groups;
@@ -370,7 +372,7 @@ impl World {
                 let body = LeaveGroupRequest::default()
                     .with_group_id(GroupId((*group_id).to_owned().into()))
                     .with_members(vec![member]);
-                shown(self.ask(Request::Leave(from(3, body))))
+                shown(self.call(Request::Leave(from(3, body))))
             }
             _ => panic!("unknown command: {command}"),
         }
@@ -394,7 +396,7 @@ impl World {
             .with_rebalance_timeout_ms(1_800_000)
             .with_protocol_type("consumer".into())
             .with_protocols(vec![protocol]);
-        let Ok(Response::Join(joined)) = self.ask(Request::Join(from(3, join))) else {
+        let Ok(Response::Join(joined)) = self.call(Request::Join(from(3, join))) else {
             panic!("nobody joined");
         };
         self.member_id = joined.member_id.to_string();
@@ -407,7 +409,7 @@ impl World {
             .with_member_id(joined.member_id)
             .with_generation_id(joined.generation_id)
             .with_assignments(vec![assignment]);
-        shown(self.ask(Request::Sync(from(3, sync))))
+        shown(self.call(Request::Sync(from(3, sync))))
     }
 
     /// `t-0=5:meta` and so on, each topic as often as it is named.
@@ -489,7 +491,7 @@ fn from<T>(version: i16, body: T) -> Sent<T> {
         version,
         id: Arc::from("client"),
         address: [127, 0, 0, 1].into(),
-        rights: Default::default(),
+        access: Default::default(),
     };
     Sent { client, body }
 }
@@ -525,8 +527,8 @@ fn code(code: i16) -> String {
     ErrorCode::try_from_code(code).map_or_else(String::new, |code| format!("{code:?}"))
 }
 
-fn shown(answer: Result<Response, ErrorCode>) -> String {
-    let response = match answer {
+fn shown(outcome: Result<Response, ErrorCode>) -> String {
+    let response = match outcome {
         Err(code) => return format!("{code:?}"),
         Ok(response) => response,
     };
@@ -537,29 +539,29 @@ fn shown(answer: Result<Response, ErrorCode>) -> String {
         }
     };
     match response {
-        Response::Commit(answer) => {
-            for topic in &answer.topics {
+        Response::Commit(outcome) => {
+            for topic in &outcome.topics {
                 for it in &topic.partitions {
                     part(&topic.name, it.partition_index, it.error_code);
                 }
             }
         }
-        Response::CommitInTransaction(answer) => {
-            for topic in &answer.topics {
+        Response::CommitInTransaction(outcome) => {
+            for topic in &outcome.topics {
                 for it in &topic.partitions {
                     part(&topic.name, it.partition_index, it.error_code);
                 }
             }
         }
-        Response::DeleteOffsets(answer) => {
-            for topic in &answer.topics {
+        Response::DeleteOffsets(outcome) => {
+            for topic in &outcome.topics {
                 for it in &topic.partitions {
                     part(&topic.name, it.partition_index, it.error_code);
                 }
             }
         }
-        Response::FetchOffsets(answer) => {
-            for topic in &answer.topics {
+        Response::FetchOffsets(outcome) => {
+            for topic in &outcome.topics {
                 for it in &topic.partitions {
                     let mut text = format!("{}-{}=", &*topic.name, it.partition_index);
                     match it.error_code {
@@ -582,8 +584,8 @@ fn shown(answer: Result<Response, ErrorCode>) -> String {
             let refused = results.iter().filter(|result| result.error_code != 0);
             parts.extend(refused.map(|it| format!("{}:{}", &**it.group_id, code(it.error_code))));
         }
-        Response::Sync(answer) => parts.push(code(answer.error_code)),
-        Response::Leave(answer) => parts.push(code(answer.error_code)),
+        Response::Sync(outcome) => parts.push(code(outcome.error_code)),
+        Response::Leave(outcome) => parts.push(code(outcome.error_code)),
         other => panic!("{other:?} is not shown"),
     }
     match &parts[..] {

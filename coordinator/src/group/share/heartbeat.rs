@@ -54,7 +54,7 @@ impl GroupCoordinator {
             (response, Effects::default())
         });
         effects
-            .answers
+            .responses
             .push((ticket, Ok(Response::ShareHeartbeat(response))));
         effects
     }

@@ -40,7 +40,7 @@ impl GroupCoordinator {
                 .with_error_message(Some(message.into()))
         });
         let described = described.collect();
-        Effects::answer(ticket, Ok(Response::ShareDescribe(described)))
+        Effects::respond(ticket, Ok(Response::ShareDescribe(described)))
     }
 }
 

@@ -168,7 +168,7 @@ impl GroupCoordinator {
     ) -> Effects {
         let group_id = &initialized.group_id;
         let Some(Group::Share(group)) = self.groups.get(group_id) else {
-            return Effects::answer(ticket, Err(ErrorCode::GroupIdNotFound));
+            return Effects::respond(ticket, Err(ErrorCode::GroupIdNotFound));
         };
         let mut states = group.states.clone();
         for (topic, indexes) in &initialized.partitions {
@@ -197,7 +197,7 @@ impl GroupCoordinator {
         let group = match self.groups.get(group_id) {
             Some(Group::Share(group)) => group,
             None => &nothing,
-            Some(_) => return Effects::answer(ticket, Err(ErrorCode::GroupIdNotFound)),
+            Some(_) => return Effects::respond(ticket, Err(ErrorCode::GroupIdNotFound)),
         };
         let known = KnownStates {
             exists: self.groups.contains_key(group_id),
@@ -205,7 +205,7 @@ impl GroupCoordinator {
             is_empty: group.is_empty(),
             initialized: group.states.initialized.clone(),
         };
-        Effects::answer(ticket, Ok(Response::ShareStates(known)))
+        Effects::respond(ticket, Ok(Response::ShareStates(known)))
     }
 
     pub(in crate::group) fn share_states_changed(
@@ -217,8 +217,10 @@ impl GroupCoordinator {
         let mut states = match self.groups.get(&changed.group_id) {
             Some(Group::Share(group)) if group.is_empty() => group.states.clone(),
             None => States::default(),
-            Some(Group::Share(_)) => return Effects::answer(ticket, Err(ErrorCode::NonEmptyGroup)),
-            Some(_) => return Effects::answer(ticket, Err(ErrorCode::GroupIdNotFound)),
+            Some(Group::Share(_)) => {
+                return Effects::respond(ticket, Err(ErrorCode::NonEmptyGroup));
+            }
+            Some(_) => return Effects::respond(ticket, Err(ErrorCode::GroupIdNotFound)),
         };
         for (topic_id, indexes) in changed.begun {
             if let Some(topic) = env.image.topic_by_id(topic_id) {
@@ -248,10 +250,10 @@ impl GroupCoordinator {
     ) -> Effects {
         let Some(Group::Share(group)) = self.groups.get(group_id) else {
             // There are none.
-            return Effects::answer(ticket, Ok(Response::ShareDeleting(Partitions::new())));
+            return Effects::respond(ticket, Ok(Response::ShareDeleting(Partitions::new())));
         };
         if !group.is_empty() {
-            return Effects::answer(ticket, Err(ErrorCode::NonEmptyGroup));
+            return Effects::respond(ticket, Err(ErrorCode::NonEmptyGroup));
         }
         let mut all = group.states.initialized.clone();
         for (topic, indexes) in &group.states.initializing {

@@ -71,10 +71,10 @@ impl World {
         work(&mut self.machine, &mut env)
     }
 
-    fn ask(&mut self, request: Request) -> Result<Response, ErrorCode> {
+    fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
         let effects = self.with(|machine, env| machine.handle(Ticket::new(0), request, env));
-        let answer = self.carry_out(effects);
-        answer.expect("an answer")
+        let response = self.carry_out(effects);
+        response.expect("an answer")
     }
 
     fn carry_out(&mut self, effects: Effects) -> Option<Result<Response, ErrorCode>> {
@@ -100,9 +100,13 @@ impl World {
                 group_id: states.group_id,
                 partitions: partitions.collect(),
             };
-            assert!(self.ask(Request::ShareInitialized(initialized)).is_ok());
+            assert!(self.call(Request::ShareInitialized(initialized)).is_ok());
         }
-        effects.answers.into_iter().map(|(_, answer)| answer).next()
+        effects
+            .responses
+            .into_iter()
+            .map(|(_, response)| response)
+            .next()
     }
 
     fn pass(&mut self, ms: i64) {
@@ -157,16 +161,16 @@ impl World {
             version: 1,
             id: Arc::from("client"),
             address: IpAddr::V4(Ipv4Addr::LOCALHOST),
-            rights: Default::default(),
+            access: Default::default(),
         };
-        let answer = self.ask(Request::ShareHeartbeat(Sent { client, body }));
-        let Ok(Response::ShareHeartbeat(answer)) = answer else {
-            panic!("{answer:?}");
+        let response = self.call(Request::ShareHeartbeat(Sent { client, body }));
+        let Ok(Response::ShareHeartbeat(response)) = response else {
+            panic!("{response:?}");
         };
-        if let Some(code) = ErrorCode::try_from_code(answer.error_code) {
+        if let Some(code) = ErrorCode::try_from_code(response.error_code) {
             return format!("{code:?}");
         }
-        let assigned = answer.assignment.map(|assignment| {
+        let assigned = response.assignment.map(|assignment| {
             let topics = assignment.topic_partitions.iter().map(|topic| {
                 let name = self.image.topic_by_id(topic.topic_id).expect("a topic");
                 format!("{}{:?}", name.name, topic.partitions)
@@ -174,8 +178,8 @@ impl World {
             topics.collect::<Vec<_>>().join(" ")
         });
         match assigned {
-            Some(assigned) => format!("{} {assigned}", answer.member_epoch),
-            None => answer.member_epoch.to_string(),
+            Some(assigned) => format!("{} {assigned}", response.member_epoch),
+            None => response.member_epoch.to_string(),
         }
     }
 
@@ -371,11 +375,11 @@ fn a_group_is_deleted_after_its_states() {
     world.topic("t", 1);
     world.say("a 0 t");
     let deleting = || Request::ShareDeleting(Deleting(Arc::from("g")));
-    assert_eq!(world.ask(deleting()), Err(ErrorCode::NonEmptyGroup));
+    assert_eq!(world.call(deleting()), Err(ErrorCode::NonEmptyGroup));
     world.say("a -1");
     for attempt in ["first", "after the share coordinator has failed"] {
         let states = Response::ShareDeleting([(id("t"), [0].into())].into());
-        assert_eq!(world.ask(deleting()), Ok(states), "{attempt}");
+        assert_eq!(world.call(deleting()), Ok(states), "{attempt}");
     }
     let tombstones = world.group().expect("a group").tombstones("g");
     let effects = Effects {
@@ -397,7 +401,7 @@ fn all_first_partitions_of_a_topic_begin_where_the_configuration_says() {
         group_id: Arc::clone(&group_id),
         partitions: [(id("t"), [0].into())].into(),
     };
-    assert!(world.ask(Request::ShareInitialized(partly)).is_ok());
+    assert!(world.call(Request::ShareInitialized(partly)).is_ok());
     let again = world.with(|machine, env| machine.initialize_again(&group_id, env));
     let [Task::Initialize(states)] = &again.tasks[..] else {
         panic!("{:?}", again.tasks);

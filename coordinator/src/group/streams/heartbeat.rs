@@ -22,7 +22,7 @@ use super::{
     config, group_key, in_order,
     member::{AWAY, LEFT, Member, about, about_record, assigns_anew},
     member_tombstones, metadata_record,
-    reconciliation::{UnknownState, Wish},
+    reconciliation::{Intent, UnknownState},
     refusal::{
         Refusal, check_epoch, check_instance, is_full, no_streams_group, not_a_streams_group,
         not_found, other_topology, unknown_instance, unknown_member, unknown_state, unknown_task,
@@ -87,7 +87,7 @@ impl GroupCoordinator {
             (Heartbeat::without_topics(response), Effects::default())
         });
         let response = Response::StreamsHeartbeat(heartbeat);
-        effects.answers.push((ticket, Ok(response)));
+        effects.responses.push((ticket, Ok(response)));
         effects
     }
 
@@ -416,8 +416,8 @@ impl StreamsGroup {
             }
         }
 
-        let next = current.reconcile(target_epoch, &target, owned, |task, index, wish| {
-            self.is_free(speaker, &about.process_id, (task, index), wish)
+        let next = current.reconcile(target_epoch, &target, owned, |task, index, intent| {
+            self.is_free(speaker, &about.process_id, (task, index), intent)
         });
         let next = next.map_err(|UnknownState| unknown_state())?;
         let is_step = next.is_some() || speaker.replaces.is_some();
@@ -579,7 +579,7 @@ impl StreamsGroup {
         speaker: &Speaker,
         process_id: &str,
         (id, index): (&str, i32),
-        wish: Wish,
+        intent: Intent,
     ) -> bool {
         let holders = self.holders.of(id, index);
         let mut others =
@@ -588,7 +588,7 @@ impl StreamsGroup {
             let other = self.members.get(other);
             other.is_none_or(|other| {
                 let is_elsewhere = other.about.process_id != process_id;
-                is_elsewhere && (wish == Wish::Copy || !other.current.processes(id, index))
+                is_elsewhere && (intent == Intent::Copy || !other.current.processes(id, index))
             })
         })
     }

@@ -16,7 +16,7 @@ use super::{
 
 /// What a member wants to do with a task that another one may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum Intent {
     Process,
     Copy,
 }
@@ -33,7 +33,7 @@ impl Current {
         epoch: i32,
         target: &Roles,
         owned: Option<&Roles>,
-        is_free: impl Fn(&str, i32, Wish) -> bool,
+        is_free: impl Fn(&str, i32, Intent) -> bool,
     ) -> Result<Option<Self>, UnknownState> {
         let next = match self.state {
             MemberState::Stable if self.epoch == epoch => return Ok(None),
@@ -67,7 +67,7 @@ impl Current {
         epoch: i32,
         target: &Roles,
         owned: Option<&Roles>,
-        is_free: impl Fn(&str, i32, Wish) -> bool,
+        is_free: impl Fn(&str, i32, Intent) -> bool,
     ) -> Self {
         let is_to_process = |id: &str, index| has(&target.active, id, index);
         let copies = |had: &Tasks, wanted: &Tasks| {
@@ -93,7 +93,7 @@ impl Current {
             if has(&assigned.standby, id, index) {
                 continue;
             }
-            if is_free(id, index, Wish::Copy) {
+            if is_free(id, index, Intent::Copy) {
                 add(&mut assigned.standby, id, index);
             } else {
                 state = MemberState::Unreleased;
@@ -119,7 +119,7 @@ impl Current {
             if has(&assigned.active, id, index) {
                 continue;
             }
-            if is_free(id, index, Wish::Process) {
+            if is_free(id, index, Intent::Process) {
                 remove(&mut assigned.standby, id, index);
                 remove(&mut assigned.warmup, id, index);
                 add(&mut assigned.active, id, index);

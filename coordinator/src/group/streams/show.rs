@@ -46,7 +46,7 @@ impl GroupCoordinator {
             }
         });
         let described = described.collect();
-        Effects::answer(ticket, Ok(Response::StreamsDescribe(described)))
+        Effects::respond(ticket, Ok(Response::StreamsDescribe(described)))
     }
 }
 

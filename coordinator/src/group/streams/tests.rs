@@ -21,7 +21,7 @@ use protocol::{
     streams::{StreamsGroupHeartbeatRequest, TaskIds},
 };
 use replication::cluster::ClusterImage;
-use security::acl::access::Rights;
+use security::acl::access::Access;
 use uuid::Uuid;
 
 use super::{Heartbeat, SOON_MS, StreamsGroup};
@@ -100,10 +100,10 @@ impl World {
         work(&mut self.machine, &mut env)
     }
 
-    fn ask(&mut self, request: Request) -> Response {
+    fn call(&mut self, request: Request) -> Response {
         let effects = self.with(|machine, env| machine.handle(Ticket::new(0), request, env));
-        let answer = self.carry_out(effects).expect("an answer");
-        answer.expect("no code of its own")
+        let response = self.carry_out(effects).expect("an answer");
+        response.expect("no code of its own")
     }
 
     fn carry_out(&mut self, effects: Effects) -> Option<Result<Response, ErrorCode>> {
@@ -113,11 +113,11 @@ impl World {
             self.machine.replay(decoded.expect("a known one"), ORIGIN);
             self.log.push(record);
         }
-        let mut answers = effects.answers;
+        let mut responses = effects.responses;
         if let Some(then) = effects.then {
-            answers.extend(self.with(|machine, env| then.run(machine, Ok(()), env)));
+            responses.extend(self.with(|machine, env| then.run(machine, Ok(()), env)));
         }
-        answers.into_iter().map(|(_, answer)| answer).next()
+        responses.into_iter().map(|(_, response)| response).next()
     }
 
     fn pass(&mut self, ms: i64) {
@@ -151,7 +151,7 @@ impl World {
 
     fn heartbeat(&mut self, request: StreamsGroupHeartbeatRequest) -> Heartbeat {
         let (client, body) = (client(1), request);
-        match self.ask(Request::StreamsHeartbeat(Sent { client, body })) {
+        match self.call(Request::StreamsHeartbeat(Sent { client, body })) {
             Response::StreamsHeartbeat(heartbeat) => heartbeat,
             other => panic!("{other:?}"),
         }
@@ -257,7 +257,7 @@ fn client(version: i16) -> Client {
         version,
         id: Arc::from("client"),
         address: IpAddr::V4(Ipv4Addr::LOCALHOST),
-        rights: Rights::default(),
+        access: Access::default(),
     }
 }
 
@@ -607,11 +607,11 @@ fn an_application_comes_from_the_classic_protocol_and_goes_back() {
         Request::Join(Sent { client, body })
     };
     // Version 4 gives out an id first: nobody is in the group yet.
-    world.ask(classic());
+    world.call(classic());
     assert!(matches!(world.machine.groups[GROUP], Group::Classic(_)));
     assert_eq!(world.say("a 0"), "2 [0 1 2 3]");
     world.check_log();
-    let Response::Join(refused) = world.ask(classic()) else {
+    let Response::Join(refused) = world.call(classic()) else {
         panic!("not the response to a JoinGroup");
     };
     assert_eq!(
@@ -619,7 +619,7 @@ fn an_application_comes_from_the_classic_protocol_and_goes_back() {
         ErrorCode::InconsistentGroupProtocol.code()
     );
     world.say("a -1");
-    world.ask(classic());
+    world.call(classic());
     assert!(matches!(world.machine.groups[GROUP], Group::Classic(_)));
 }
 
@@ -677,7 +677,7 @@ fn groups_are_described_and_deleted_when_nobody_is_in_them() {
     let mut world = World::hasty();
     world.say("a 0");
     let ids = || vec![Arc::from(GROUP), Arc::from("nobody")];
-    let described = world.ask(Request::StreamsDescribe(DescribeStreamsGroups(ids())));
+    let described = world.call(Request::StreamsDescribe(DescribeStreamsGroups(ids())));
     let Response::StreamsDescribe(described) = described else {
         panic!("{described:?}");
     };
@@ -693,9 +693,9 @@ fn groups_are_described_and_deleted_when_nobody_is_in_them() {
         Response::Delete(results) => results[0].error_code,
         other => panic!("{other:?}"),
     };
-    assert_eq!(code(world.ask(delete())), 68);
+    assert_eq!(code(world.call(delete())), 68);
     world.say("a -1");
-    assert_eq!(code(world.ask(delete())), 0);
+    assert_eq!(code(world.call(delete())), 0);
     assert!(world.machine.groups.is_empty());
 }
 

@@ -17,7 +17,7 @@ pub(super) struct Missing(VecDeque<(String, i64)>);
 
 impl Missing {
     /// Also notes that the issuer is asked now.
-    pub(super) fn is_worth_asking(&mut self, id: &str, now_ms: i64) -> bool {
+    pub(super) fn should_refresh(&mut self, id: &str, now_ms: i64) -> bool {
         self.0
             .retain(|(_, asked)| now_ms < asked.saturating_add(AGAIN_AFTER_MS));
         if ID_MAX < id.len() || self.0.iter().any(|(known, _)| known == id) {
@@ -38,19 +38,19 @@ mod tests {
     #[test]
     fn a_key_is_asked_for_once_a_minute() {
         let mut missing = Missing::default();
-        assert!(missing.is_worth_asking("a", 0));
-        assert!(!missing.is_worth_asking("a", 59_999));
-        assert!(missing.is_worth_asking("b", 59_999));
-        assert!(missing.is_worth_asking("a", 60_000));
-        assert!(!missing.is_worth_asking("b", 60_000));
+        assert!(missing.should_refresh("a", 0));
+        assert!(!missing.should_refresh("a", 59_999));
+        assert!(missing.should_refresh("b", 59_999));
+        assert!(missing.should_refresh("a", 60_000));
+        assert!(!missing.should_refresh("b", 60_000));
     }
 
     #[test]
     fn made_up_keys_take_no_memory() {
         let mut missing = Missing::default();
-        assert!(!missing.is_worth_asking(&"x".repeat(1001), 0));
+        assert!(!missing.should_refresh(&"x".repeat(1001), 0));
         for id in 0..100 {
-            assert!(missing.is_worth_asking(&id.to_string(), 0));
+            assert!(missing.should_refresh(&id.to_string(), 0));
         }
         assert_eq!(missing.0.len(), REMEMBERED_MAX);
     }

@@ -289,7 +289,7 @@ impl Line {
         loop {
             let body = letter.encode();
             monitor.sent_request(body.len());
-            let answer = self.wire.ask(key, self.version, &body).await?;
+            let answer = self.wire.call(key, self.version, &body).await?;
             monitor.received_response(answer.len());
             let echo = Echo::decode(key, self.version, answer);
             match echo.map_err(|err| invalid(err.to_string()))? {

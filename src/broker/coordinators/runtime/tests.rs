@@ -34,14 +34,14 @@ struct Counter {
 }
 
 #[derive(Debug)]
-enum Ask {
+enum Call {
     /// How many records there were before this.
     Count,
     Fail,
 }
 
 impl Machine for Counter {
-    type Request = Ask;
+    type Request = Call;
     type Response = usize;
     type Record = ();
     type Task = Infallible;
@@ -59,10 +59,10 @@ impl Machine for Counter {
         ControlRecord::decode(Bytes::new(), key).map(|_| None)
     }
 
-    fn handle(&mut self, ticket: Ticket, ask: Ask, _: &mut Env<'_>) -> Effects<Self> {
-        match ask {
-            Ask::Count => Effects::append(vec![()], ticket, self.count),
-            Ask::Fail => panic!("a fault of the machine, as the test asks for"),
+    fn handle(&mut self, ticket: Ticket, request: Call, _: &mut Env<'_>) -> Effects<Self> {
+        match request {
+            Call::Count => Effects::append(vec![()], ticket, self.count),
+            Call::Fail => panic!("a fault of the machine, as the test asks for"),
         }
     }
 
@@ -95,7 +95,7 @@ impl Machine for Counter {
         _: Vec<()>,
         _: ErrorCode,
         _: &mut Env<'_>,
-    ) -> Vec<(Ticket, Answer<Self>)> {
+    ) -> Vec<(Ticket, Outcome<Self>)> {
         Vec::new()
     }
 }
@@ -178,10 +178,10 @@ impl World {
 }
 
 /// Asks until the partition is loaded, or known not to be.
-async fn settled(runtime: &Arc<Runtime<Counter>>) -> Answer<Counter> {
+async fn settled(runtime: &Arc<Runtime<Counter>>) -> Outcome<Counter> {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
-        match runtime.ask("any", Ask::Count).await {
+        match runtime.call("any", Call::Count).await {
             Err(ErrorCode::CoordinatorLoadInProgress) => {
                 assert!(Instant::now() < deadline, "still loading");
                 tokio::task::yield_now().await;
@@ -200,20 +200,20 @@ async fn requests_are_sent_away_while_their_partition_is_loaded() {
         ..States::default()
     };
     for _ in 0..3 {
-        let answer = runtime.ask("any", Ask::Count).await;
-        assert_eq!(answer, Err(ErrorCode::CoordinatorLoadInProgress));
+        let response = runtime.call("any", Call::Count).await;
+        assert_eq!(response, Err(ErrorCode::CoordinatorLoadInProgress));
         assert_eq!(runtime.each(|_| ()), loading);
     }
     go.send(()).expect("it waits for this");
     assert_eq!(settled(&runtime).await, Ok(3));
     // What was appended meanwhile has been replayed.
-    assert_eq!(runtime.ask("any", Ask::Count).await, Ok(4));
+    assert_eq!(runtime.call("any", Call::Count).await, Ok(4));
     let mut counts = Vec::new();
     let states = runtime.each(|machine| counts.push(machine.count));
     assert_eq!((states.active, &counts[..]), (1, &[5][..]));
     runtime.close();
     assert_eq!(
-        runtime.ask("any", Ask::Count).await,
+        runtime.call("any", Call::Count).await,
         Err(ErrorCode::NotCoordinator)
     );
     world.running.stop().await;
@@ -225,7 +225,7 @@ async fn a_machine_that_fails_is_made_anew_from_its_log() {
     let (runtime, go) = world.runtime();
     go.send(()).expect("it waits for this");
     assert_eq!(settled(&runtime).await, Ok(1));
-    let failed = runtime.ask("any", Ask::Fail).await;
+    let failed = runtime.call("any", Call::Fail).await;
     assert_eq!(failed, Err(ErrorCode::CoordinatorLoadInProgress));
     assert_eq!(settled(&runtime).await, Ok(2));
     world.running.stop().await;

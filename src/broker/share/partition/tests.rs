@@ -15,23 +15,23 @@ fn records_are_acquired_in_whole_batches_unless_the_limit_is_strict() {
     assert_eq!(get(&mut soft, "a", "0-9 10-19", 5), "0-9x1");
     assert_eq!(get(&mut soft, "b", "10-19", 10), "10-19x1");
     let mut strict = SharePartition::restore(0, &[]);
-    let wish = Wish {
+    let limits = RecordLimits {
         is_strict: true,
-        ..wish(5)
+        ..limits(5)
     };
-    assert_eq!(acquire(&mut strict, "a", "0-9", wish, 0), "0-4x1");
+    assert_eq!(acquire(&mut strict, "a", "0-9", limits, 0), "0-4x1");
     assert_eq!(strict.fetch_offset(&RULES), Some(5));
-    assert_eq!(acquire(&mut strict, "b", "0-9", wish, 0), "5-9x1");
+    assert_eq!(acquire(&mut strict, "b", "0-9", limits, 0), "5-9x1");
 }
 
 #[test]
 fn large_answers_come_in_pieces_that_end_with_a_batch() {
     let mut partition = SharePartition::restore(0, &[]);
-    let wish = Wish {
+    let limits = RecordLimits {
         batch_size: 10,
-        ..wish(30)
+        ..limits(30)
     };
-    let got = acquire(&mut partition, "a", "0-5 6-11 12-29", wish, 0);
+    let got = acquire(&mut partition, "a", "0-5 6-11 12-29", limits, 0);
     assert_eq!(got, "0-11x1 12-29x1");
 }
 
@@ -39,7 +39,7 @@ fn large_answers_come_in_pieces_that_end_with_a_batch() {
 fn outcomes_count_when_they_are_stored() {
     let mut partition = SharePartition::restore(0, &[]);
     get(&mut partition, "a", "0-9", 10);
-    let write = answer(&mut partition, "a", "0-3 accept, 4-4 release, 5-5 reject").expect("held");
+    let write = ack_type(&mut partition, "a", "0-3 accept, 4-4 release, 5-5 reject").expect("held");
     let write = write.expect("something to store");
     assert_eq!(
         stored(&write),
@@ -47,7 +47,7 @@ fn outcomes_count_when_they_are_stored() {
     );
     assert_eq!((write.start_offset, write.delivery_complete_count), (0, 5));
     assert_eq!(partition.start(), 0);
-    let again = answer(&mut partition, "a", "2-3 accept");
+    let again = ack_type(&mut partition, "a", "2-3 accept");
     assert_eq!(again, Err(Refusal::NotHeld), "it is being stored");
     partition.finish(&write, true);
     assert_eq!((partition.start(), partition.end()), (4, 10));
@@ -59,7 +59,7 @@ fn outcomes_count_when_they_are_stored() {
 fn what_could_not_be_stored_stays_locked_until_its_time_is_over() {
     let mut partition = SharePartition::restore(0, &[]);
     get(&mut partition, "a", "0-9", 10);
-    let write = answer(&mut partition, "a", "0-9 accept").expect("held");
+    let write = ack_type(&mut partition, "a", "0-9 accept").expect("held");
     let write = write.expect("something to store");
     assert_eq!(partition.next_deadline(), None, "nothing expires meanwhile");
     assert!(partition.is_busy());
@@ -76,12 +76,12 @@ fn what_could_not_be_stored_stays_locked_until_its_time_is_over() {
 fn a_renewed_lock_lasts_longer_and_is_not_stored() {
     let mut partition = SharePartition::restore(0, &[]);
     get(&mut partition, "a", "0-9", 10);
-    let renewed = partition.acknowledge("a", &answers("0-4 renew"), &RULES, 20);
+    let renewed = partition.acknowledge("a", &acknowledgements("0-4 renew"), &RULES, 20);
     assert_eq!(renewed, Ok(None));
     let write = partition.expire(&RULES, 30).expect("the others");
     assert_eq!(stored(&write), "5-9 Available x1");
     assert_eq!(partition.acquired_count(), 5);
-    let write = partition.acknowledge("a", &answers("0-4 accept"), &RULES, 40);
+    let write = partition.acknowledge("a", &acknowledgements("0-4 accept"), &RULES, 40);
     assert!(write.is_ok_and(|write| write.is_some()));
 }
 
@@ -95,7 +95,7 @@ fn all_acknowledgements_of_a_partition_are_refused_if_one_is() {
         ("0-3 accept, 9-10 accept", Refusal::NotHeld),
         ("0-3 accept, 19-20 accept", Refusal::NeverDelivered),
     ] {
-        assert_eq!(answer(&mut partition, "a", said), Err(refusal), "{said}");
+        assert_eq!(ack_type(&mut partition, "a", said), Err(refusal), "{said}");
     }
     assert_eq!(partition, before);
 }
@@ -114,7 +114,7 @@ fn a_record_that_comes_back_too_often_is_found_and_archived() {
         let met = got.starts_with("0-") && !got.starts_with("0-0") || got.starts_with("1-");
         let write = match met {
             true => partition.release("a", &RULES),
-            false => answer(&mut partition, "a", &format!("{} accept", &got[..3])).expect("held"),
+            false => ack_type(&mut partition, "a", &format!("{} accept", &got[..3])).expect("held"),
         };
         let write = write.expect("something to store");
         exhausted_count += write.exhausted_count();
@@ -155,14 +155,14 @@ fn only_so_many_records_are_locked() {
         batches: &batches,
         aborted: &[],
     };
-    let got = partition.acquire(&a, &read, wish(100), &rules, 0);
+    let got = partition.acquire(&a, &read, limits(100), &rules, 0);
     assert_eq!(
         told(&got),
         "0-11x1",
         "the batch in which the limit is reached is whole"
     );
     assert_eq!(partition.fetch_offset(&rules), None);
-    let write = partition.acknowledge("a", &answers("3-11 accept"), &rules, 0);
+    let write = partition.acknowledge("a", &acknowledgements("3-11 accept"), &rules, 0);
     let write = write.expect("held").expect("something to store");
     partition.finish(&write, true);
     assert_eq!(
@@ -202,7 +202,7 @@ fn records_that_the_log_has_lost_are_passed_over() {
     assert!(partition.log_starts(8));
     assert_eq!(partition.start(), 8);
     assert_eq!(
-        answer(&mut partition, "b", "6-7 accept"),
+        ack_type(&mut partition, "b", "6-7 accept"),
         Ok(None),
         "of no account"
     );
@@ -219,7 +219,7 @@ fn records_of_aborted_transactions_are_given_to_nobody() {
         batches: &batches,
         aborted: &ranges("0-4 8-9"),
     };
-    let got = partition.acquire(&Arc::from("a"), &read, wish(100), &RULES, 0);
+    let got = partition.acquire(&Arc::from("a"), &read, limits(100), &RULES, 0);
     assert_eq!(told(&got), "5-7x1 10-14x1");
     assert_eq!(partition.start(), 5);
 }
@@ -233,7 +233,7 @@ fn what_is_given_up_waits_for_the_dead_letter_queue() {
     };
     let mut partition = SharePartition::restore(0, &[]);
     get(&mut partition, "a", "0-9", 10);
-    let said = answers("0-1 reject, 2-3 release, 4-4 gap, 5-9 accept");
+    let said = acknowledgements("0-1 reject, 2-3 release, 4-4 gap, 5-9 accept");
     let write = partition.acknowledge("a", &said, &rules, 0);
     let write = write.expect("held").expect("something to store");
     let expected = "0-3 Archiving x1, 4-4 Archived x1, 5-9 Acknowledged x1";
@@ -284,7 +284,7 @@ struct Plain {
 #[derive(Debug, Clone)]
 enum Step {
     Acquire(usize, i64, bool),
-    Answer(usize, i64, i64, Answer, bool),
+    AcknowledgeType(usize, i64, i64, AcknowledgeType, bool),
     Leave(usize, bool),
     Expire(bool),
     /// The dead letter queue gets what it is to have.
@@ -294,16 +294,16 @@ enum Step {
 
 fn step() -> impl Strategy<Value = Step> {
     let kinds = [
-        Answer::Gap,
-        Answer::Accept,
-        Answer::Release,
-        Answer::Reject,
-        Answer::Renew,
+        AcknowledgeType::Gap,
+        AcknowledgeType::Accept,
+        AcknowledgeType::Release,
+        AcknowledgeType::Reject,
+        AcknowledgeType::Renew,
     ];
     prop_oneof![
         4 => (0..3_usize, 1..12_i64, any::<bool>()).prop_map(|(who, max, strict)| Step::Acquire(who, max, strict)),
         6 => (0..3_usize, 0..60_i64, 0..12_i64, prop::sample::select(kinds.to_vec()), any::<bool>())
-            .prop_map(|(who, first, more, kind, stored)| Step::Answer(who, first, first + more, kind, stored)),
+            .prop_map(|(who, first, more, kind, stored)| Step::AcknowledgeType(who, first, first + more, kind, stored)),
         1 => (0..3_usize, any::<bool>()).prop_map(|(who, stored)| Step::Leave(who, stored)),
         1 => any::<bool>().prop_map(Step::Expire),
         1 => any::<bool>().prop_map(Step::Bury),
@@ -331,8 +331,8 @@ proptest! {
                     let Some(from) = partition.fetch_offset(&rules) else { continue };
                     let read: Vec<Range> = batches.iter().copied().filter(|batch| from <= batch.last).collect();
                     let read = Read { from, batches: &read, aborted: &[] };
-                    let wish = Wish { records_max, is_strict, batch_size: 4, has_others: false };
-                    let got = partition.acquire(&members[who], &read, wish, &rules, now);
+                    let limits = RecordLimits { records_max, is_strict, batch_size: 4, has_others: false };
+                    let got = partition.acquire(&members[who], &read, limits, &rules, now);
                     let total: i64 = got.iter().map(|one| one.range.count()).sum();
                     let more = if is_strict { 0 } else { 2 };
                     prop_assert!(total <= records_max + more);
@@ -347,7 +347,7 @@ proptest! {
                     }
                     continue;
                 }
-                Step::Answer(who, first, last, kind, is_stored) => {
+                Step::AcknowledgeType(who, first, last, kind, is_stored) => {
                     let last = last.min(59);
                     let range = Range { first, last };
                     let start = partition.start();
@@ -414,9 +414,9 @@ proptest! {
             let Some(from) = partition.fetch_offset(&rules).filter(|at| *at < 60) else { break };
             let read: Vec<Range> = batches.iter().copied().filter(|batch| from <= batch.last).collect();
             let read = Read { from, batches: &read, aborted: &[] };
-            let got = partition.acquire(&members[0], &read, wish(60), &rules, now);
-            let answers: Vec<_> = got.iter().map(|one| (one.range, Answer::Accept)).collect();
-            let write = partition.acknowledge("a", &answers, &rules, now).expect("held").expect("a write");
+            let got = partition.acquire(&members[0], &read, limits(60), &rules, now);
+            let acknowledgements: Vec<_> = got.iter().map(|one| (one.range, AcknowledgeType::Accept)).collect();
+            let write = partition.acknowledge("a", &acknowledgements, &rules, now).expect("held").expect("a write");
             partition.finish(&write, true);
         }
         prop_assert_eq!(partition.start(), 60);
@@ -424,8 +424,8 @@ proptest! {
     }
 }
 
-fn wish(records_max: i64) -> Wish {
-    Wish {
+fn limits(records_max: i64) -> RecordLimits {
+    RecordLimits {
         records_max,
         is_strict: false,
         batch_size: 1000,
@@ -434,7 +434,7 @@ fn wish(records_max: i64) -> Wish {
 }
 
 fn get(partition: &mut SharePartition, member: &str, batches: &str, records_max: i64) -> String {
-    acquire(partition, member, batches, wish(records_max), 0)
+    acquire(partition, member, batches, limits(records_max), 0)
 }
 
 /// Reads from where the partition wants it. Batches before that are not read.
@@ -442,7 +442,7 @@ fn acquire(
     partition: &mut SharePartition,
     member: &str,
     batches: &str,
-    wish: Wish,
+    limits: RecordLimits,
     now: i64,
 ) -> String {
     let from = partition.fetch_offset(&RULES).expect("there is room");
@@ -453,7 +453,7 @@ fn acquire(
         batches: &batches,
         aborted: &[],
     };
-    told(&partition.acquire(&Arc::from(member), &read, wish, &RULES, now))
+    told(&partition.acquire(&Arc::from(member), &read, limits, &RULES, now))
 }
 
 fn told(acquired: &[Acquired]) -> String {
@@ -464,23 +464,23 @@ fn told(acquired: &[Acquired]) -> String {
     acquired.iter().map(one).collect::<Vec<_>>().join(" ")
 }
 
-fn answer(
+fn ack_type(
     partition: &mut SharePartition,
     member: &str,
     said: &str,
 ) -> Result<Option<Write>, Refusal> {
-    partition.acknowledge(member, &answers(said), &RULES, 0)
+    partition.acknowledge(member, &acknowledgements(said), &RULES, 0)
 }
 
-fn answers(said: &str) -> Vec<(Range, Answer)> {
+fn acknowledgements(said: &str) -> Vec<(Range, AcknowledgeType)> {
     let one = |one: &str| {
         let (range, kind) = one.split_once(' ').expect("a range and a word");
         let kind = match kind {
-            "accept" => Answer::Accept,
-            "release" => Answer::Release,
-            "reject" => Answer::Reject,
-            "renew" => Answer::Renew,
-            _ => Answer::Gap,
+            "accept" => AcknowledgeType::Accept,
+            "release" => AcknowledgeType::Release,
+            "reject" => AcknowledgeType::Reject,
+            "renew" => AcknowledgeType::Renew,
+            _ => AcknowledgeType::Gap,
         };
         (ranges(range)[0], kind)
     };

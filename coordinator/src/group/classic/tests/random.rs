@@ -97,7 +97,7 @@ impl World {
                     let body = LeaveGroupRequest::default()
                         .with_group_id(GroupId("g".into()))
                         .with_members(vec![member]);
-                    self.bench.ask(Request::Leave(from("c", 5, body)));
+                    self.bench.call(Request::Leave(from("c", 5, body)));
                 }
                 self.stop(index);
             }
@@ -145,11 +145,11 @@ impl World {
         loop {
             let answered = std::mem::take(&mut self.bench.answered);
             let mut idle = answered.is_empty();
-            for (ticket, answer) in answered {
+            for (ticket, response) in answered {
                 let waits = |consumer: &Consumer| consumer.waits_for == Some(ticket);
                 if let Some(index) = self.consumers.iter().position(waits) {
                     self.consumers[index].waits_for = None;
-                    self.told(index, answer);
+                    self.told(index, response);
                 }
             }
             for index in 0..self.consumers.len() {
@@ -161,8 +161,8 @@ impl World {
         }
     }
 
-    fn told(&mut self, index: usize, answer: Result<Response, ErrorCode>) {
-        match answer {
+    fn told(&mut self, index: usize, response: Result<Response, ErrorCode>) {
+        match response {
             Ok(Response::Join(joined)) => match ErrorCode::try_from_code(joined.error_code) {
                 None => self.joined(index, &joined),
                 Some(ErrorCode::MemberIdRequired) => {
@@ -225,7 +225,7 @@ impl World {
             .with_group_instance_id(consumer.instance_id.clone().map(Into::into))
             .with_generation_id(consumer.generation)
             .with_assignments(assignments.collect());
-        let ticket = self.bench.ask(Request::Sync(from("c", 5, body)));
+        let ticket = self.bench.call(Request::Sync(from("c", 5, body)));
         self.consumers[index].waits_for = Some(ticket);
     }
 
@@ -265,7 +265,7 @@ impl World {
         } else {
             return false;
         };
-        let ticket = self.bench.ask(request);
+        let ticket = self.bench.call(request);
         self.consumers[index].waits_for = Some(ticket);
         true
     }

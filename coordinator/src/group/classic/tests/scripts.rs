@@ -1,6 +1,6 @@
 //! What Apache Kafka 4.4.0 does, as scripts.
 //!
-//! A line is `command = answers | group afterwards`. Clients have a letter, which is their client id; they
+//! A line is `command = responses | group afterwards`. Clients have a letter, which is their client id; they
 //! remember the member id and the generation they were told last. Ids end in the number of the id, `a-1`. A record
 //! that is written is shown as `wrote GENERATION PROTOCOL MEMBER=ASSIGNMENT`.
 
@@ -15,7 +15,7 @@ use protocol::{error::ErrorCode, records::group::GroupRecord};
 
 use super::{Bench, Bytes, from, short};
 use crate::{
-    Answer, Machine,
+    Machine, Outcome,
     group::{
         GroupCoordinator,
         request::{DescribeGroups, ListFilter, Request, Response},
@@ -189,7 +189,7 @@ impl Script {
         };
         // Before it is asked: the answer may come at once.
         self.asked.insert(self.bench.tickets + 1, client.to_owned());
-        self.bench.ask(request);
+        self.bench.call(request);
     }
 
     /// What has been written and answered since this was last asked.
@@ -199,25 +199,25 @@ impl Script {
             .map(|(key, value)| written(key.clone(), value.clone()))
             .collect();
         self.written = self.bench.log.len();
-        let mut answers: Vec<String> = Vec::new();
-        for (ticket, answer) in std::mem::take(&mut self.bench.answered) {
+        let mut responses: Vec<String> = Vec::new();
+        for (ticket, response) in std::mem::take(&mut self.bench.answered) {
             let client = self.asked.remove(&ticket).expect("a client");
-            let shown = shown(&answer);
-            if let Ok(Response::Join(joined)) = &answer
+            let shown = shown(&response);
+            if let Ok(Response::Join(joined)) = &response
                 && !joined.member_id.is_empty()
             {
                 let known = self.clients.entry(client.clone()).or_default();
                 known.member_id = joined.member_id.to_string();
                 known.generation = joined.generation_id;
             }
-            answers.push(
+            responses.push(
                 format!("{client}: {shown}")
                     .trim_start_matches(": ")
                     .to_owned(),
             );
         }
-        answers.sort();
-        news.extend(answers);
+        responses.sort();
+        news.extend(responses);
         news.join("; ")
     }
 }
@@ -252,12 +252,12 @@ fn written(key: Bytes, value: Option<Bytes>) -> String {
     short(&format!("wrote {} {protocol}{members}", value.generation))
 }
 
-fn shown(answer: &Answer<GroupCoordinator>) -> String {
+fn shown(response: &Outcome<GroupCoordinator>) -> String {
     let code = |code: i16| match ErrorCode::try_from_code(code) {
         None => "ok".to_owned(),
         Some(code) => format!("{code:?}"),
     };
-    let shown = match answer {
+    let shown = match response {
         Err(code) => format!("{code:?}"),
         Ok(Response::Join(joined)) if joined.error_code != 0 => {
             format!("{} {}", code(joined.error_code), joined.member_id)
@@ -911,7 +911,7 @@ fn what_is_asked_of_a_group_for_its_offsets() {
                 .with_name("range".into())
                 .with_metadata(Bytes::from_static(subscription)),
         ]);
-    bench.ask(Request::Join(from("a", 3, join)));
+    bench.call(Request::Join(from("a", 3, join)));
     let member = long("a-1");
     assert_eq!(
         commit(&bench, "", -1, false),
@@ -927,7 +927,7 @@ fn what_is_asked_of_a_group_for_its_offsets() {
         .with_group_id(GroupId("g".into()))
         .with_member_id(member.clone().into())
         .with_generation_id(1);
-    bench.ask(Request::Sync(from("a", 5, sync)));
+    bench.call(Request::Sync(from("a", 5, sync)));
     assert_eq!(commit(&bench, &member, 1, false), Ok(()));
     assert_eq!(
         commit(&bench, &member, 0, false),
@@ -956,7 +956,7 @@ fn what_is_asked_of_a_group_for_its_offsets() {
         .with_members(vec![
             MemberIdentity::default().with_member_id(member.into()),
         ]);
-    bench.ask(Request::Leave(from("a", 5, leave)));
+    bench.call(Request::Leave(from("a", 5, leave)));
     let Some(group) = bench.machine.groups.get("g") else {
         panic!("no group");
     };

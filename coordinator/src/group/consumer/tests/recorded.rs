@@ -313,7 +313,7 @@ fn check(group: &str, log: &str, steps: &str) {
             }
             ["delete"] => {
                 let groups = DeleteGroups(vec![group.into()]);
-                world.ask(Request::Delete(groups)).expect("an answer");
+                world.call(Request::Delete(groups)).expect("an answer");
             }
             [member, epoch, ref rest @ ..] => {
                 let mut request = ConsumerGroupHeartbeatRequest::default()
@@ -353,7 +353,7 @@ fn check(group: &str, log: &str, steps: &str) {
                     body: request,
                 };
                 world
-                    .ask(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(
+                    .call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(
                         heartbeat,
                     )))
                     .expect("an answer");

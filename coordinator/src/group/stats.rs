@@ -13,7 +13,7 @@ use super::GroupCoordinator;
 /// What all partitions of a broker have counted since it was started. What is replayed while a partition is loaded
 /// counts nowhere: it has happened before.
 #[derive(Debug, Default)]
-pub struct Figures {
+pub struct Stats {
     pub offset_commits: Count,
     pub offset_expirations: Count,
     pub offset_deletions: Count,

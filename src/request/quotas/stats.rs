@@ -30,9 +30,9 @@ pub(crate) struct Waited {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Figures(HashMap<(Key, String, String), Waited>);
+pub(super) struct Stats(HashMap<(Key, String, String), Waited>);
 
-impl Figures {
+impl Stats {
     pub(super) fn add(
         &mut self,
         key: Key,
@@ -83,12 +83,12 @@ mod tests {
 
     #[test]
     fn names_beyond_the_limit_share_their_figures() {
-        let mut figures = Figures::default();
+        let mut stats = Stats::default();
         let second = Duration::from_secs(1);
         let mut wait = |user: usize, now| {
             let user = format!("{user}");
-            figures.add(Key::ProducerByteRate, Some(&user), None, second, now);
-            figures.all(now)
+            stats.add(Key::ProducerByteRate, Some(&user), None, second, now);
+            stats.all(now)
         };
         for user in 0..NAMES_MAX + 5 {
             wait(user, 0);

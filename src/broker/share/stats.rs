@@ -11,7 +11,7 @@ use std::{
     },
 };
 
-use super::partition::{Acquired, Answer, Range};
+use super::partition::{AcknowledgeType, Acquired, Range};
 
 /// How long a count is kept that no share uses.
 const KEPT_MS: i64 = 3_600_000;
@@ -42,15 +42,15 @@ impl Counts {
         add(&self.redelivered, again.map(|one| one.range.count()).sum());
     }
 
-    pub(super) fn acknowledged(&self, answers: &[(Range, Answer)]) {
-        for (range, answer) in answers {
-            let count = match answer {
-                Answer::Accept => &self.accepted,
-                Answer::Release => &self.released,
-                Answer::Reject => &self.rejected,
-                Answer::Renew => &self.renewed,
+    pub(super) fn acknowledged(&self, responses: &[(Range, AcknowledgeType)]) {
+        for (range, response) in responses {
+            let count = match response {
+                AcknowledgeType::Accept => &self.accepted,
+                AcknowledgeType::Release => &self.released,
+                AcknowledgeType::Reject => &self.rejected,
+                AcknowledgeType::Renew => &self.renewed,
                 // There was no record.
-                Answer::Gap => continue,
+                AcknowledgeType::Gap => continue,
             };
             add(count, range.count());
         }
@@ -77,7 +77,7 @@ fn add(count: &AtomicU64, more: i64) {
 pub(crate) type Place = (Arc<str>, Arc<str>);
 
 #[derive(Debug, Default)]
-pub(super) struct Figures {
+pub(super) struct Stats {
     known: HashMap<Place, Known>,
     /// How many counts may be made until old ones are looked for.
     room: usize,
@@ -90,7 +90,7 @@ struct Known {
     idle_since: Option<i64>,
 }
 
-impl Figures {
+impl Stats {
     /// Where the shares of a group in a topic count.
     pub(super) fn of(&mut self, group_id: &Arc<str>, topic: &Arc<str>, now: i64) -> Arc<Counts> {
         let place = (Arc::clone(group_id), Arc::clone(topic));
@@ -128,19 +128,19 @@ mod tests {
 
     #[test]
     fn counts_are_kept_for_an_hour_after_their_last_use() {
-        let mut figures = Figures::default();
+        let mut stats = Stats::default();
         let (group, topic) = (Arc::from("g"), Arc::from("t"));
-        let used = figures.of(&group, &topic, 0);
+        let used = stats.of(&group, &topic, 0);
         used.exhausted(2);
-        assert_eq!(figures.all(2 * KEPT_MS).count(), 1);
+        assert_eq!(stats.all(2 * KEPT_MS).count(), 1);
         drop(used);
         let seen = 3 * KEPT_MS;
-        assert_eq!(figures.all(seen).count(), 1);
-        let again = figures.of(&group, &topic, seen);
+        assert_eq!(stats.all(seen).count(), 1);
+        let again = stats.of(&group, &topic, seen);
         assert_eq!(again.exhausted.load(Relaxed), 2);
-        assert_eq!(figures.all(5 * KEPT_MS).count(), 1);
+        assert_eq!(stats.all(5 * KEPT_MS).count(), 1);
         drop(again);
-        assert_eq!(figures.all(5 * KEPT_MS).count(), 1);
-        assert_eq!(figures.all(6 * KEPT_MS).count(), 0);
+        assert_eq!(stats.all(5 * KEPT_MS).count(), 1);
+        assert_eq!(stats.all(6 * KEPT_MS).count(), 0);
     }
 }
