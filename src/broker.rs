@@ -71,7 +71,7 @@ use self::{
 };
 pub(crate) use self::{
     contact::Contact,
-    link::{BACKOFF, Link, PATIENCE},
+    link::{BACKOFF, CONTROLLER_TIMEOUT, Link},
     parts::Parts,
     stopping::STOPPING,
 };

@@ -63,7 +63,7 @@ use crate::{
     metrics::Counts,
     request::{
         Context, Error,
-        quotas::{Bill, Receipt, Verdict, throttle_time},
+        quotas::{QuotaUsage, Throttling, Verdict, throttle_time},
     },
 };
 
@@ -91,7 +91,7 @@ pub(crate) struct Answer {
     pub(crate) response: FetchResponse,
     pub(crate) slices: Vec<Slice>,
     /// What the client pays for it.
-    pub(crate) receipt: Option<Receipt>,
+    pub(crate) throttling: Option<Throttling>,
 }
 
 pub(crate) struct Waiting {
@@ -103,7 +103,7 @@ pub(crate) struct Waiting {
     version: i16,
     listener: Arc<str>,
     /// `None` for followers: they have no quotas.
-    bill: Option<Arc<Bill>>,
+    usage: Option<Arc<QuotaUsage>>,
 }
 
 struct Limits {
@@ -162,7 +162,7 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
         deadline: ctx.received_at + waits,
         version: ctx.version,
         listener: Arc::clone(&ctx.listener),
-        bill: ctx.bill.clone().filter(|_| reader.follower.is_none()),
+        usage: ctx.usage.clone().filter(|_| reader.follower.is_none()),
     };
     if waiting.knows_producers() {
         let enough = waiting.read();
@@ -196,8 +196,12 @@ fn limits(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Limits {
         replica(ctx.version, req).map(|(id, epoch)| Follower::new(&broker.image(), id, epoch));
     let max_bytes = max_bytes.min(broker.config().fetch_max_bytes);
     // More would be thrown away each time.
-    let quota = ctx.bill.as_ref().filter(|_| follower.is_none());
-    let max_bytes = max_bytes.min(quota.and_then(|bill| bill.fetch_max()).unwrap_or(max_bytes));
+    let quota = ctx.usage.as_ref().filter(|_| follower.is_none());
+    let max_bytes = max_bytes.min(
+        quota
+            .and_then(|usage| usage.fetch_max())
+            .unwrap_or(max_bytes),
+    );
     Limits {
         min_bytes: usize::try_from(req.min_bytes).map_or(0, |min| min.min(max_bytes)),
         max_bytes,
@@ -443,11 +447,11 @@ impl Waiting {
     }
 
     fn answer(mut self) -> Answer {
-        let verdict = self.bill.take().map(|bill| bill.fetched(self.size()));
-        let receipt = match verdict {
+        let verdict = self.usage.take().map(|usage| usage.fetched(self.size()));
+        let throttling = match verdict {
             None => None,
-            Some(Verdict::Sent(receipt)) => Some(receipt),
-            Some(Verdict::Withheld(receipt)) => return self.throttled(receipt),
+            Some(Verdict::Sent(throttling)) => Some(throttling),
+            Some(Verdict::Withheld(throttling)) => return self.throttled(throttling),
         };
         self.settle();
         let news = self.news();
@@ -501,9 +505,9 @@ impl Waiting {
             }
         }
         let response = FetchResponse {
-            throttle_time_ms: receipt
-                .as_ref()
-                .map_or(0, |receipt| throttle_time::in_ms(receipt.pause)),
+            throttle_time_ms: throttling.as_ref().map_or(0, |throttling| {
+                throttle_time::in_ms(throttling.throttle_time)
+            }),
             session_id: self.plan.session_id,
             node_endpoints: match self.limits.follower {
                 Some(_) => Vec::new(),
@@ -515,7 +519,7 @@ impl Waiting {
         Answer {
             response,
             slices,
-            receipt,
+            throttling,
         }
     }
 
@@ -527,7 +531,7 @@ impl Waiting {
 
     /// An answer without records to a client that has had too much. The session is as it was; a new one is not begun, because
     /// clients do not take it from such an answer.
-    fn throttled(&self, receipt: Receipt) -> Answer {
+    fn throttled(&self, throttling: Throttling) -> Answer {
         let session_id = match self.plan.incremental {
             true => self.plan.session_id,
             false => {
@@ -538,14 +542,14 @@ impl Waiting {
             }
         };
         let response = FetchResponse {
-            throttle_time_ms: throttle_time::in_ms(receipt.pause),
+            throttle_time_ms: throttle_time::in_ms(throttling.throttle_time),
             session_id,
             ..FetchResponse::default()
         };
         Answer {
             response,
             slices: Vec::new(),
-            receipt: Some(receipt),
+            throttling: Some(throttling),
         }
     }
 
@@ -638,7 +642,7 @@ impl Answer {
         Self {
             response,
             slices: Vec::new(),
-            receipt: None,
+            throttling: None,
         }
     }
 }

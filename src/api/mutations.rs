@@ -13,7 +13,7 @@ pub(crate) struct Mutations<'a> {
     ctx: &'a Context,
     /// The client knows the error for what must wait. Otherwise everything is done, and the client waits afterwards.
     is_strict: bool,
-    pause: Duration,
+    throttle_time: Duration,
 }
 
 impl<'a> Mutations<'a> {
@@ -25,7 +25,7 @@ impl<'a> Mutations<'a> {
             broker,
             ctx,
             is_strict: strict_since <= ctx.version,
-            pause: Duration::ZERO,
+            throttle_time: Duration::ZERO,
         }
     }
 
@@ -45,13 +45,13 @@ impl<'a> Mutations<'a> {
     fn allow(&mut self, partitions: usize) -> bool {
         let (principal, client_id) = (&self.ctx.principal, self.ctx.client_id.as_ref());
         let quotas = self.broker.quotas();
-        let pause = quotas.mutate(principal, client_id, partitions, !self.is_strict);
-        self.pause = self.pause.max(pause);
-        pause.is_zero() || !self.is_strict
+        let throttle_time = quotas.mutate(principal, client_id, partitions, !self.is_strict);
+        self.throttle_time = self.throttle_time.max(throttle_time);
+        throttle_time.is_zero() || !self.is_strict
     }
 
     /// For how long the client should ask for no more of it.
     pub(crate) fn throttle_time_ms(&self) -> i32 {
-        throttle_time::in_ms(self.pause)
+        throttle_time::in_ms(self.throttle_time)
     }
 }

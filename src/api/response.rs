@@ -6,7 +6,7 @@ use kafka_protocol::messages::ResponseKind;
 use protocol::{request::Header, response::Encoded, schema::EncodeError};
 use storage::log::Slice;
 
-use crate::request::quotas::{Bill, Receipt};
+use crate::request::quotas::{QuotaUsage, Throttling};
 
 /// What a handler returns.
 pub(crate) trait Response {
@@ -14,7 +14,7 @@ pub(crate) trait Response {
     fn error_codes(&self, each: &mut dyn FnMut(i16));
 
     /// Charges the request to its client's quotas, and sets the throttle time. `None` if the request is exempt.
-    fn throttle(&mut self, header: &Header, bill: &Arc<Bill>) -> Option<Receipt>;
+    fn throttle(&mut self, header: &Header, usage: &Arc<QuotaUsage>) -> Option<Throttling>;
 
     /// Encodes the response. Fails if it has a value that the version cannot carry, or more than 2 GiB.
     fn into_frame(self, header: &Header) -> Result<Frame, EncodeError>
@@ -42,9 +42,9 @@ macro_rules! impl_response {
             fn throttle(
                 &mut self,
                 _: &protocol::request::Header,
-                bill: &std::sync::Arc<$crate::request::quotas::Bill>,
-            ) -> Option<$crate::request::quotas::Receipt> {
-                impl_response!(@$quota self, bill)
+                usage: &std::sync::Arc<$crate::request::quotas::QuotaUsage>,
+            ) -> Option<$crate::request::quotas::Throttling> {
+                impl_response!(@$quota self, usage)
             }
 
             fn into_frame(
@@ -55,12 +55,12 @@ macro_rules! impl_response {
             }
         }
     };
-    (@throttled $body:ident, $bill:ident) => { impl_response!(@raise $body, $bill.served()) };
-    (@produced $body:ident, $bill:ident) => { impl_response!(@raise $body, $bill.produced(true)) };
-    (@muted $body:ident, $bill:ident) => { Some($bill.served()) };
-    (@exempt $body:ident, $bill:ident) => { None };
-    (@raise $body:ident, $receipt:expr) => {
-        Some($crate::request::quotas::throttle_time::raise(&mut $body.throttle_time_ms, $receipt))
+    (@throttled $body:ident, $usage:ident) => { impl_response!(@raise $body, $usage.served()) };
+    (@produced $body:ident, $usage:ident) => { impl_response!(@raise $body, $usage.produced(true)) };
+    (@muted $body:ident, $usage:ident) => { Some($usage.served()) };
+    (@exempt $body:ident, $usage:ident) => { None };
+    (@raise $body:ident, $throttling:expr) => {
+        Some($crate::request::quotas::throttle_time::raise(&mut $body.throttle_time_ms, $throttling))
     };
     // Through `ResponseKind`, whose encoders are compiled once, in their own crate and optimized for size.
     (@encode $body:ident, $header:ident) => {

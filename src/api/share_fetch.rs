@@ -55,7 +55,7 @@ use crate::{
     },
     request::{
         Context, Error,
-        quotas::{Bill, Receipt, throttle_time},
+        quotas::{QuotaUsage, Throttling, throttle_time},
     },
 };
 
@@ -445,12 +445,12 @@ impl Response for Acquired {
     }
 
     /// Unlike those of a Fetch, the records are never withheld: the member holds their locks already.
-    fn throttle(&mut self, header: &Header, bill: &Arc<Bill>) -> Option<Receipt> {
+    fn throttle(&mut self, header: &Header, usage: &Arc<QuotaUsage>) -> Option<Throttling> {
         let encoded = self.response.encode(header).ok();
-        let receipt = bill.shared(encoded.as_ref().map_or(0, Encoded::size));
-        self.response.throttle_time_ms = throttle_time::in_ms(receipt.pause);
+        let throttling = usage.shared(encoded.as_ref().map_or(0, Encoded::size));
+        self.response.throttle_time_ms = throttle_time::in_ms(throttling.throttle_time);
         self.encoded = encoded.filter(|_| self.response.throttle_time_ms == 0);
-        Some(receipt)
+        Some(throttling)
     }
 
     fn into_frame(self, header: &Header) -> Result<Frame, EncodeError> {

@@ -195,7 +195,7 @@ mod tests {
             peer: IpAddr::V4(Ipv4Addr::LOCALHOST),
             port: 0,
             listener: Arc::from("PLAINTEXT"),
-            bill: None,
+            usage: None,
             role: crate::request::Role::Broker,
         };
         let topic = WritableTxnMarkerTopic {

@@ -42,11 +42,11 @@ use crate::{controller::ActiveController, request::Context};
 pub(crate) const BACKOFF: Duration = Duration::from_millis(50);
 
 /// How long a request is tried for (`controller.socket.timeout.ms`).
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a heartbeat waits for its answer before it is sent on another connection: half of the default session. After a
 /// cut TCP repeats a lost packet ever more rarely, and a new connection does not wait for that.
-const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(4500);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(4500);
 
 pub(crate) struct Link {
     images: Arc<Images>,
@@ -131,7 +131,7 @@ impl Link {
             let own = own.ok_or(Error::NotController { leader: None })?;
             return Ok(request.hand_over(own).await);
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + CONTROLLER_TIMEOUT;
         loop {
             let answer = match (others.way(deadline).await?, &self.own) {
                 (Way::Here, Some(own)) => {
@@ -241,7 +241,7 @@ impl Link {
                 .with_configs(configs.collect())
         });
         let request = CreateTopicsRequest::default()
-            .with_timeout_ms(i32::try_from(PATIENCE.as_millis()).unwrap_or(i32::MAX))
+            .with_timeout_ms(i32::try_from(CONTROLLER_TIMEOUT.as_millis()).unwrap_or(i32::MAX))
             .with_topics(topics.collect());
         let answer = self.ask(request).await?;
         let refusal = |topic: CreatableTopicResult| {
@@ -293,8 +293,8 @@ impl Others {
             return None;
         };
         let patience = match key::<R>() {
-            ApiKey::BrokerHeartbeat => HEARTBEAT_PATIENCE,
-            _ => PATIENCE,
+            ApiKey::BrokerHeartbeat => HEARTBEAT_TIMEOUT,
+            _ => CONTROLLER_TIMEOUT,
         };
         let answer = tokio::select! {
             answer = self.peers.call(address, R::NEWEST, request, patience) => answer,
@@ -366,7 +366,7 @@ mod tests {
     async fn a_request_is_not_sent_after_its_time() {
         let known = || std::future::ready(1);
         let now = Instant::now();
-        assert!(in_time(known(), now + PATIENCE).await.is_ok());
+        assert!(in_time(known(), now + CONTROLLER_TIMEOUT).await.is_ok());
         assert!(in_time(known(), now).await.is_err());
     }
 

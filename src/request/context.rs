@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::{ApiKey, messages::ApiVersionsRequest, versions};
 use security::{acl::access::Access, principal::Principal};
 
-use super::{Error, quotas::Bill};
+use super::{Error, quotas::QuotaUsage};
 
 /// What a handler may know about the request besides its body.
 #[derive(Debug, Clone)]
@@ -38,7 +38,7 @@ pub(crate) struct Context {
     /// Name of the listener the client came in by: its answers advertise this listener's addresses.
     pub(crate) listener: Arc<str>,
     /// What the request is charged to, while there are quotas.
-    pub(crate) bill: Option<Arc<Bill>>,
+    pub(crate) usage: Option<Arc<QuotaUsage>>,
     /// Whom it reaches by that.
     pub(crate) role: Role,
 }

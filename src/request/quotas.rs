@@ -8,9 +8,9 @@
 //!
 //! Limits count for each broker alone, as in Apache Kafka. Without any quota a request costs one look at a flag.
 
-mod bill;
 mod stats;
 pub(crate) mod throttle_time;
+mod usage;
 
 use std::{
     net::IpAddr,
@@ -33,8 +33,8 @@ use security::{
 
 use self::stats::Stats;
 pub(crate) use self::{
-    bill::{Bill, Receipt, Verdict},
     stats::Waited,
+    usage::{QuotaUsage, Throttling, Verdict},
 };
 
 /// The longest wait for request time and for connections: one span of the window, as in Apache Kafka. What is used up there
@@ -107,12 +107,12 @@ impl Quotas {
     }
 
     /// What a request is charged to; `None` while no quota is set.
-    pub(crate) fn bill(
+    pub(crate) fn usage(
         self: &Arc<Self>,
         principal: &Principal,
         client_id: Option<&StrBytes>,
         size: usize,
-    ) -> Option<Arc<Bill>> {
+    ) -> Option<Arc<QuotaUsage>> {
         if !self.has_clients.load(Relaxed) {
             return None;
         }
@@ -120,7 +120,7 @@ impl Quotas {
             user: principal.clone(),
             id: client_id.cloned().unwrap_or_default(),
         };
-        Some(Arc::new(Bill::new(Arc::clone(self), client, size)))
+        Some(Arc::new(QuotaUsage::new(Arc::clone(self), client, size)))
     }
 
     /// Counts what a client has used of one kind, and returns how long it must wait.

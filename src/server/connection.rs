@@ -55,7 +55,7 @@ use crate::{
     metrics::SoftwareToken,
     request::{
         Context, Role, Software,
-        quotas::{Bill, Receipt},
+        quotas::{QuotaUsage, Throttling},
     },
 };
 
@@ -407,7 +407,7 @@ impl Connection {
             peer: self.peer.ip(),
             port: self.peer.port(),
             listener: Arc::clone(&self.listener),
-            bill: None,
+            usage: None,
             role: self.role,
         }
     }
@@ -441,13 +441,13 @@ impl Connection {
             )));
         }
         let quotas = self.broker.quotas();
-        let bill = match self.role {
-            Role::Broker => quotas.bill(&self.principal, self.client_id.as_ref(), size),
+        let usage = match self.role {
+            Role::Broker => quotas.usage(&self.principal, self.client_id.as_ref(), size),
             Role::Controller => None,
         };
         let client_id = request.header.client_id.clone();
         let ctx = Context {
-            bill: bill.clone(),
+            usage: usage.clone(),
             ..self.context(api_key, request.header.version, client_id)
         };
         let mut meter = Meter {
@@ -480,7 +480,7 @@ impl Connection {
             }
             _ => dispatch::dispatch(&self.broker, ctx, request),
         };
-        match charged(dispatched, bill) {
+        match charged(dispatched, usage) {
             Dispatched::Ready(reply) if self.outbox.is_empty() => self.write(meter, reply).await?,
             Dispatched::Ready(reply) => {
                 meter.queued_at = Some(Instant::now());
@@ -539,8 +539,8 @@ impl Connection {
         let written = match reply {
             Reply::None => Ok(Ok(())),
             Reply::Close(reason) => return Err(Fault::Protocol(reason)),
-            Reply::Charged(reply, receipt) => {
-                return Box::pin(self.write_charged(meter, *reply, receipt)).await;
+            Reply::Charged(reply, throttling) => {
+                return Box::pin(self.write_charged(meter, *reply, throttling)).await;
             }
             Reply::Bytes(bytes) => tokio::time::timeout_at(begin(), self.stream.send(&bytes)).await,
             Reply::Files(encoded, slices) => {
@@ -559,14 +559,17 @@ impl Connection {
         &mut self,
         meter: Meter,
         reply: Reply,
-        Receipt { bill, pause }: Receipt,
+        Throttling {
+            usage,
+            throttle_time,
+        }: Throttling,
     ) -> Result<(), Fault> {
         // Before the answer is sent: the client waits from when it has the answer, and must not find the connection muted for
         // longer than it was told.
-        let until = Instant::now().checked_add(pause);
-        bill.work(self.write(meter, reply)).await?;
-        bill.close();
-        if !pause.is_zero() {
+        let until = Instant::now().checked_add(throttle_time);
+        usage.work(self.write(meter, reply)).await?;
+        usage.close();
+        if !throttle_time.is_zero() {
             self.muted_until = self.muted_until.max(until);
         }
         Ok(())
@@ -592,16 +595,18 @@ fn count_software(
 }
 
 /// Has the client pay for the work that is still to be done.
-fn charged(dispatched: Dispatched, bill: Option<Arc<Bill>>) -> Dispatched {
-    let Some(bill) = bill else { return dispatched };
-    bill.put_down();
+fn charged(dispatched: Dispatched, usage: Option<Arc<QuotaUsage>>) -> Dispatched {
+    let Some(usage) = usage else {
+        return dispatched;
+    };
+    usage.put_down();
     match dispatched {
         Dispatched::Ready(reply) => Dispatched::Ready(reply),
         Dispatched::InOrder(pending) => {
-            Dispatched::InOrder(Box::pin(async move { bill.work(pending).await }))
+            Dispatched::InOrder(Box::pin(async move { usage.work(pending).await }))
         }
         Dispatched::Later(pending) => {
-            Dispatched::Later(Box::pin(async move { bill.work(pending).await }))
+            Dispatched::Later(Box::pin(async move { usage.work(pending).await }))
         }
     }
 }

@@ -31,7 +31,7 @@ use crate::{
     broker::Broker,
     request::{
         Context, Role,
-        quotas::{Bill, throttle_time},
+        quotas::{QuotaUsage, throttle_time},
     },
 };
 
@@ -204,29 +204,29 @@ pub(super) fn versions(
 }
 
 fn produce(broker: &Arc<Broker>, ctx: &Context, header: Header, req: ProduceRequest) -> Dispatched {
-    let bill = ctx.bill.clone();
+    let usage = ctx.usage.clone();
     match produce::start(broker, ctx, req) {
         Produced::Done(outcome) => {
-            Dispatched::Ready(produced(broker, &header, bill.as_ref(), outcome))
+            Dispatched::Ready(produced(broker, &header, usage.as_ref(), outcome))
         }
         Produced::Preparing(preparing) => {
             let broker = Arc::clone(broker);
             Dispatched::InOrder(Box::pin(async move {
                 let outcome = preparing.answer(&broker).await;
-                produced(&broker, &header, bill.as_ref(), outcome)
+                produced(&broker, &header, usage.as_ref(), outcome)
             }))
         }
         Produced::Waiting(waiting) => {
             let broker = Arc::clone(broker);
             // Charged now: the records are in the log, whether or not the client waits for the response.
-            let receipt = bill.map(|bill| bill.produced(true));
-            let throttle_time_ms = receipt
+            let throttling = usage.map(|usage| usage.produced(true));
+            let throttle_time_ms = throttling
                 .as_ref()
-                .map_or(0, |it| throttle_time::in_ms(it.pause));
+                .map_or(0, |it| throttle_time::in_ms(it.throttle_time));
             let pending = Box::pin(async move {
                 let mut response = waiting.answer(&broker).await;
                 response.throttle_time_ms = throttle_time_ms;
-                Reply::new(&broker, &header, None, response).charged(receipt)
+                Reply::new(&broker, &header, None, response).charged(throttling)
             });
             match throttle_time_ms {
                 0 => Dispatched::Later(pending),
@@ -236,10 +236,15 @@ fn produce(broker: &Arc<Broker>, ctx: &Context, header: Header, req: ProduceRequ
     }
 }
 
-fn produced(broker: &Broker, header: &Header, bill: Option<&Arc<Bill>>, outcome: Outcome) -> Reply {
+fn produced(
+    broker: &Broker,
+    header: &Header,
+    usage: Option<&Arc<QuotaUsage>>,
+    outcome: Outcome,
+) -> Reply {
     match outcome {
-        Outcome::Answer(response) => Reply::new(broker, header, bill, response),
-        Outcome::Silence => Reply::None.charged(bill.map(|bill| bill.produced(false))),
+        Outcome::Answer(response) => Reply::new(broker, header, usage, response),
+        Outcome::Silence => Reply::None.charged(usage.map(|usage| usage.produced(false))),
         Outcome::Close(reason) => Reply::Close(reason),
     }
 }
@@ -262,7 +267,7 @@ fn fetch(broker: &Arc<Broker>, ctx: &Context, header: Header, req: FetchRequest)
             });
         }
         let encoded = protocol::response::encode_fetch(&header, response);
-        Reply::encoded(encoded.map(|it| (it, fetched.slices)), fetched.receipt)
+        Reply::encoded(encoded.map(|it| (it, fetched.slices)), fetched.throttling)
     };
     match fetch::start(broker, ctx, req) {
         Fetched::Ready(fetched) => Dispatched::Ready(reply(broker, fetched)),

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     api::{self, envelope, response::Response},
-    broker::{BACKOFF, Broker, PATIENCE},
+    broker::{BACKOFF, Broker, CONTROLLER_TIMEOUT},
     request::{Context, quotas::throttle_time},
 };
 
@@ -66,7 +66,7 @@ pub(super) fn forward(
     let broker = Arc::clone(broker);
     Dispatched::InOrder(Box::pin(async move {
         let link = broker.link();
-        let deadline = ctx.received_at + timeout(&request).min(PATIENCE);
+        let deadline = ctx.received_at + timeout(&request).min(CONTROLLER_TIMEOUT);
         loop {
             let reply = match link.way(deadline).await {
                 Ok(Way::Here) => serve_if_active(&broker, ctx.clone(), request.clone()).await,
@@ -94,7 +94,7 @@ pub(super) fn forward(
 /// How long the client gives the controllers.
 fn timeout(request: &Request) -> Duration {
     let Body::Codec(body) = &request.body else {
-        return PATIENCE;
+        return CONTROLLER_TIMEOUT;
     };
     let timeout_ms = match body {
         Req::CreateTopics(req) => req.timeout_ms,
@@ -104,18 +104,18 @@ fn timeout(request: &Request) -> Duration {
         Req::AlterPartitionReassignments(req) => req.timeout_ms,
         Req::ListPartitionReassignments(req) => req.timeout_ms,
         Req::UpdateFeatures(req) => req.timeout_ms,
-        _ => return PATIENCE,
+        _ => return CONTROLLER_TIMEOUT,
     };
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
 }
 
 /// Passes a remote controller's response on unchanged. The connection is muted for at least the throttle time in it.
 fn relay(ctx: &Context, header: &Header, response: Bytes) -> Reply {
-    let receipt = ctx.bill.as_ref().map(|bill| {
+    let throttling = ctx.usage.as_ref().map(|usage| {
         let mut remote_ms = throttle_time::of_controller(header.api_key, header.version, &response);
-        throttle_time::raise(&mut remote_ms, bill.served())
+        throttle_time::raise(&mut remote_ms, usage.served())
     });
-    Reply::Bytes(response).charged(receipt)
+    Reply::Bytes(response).charged(throttling)
 }
 
 /// Serves the request in an envelope as if its client had sent it here.

@@ -11,7 +11,7 @@ use crate::{
     broker::Broker,
     request::{
         Context,
-        quotas::{Bill, Receipt},
+        quotas::{QuotaUsage, Throttling},
     },
 };
 
@@ -25,7 +25,7 @@ pub(super) enum Reply {
     /// No response: the connection is closed for this reason.
     Close(String),
     /// A reply whose request was charged to the client's quotas.
-    Charged(Box<Reply>, Receipt),
+    Charged(Box<Reply>, Throttling),
 }
 
 /// A reply that is not ready yet.
@@ -50,32 +50,35 @@ pub(super) struct Call {
 }
 
 impl Reply {
-    /// Counts the response's error codes, charges the request to `bill`, and encodes the response.
+    /// Counts the response's error codes, charges the request to `usage`, and encodes the response.
     pub(super) fn new(
         broker: &Broker,
         header: &Header,
-        bill: Option<&Arc<Bill>>,
+        usage: Option<&Arc<QuotaUsage>>,
         mut response: impl Response,
     ) -> Reply {
-        let receipt = account(broker, header, bill, &mut response);
-        Reply::encoded(response.into_frame(header), receipt)
+        let throttling = account(broker, header, usage, &mut response);
+        Reply::encoded(response.into_frame(header), throttling)
     }
 
     /// Closes the connection if the response could not be encoded.
-    pub(super) fn encoded(frame: Result<Frame, EncodeError>, receipt: Option<Receipt>) -> Reply {
+    pub(super) fn encoded(
+        frame: Result<Frame, EncodeError>,
+        throttling: Option<Throttling>,
+    ) -> Reply {
         match frame {
             Ok((encoded, _)) if encoded.holes.is_empty() => {
-                Reply::Bytes(encoded.head).charged(receipt)
+                Reply::Bytes(encoded.head).charged(throttling)
             }
-            Ok((encoded, slices)) => Reply::Files(encoded, slices).charged(receipt),
+            Ok((encoded, slices)) => Reply::Files(encoded, slices).charged(throttling),
             Err(err) => Reply::Close(format!("cannot encode the answer: {err}")),
         }
     }
 
-    pub(super) fn charged(self, receipt: Option<Receipt>) -> Reply {
-        match receipt {
+    pub(super) fn charged(self, throttling: Option<Throttling>) -> Reply {
+        match throttling {
             None => self,
-            Some(receipt) => Reply::Charged(Box::new(self), receipt),
+            Some(throttling) => Reply::Charged(Box::new(self), throttling),
         }
     }
 
@@ -120,7 +123,12 @@ impl Call {
     pub(super) fn reply(&self, response: impl Response) -> Reply {
         match (self.withholds)(self, &response) {
             true => Reply::None,
-            false => Reply::new(&self.broker, &self.header, self.ctx.bill.as_ref(), response),
+            false => Reply::new(
+                &self.broker,
+                &self.header,
+                self.ctx.usage.as_ref(),
+                response,
+            ),
         }
     }
 
@@ -133,9 +141,9 @@ impl Call {
 fn account(
     broker: &Broker,
     header: &Header,
-    bill: Option<&Arc<Bill>>,
+    usage: Option<&Arc<QuotaUsage>>,
     response: &mut dyn Response,
-) -> Option<Receipt> {
+) -> Option<Throttling> {
     let api = match header.api_key {
         // A fetch of the metadata log, which only nodes read.
         ApiKey::Fetch => Some(broker.metrics().follower_fetches()),
@@ -144,5 +152,5 @@ fn account(
     if let Some(api) = api {
         api.answered_with(|each| response.error_codes(each));
     }
-    response.throttle(header, bill?)
+    response.throttle(header, usage?)
 }

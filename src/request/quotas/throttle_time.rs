@@ -5,12 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::ApiKey;
 
-use super::Receipt;
+use super::Throttling;
 
 /// Raises both a response's throttle time and the receipt's to the longer of the two. A handler may have set the former.
-pub(crate) fn raise(throttle_time_ms: &mut i32, mut receipt: Receipt) -> Receipt {
-    receipt.pause = longer(throttle_time_ms, receipt.pause);
-    receipt
+pub(crate) fn raise(throttle_time_ms: &mut i32, mut throttling: Throttling) -> Throttling {
+    throttling.throttle_time = longer(throttle_time_ms, throttling.throttle_time);
+    throttling
 }
 
 /// The throttle time (ms) in a remote controller's response to a request that creates or deletes partitions. 0 for other requests.
@@ -28,13 +28,13 @@ pub(crate) fn of_controller(key: ApiKey, version: i16, response: &Bytes) -> i32 
     field.map_or(0, |bytes| i32::from_be_bytes(*bytes))
 }
 
-pub(crate) fn in_ms(pause: Duration) -> i32 {
-    i32::try_from(pause.as_millis()).unwrap_or(i32::MAX)
+pub(crate) fn in_ms(throttle_time: Duration) -> i32 {
+    i32::try_from(throttle_time.as_millis()).unwrap_or(i32::MAX)
 }
 
-fn longer(field_ms: &mut i32, pause: Duration) -> Duration {
-    *field_ms = (*field_ms).max(in_ms(pause));
-    pause.max(Duration::from_millis(field_ms.unsigned_abs().into()))
+fn longer(field_ms: &mut i32, throttle_time: Duration) -> Duration {
+    *field_ms = (*field_ms).max(in_ms(throttle_time));
+    throttle_time.max(Duration::from_millis(field_ms.unsigned_abs().into()))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use security::quotas::key::Key;
 
 use super::{Client, Quotas};
 
-pub(crate) struct Bill {
+pub(crate) struct QuotaUsage {
     quotas: Arc<Quotas>,
     client: Client,
     /// Bytes of the request.
@@ -26,26 +26,26 @@ pub(crate) struct Bill {
     spent: AtomicU64,
 }
 
-impl fmt::Debug for Bill {
+impl fmt::Debug for QuotaUsage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Bill").field("size", &self.size).finish()
     }
 }
 
 /// Goes with an answer whose request was charged.
-pub(crate) struct Receipt {
-    pub(crate) bill: Arc<Bill>,
+pub(crate) struct Throttling {
+    pub(crate) usage: Arc<QuotaUsage>,
     /// For how long the connection is not read.
-    pub(crate) pause: Duration,
+    pub(crate) throttle_time: Duration,
 }
 
 /// What becomes of an answer to Fetch.
 pub(crate) enum Verdict {
-    Sent(Receipt),
-    Withheld(Receipt),
+    Sent(Throttling),
+    Withheld(Throttling),
 }
 
-impl Bill {
+impl QuotaUsage {
     pub(super) fn new(quotas: Arc<Quotas>, client: Client, size: usize) -> Self {
         Self {
             quotas,
@@ -59,38 +59,38 @@ impl Bill {
 
     /// Charges a Produce. Returns how long its client must wait. The time of one with `acks=0` is charged to nobody, as in
     /// Apache Kafka.
-    pub(crate) fn produced(self: &Arc<Self>, has_answer: bool) -> Receipt {
+    pub(crate) fn produced(self: &Arc<Self>, has_response: bool) -> Throttling {
         let key = Key::ProducerByteRate;
         let for_bytes = self.quotas.charge_bytes(key, &self.client, self.size);
-        let for_time = match has_answer {
+        let for_time = match has_response {
             true => self.charge_time(),
             false => Duration::ZERO,
         };
-        self.receipt(for_bytes.max(for_time))
+        self.throttling(for_bytes.max(for_time))
     }
 
     /// Charges an answer to Fetch with so many bytes. If its client must wait, it does not get them, and they do not count.
     pub(crate) fn fetched(self: &Arc<Self>, size: usize) -> Verdict {
-        let receipt = self.shared(size);
+        let throttling = self.shared(size);
         // One batch may be larger than what the limit gives in the whole window. It would be withheld for ever.
         let is_too_large = || self.fetch_max().is_some_and(|max| max < size);
-        if receipt.pause.is_zero() || is_too_large() {
-            return Verdict::Sent(receipt);
+        if throttling.throttle_time.is_zero() || is_too_large() {
+            return Verdict::Sent(throttling);
         }
         self.quotas.give_back(&self.client, size);
-        Verdict::Withheld(receipt)
+        Verdict::Withheld(throttling)
     }
 
     /// The same for records that the client gets in any case.
-    pub(crate) fn shared(self: &Arc<Self>, size: usize) -> Receipt {
+    pub(crate) fn shared(self: &Arc<Self>, size: usize) -> Throttling {
         let for_time = self.charge_time();
         let key = Key::ConsumerByteRate;
-        self.receipt(for_time.max(self.quotas.charge_bytes(key, &self.client, size)))
+        self.throttling(for_time.max(self.quotas.charge_bytes(key, &self.client, size)))
     }
 
     /// Charges any other request.
-    pub(crate) fn served(self: &Arc<Self>) -> Receipt {
-        self.receipt(self.charge_time())
+    pub(crate) fn served(self: &Arc<Self>) -> Throttling {
+        self.throttling(self.charge_time())
     }
 
     /// The most bytes that an answer to Fetch may have.
@@ -129,10 +129,10 @@ impl Bill {
         self.quotas.charge_time(&self.client, time, true)
     }
 
-    fn receipt(self: &Arc<Self>, pause: Duration) -> Receipt {
-        Receipt {
-            bill: Arc::clone(self),
-            pause,
+    fn throttling(self: &Arc<Self>, throttle_time: Duration) -> Throttling {
+        Throttling {
+            usage: Arc::clone(self),
+            throttle_time,
         }
     }
 
