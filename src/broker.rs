@@ -116,9 +116,9 @@ pub struct Broker {
     regex_resolver: RegexResolver,
     transactions: Transactions,
     shares: Shares,
-    /// Why topics could not be created automatically, and what is wrong with partitions here.
+    /// Throttles messages about failed automatic topic creation and about faults of local partitions.
     log_throttle: Mutex<LogThrottle>,
-    /// Of clients, apart from those for them: a crowd of the ones shall not hide the others.
+    /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
     clients_faults: Mutex<LogThrottle>,
     refusals: Mutex<Refusals>,
     metrics: Arc<Metrics>,
@@ -197,12 +197,12 @@ impl Broker {
         &self.groups
     }
 
-    /// What groups have counted.
+    /// The group coordinator's statistics.
     pub(crate) fn group_stats(&self) -> &Stats {
         &self.group_stats
     }
 
-    /// Where members' expressions are compiled.
+    /// The resolver of members' regular expressions.
     pub(crate) fn regex_resolver(&self) -> &RegexResolver {
         &self.regex_resolver
     }
@@ -217,7 +217,7 @@ impl Broker {
         &self.shares
     }
 
-    /// Which in-sync sets the partitions that are led here want.
+    /// The pending ISR proposals of the partitions that this broker leads.
     pub(crate) fn isr_updates(&self) -> &IsrUpdates {
         &self.isr_updates
     }
@@ -512,7 +512,7 @@ impl Broker {
         self.fail(why);
     }
 
-    /// Whether to tell of the end of a client's connection: not each time, if it comes back as often as it is closed.
+    /// Whether to log why a client's connection was closed: not each time, if it reconnects as often as it is closed.
     pub(crate) fn should_log(&self, client: IpAddr, reason: &str) -> bool {
         let mut faults = self
             .clients_faults

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! start   ports reserved -> probes served -> directories locked -> controller -> registration -> logs opened -> ports opened
-//! stop    nothing new accepted -> answers in flight -> connections cut -> controller -> logs closed, clean shutdown marked
+//! stop    nothing new accepted -> in-flight requests -> connections cut -> controller -> logs closed, clean shutdown marked
 //! ```
 
 mod background;

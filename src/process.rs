@@ -1,4 +1,4 @@
-//! What belongs to the process and not to one node: its log, its file descriptors, its memory and its threads.
+//! Resources of the process rather than of one node: its log, its file descriptors, its memory and its threads.
 //!
 //! Only `main.rs` sets these up. A program that embeds a broker keeps its own.
 pub mod descriptors;

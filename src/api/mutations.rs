@@ -1,4 +1,4 @@
-//! How many partitions a client may create and delete: `controller_mutation_rate` (KIP-599).
+//! The quota on the partitions that a client creates and deletes: `controller_mutation_rate` (KIP-599).
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use crate::{
 pub(crate) struct Mutations<'a> {
     broker: &'a Broker,
     ctx: &'a Context,
-    /// The client knows the error for what must wait. Otherwise everything is done, and the client waits afterwards.
+    /// The client knows THROTTLING_QUOTA_EXCEEDED. Otherwise everything is done, and the client waits afterwards.
     is_strict: bool,
     throttle_time: Duration,
 }
 
 impl<'a> Mutations<'a> {
-    /// `strict_since` is the first version of the request with an error for what must wait.
+    /// `strict_since` is the first version of the request that has THROTTLING_QUOTA_EXCEEDED.
     pub(crate) fn new(broker: &'a Broker, ctx: &'a Context, strict_since: i16) -> Self {
         // A controller that is no broker hears of quotas only here.
         broker.quotas().follow(&broker.image());
@@ -29,7 +29,7 @@ impl<'a> Mutations<'a> {
         }
     }
 
-    /// Counts what each item creates or deletes. Returns those that may be done now, and those that must wait.
+    /// Counts the partitions that each item creates or deletes. Returns the items that may be done now, and those that must wait.
     pub(crate) fn split<T>(
         &mut self,
         items: Vec<T>,
@@ -50,7 +50,7 @@ impl<'a> Mutations<'a> {
         throttle_time.is_zero() || !self.is_strict
     }
 
-    /// For how long the client should ask for no more of it.
+    /// How long the client should wait before its next mutation.
     pub(crate) fn throttle_time_ms(&self) -> i32 {
         throttle_time::in_ms(self.throttle_time)
     }

@@ -1,4 +1,4 @@
-//! The certificates of this node's listeners and of its own connections, and how they are exchanged while it runs.
+//! The certificates of this node's listeners and of its outgoing connections, which are reloaded while it runs.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -71,7 +71,7 @@ impl Certificates {
             .collect()
     }
 
-    /// Opens what listeners need that the configuration has added, and forgets those that are gone. Reads files.
+    /// Opens the stores of listeners that the configuration has added, and drops those of removed ones. Reads files.
     pub(crate) fn open_added(&self, config: &Config) {
         let mut servers = Servers::clone(&self.servers.load());
         servers.retain(|name, _| served(config).any(|served| served == name));
@@ -106,8 +106,8 @@ impl Certificates {
         opened.map(|_| ())
     }
 
-    /// Takes what is new in the settings and in the files. What cannot be used is told, and what was there goes on. Reads files:
-    /// not for a thread that serves others.
+    /// Reloads changed settings and files. An unusable change is logged, and the previous certificates stay in use. Reads files, so
+    /// it must not run on a thread that serves requests.
     pub(crate) fn follow(&self, config: &Config) {
         for (listener, server) in &**self.servers.load() {
             if exchange(config, listener, server) {

@@ -1,4 +1,4 @@
-//! Compacts the logs of compacted topics, the dirtiest first.
+//! The log cleaner, which compacts the logs of compacted topics, the dirtiest first.
 //!
 //! - At most `log.cleaner.threads` at a time, each on a blocking thread; when nothing is due, the next look is
 //!   after `log.cleaner.backoff.ms`.
@@ -32,7 +32,7 @@ use super::Broker;
 
 const LOG: &str = "sordini::cleaner";
 
-/// What a batch may decompress to. What was let in must be let through, so this is no setting.
+/// The most that a batch may decompress to. Every batch that was admitted must be cleanable, so this is no setting.
 const DECOMPRESSED_MAX: usize = 1 << 30;
 
 /// Waiting for the rate limit is cut into pieces, so that a broker that stops need not wait for it.
@@ -58,7 +58,7 @@ impl Owed {
     }
 }
 
-/// What the cleaner is at and what it has seen.
+/// The cleaner's progress and statistics.
 #[derive(Debug)]
 pub(crate) struct Cleaner {
     state: Mutex<State>,
@@ -75,7 +75,7 @@ struct State {
     seen: Seen,
 }
 
-/// A log. A topic of the same name may take another's place: what is known is not of that.
+/// Identifies a log. A new topic may reuse a name, and must not inherit the state of the old one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Place {
     directory: PathBuf,
@@ -166,7 +166,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                 }
             }
         }
-        // Zero is allowed, and must not keep a processor busy.
+        // Zero is allowed, and must not keep a CPU busy.
         let backoff = broker.config().log_cleaner_backoff.max(BACKOFF_MIN);
         let backoff = tokio::time::sleep(backoff);
         tokio::pin!(backoff);
@@ -270,7 +270,7 @@ impl Cleaner {
             let log = &job.home.log;
             log.compact(&job.dirty, &settings, clock::now(), &mut pace)
         };
-        // What a panic leaves half done is a copy, which the next start throws away.
+        // A panic leaves only a half-written copy, which the next start deletes.
         let done = panic::catch_unwind(AssertUnwindSafe(&mut compact));
         let turn = match done {
             Ok(Ok(done)) => self.finished(job, &done, started.elapsed()),
@@ -322,8 +322,8 @@ impl Cleaner {
         Turn::Done
     }
 
-    /// A failure of the disk has taken the directory offline and said so, and what is gone retention has
-    /// deleted. Any other is the log's own.
+    /// Marks the log as uncleanable, unless the disk failed (the directory is then offline, which is logged) or retention has deleted
+    /// the segment.
     fn failed(&self, place: Place, err: &Error, bytes: u64) {
         if matches!(
             err,
@@ -377,7 +377,7 @@ impl Cleaner {
         self.state().stopped
     }
 
-    /// Logs of a directory that cannot be compacted, and what of them is not.
+    /// The number of uncleanable logs in a directory, and their uncompacted bytes.
     pub(crate) fn uncleanable(&self, directory: &Directory) -> (usize, u64) {
         let state = self.state();
         let here = state
@@ -389,7 +389,7 @@ impl Cleaner {
 }
 
 impl Job {
-    /// The log is deleted, or about to be somewhere else.
+    /// The log is deleted, or is moving to another directory.
     fn is_off(&self, broker: &Broker) -> bool {
         let moving = broker.partitions().relocations();
         self.home.log.name() != self.place.name

@@ -38,7 +38,7 @@ pub(crate) struct Unresolved {
     pub(crate) source: io::Error,
 }
 
-/// Who is connected, counted.
+/// The registry of open connections.
 #[derive(Debug)]
 pub(crate) struct Connections {
     /// For more there are no file descriptors.
@@ -54,7 +54,7 @@ pub(crate) struct Connections {
 struct Permits {
     taken: usize,
     by_ip: HashMap<IpAddr, usize>,
-    /// The listener and what serves each of them, by the seat's number; not known at first.
+    /// The listener and the task of each connection, by the id of its permit; not known at first.
     tasks: HashMap<u64, Option<(Arc<str>, AbortHandle)>>,
     next_id: u64,
 }
@@ -83,7 +83,7 @@ impl Connections {
         }
     }
 
-    /// From now on these hold, for those who come.
+    /// Replaces the limits. They apply to new connections only.
     pub(crate) fn set_own_limits(&self, limits: OwnLimits) {
         self.own_limits.store(Arc::new(limits));
     }
@@ -96,7 +96,7 @@ impl Connections {
         self.permits().taken
     }
 
-    /// Returns when nobody is connected any more.
+    /// Returns when no connection is left.
     pub(crate) async fn gone(&self) {
         loop {
             let empty = self.empty.notified();
@@ -129,14 +129,14 @@ impl Connections {
         })
     }
 
-    /// `task` is what serves the connection, which may have ended by now.
+    /// Registers the `task` that serves the connection, which may have ended by now.
     pub(crate) fn remember(&self, id: u64, listener: Arc<str>, task: AbortHandle) {
         if let Some(known) = self.permits().tasks.get_mut(&id) {
             *known = Some((listener, task));
         }
     }
 
-    /// Ends every connection, whatever it waits for.
+    /// Aborts every connection, even one that is waiting.
     pub(crate) fn cut_off(&self) {
         for (_, task) in self.permits().tasks.values().flatten() {
             task.abort();
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seat_is_free_again_when_its_connection_ends() {
+    fn a_permit_is_free_again_when_its_connection_ends() {
         let connections = Arc::new(Connections::new(usize::MAX, OwnLimits::default()));
         let limits = Limits {
             all: 3,

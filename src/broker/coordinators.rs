@@ -1,4 +1,4 @@
-//! The coordinators of a broker, and who does what they want done.
+//! A broker's coordinators, wired to the tasks that do their IO.
 
 mod groups;
 pub(crate) mod markers;

@@ -1,5 +1,5 @@
-//! Incremental fetch sessions (KIP-227): a consumer names its partitions once, and from then on only
-//! what changes. Time is an argument.
+//! Incremental fetch sessions (KIP-227): a consumer names its partitions once, and from then on only the changes. Time is an
+//! argument.
 //!
 //! ```text
 //! request (id, epoch)
@@ -8,11 +8,11 @@
 //!   (id, n)     incremental: the session's partitions, changed as the request says; n counts up from 1
 //! ```
 //!
-//! An incremental answer leaves out partitions without news. Whoever had data goes to the end of the
-//! session's order, so that a busy partition cannot starve the others when `max_bytes` is small.
+//! An incremental response leaves out unchanged partitions. A partition that had data goes to the end of the session's order, so that
+//! a busy partition cannot starve the others when `max_bytes` is small.
 //!
-//! Cost follows traffic, not partitions. A partition is looked at if the request names it, if it has changed since the last
-//! look, or if there was something to tell then. All others would be left out of the answer anyway.
+//! Cost follows traffic, not partitions. A partition is read if the request names it, if it has changed since the last read, or if
+//! there was something to report then. All others would be left out of the response anyway.
 
 use std::{
     collections::{BTreeMap, HashMap, hash_map::Entry},
@@ -41,8 +41,8 @@ const EPOCH_NONE: i32 = -1;
 /// Which partition, as the request named it: by id since Fetch v13, else by name.
 #[derive(Debug, Clone)]
 pub(crate) struct Key {
-    /// With an id, the name that the topic had when it was asked for, empty if there was none. It says
-    /// nothing about which partition it is.
+    /// With an id, the name that the topic had when it was requested, empty if there was none. It says nothing about which partition
+    /// it is.
     pub(crate) topic: TopicName,
     pub(crate) topic_id: Uuid,
     pub(crate) index: i32,
@@ -69,7 +69,7 @@ impl Hash for Key {
     }
 }
 
-/// What is wanted of a partition.
+/// The fetch parameters of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Wanted {
     pub(crate) offset: i64,
@@ -83,7 +83,7 @@ pub(crate) struct Wanted {
     pub(crate) start_offset: i64,
 }
 
-/// Who asks. What it is told of a partition depends on this too.
+/// The consumer or follower that fetches. A partition's response depends on this too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Reader {
     pub(crate) isolation: Isolation,
@@ -91,14 +91,14 @@ pub(crate) struct Reader {
     pub(crate) follower: Option<Follower>,
 }
 
-/// What a client was last told of a partition; news is what differs.
+/// A partition's state as last sent to a client. An incremental response includes the partition if it differs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Told {
     pub(crate) high_watermark: i64,
     pub(crate) log_start_offset: i64,
     pub(crate) has_records: bool,
     pub(crate) is_error: bool,
-    /// The client must act on the answer: it has an error, or says where the log has parted or whom to ask.
+    /// The client must act on the response: it has an error, a diverging epoch or another replica to fetch from.
     pub(crate) is_urgent: bool,
     /// There is nothing else to tell until the partition changes, which the session will hear of.
     pub(crate) is_settled: bool,
@@ -123,16 +123,16 @@ pub(crate) enum Refusal {
     TopicIds,
 }
 
-/// Which partitions to read, and how to answer.
+/// Which partitions to read, and how to respond.
 #[derive(Debug)]
 pub(crate) struct Plan {
-    /// 0 for an answer without a session.
+    /// 0 for a response without a session.
     pub(crate) session_id: i32,
     /// Of the request after this one.
     next_epoch: i32,
-    /// Leave out what has no news.
+    /// Unchanged partitions are left out.
     pub(crate) incremental: bool,
-    /// What changes in the session's partitions; `None` without a session.
+    /// Collects the changes of the session's partitions; `None` without a session.
     pub(crate) news: Option<Arc<News>>,
     pub(crate) looks: Vec<Look>,
 }
@@ -140,7 +140,7 @@ pub(crate) struct Plan {
 /// A partition that is to be read.
 #[derive(Debug)]
 pub(crate) struct Look {
-    /// Answers name partitions in this order.
+    /// Responses name partitions in this order.
     pub(crate) place: u64,
     /// Under which the session hears of changes.
     pub(crate) number: u64,
@@ -182,7 +182,7 @@ pub(crate) struct FetchSessions {
     sessions: HashMap<i32, Session>,
     /// `max.incremental.fetch.session.cache.slots`.
     sessions_max: usize,
-    /// Partitions of all sessions together: what a client may make us remember.
+    /// The limit on the partitions of all sessions together, which bounds the memory that clients control.
     partitions_max: usize,
     partitions: usize,
     evictions: u64,
@@ -213,7 +213,7 @@ impl FetchSessions {
         self.evictions
     }
 
-    /// Decides what a request is about. `random` proposes ids for a new session.
+    /// Decides which partitions a request reads. `random` proposes ids for a new session.
     pub(crate) fn plan(
         &mut self,
         mut request: Request,
@@ -254,7 +254,7 @@ impl FetchSessions {
             .collect()
     }
 
-    /// Notes what is being told about a partition, and says whether it belongs in the answer.
+    /// Notes the state that is reported for a partition, and returns whether the partition belongs in the response.
     pub(crate) fn tell(&mut self, plan: &Plan, look: &Look, told: Told) -> bool {
         let Some(session) = self.sessions.get_mut(&plan.session_id) else {
             return true;
@@ -357,7 +357,7 @@ impl FetchSessions {
         }
         self.partitions = self.partitions + session.partitions.len() - before;
         if session.partitions.is_empty() || self.partitions_max < self.partitions {
-            // Nothing left to remember, or too much: this answer tells the client to begin anew.
+            // The session has no partitions left, or too many: this response tells the client to begin anew.
             session.look_at_all();
             let looks = session.looks();
             self.remove(id);
@@ -567,7 +567,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incremental_answer_leaves_out_what_has_no_news() {
+    fn an_incremental_response_leaves_out_unchanged_partitions() {
         let mut sessions = FetchSessions::new(10, 100);
         let plan = sessions
             .plan(request(0, 0, &[(0, 5), (1, 5)]), 0, || 7)
@@ -630,10 +630,10 @@ mod tests {
             let plan = sessions.plan(request(7, epoch, wanted), 0, || 8);
             indexes(&plan.expect("the next epoch"))
         };
-        // Nothing was told of the last partition: the answer may not have been sent.
+        // Nothing was reported for the last partition: the response may not have been sent.
         assert_eq!(plan(1, &[]), [2]);
         assert_eq!(plan(2, &[(1, 6)]), [1, 2]);
-        // An earlier request does not know what a later one has seen.
+        // An earlier request does not know the state that a later one has seen.
         tell(&mut sessions, &first, 1, settled);
         let other = Request {
             reader: Reader {
@@ -780,7 +780,7 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_make_us_remember_is_bounded() {
+    fn the_partitions_of_all_sessions_are_bounded() {
         let mut sessions = FetchSessions::new(10, 2);
         let plan = sessions
             .plan(request(0, 0, &[(0, 0), (1, 0)]), 0, || 7)

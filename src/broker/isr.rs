@@ -1,8 +1,8 @@
-//! Asks the controller for other in-sync sets, for the partitions that this broker leads.
+//! ISR updates: AlterPartition requests to the controller, for the partitions that this broker leads.
 //!
-//! A partition says when it wants another set. Every half of `replica.lag.time.max.ms` this task looks for followers that
-//! lag. One request is under way at a time, and the next one has all that partitions have wanted meanwhile. Refusals are
-//! dealt with as an Apache Kafka leader does.
+//! A partition signals when it proposes a new ISR. Every half of `replica.lag.time.max.ms` this task looks for followers that lag.
+//! One request is in flight at a time, and the next one has all proposals made meanwhile. Refusals are handled as an Apache Kafka
+//! leader handles them.
 
 use std::{
     collections::BTreeMap,
@@ -15,8 +15,8 @@ use std::{
 
 use kafka_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerId,
-    alter_partition_request::{self as asked, BrokerState, TopicData},
-    alter_partition_response as answered,
+    alter_partition_request::{self, BrokerState, TopicData},
+    alter_partition_response,
 };
 use network::clock;
 use protocol::error::ErrorCode;
@@ -29,7 +29,7 @@ use super::Broker;
 
 const LOG: &str = "sordini::in_sync";
 
-/// The pause before what has failed is asked for again.
+/// The backoff before a failed proposal is sent again.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Partitions in one AlterPartition request. With their replicas they stay far below the elements that a request may have.
@@ -37,7 +37,7 @@ const PARTITIONS_MAX: usize = 10_000;
 
 #[derive(Default)]
 pub(crate) struct IsrUpdates {
-    /// Partitions that want another in-sync set.
+    /// Partitions that propose a new ISR.
     wanting: Mutex<Wanting>,
     news: Notify,
     pub(crate) shrinks: AtomicU64,
@@ -49,7 +49,7 @@ pub(crate) struct IsrUpdates {
 type Wanting = BTreeMap<(Uuid, i32), Arc<Partition>>;
 
 impl IsrUpdates {
-    /// The partition has a new wish.
+    /// Queues the partition's new proposal.
     pub(crate) fn wanted_by(&self, partition: &Arc<Partition>) {
         let name = partition.name();
         let mut wanting = self.wanting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -81,15 +81,15 @@ pub(crate) async fn keep(broker: &Broker) {
             () = tokio::time::sleep(PAUSE), if has_failed => (),
             _ = looks.tick() => look_for_laggards(broker, lag_max),
         }
-        let asked = call(broker).await;
-        match &asked {
+        let sent = call(broker).await;
+        match &sent {
             Err(reason) if !has_failed => {
                 warn!(target: LOG, "cannot change in-sync replicas, and keeps trying: {reason}");
             }
             Err(reason) => debug!(target: LOG, "still cannot change in-sync replicas: {reason}"),
             Ok(()) => (),
         }
-        has_failed = asked.is_err();
+        has_failed = sent.is_err();
     }
 }
 
@@ -103,7 +103,7 @@ fn look_for_laggards(broker: &Broker, lag_max: Duration) {
     }
 }
 
-/// Asks for all that is wanted. An error says why something has to be asked for again.
+/// Sends the pending proposals. An error says why some must be sent again.
 async fn call(broker: &Broker) -> Result<(), String> {
     let wanting = broker.isr_updates().take().into_iter();
     let wanting: BTreeMap<(Uuid, i32), (Arc<Partition>, InSyncWish)> = wanting
@@ -160,9 +160,9 @@ async fn call(broker: &Broker) -> Result<(), String> {
     outcome
 }
 
-type Responses = BTreeMap<(Uuid, i32), answered::PartitionData>;
+type Responses = BTreeMap<(Uuid, i32), alter_partition_response::PartitionData>;
 
-/// The answer for each partition, unless the whole request was refused.
+/// The response for each partition, unless the whole request was refused.
 fn check(response: AlterPartitionResponse) -> Result<Responses, String> {
     if response.error_code != 0 {
         let code = ErrorCode::try_from_code(response.error_code);
@@ -175,14 +175,14 @@ fn check(response: AlterPartitionResponse) -> Result<Responses, String> {
     Ok(topics.collect())
 }
 
-fn request(index: i32, wish: &InSyncWish) -> asked::PartitionData {
+fn request(index: i32, wish: &InSyncWish) -> alter_partition_request::PartitionData {
     let members = wish.isr.iter().map(|member| {
         BrokerState::default()
             .with_broker_id(BrokerId(member.broker_id))
             .with_broker_epoch(member.broker_epoch)
     });
     // After an unclean election the log of this broker is all there is: the recovery state stays at its default, "recovered".
-    asked::PartitionData::default()
+    alter_partition_request::PartitionData::default()
         .with_partition_index(index)
         .with_leader_epoch(wish.leader_epoch)
         .with_partition_epoch(wish.partition_epoch)
@@ -193,7 +193,7 @@ fn take_over(
     broker: &Broker,
     partition: &Partition,
     wish: &InSyncWish,
-    granted: answered::PartitionData,
+    granted: alter_partition_response::PartitionData,
 ) {
     let isr: Vec<i32> = granted.isr.iter().map(|id| id.0).collect();
     let isr_updates = broker.isr_updates();
@@ -227,7 +227,7 @@ fn tell_of_laggard(broker: &Broker, id: i32) {
     }
 }
 
-/// Is there nothing to ask for again?
+/// Handles a refused proposal. Returns `false` if it must be sent again.
 fn is_settled(
     broker: &Broker,
     partition: &Partition,
@@ -238,7 +238,7 @@ fn is_settled(
     match code {
         // A follower is fenced or was restarted. It may join when it fetches again.
         Some(ErrorCode::IneligibleReplica) => partition.wish_refused(wish),
-        // The partition has changed. The metadata will say how, and that ends the wish.
+        // The partition has changed. The metadata will say how, and that ends the proposal.
         Some(
             ErrorCode::UnknownTopicId
             | ErrorCode::UnknownTopicOrPartition

@@ -1,4 +1,4 @@
-//! Builds a [`Broker`] from what the start of a node has opened.
+//! The construction of a [`Broker`] from the parts that a node opens at startup.
 
 use std::{
     collections::BTreeMap,
@@ -103,7 +103,7 @@ impl Broker {
             },
         };
         let group_stats = Arc::new(Stats::default());
-        // What coordinators want done is done by the broker that has them, once it is there.
+        // The broker runs its coordinators' tasks, but is built after them.
         let done_by = Arc::new(OnceLock::new());
         let groups = coordinators::groups(host(), &group_stats, &done_by);
         let transactions = coordinators::transactions(host(), &done_by);
@@ -158,7 +158,7 @@ impl Broker {
     }
 }
 
-/// What partitions need of a topic's configuration.
+/// The part of a topic's configuration that partitions need.
 fn partition_config(config: TopicConfig) -> partition::Config {
     partition::Config {
         rules: replication::admission::Rules {

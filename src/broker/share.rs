@@ -1,14 +1,14 @@
-//! What this broker gives to share groups of the partitions that it leads (KIP-932).
+//! The delivery of records to share groups, from the partitions that this broker leads (KIP-932).
 //!
 //! ```text
 //! ShareFetch        -> session -> Share::take         reads the log, and locks records for the member
-//! ShareAcknowledge  -> session -> Share::acknowledge  the share coordinator stores what became of them
+//! ShareAcknowledge  -> session -> Share::acknowledge  the share coordinator stores their outcomes
 //! ```
 //!
-//! - [`partition`] decides which record is whose, and [`session`] what a member fetches. Both are pure.
+//! - [`partition`] tracks which member holds each record, and [`session`] which partitions a member fetches. Both are pure.
 //! - A [`Share`] is a group's share of a partition, in one leader epoch. Its state is read from the share coordinator when the first
-//!   member asks for records, and is forgotten with the last one.
-//! - Outcomes are stored by tasks of their own. They are finished whatever becomes of the member's connection.
+//!   member fetches, and is dropped when the last one leaves.
+//! - Outcomes are stored by tasks of their own, which finish even if the member's connection closes.
 
 pub(crate) mod acknowledgement;
 mod batches;
@@ -72,7 +72,7 @@ const DEAD_LETTERS: i16 = 2;
 /// No lock ends by itself before this time.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// What records are taken to have (bytes) before the first ones are read.
+/// The assumed size of a record (bytes) until the first ones are read.
 const RECORD_SIZE: usize = 1024;
 
 pub(crate) struct Shares {
@@ -91,16 +91,16 @@ pub(crate) struct Share {
     key: Key,
     partition: Arc<Partition>,
     leader_epoch: i32,
-    /// Where a group that wants only new records begins: what is written after the first request is new.
+    /// The start offset of a group that wants only new records: those written after its first request.
     latest: i64,
     state: Mutex<Phase>,
-    /// Whoever has it reads the log for a member.
+    /// Held while the log is read for a member.
     turn: AsyncMutex<()>,
     /// Moves when records have become available, or the state is there.
     changes: Watermark,
     /// Set with the state, so that a group that does not exist has no metrics.
     counts: OnceLock<Arc<Counts>>,
-    /// How many bytes an offset had in what was read last.
+    /// The average bytes per offset in the last read.
     record_size: AtomicUsize,
 }
 
@@ -176,8 +176,8 @@ impl Shares {
         Ok(share)
     }
 
-    /// Gives up states that the share coordinator no longer has, so that they are read again. Leaders are not told when a group is
-    /// moved or deleted. The group has no members then, so it is enough to ask when a session adds partitions.
+    /// Drops states that the share coordinator no longer has, so that they are read again. Leaders are not told when a group is moved
+    /// or deleted. The group has no members then, so it is enough to check when a session adds partitions.
     pub(crate) async fn drop_stale(
         &self,
         broker: &Arc<Broker>,
@@ -214,7 +214,7 @@ impl Shares {
         lock(&self.open).get(&key(group_id, place)).cloned()
     }
 
-    /// How many records members work on now, and what was counted, by group and topic.
+    /// The number of acquired records and the counters, by group and topic.
     pub(crate) fn stats(&self) -> BTreeMap<stats::Place, (i64, Arc<Counts>)> {
         let mut rows: BTreeMap<_, _> = {
             let mut stats = lock(&self.stats);
@@ -266,7 +266,7 @@ impl Shares {
         });
     }
 
-    /// Forgets what no member needs any more, if the share coordinator knows all of it.
+    /// Drops the shares of a group without sessions, once the share coordinator has stored all their state.
     fn forget(&self, group_id: &str, shares: &[Arc<Share>]) {
         if self.sessions().has_group(group_id) {
             return;
@@ -299,7 +299,7 @@ impl Shares {
         }
     }
 
-    /// Gives back what members have held for too long, for ever.
+    /// Releases records whose locks have expired. Never returns.
     pub(crate) async fn keep_time(&self, broker: &Arc<Broker>) {
         loop {
             let now = clock::steady_now();
@@ -328,7 +328,7 @@ impl Shares {
                 target: LOG,
                 partition = %share.partition.name(), group_id = &*share.key.group_id, "locks of records have ended"
             );
-            // It is finished whoever waits for it.
+            // The write finishes even though its future is dropped.
             drop(store(broker, share, state_epoch, write));
         }
         let next = share.look(|ready| ready.records.next_deadline());
@@ -339,7 +339,7 @@ impl Shares {
 }
 
 impl Share {
-    /// What holds for the group now.
+    /// The group's current configuration.
     pub(crate) fn config(&self, broker: &Broker) -> ShareGroupConfig {
         group_config(broker, &self.key.group_id)
     }
@@ -358,7 +358,7 @@ impl Share {
         }
     }
 
-    /// Notes what a member says of its records. The future completes when that is stored.
+    /// Applies a member's acknowledgements. The future completes when they are stored.
     pub(crate) fn acknowledge(
         self: &Arc<Self>,
         broker: &Arc<Broker>,
@@ -445,7 +445,7 @@ impl Drop for Listening {
     }
 }
 
-/// Has the outcomes stored, and ends the locks. The task goes on if nobody waits for it.
+/// Stores the outcomes, and ends the locks. The task goes on if the future is dropped.
 fn store(
     broker: &Arc<Broker>,
     share: &Arc<Share>,
@@ -533,7 +533,7 @@ async fn begin(broker: &Arc<Broker>, share: &Arc<Share>, state: State) -> Result
         },
     };
     if state.start_offset < 0 {
-        // The next leader is to begin there too: members may have had records until then that nobody has acknowledged.
+        // The next leader must begin there too: members may by then have received records without acknowledging them.
         let write = persister::start(start, state.state_epoch, share.leader_epoch);
         let request = Request::Write(share.key.clone(), write);
         let stored = persister::call_with_retries(broker, request).await;
@@ -573,7 +573,7 @@ async fn offset_since(log: Arc<Log>, timestamp: i64) -> Result<i64, ErrorCode> {
     }
 }
 
-/// What a member hears of an error of the share coordinator.
+/// Maps an error of the share coordinator to the code that a member receives.
 fn told(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::CoordinatorLoadInProgress
@@ -589,7 +589,7 @@ fn told(code: ErrorCode) -> ErrorCode {
     }
 }
 
-/// What holds for a share group.
+/// The effective configuration of a share group.
 pub(crate) fn group_config(broker: &Broker, group_id: &str) -> ShareGroupConfig {
     let image = broker.image();
     let mut config = match image.config(ResourceKind::Group, group_id) {
@@ -620,7 +620,7 @@ fn key(group_id: &Arc<str>, place: Place) -> Key {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // What is kept here is valid after every statement.
+    // The guarded data is valid after every statement.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -629,7 +629,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_may_ask_again_if_the_share_coordinator_does_not_answer() {
+    fn members_may_retry_if_the_share_coordinator_does_not_respond() {
         for code in [
             ErrorCode::NetworkException,
             ErrorCode::RequestTimedOut,

@@ -1,4 +1,4 @@
-//! Whether a broker is ready, is stopping or has failed.
+//! The lifecycle state of a broker: ready, stopping or failed.
 
 use std::{fmt, sync::atomic::Ordering::Relaxed};
 

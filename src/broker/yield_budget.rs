@@ -1,9 +1,9 @@
-//! Long work on a thread that others wait for: every so often they have their turn.
+//! A budget that makes a long task yield at intervals, so that other tasks on its thread can run.
 
 /// A step takes some microseconds, so that others wait for less than a millisecond.
 const STEPS_AT_ONCE: usize = 64;
 
-/// How far the work has come since others had their turn.
+/// The number of steps since the task last yielded.
 #[derive(Debug, Default)]
 pub(crate) struct YieldBudget(usize);
 

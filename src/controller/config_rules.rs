@@ -1,4 +1,4 @@
-//! What the controller must know about configuration keys, answered from the table in [`config`].
+//! The controller's validator of configuration keys, backed by the table in [`config`].
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! How the topics are made in which coordinators keep their state (pure).
+//! The settings of the internal topics in which coordinators keep their state (pure).
 //!
 //! Kafka gives them three replicas unless told otherwise. A node that is the whole cluster can hold one, and a topic that
 //! cannot be made leaves every group and every transactional producer waiting. So the keys default to 1 there, unless the node's
@@ -84,7 +84,7 @@ fn is_whole_cluster(config: &Config, image: &ClusterImage) -> bool {
     config.is_whole_quorum() && !expects_others && brokers.all(|id| *id == config.node_id)
 }
 
-/// The key that nobody has set, if `topic` has fewer replicas for it than Kafka's default.
+/// The unset key, if its default gives `topic` fewer replicas than Kafka's default would.
 pub(crate) fn key_left_out(config: &Config, topic: &NewTopic) -> Option<&'static str> {
     let (key, factor) = match &*topic.name {
         topic_name::OFFSETS => (
@@ -124,7 +124,7 @@ pub(crate) fn unreplicated(image: &ClusterImage) -> Option<String> {
 pub(crate) fn new_topic(config: &Config, image: &ClusterImage, name: &str) -> Option<NewTopic> {
     let (groups, transactions) = (&config.groups, &config.transactions);
     let replicas = Replicas::of(config, image);
-    // The share coordinator deletes what it does not need, and compaction would only get in its way.
+    // The share coordinator deletes its obsolete records, and compaction would only get in its way.
     let (mut cleanup_policy, share) = ("compact", &config.share);
     let (partition_count, replication_factor, configs) = match name {
         topic_name::OFFSETS => (
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_has_set_is_one_replica_on_a_node_that_is_the_whole_cluster() {
+    fn unset_keys_mean_one_replica_on_a_node_that_is_the_whole_cluster() {
         check(&[], &[1], (1, 1, 1));
         check(&["TRANSACTION_STATE_LOG_MIN_ISR=2"], &[1], (1, 1, 2));
         check(

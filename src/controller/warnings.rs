@@ -1,4 +1,4 @@
-//! What a start warns of that only shows in the cluster's metadata (pure).
+//! Startup warnings about problems that show only in the cluster's metadata (pure).
 
 use std::collections::BTreeMap;
 
@@ -14,9 +14,9 @@ use super::internal_topics::{
 /// How many topics a warning names.
 const NAMES_MAX: usize = 10;
 
-/// Topics that cannot be created as the configuration says, or that have fewer replicas than it asks for.
+/// Topics that cannot be created as the configuration says, or that have fewer replicas than it requires.
 pub(crate) fn of_replication(config: &Config, image: &ClusterImage) -> Vec<String> {
-    // Brokers on other nodes may still be starting. A topic that cannot be created then is told of when a client asks for it.
+    // Remote brokers may still be starting. A topic that cannot be created then is logged when a client requests it.
     let is_alone = config.is_whole_quorum();
     // The last stands for any topic that a client may name.
     let topics = [topic_name::OFFSETS, topic_name::TRANSACTIONS, ""].into_iter();

@@ -1,5 +1,5 @@
-//! What a broker does when nobody asks: follow the cluster image, look after its directories, apply retention,
-//! compact, write checkpoints.
+//! A broker's background tasks: they follow the cluster image, check the log directories, apply retention, compact logs and write
+//! checkpoints.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -13,10 +13,10 @@ use crate::broker::{Broker, cleaner, isr};
 
 const LOG: &str = "sordini::upkeep";
 
-/// How often it is looked whether a topic's `flush.ms` is over and whether deleted files may go.
+/// The interval between checks for an expired `flush.ms` and for deleted files that may be removed.
 const TICK: Duration = Duration::from_secs(1);
 
-/// How often it is looked whether somebody has exchanged a certificate.
+/// The interval between checks for replaced certificates.
 const CERTIFICATES: Duration = Duration::from_secs(5);
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -27,12 +27,12 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
     let image = Arc::clone(&images.borrow_and_update());
     blocking(broker, move |broker| broker.apply(&image)).await;
     if broker.link().is_alone() {
-        // The controller is in this process and answers at once. Others may be away, and a start does not wait for them.
+        // An in-process controller responds at once. Remote ones may be down, and startup does not wait for them.
         broker.tell_places().await;
         broker.tell_cordoned().await;
     }
 
-    // The controller may have to hear of something. One permit is kept, for what could not be told just now.
+    // Signals a pending update for the controller. One permit is stored, to retry an update that failed above.
     let to_tell = Arc::new(Notify::new());
     to_tell.notify_one();
     let follow = {
@@ -106,7 +106,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
             }
         }
     };
-    let ask_controller = {
+    let call_controller = {
         let broker = Arc::clone(broker);
         async move {
             tokio::select! {
@@ -121,7 +121,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         tokio::spawn(follow),
         tokio::spawn(tell),
         tokio::spawn(keep_time),
-        tokio::spawn(ask_controller),
+        tokio::spawn(call_controller),
         tokio::spawn(cleaner::run(Arc::clone(broker))),
         tokio::spawn(watch_directories),
         every(broker, TICK, |broker| {
@@ -156,8 +156,8 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
     ]
 }
 
-/// Tells the controller where replicas are and which directories take no new ones. That can take long while there is no
-/// controller, and what the cluster decides meanwhile is followed all the same.
+/// Tells the controller where replicas are and which directories take no new ones. That can take long while there is no controller,
+/// and the broker keeps following the cluster image meanwhile.
 async fn tell(broker: &Broker, to_tell: &Notify) {
     loop {
         to_tell.notified().await;
@@ -191,7 +191,7 @@ fn every(broker: &Arc<Broker>, period: Duration, work: fn(&Broker)) -> JoinHandl
     })
 }
 
-/// `flush.ms`: what was appended this long ago must be on disk.
+/// Flushes the logs that have unflushed records older than `flush.ms`.
 fn flush_what_is_due(broker: &Broker) {
     let now = clock::now();
     for partition in broker.partitions().all() {

@@ -1,4 +1,4 @@
-//! A broker that serves, until it is stopped.
+//! The handle of a running broker, which also stops it.
 
 use std::{net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use crate::broker::{Broker, Failure};
 
 const LOG: &str = "sordini::broker::running";
 
-/// How long answers in flight are waited for when the broker stops.
+/// How long a stopping broker waits for in-flight requests.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
 /// A broker that serves. Dropping it stops nothing: call [`Running::stop`].
@@ -34,13 +34,12 @@ impl Running {
         self.metrics_address
     }
 
-    /// Returns when the broker cannot go on, with the reason. There is nothing left to stop in good order:
-    /// the process should end.
+    /// Returns when the broker cannot go on, with the reason. A clean shutdown is no longer possible: the process should exit.
     pub async fn failed(&self) -> Failure {
         self.broker.failure().await
     }
 
-    /// Stops: what is in flight is answered, logs are closed, and the next start finds nothing to do.
+    /// Stops the broker: completes in-flight requests and closes the logs, so that the next start needs no recovery.
     // Boxed for the reason that `start_on` has.
     #[inline(never)]
     pub fn stop(self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
@@ -71,7 +70,7 @@ impl Running {
             // A task that has panicked has said so.
             let _ = task.await;
         }
-        // What they would append from now on could be neither synced nor checked by the next start.
+        // A later append by a remaining connection could be neither synced nor checked by the next start.
         broker.connections().cut_off();
         let _ = tokio::time::timeout(DRAIN_MAX, broker.connections().gone()).await;
         if let Some(own) = broker.link().own() {

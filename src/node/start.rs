@@ -1,4 +1,4 @@
-//! How a broker comes up.
+//! The startup sequence of a broker.
 //!
 //! Ports are reserved first, so that one that is taken is found before anything is changed. They refuse connections until the
 //! broker serves, so that clients go to another broker meanwhile. Only metrics and health probes are served from the beginning.
@@ -81,8 +81,8 @@ pub fn start(config: Config) -> Starting {
     start_on(disk::real(), config)
 }
 
-/// The same, on any disk.
-// Who awaits a future that is not boxed compiles all of it again: for each program of `tests/` that took more than a minute.
+/// Like [`start`], on any disk.
+// Every caller that awaits an unboxed future compiles all of it again, which costs a test program more than a minute.
 #[inline(never)]
 pub fn start_on(disk: Arc<dyn Disk>, config: Config) -> Starting {
     Box::pin(open(disk, config))
@@ -154,8 +154,8 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         (None, None) => {
             let setup = following(&config, String::new(), &[], &outgoing.controllers);
             let timeout = config.initial_broker_registration_timeout;
-            let asked = metadata::cluster_id(&setup, timeout).await;
-            asked.map_err(StartError::Metadata)?
+            let fetched = metadata::cluster_id(&setup, timeout).await;
+            fetched.map_err(StartError::Metadata)?
         }
     };
     let budget = DescriptorBudget::of_process(config.log_dirs.len());
@@ -218,7 +218,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     };
     let broker = Broker::new(parts, now)?;
 
-    // Somebody has to be active before anybody can register.
+    // A controller must be active before any broker can register.
     let controllers = match early {
         Some(early) => early.end().await,
         None => listen(controllers, broker.fixed_config())?,
@@ -231,7 +231,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         tasks.push(fail_with_controller(&broker, controller));
         tasks.push(watch_sessions(&broker));
     }
-    // What follows can take long: the controllers may lack a majority, and logs may need recovery.
+    // The next steps can take long: the controllers may lack a majority, and logs may need recovery.
     collectors::register(&broker);
     tokio::select! {
         joined = join_cluster(&broker, registration, &health, &mut tasks) => joined?,
@@ -286,7 +286,7 @@ fn failed_directory(directories: &[Arc<Directory>]) -> Option<StartError> {
     }))
 }
 
-/// What the controller is told of this broker.
+/// The registration that this broker sends to the controller.
 fn registration(
     config: &Config,
     cluster_id: &str,
@@ -321,7 +321,7 @@ fn previous_epoch(directories: &[Arc<Directory>]) -> i64 {
     }
 }
 
-/// Can clients log in by Kerberos where they are to?
+/// Checks the keys of every listener that offers Kerberos authentication.
 fn check_keys(config: &Config) -> Result<(), StartError> {
     for (listener, sasl) in &config.sasl {
         for offer in sasl.mechanisms.values() {
@@ -336,8 +336,8 @@ fn check_keys(config: &Config) -> Result<(), StartError> {
     Ok(())
 }
 
-/// The cluster this node belongs to: what it was told, else what its directories say. If neither says it, the other nodes
-/// do, and a quorum that knows none begins a new one. A directory of another cluster is refused when it is opened.
+/// The id of this node's cluster: the configured one, else the one in its directories. Without either, the other nodes supply it, and
+/// a quorum that knows none begins a new cluster. A directory of another cluster is refused when it is opened.
 fn known_cluster_id(disk: &dyn Disk, config: &Config) -> Result<Option<String>, StartError> {
     if let Some(id) = &config.cluster_id {
         return Ok(Some(id.clone()));
@@ -431,7 +431,7 @@ fn warn_of_metadata(broker: &Broker) {
     }
 }
 
-/// Looks up whose connections have a limit of their own.
+/// Resolves the hosts of `max.connections.per.ip.overrides`.
 async fn own_limits(config: &Config) -> Result<OwnLimits, StartError> {
     let limits = config.max_connections_per_ip_overrides.clone();
     let looked_up = tokio::task::spawn_blocking(move || OwnLimits::resolve(&limits));

@@ -1,8 +1,8 @@
-//! File descriptors: how many there are for this process, and who may have them.
+//! The process's file descriptors, divided between logs and connections.
 //!
-//! Shells, systemd and container engines start a process with 1,024 and let it take more, which Java does without being
-//! asked: where Apache Kafka ran, this broker must run. What connections leave is for the logs, so that no crowd of
-//! clients can keep the broker from opening a file; a log directory whose files cannot be opened goes offline.
+//! Shells, systemd and container engines start a process with a limit of 1,024 that it may raise. Java raises it by default, and this
+//! broker must run wherever Apache Kafka ran. The logs have a reserved share, so that clients cannot keep the broker from opening a
+//! file; a log directory whose files cannot be opened goes offline.
 
 use std::{io, os::fd::RawFd};
 
@@ -14,7 +14,7 @@ use nix::{
 
 const LOG: &str = "sordini::descriptors";
 
-/// Open files of each log directory, at most: who has more partitions at work gains nothing by more.
+/// The most open files of one log directory: a broker with more active partitions gains nothing from more.
 const FILES_MAX: usize = 4096;
 
 /// A log's segment has four files, and an append needs three of them at the same time.
@@ -23,18 +23,18 @@ const FILES_MIN: usize = 16;
 /// For everything else: listeners, the controller's log, the runtime, checkpoints while they are written.
 const OTHERS: usize = 128;
 
-/// Of how many descriptors whoever runs this should be told.
+/// The broker warns at startup if the limit is below this.
 const FEW: usize = 4096;
 
 /// For so many descriptors the kernel's table is made at the start. It takes 8 bytes for each.
 const TABLE_SIZE: RawFd = 16 << 10;
 
-/// Who may have how many.
+/// How many descriptors logs and connections may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DescriptorBudget {
     /// Files that a log directory keeps open.
     pub(crate) files: usize,
-    /// Clients' connections, whatever `max.connections` says.
+    /// Client connections, even if `max.connections` is higher.
     pub(crate) connections: usize,
 }
 

@@ -1,12 +1,12 @@
-//! What the log is told of refusals that nobody else hears of (pure): each once in a while, and never many, since who is
-//! refused asks ten times a second, and may ask for anything.
+//! A throttle for log messages about refusals that show nowhere else (pure). It limits repeats and the number of distinct messages,
+//! because a refused client retries ten times a second and may request anything.
 
 use std::collections::BTreeSet;
 
-/// When a complaint may be repeated: whoever has set it right does not want to read it again, whoever has not, does.
+/// The interval after which a message may be repeated, to remind an operator who has not fixed its cause.
 const AGAIN_MS: i64 = 600_000;
 
-/// How many different ones there are in that time. A client that makes up names is told of like one that has a hundred.
+/// The most distinct messages in one interval. A client that makes up names logs no more than one that uses a hundred.
 const COUNT_MAX: usize = 100;
 
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ pub(crate) struct LogThrottle {
 }
 
 impl LogThrottle {
-    /// Whether this one should be made. `now_ms` is from a clock that nobody sets.
+    /// Whether to log this message. `now_ms` is from a monotonic clock.
     pub(crate) fn should_log(&mut self, message: &str, now_ms: i64) -> bool {
         if AGAIN_MS <= now_ms - self.since_ms {
             self.since_ms = now_ms;
@@ -30,9 +30,9 @@ impl LogThrottle {
 mod tests {
     use super::*;
 
-    /// Two topics that were asked for in turn were complained of each time.
+    /// Two topics that are requested in turn must not be logged each time.
     #[test]
-    fn each_complaint_is_made_once_in_ten_minutes() {
+    fn each_message_is_logged_once_in_ten_minutes() {
         let mut log_throttle = LogThrottle::default();
         for (message, now_ms, should_log) in [
             ("a", 0, true),

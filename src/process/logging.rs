@@ -1,7 +1,7 @@
-//! What is logged, and how: by `tracing`, in plain lines on standard output.
+//! The process's log: `tracing` events as plain lines on standard output.
 //!
-//! `SORDINI_LOG` says which lines (`warn`, `info,sordini::server=debug`, ...), or `RUST_LOG`, or, as in Apache's image,
-//! `KAFKA_LOG4J_ROOT_LOGLEVEL`. Without any of them it is `info`, without openraft: what matters of it is said by who uses it.
+//! The filter (`warn`, `info,sordini::server=debug`, ...) comes from `SORDINI_LOG`, or `RUST_LOG`, or, as in Apache's image,
+//! `KAFKA_LOG4J_ROOT_LOGLEVEL`. The default is `info` without openraft, whose callers log its important events.
 //! `SORDINI_LOG_FORMAT=json` writes an object per line.
 //!
 //! An event is always one line. Control characters in its message and its fields are escaped here, so no caller has to.
@@ -37,11 +37,10 @@ const DEFAULT: &str = "info,openraft=off";
 static CURRENT: LazyLock<Mutex<Log>> = LazyLock::new(|| Mutex::new(Log::of(DEFAULT.to_owned())));
 
 struct Log {
-    /// What the environment asked for, in the words of `tracing`. It may say more than levels.
+    /// The filter from the environment, in the syntax of `tracing`. It may hold more than levels.
     filter: String,
     levels: Levels,
-    /// Puts another filter in the place of the one that holds; `None` where something else than [`init`] has set up what is
-    /// logged.
+    /// Replaces the active filter; `None` unless [`init`] has set up logging.
     reload: Option<Box<dyn Fn(EnvFilter) + Send>>,
 }
 
@@ -99,7 +98,7 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// What every logger says.
+/// The current level of every logger.
 pub(crate) fn levels() -> Levels {
     log().levels.clone()
 }
@@ -114,7 +113,7 @@ pub(crate) fn change_levels(change: impl FnOnce(&mut Levels)) {
     reload(directives.fold(EnvFilter::new(&log.filter), EnvFilter::add_directive));
 }
 
-/// The filter the environment asks for; `info`, and what was wrong, where it cannot be read.
+/// The filter that the environment sets. If it cannot be parsed, returns the default and the error.
 fn filter(variable: impl Fn(&str) -> Option<String>) -> (String, Option<String>) {
     for name in ["SORDINI_LOG", "RUST_LOG"] {
         if let Some(value) = variable(name) {

@@ -1,4 +1,4 @@
-//! What of the program stays in memory once it runs.
+//! The program's resident code, which is released after startup.
 
 use std::{fs, num::NonZero, ptr::NonNull};
 
@@ -7,11 +7,11 @@ use tracing::debug;
 
 const LOG: &str = "sordini::resident";
 
-/// Lets go of the code that has been executed so far, of which a start is most and serving is little. What is executed
-/// again is mapped again from the page cache, 64 KiB at a time.
+/// Unmaps the pages of code executed so far, most of which only startup needs. Code that runs again is mapped again from the page
+/// cache, 64 KiB at a time.
 ///
-/// Code in memory is shared with the page cache and costs nothing twice, but it is counted as the process's own, and the
-/// kernel gives up what nobody has mapped before anything else. An idle broker has 10 MiB less of it.
+/// Code in memory is shared with the page cache and costs nothing twice, but it is counted as the process's own, and the kernel
+/// reclaims unmapped pages first. An idle broker has 10 MiB less of it.
 pub fn release_code() {
     let maps = match fs::read_to_string("/proc/self/maps") {
         Ok(maps) => maps,
@@ -34,7 +34,7 @@ pub fn release_code() {
     }
 }
 
-/// Address and size of what a line of `/proc/self/maps` shows, if it is code of a file.
+/// The address and size of the mapping in a line of `/proc/self/maps`, if it is code of a file.
 fn code(line: &str) -> Option<(usize, usize)> {
     let mut words = line.split_ascii_whitespace();
     let (start, end) = words.next()?.split_once('-')?;

@@ -1,7 +1,7 @@
-//! The threads that run tasks, and a watchman for those that the kernel holds up.
+//! The threads that run tasks, and a watchdog for those that the kernel holds up.
 //!
 //! Of tokio's idle workers only one waits for sockets and timers. If it finds a single task, it runs that and wakes no other. An
-//! append that waits for the disk would then silence every connection, and the node's heartbeats too. The watchman notices such a
+//! append that waits for the disk would then silence every connection, and the node's heartbeats too. The watchdog notices such a
 //! worker, and wakes another one. Requests pay nothing for this.
 //!
 //! It does not help the task that the held-up one has woken last: tokio keeps that for the same worker. Nor does it help when every
@@ -18,7 +18,7 @@ const WORKERS_PER_CORE: usize = 2;
 const BUSY_PAUSE: Duration = Duration::from_millis(5);
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
 
-/// Starts the workers. The watchman stays until the process ends.
+/// Starts the workers. The watchdog runs until the process exits.
 ///
 /// # Errors
 /// If threads cannot be started.
@@ -51,7 +51,7 @@ fn watch(runtime: &Handle) {
             // The worker that is woken for this goes on to wait for sockets and timers.
             runtime.spawn(async {});
         }
-        // Frequent looks would be much of what an idle node does.
+        // Frequent checks would be much of an idle node's CPU time.
         let is_busy = is_awake || pause.as_millis() <= u128::from(changes);
         pause = if is_busy { BUSY_PAUSE } else { IDLE_PAUSE };
     }

@@ -1,4 +1,4 @@
-//! Who is asking, and when.
+//! The context of a request: its client, its listener and its time of arrival.
 
 use std::{
     future::Future,
@@ -14,10 +14,10 @@ use security::{acl::access::Access, principal::Principal};
 
 use super::{Error, quotas::QuotaUsage};
 
-/// What a handler may know about the request besides its body.
+/// The facts about a request that are not in its body.
 #[derive(Debug, Clone)]
 pub(crate) struct Context {
-    /// When the request's last byte had been read. Time-outs in the body count from here.
+    /// When the request's last byte had been read. Timeouts in the body count from here.
     pub(crate) received_at: Instant,
     /// The same moment in milliseconds since the epoch.
     pub(crate) now: i64,
@@ -25,25 +25,25 @@ pub(crate) struct Context {
     pub(crate) version: i16,
     pub(crate) client_id: Option<StrBytes>,
     pub(crate) software: Software,
-    /// Who the client is.
+    /// The client's identity.
     pub(crate) principal: Principal,
-    /// What it may do.
+    /// The client's permissions.
     pub(crate) access: Access,
-    /// Has it logged in by a delegation token?
+    /// Whether the client authenticated with a delegation token.
     pub(crate) by_token: bool,
     /// Where the client is.
     pub(crate) peer: IpAddr,
     /// With the address it tells the client's connection from others.
     pub(crate) port: u16,
-    /// Name of the listener the client came in by: its answers advertise this listener's addresses.
+    /// Name of the listener the client came in by: responses advertise this listener's addresses.
     pub(crate) listener: Arc<str>,
-    /// What the request is charged to, while there are quotas.
+    /// The quota usage that the request is charged to, while there are quotas.
     pub(crate) usage: Option<Arc<QuotaUsage>>,
-    /// Whom it reaches by that.
+    /// The node's role on that listener.
     pub(crate) role: Role,
 }
 
-/// What the client is built with, as far as answers depend on it. Clients say it in ApiVersions.
+/// The client's library, as far as responses depend on it. Clients name it in ApiVersions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Software {
     /// Itself, or below one of its bindings.
@@ -64,7 +64,7 @@ impl Software {
     }
 }
 
-/// What a node is to those who come in by a listener.
+/// The role of a node towards the clients of one listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     Broker,
@@ -73,7 +73,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// Is this for it to answer?
+    /// Whether a listener with this role serves the API.
     pub(crate) fn serves(self, key: ApiKey) -> bool {
         match self {
             Self::Broker => !versions::OF_CONTROLLERS_ALONE.contains(&key),
@@ -86,7 +86,7 @@ impl Role {
 }
 
 impl Context {
-    /// Adds to a request's body what the group coordinator needs to know about its client.
+    /// Adds to a request's body the facts about its client that the group coordinator needs.
     pub(crate) fn sent<T>(&self, body: T) -> Sent<T> {
         let client = Client {
             version: self.version,
@@ -97,8 +97,8 @@ impl Context {
         Sent { client, body }
     }
 
-    /// Does `work` within the time-out of the request's body, which counts from the moment it came. A
-    /// time-out of nothing means that nothing is done, as a real broker has it. So does one that is over.
+    /// Does `work` within the timeout of the request's body, which counts from the request's arrival. With a timeout of zero nothing
+    /// is done, as in a real broker. The same holds for one that has expired.
     pub(crate) async fn within<T>(
         &self,
         timeout_ms: i32,

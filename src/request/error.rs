@@ -1,7 +1,7 @@
-//! Why one item of a request was not done: refused here, or refused below.
+//! The error of one item of a request, from a handler or from a layer below.
 //!
 //! [`Error::code`] is the only place where an error becomes a number. Its matches have no wildcard, so
-//! a new variant anywhere below does not compile until its answer has been decided here.
+//! a new variant anywhere below does not compile until its code has been decided here.
 
 use std::fmt;
 
@@ -31,13 +31,13 @@ pub(crate) enum Error {
     InconsistentTopicId,
     /// There are no access control lists without an authorizer.
     NoAuthorizer,
-    /// The client has no right to what it wants.
+    /// The client is not authorized for the operation.
     Forbidden(Forbidden),
     /// Records of a transaction in a request without a transactional id, or with one that the client may not use.
     NoTransactionalId,
     /// No transaction coordinator has given out this producer id.
     UnknownTransactionalProducer,
-    /// What was asked for contradicts itself in a way that a real broker trips over.
+    /// The request contradicts itself in a way that a real broker trips over.
     Nonsense(&'static str),
     /// A client wrote to a topic that belongs to the brokers.
     InternalTopic,
@@ -58,11 +58,11 @@ pub(crate) enum Error {
     NotReadYet,
     /// The partition is here, but its log directory has failed.
     Offline,
-    /// A transactional producer with a time-out the broker does not allow.
+    /// A transactional producer with a timeout the broker does not allow.
     InvalidTransactionTimeout,
     /// This broker coordinates neither the group nor the transaction.
     NotCoordinator,
-    /// What it coordinates is being read from its log.
+    /// The coordinator is loading its state from its log.
     CoordinatorLoading,
     /// A transaction's coordinator has refused this; the text is for the client.
     Transaction(ErrorCode, Option<String>),
@@ -76,12 +76,12 @@ pub(crate) enum Error {
     LogDirNotFound,
     /// The log directory takes no new replicas.
     CordonedLogDir,
-    /// The time-out of the request was over before it could be done.
+    /// The request's timeout expired before it could be done.
     TimedOut,
     /// The client has created or deleted too many partitions lately.
     Throttled,
     Partition(partition::Error),
-    /// What a share group has of the partition is not known, or cannot be changed as asked.
+    /// A share group's state of the partition is not known, or cannot be changed as requested.
     Share(ErrorCode),
     /// The controller will not do it.
     Refused(Refusal),
@@ -126,7 +126,7 @@ impl From<replication::error::Error> for Error {
 }
 
 impl Error {
-    /// What another broker has answered about a transaction; `None` if it has done what it was asked.
+    /// The error in another broker's response about a transaction; `None` for success.
     pub(crate) fn of_transaction(code: i16) -> Option<Self> {
         match ErrorCode::try_from_code(code) {
             None if code == 0 => None,
@@ -198,7 +198,7 @@ impl Error {
                     S::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
                     S::InvalidRecord { .. } => ErrorCode::InvalidRecord,
                     S::Corrupt { .. } => ErrorCode::CorruptMessage,
-                    // `Gone`: who asks again finds what is in its place, or the offset out of range.
+                    // `Gone`: a client that retries finds the replacement, or the offset out of range.
                     S::Gone { .. }
                     | S::UnexpectedOffset { .. }
                     | S::Io { .. }
@@ -249,7 +249,7 @@ impl Error {
         }
     }
 
-    /// What the client is told besides the code, worded as Apache Kafka words it.
+    /// The error message that the client receives with the code, worded as Apache Kafka words it.
     pub(crate) fn message(&self) -> Option<String> {
         match self {
             Self::Partition(partition::Error::Refused(refusal)) => match refusal {
@@ -274,7 +274,7 @@ impl Error {
         }
     }
 
-    /// The same with the records that are to blame, which are in this partition.
+    /// Like [`Self::message`], with the records that are to blame, which are in this partition.
     pub(crate) fn message_in(&self, partition: &str) -> Option<String> {
         let Self::Partition(partition::Error::Refused(Inadmissible::Records(
             validate::Refusal::Records(errors),
@@ -296,8 +296,7 @@ impl Error {
         ))
     }
 
-    /// The same for requests whose answers always say something: what a real broker says with the code
-    /// if there is nothing better to say.
+    /// Like [`Self::message`], for responses that always have a message: falls back to a real broker's default text for the code.
     pub(crate) fn explained(&self) -> Option<String> {
         let said = self.message();
         said.or_else(|| protocol::error::sentence(self.code()).map(str::to_owned))

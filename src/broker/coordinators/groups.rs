@@ -11,7 +11,7 @@ use protocol::error::ErrorCode;
 use super::runtime::Runtime;
 
 impl Runtime<GroupCoordinator> {
-    /// Asks the coordinator of this group.
+    /// Calls the coordinator of this group.
     pub(crate) async fn call_group<A: TypedRequest>(
         self: &Arc<Self>,
         group_id: &str,
@@ -20,7 +20,7 @@ impl Runtime<GroupCoordinator> {
         typed::<A>(self.call(group_id, request.request()).await?)
     }
 
-    /// The same of a group that somebody is in, which has a name.
+    /// Like [`Self::call_group`], for a request that needs a group id that is not empty.
     pub(crate) async fn call_named_group<A: TypedRequest>(
         self: &Arc<Self>,
         group_id: &str,
@@ -32,7 +32,7 @@ impl Runtime<GroupCoordinator> {
         self.call_group(group_id, request).await
     }
 
-    /// Asks about all groups of this partition, or about those that the request names.
+    /// Sends a request about all groups of this partition, or about those that the request names.
     pub(crate) async fn call_groups<A: TypedRequest>(
         self: &Arc<Self>,
         partition: i32,
@@ -43,6 +43,6 @@ impl Runtime<GroupCoordinator> {
 }
 
 fn typed<A: TypedRequest>(response: Response) -> Result<A::Response, ErrorCode> {
-    // A machine answers what it is asked.
+    // A machine's response always has the type that belongs to the request.
     A::response(response).ok_or(ErrorCode::UnknownServerError)
 }

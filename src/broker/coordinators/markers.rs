@@ -1,10 +1,9 @@
-//! Telling every partition of a transaction how it has ended.
+//! Transaction markers, which tell every partition of a transaction how it has ended.
 //!
 //! - All partitions are written to first and waited for afterwards, so that the slowest one sets the time and not the
 //!   sum of all.
-//! - What cannot be written now is tried again until it can be, or until its topic is gone, or until another broker
-//!   coordinates the transaction. Meanwhile its producer is asked to wait. A marker that is written twice is the same
-//!   to readers as one.
+//! - A failed write is retried until it succeeds, its topic is gone, or another broker coordinates the transaction. Meanwhile the
+//!   producer is told to wait. A marker that is written twice is the same to readers as one.
 //! - A partition that another broker leads is written to by that one, if it can be reached. One without a leader waits for
 //!   one. (Apache Kafka 4.4.0 counts it as written, and its readers stop there for good: KAFKA-20734.)
 
@@ -28,11 +27,11 @@ use crate::{
 
 const LOG: &str = "sordini::coordinator::transaction::markers";
 
-/// How long to wait before what failed is tried again.
+/// The backoff before a failed step is retried.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// How often it is said that markers cannot be written.
-const COMPLAINT_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval between warnings that markers cannot be written.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Tells the partitions, and then the coordinator that they have been told. Ends when the broker stops.
 pub(crate) async fn write(broker: Arc<Broker>, job: Job<TransactionCoordinator>) {
@@ -56,7 +55,7 @@ async fn tell_all(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>) {
     broker.transactions().notify();
 }
 
-/// `false` if it is another's to tell them.
+/// Returns `false` if another coordinator must write the markers.
 async fn tell_partitions(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>) -> bool {
     let WriteMarkers {
         producer,
@@ -76,14 +75,14 @@ async fn tell_partitions(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>
         .iter()
         .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (Arc::clone(topic), *index)));
     let mut left: Vec<(Arc<str>, i32)> = targets.collect();
-    let mut complain_at = Instant::now();
+    let mut warn_at = Instant::now();
     let mut budget = YieldBudget::default();
     loop {
         let mut written = Vec::with_capacity(left.len());
         let mut failed = Vec::new();
-        let (here, elsewhere) = by_leader(broker, left);
+        let (here, by_node) = by_leader(broker, left);
         let mut told = JoinSet::new();
-        for (node, partitions) in elsewhere {
+        for (node, partitions) in by_node {
             let broker = Arc::clone(broker);
             told.spawn(async move {
                 let codes = remote::write_marker(&broker, node, &marker, &partitions).await;
@@ -126,7 +125,7 @@ async fn tell_partitions(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>
         if !still_coordinates(broker, job) {
             return false;
         }
-        if complain_at <= Instant::now() {
+        if warn_at <= Instant::now() {
             warn!(
                 target: LOG,
                 %transactional_id,
@@ -134,7 +133,7 @@ async fn tell_partitions(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>
                 %err,
                 "a transaction has ended, but some of its partitions have no marker yet; trying again"
             );
-            complain_at = Instant::now() + COMPLAINT_INTERVAL;
+            warn_at = Instant::now() + WARNING_INTERVAL;
         }
         tokio::time::sleep(RETRY).await;
         left = failed
@@ -146,20 +145,20 @@ async fn tell_partitions(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>
 
 type Targets = Vec<(Arc<str>, i32)>;
 
-/// Those to be written to here, and for each other broker those that it leads. Where nobody leads it is tried here, which says
-/// so.
+/// Splits the partitions into local ones and remote ones by leader. A partition without a leader counts as local, where the append
+/// reports that there is no leader.
 fn by_leader(broker: &Broker, partitions: Targets) -> (Targets, BTreeMap<i32, Targets>) {
     let image = broker.image();
     let mut here = Vec::new();
-    let mut elsewhere: BTreeMap<i32, Targets> = BTreeMap::new();
+    let mut by_node: BTreeMap<i32, Targets> = BTreeMap::new();
     for (topic, index) in partitions {
         let leader = image.partition(&topic, index).map(|known| known.leader);
         match leader.filter(|leader| 0 <= *leader && *leader != broker.node_id()) {
-            Some(leader) => elsewhere.entry(leader).or_default().push((topic, index)),
+            Some(leader) => by_node.entry(leader).or_default().push((topic, index)),
             None => here.push((topic, index)),
         }
     }
-    (here, elsewhere)
+    (here, by_node)
 }
 
 async fn tell_coordinator(broker: &Broker, job: &Job<TransactionCoordinator>) {
@@ -202,7 +201,7 @@ pub(crate) fn append(
     index: i32,
     marker: &Marker,
 ) -> Result<(Arc<Partition>, Appended), Error> {
-    // What groups have committed in the transaction is to count, or not, together with its records.
+    // Offsets that groups have committed in the transaction must commit or abort together with its records.
     if topic == topic_name::OFFSETS {
         return broker.groups().end_transaction(index, marker);
     }
@@ -211,9 +210,9 @@ pub(crate) fn append(
     Ok((partition, appended))
 }
 
-/// What a failure means for a marker.
+/// The consequence of a failure to write a marker.
 enum Fate {
-    /// There is nothing to tell, or nobody.
+    /// No marker is needed: the transaction has ended there, or the partition is gone.
     Done,
     Later,
     /// A later coordinator has been here.
@@ -224,7 +223,7 @@ fn fate(broker: &Broker, topic: &str, index: i32, err: &Error) -> Fate {
     use storage::error::Error as S;
     match err {
         Error::Partition(PartitionError::Storage(S::CoordinatorFenced { .. })) => Fate::NotOurs,
-        // Somebody else has ended the transaction here, and the next one too: an administrator may.
+        // Another writer, such as an administrator, has ended the transaction here, and the next one too.
         Error::Partition(PartitionError::Storage(S::InvalidProducerEpoch { .. })) => Fate::Done,
         Error::Transaction(ErrorCode::TransactionCoordinatorFenced, _) => Fate::NotOurs,
         Error::Transaction(ErrorCode::InvalidProducerEpoch, _) => Fate::Done,

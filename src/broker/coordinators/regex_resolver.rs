@@ -1,4 +1,4 @@
-//! Compiling members' expressions and holding them against the names of topics, on threads that nobody else waits for.
+//! The resolver that matches members' regular expressions against topic names, on blocking threads so that no request waits.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ impl RegexResolver {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        // Nobody closes it.
+        // The semaphore is never closed.
         let thread = Arc::clone(&self.0).acquire_owned().await.ok()?;
         let done = task::spawn_blocking(move || {
             let _thread = thread;
@@ -41,8 +41,8 @@ impl RegexResolver {
 /// Resolves expressions of a group, and tells the coordinator of the partition `index`. Ends when the broker stops.
 pub(crate) async fn resolve(broker: Arc<Broker>, index: i32, task: ResolveExpressions) {
     let resolve_and_tell = async {
-        // If it has failed the coordinator asks again when it has not heard of it for long. Where the answer cannot be
-        // taken, as by who does not lead the partition any more, nobody waits for it.
+        // If the task fails, the coordinator starts it again after a timeout. If the coordinator cannot take the result, for example
+        // because this broker no longer leads the partition, nothing waits for it.
         if let Some(resolution) = broker.regex_resolver().run(move || task.run()).await {
             let _ = broker.groups().call_groups(index, resolution).await;
         }

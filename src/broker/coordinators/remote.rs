@@ -1,7 +1,6 @@
-//! Transactions between brokers: markers for partitions that another broker leads, and questions to a coordinator that is
-//! another broker.
+//! Transaction requests between brokers: markers for partitions with a remote leader, and calls to a remote coordinator.
 //!
-//! Whoever fails here asks again, and looks then for who leads.
+//! After a failure the caller looks up the leader again and retries.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -27,13 +26,13 @@ use replication::partition::marker::Marker;
 
 use crate::broker::Broker;
 
-/// How long another broker may take to answer.
+/// The timeout of a request to another broker.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// First version in which TRANSACTION_ABORTABLE is told.
 const ADD_PARTITIONS: i16 = 5;
 
-/// Asks the broker that leads these partitions to write a marker. Returns what became of each.
+/// Sends a marker to the broker that leads these partitions. Returns the error code of each.
 pub(super) async fn write_marker(
     broker: &Broker,
     node: i32,
@@ -109,8 +108,8 @@ async fn send_marker(
     decoded.map_err(|_| ErrorCode::UnknownServerError)
 }
 
-/// Asks the coordinator of a transactional id, on another broker, to make partitions part of its transaction, or only
-/// whether they are.
+/// Calls the remote coordinator of a transactional id to add partitions to its transaction, or only to verify that they are part of
+/// it.
 pub(super) async fn add_partitions(
     broker: &Broker,
     node: i32,

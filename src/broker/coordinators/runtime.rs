@@ -1,8 +1,8 @@
-//! The one loop around every coordinator: load, decide, append, replay, answer when committed, wake.
+//! The one loop around every coordinator: load, decide, append, replay, respond when committed, wake.
 //!
-//! A shard is one partition of the internal topic that this broker leads, in one leader epoch, and the machine that
-//! its records make. Its lock is held for a decision, a write into the page cache and the replay of what was
-//! written; whoever waits for the watermark waits outside.
+//! A shard is one partition of the internal topic that this broker leads, in one leader epoch, and the machine that its records make.
+//! Its lock is held for a decision, a write into the page cache and the replay of the written records. A request waits for the high
+//! watermark without the lock.
 
 mod loading;
 #[cfg(test)]
@@ -41,7 +41,7 @@ use crate::{process::log_throttle::LogThrottle, request::Error as ApiError};
 
 const LOG: &str = "sordini::coordinator::runtime";
 
-/// What a shard does on its own before it lets others have their turn.
+/// How many ticks a shard runs before it releases its lock.
 const TICKS_MAX: usize = 64;
 
 /// How much smaller than before records may be expected to be when they are compressed.
@@ -53,7 +53,7 @@ const RECORD_SHOWN_MAX: usize = 200;
 /// No shard waits for a time.
 const NEVER: i64 = i64::MAX;
 
-/// Where a runtime finds what its machines may know.
+/// The parts of the broker that a runtime and its machines use.
 pub(crate) struct Host {
     pub(crate) node_id: i32,
     pub(crate) partitions: Arc<Partitions>,
@@ -66,7 +66,7 @@ pub(crate) struct Runtime<M: Machine> {
     host: Host,
     /// Makes the machine of a partition of which nothing has been replayed.
     empty: Box<dyn Fn() -> M + Send + Sync>,
-    /// Begins what a machine wants done outside.
+    /// Starts a task that a machine has requested.
     begin: Box<dyn Fn(Job<M>) + Send + Sync>,
     shards: ArcSwap<HashMap<i32, Arc<Shard<M>>>>,
     /// When the first of the shards wants to be woken, by the steady clock (ms).
@@ -76,7 +76,7 @@ pub(crate) struct Runtime<M: Machine> {
     log_throttle: Mutex<LogThrottle>,
 }
 
-/// What a machine wants done outside.
+/// A task that a machine has requested, to be run outside of it.
 pub(crate) struct Job<M: Machine> {
     /// The machine's partition.
     pub(crate) partition: Arc<Partition>,
@@ -87,8 +87,8 @@ pub(crate) struct Job<M: Machine> {
 }
 
 impl<M: Machine> Job<M> {
-    /// Returns when what led to the task has committed. `false` if it may not commit, or this broker does not lead
-    /// any more.
+    /// Returns when the records that led to the task have committed. `false` if they may not commit, or this broker does not lead any
+    /// more.
     pub(crate) async fn committed(&self, timeout: Duration) -> bool {
         let Some(after) = &self.after else {
             return true;
@@ -119,11 +119,11 @@ struct Active<M: Machine> {
     machine: M,
     next_ticket: u64,
     waiting: HashMap<u64, oneshot::Sender<Given<M>>>,
-    /// The newest append: what the machine knows has committed when this has.
+    /// The newest append: once it has committed, so has all of the machine's state.
     newest: Option<Appended>,
 }
 
-/// How many of the partitions that this broker leads are what.
+/// How many of the partitions that this broker leads are in each state.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct States {
     pub(crate) loading: usize,
@@ -132,7 +132,7 @@ pub(crate) struct States {
     pub(crate) failed: usize,
 }
 
-/// An answer, and what must have committed before it may leave.
+/// A response, and the append that must commit before it is sent.
 struct Given<M: Machine> {
     response: Outcome<M>,
     after: Option<Appended>,
@@ -172,13 +172,13 @@ impl<M: Machine> Runtime<M> {
         Some(partition_of(key, i32::try_from(count).ok()?))
     }
 
-    /// Hands a request to the shard that keeps `key`, and waits for its answer.
+    /// Hands a request to the shard that keeps `key`, and waits for its response.
     pub(crate) async fn call(self: &Arc<Self>, key: &str, request: M::Request) -> Outcome<M> {
         let index = self.partition_of(key).ok_or(ErrorCode::NotCoordinator)?;
         self.call_partition(index, request).await
     }
 
-    /// The same for who knows the partition.
+    /// Like [`Self::call`], for a caller that knows the partition.
     pub(crate) async fn call_partition(
         self: &Arc<Self>,
         index: i32,
@@ -300,7 +300,7 @@ impl<M: Machine> Runtime<M> {
             *shard.lock() = State::Gone;
         }
         for shard in self.shards.load().values() {
-            // What is not loaded, or must be loaded again, will see the new image then.
+            // A shard that is not loaded, or must be loaded again, sees the new image when it loads.
             let _ = self.turn(shard, |active| {
                 self.with_env(shard, |env| active.machine.image_changed(env));
             });
@@ -310,7 +310,7 @@ impl<M: Machine> Runtime<M> {
         }
     }
 
-    /// Nothing is coordinated here any more: who waits is sent away. For a broker that stops.
+    /// Drops all shards, which fails the waiting requests. For a broker that stops.
     pub(crate) fn close(&self) {
         for shard in self.shards.swap(Arc::default()).values() {
             *shard.lock() = State::Gone;
@@ -334,17 +334,17 @@ impl<M: Machine> Runtime<M> {
         }
     }
 
-    /// Lets every machine do what is due.
+    /// Runs the due timers of every machine.
     fn wake(self: &Arc<Self>) {
         // Before looking: a deadline that is set while we look must be noticed afterwards.
         self.wake_at.store(NEVER, Ordering::SeqCst);
         for shard in self.shards.load().values() {
-            // What is being loaded is woken afterwards.
+            // A shard that is loading is woken afterwards.
             while let Ok(true) = self.turn(shard, |active| self.tick(shard, active)) {}
         }
     }
 
-    /// Returns whether there may be more to do: who wants the shard gets it in between.
+    /// Returns whether there may be more to do. Requests can lock the shard between two calls.
     fn tick(&self, shard: &Shard<M>, active: &mut Active<M>) -> bool {
         for _ in 0..TICKS_MAX {
             let Some(effects) = self.with_env(shard, |env| active.machine.tick(env)) else {
@@ -357,8 +357,8 @@ impl<M: Machine> Runtime<M> {
 
     /// Lets a loaded shard do something, and sees to it that it is woken in time afterwards.
     ///
-    /// A machine that panics may have changed half of what it holds outside the log, and must not take the clock of
-    /// all others with it: it is made anew from the log, and who waited is sent to look for the coordinator again.
+    /// A machine that panics may have half changed its state outside the log, and must not stop the timers of all others. It is
+    /// rebuilt from the log, and the clients that waited are told to find the coordinator again.
     fn turn<T>(
         self: &Arc<Self>,
         shard: &Arc<Shard<M>>,
@@ -421,7 +421,7 @@ impl<M: Machine> Runtime<M> {
         })
     }
 
-    /// Appends, replays, answers, has tasks begun.
+    /// Appends and replays the records, hands out the responses, and starts the tasks.
     fn carry_out(&self, shard: &Shard<M>, active: &mut Active<M>, effects: Effects<M>) {
         self.carry_out_in(shard, active, effects, Standing::Unverified);
     }
@@ -496,7 +496,7 @@ impl<M: Machine> Runtime<M> {
             self.log_too_large(shard, records);
             return Err(ErrorCode::UnknownServerError);
         };
-        // What members may write, and in which order, is for the machine to say.
+        // The machine decides which records members may write, and in which order.
         let origin = producers::Origin::Offsets { standing };
         let appended = partition.append_own(&batch, shard.leader_epoch, origin, now);
         appended.map_err(|err| {
@@ -507,7 +507,7 @@ impl<M: Machine> Runtime<M> {
                     target: LOG,
                     partition = %name, %err, "cannot append a coordinator's records"
                 );
-            // A producer that comes too late is no news, and for the others too few in-sync replicas are one piece of news.
+            // A late producer is not worth a warning. Other failures, such as too small an ISR, are throttled.
             } else if producer.is_none() && self.should_log(&format!("{name} {err}")) {
                 warn!(
                     target: LOG,
@@ -523,14 +523,14 @@ impl<M: Machine> Runtime<M> {
         let batch_bytes = shard.partition.max_message_bytes();
         match M::compression(&self.host.config.load()) {
             Compression::None => batch_bytes,
-            // What it takes compressed is known when it has been.
+            // The compressed size is known only after compression.
             _ => batch_bytes
                 .saturating_mul(COMPRESSION_MAX)
                 .min(DECOMPRESSED_MAX / 2),
         }
     }
 
-    /// Whoever asked is told no more than that the server does not know what to do.
+    /// Logs the cause, because the client receives only UNKNOWN_SERVER_ERROR.
     fn log_too_large(&self, shard: &Shard<M>, records: &[M::Record]) {
         let partition = shard.partition.name();
         let first = records.first().map(|it| format!("{it:?}"));
@@ -546,7 +546,7 @@ impl<M: Machine> Runtime<M> {
         }
     }
 
-    /// Whether to tell of what many requests may meet.
+    /// Throttles a message that many requests may cause.
     fn should_log(&self, message: &str) -> bool {
         let log_throttle = self.log_throttle.lock();
         let mut log_throttle = log_throttle.unwrap_or_else(PoisonError::into_inner);
@@ -586,7 +586,7 @@ impl<M: Machine> Active<M> {
     fn give(&mut self, ticket: Ticket, response: Outcome<M>) {
         if let Some(sender) = self.waiting.remove(&ticket.number()) {
             let after = self.newest.clone();
-            // Whoever asked may have gone.
+            // The caller may have stopped waiting.
             let _ = sender.send(Given { response, after });
         }
     }
@@ -600,8 +600,8 @@ fn partition_of(key: &str, count: i32) -> i32 {
     hash.checked_abs().unwrap_or(0) % count.max(1)
 }
 
-/// What a coordinator's client is told when an append was refused with `code`. A real broker does not let it see
-/// what went wrong in a log that it has never heard of, but where to turn.
+/// The code that a coordinator's client receives when an append was refused with `code`. A real broker hides the errors of a log that
+/// the client has never heard of, and tells it where to turn.
 fn code_of(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::UnknownTopicOrPartition

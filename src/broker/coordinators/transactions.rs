@@ -13,7 +13,7 @@ use tokio::{sync::Notify, time::Instant};
 use super::runtime::Runtime;
 use crate::broker::Contact;
 
-/// The coordinator of the transactional ids whose partitions this broker leads, for those who ask it.
+/// The coordinator of the transactional ids whose partitions this broker leads, as handlers call it.
 #[derive(Debug)]
 pub(crate) struct Transactions {
     runtime: Arc<Runtime<TransactionCoordinator>>,
@@ -35,7 +35,7 @@ impl Transactions {
         &self.runtime
     }
 
-    /// Who waits for the end of a transaction may look again.
+    /// Wakes the requests that wait for the end of a transaction.
     pub(super) fn notify(&self) {
         self.completed.notify_waiters();
     }
@@ -49,7 +49,7 @@ impl Transactions {
             return Err(ErrorCode::InvalidRequest);
         }
         match self.runtime.call(transactional_id, request).await {
-            // The producer would ask this broker again and again, and never hear who coordinates its transactions now.
+            // The producer would retry at this broker forever, and never learn which one coordinates its transactions now.
             Err(ErrorCode::ConcurrentTransactions) if self.contact.is_lost(clock::steady_now()) => {
                 Err(ErrorCode::CoordinatorNotAvailable)
             }
@@ -57,8 +57,8 @@ impl Transactions {
         }
     }
 
-    /// The same, but while the markers of the producer's last transaction are on their way they are waited for. Each
-    /// time before the coordinator is asked, `look` is called: what it finds is as old as the answer, or older.
+    /// Like [`Self::call`], but waits while the markers of the producer's last transaction are being written. `look` runs before each
+    /// attempt, so its findings are never newer than the response.
     pub(crate) async fn call_with_retries(
         &self,
         transactional_id: &str,
@@ -76,7 +76,7 @@ impl Transactions {
             if response != Err(ErrorCode::ConcurrentTransactions) || deadline <= Instant::now() {
                 return response;
             }
-            // Either way it is asked once more.
+            // The request is retried after a timeout too.
             let _ = tokio::time::timeout_at(deadline, completed).await;
         }
     }

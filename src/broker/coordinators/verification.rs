@@ -1,8 +1,8 @@
-//! Whoever writes in a transaction must have added the partition to it, or adds it by writing: otherwise no marker
-//! would ever come, and the partition's readers would wait for it for good.
+//! The verification that a partition is part of its producer's transaction. Otherwise no marker would ever come, and the partition's
+//! readers would wait for it forever.
 //!
-//! Clients of the first generation have added the partition by a request of its own, and it is looked whether they
-//! have. Those of the second (KIP-890) leave it to the broker.
+//! Clients of the first generation add the partition by a separate request, and the broker checks that they have. Those of the second
+//! (KIP-890) add it by writing to it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,10 +18,10 @@ use protocol::{error::ErrorCode, topic_name};
 use super::remote;
 use crate::broker::Broker;
 
-/// What a client can make of an answer, by the version of its request.
+/// The transaction features that a client supports, by the version of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Client {
-    /// Takes INVALID_TXN_STATE for what it is: fatal.
+    /// Treats INVALID_TXN_STATE as fatal, which it is.
     First,
     /// Knows TRANSACTION_ABORTABLE.
     Abortable,
@@ -30,7 +30,7 @@ pub(crate) enum Client {
 }
 
 impl Client {
-    /// Who sends this version, when it is known since which versions are what.
+    /// Classifies a client by its request `version`. `abortable` and `adding` are the first versions with each feature.
     pub(crate) fn of(version: i16, abortable: i16, adding: i16) -> Self {
         if adding <= version {
             Self::Adding
@@ -101,7 +101,7 @@ pub(crate) async fn verify(
     match response {
         Ok(Response::Missing(missing)) => Ok((missing, refusal)),
         Ok(_) => Ok((Partitions::new(), refusal)),
-        // To who writes it is the epoch that is wrong.
+        // A writing producer is told that its epoch is wrong.
         Err(ErrorCode::ProducerFenced) => Err(ErrorCode::InvalidProducerEpoch),
         Err(code) => Err(code),
     }

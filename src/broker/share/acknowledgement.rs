@@ -4,7 +4,7 @@ use protocol::share::AcknowledgementBatch;
 
 use super::partition::{AcknowledgeType, Range};
 
-/// What a request may say.
+/// The acknowledgement types that a request may contain.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Allowed {
     /// The version knows of renewals.
@@ -13,7 +13,7 @@ pub(crate) struct Allowed {
     pub(crate) has_renewals: bool,
 }
 
-/// The acknowledgements contradict themselves, or say what the request must not say.
+/// The acknowledgements contradict each other, or have a type that the request must not contain.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_contradicts_itself_is_refused() {
+    fn contradictory_acknowledgements_are_refused() {
         for bad in [
             &[(4, 3, &[1][..])][..],
             &[(0, 4, &[])],

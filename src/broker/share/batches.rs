@@ -57,7 +57,7 @@ impl Batches {
         Ok(Self { content, headers })
     }
 
-    /// `None` if anything is wrong with the file. Reading all of the slice finds out what it is.
+    /// `None` if anything is wrong with the file. Reading the whole slice then finds the error.
     fn in_file(slice: &Slice) -> Option<Self> {
         let slice = slice.clone().sound().ok()?;
         let mut headers: Vec<Header> = Vec::new();

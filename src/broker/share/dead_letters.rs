@@ -7,7 +7,7 @@
 //! - Writing is repeated until it succeeds. Records are lost only if the configuration does not allow the topic, or if the topic
 //!   refuses them. The log says so, and a metric counts them.
 //! - The topic's leader writes the records as it writes those of a producer with `acks=all`.
-//! - If this broker ends in between, the next leader writes the records. Some of them may then be in the topic twice.
+//! - If this broker stops or crashes in between, the next leader writes the records. Some may then be in the topic twice.
 
 mod letter;
 
@@ -78,7 +78,7 @@ struct Target {
     max_message_bytes: usize,
 }
 
-/// Has the dead letter queue get these records, which are stored as archiving. Nobody waits for it.
+/// Writes these records, which are stored as archiving, to the dead letter queue in the background.
 pub(super) fn bury(broker: &Arc<Broker>, share: &Arc<Share>, records: Vec<GivenUp>) {
     let (broker, share) = (Arc::clone(broker), Arc::clone(share));
     tokio::spawn(async move {
@@ -86,7 +86,7 @@ pub(super) fn bury(broker: &Arc<Broker>, share: &Arc<Share>, records: Vec<GivenU
             for given_up in &records {
                 write(&broker, &share, given_up).await;
             }
-            // If another broker leads now, it writes what is left, and says so.
+            // If another broker leads now, it writes the remaining records and archives them.
             if share.is_current() {
                 archive(&broker, &share, &records).await;
             }

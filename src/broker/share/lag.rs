@@ -1,5 +1,5 @@
-//! How many records wait for a group. The share coordinator knows how far the group has come, and the leader of a partition knows
-//! which records there are.
+//! The lag of a share group. The share coordinator knows how far the group has come, and the leader of a partition knows which
+//! records there are.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -38,16 +38,16 @@ pub(crate) fn lag(position: Summary, extent: &Range<i64>) -> Option<i64> {
     is_known.then(|| (extent.end - finished.max(extent.start)).max(0))
 }
 
-/// What this broker's replica has.
+/// The readable offsets of this broker's replica.
 pub(crate) fn extent(partition: &Partition) -> Range<i64> {
     partition.log().start_offset()..partition.high_watermark()
 }
 
-/// What the leaders have. A partition whose leader does not answer is left out.
+/// The readable offsets on the leaders. A partition whose leader does not respond is left out.
 pub(crate) async fn extents(broker: &Arc<Broker>, places: BTreeSet<Place>) -> Extents {
     let image = broker.image();
     let mut extents = Extents::new();
-    let mut elsewhere: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
+    let mut remote: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
     for place in places {
         let Some(topic) = image.topic_by_id(place.topic_id) else {
             continue;
@@ -57,18 +57,18 @@ pub(crate) async fn extents(broker: &Arc<Broker>, places: BTreeSet<Place>) -> Ex
                 let partition = broker.partition(&topic.name, place.index).ok();
                 extents.extend(partition.map(|it| (place, extent(&it))));
             }
-            Some(leader) => elsewhere.entry(leader).or_default().push(place),
+            Some(leader) => remote.entry(leader).or_default().push(place),
             None => (),
         }
     }
-    let mut asking = JoinSet::new();
-    for (leader, places) in elsewhere {
-        asking.spawn(timeout(
+    let mut requests = JoinSet::new();
+    for (leader, places) in remote {
+        requests.spawn(timeout(
             REQUEST_TIMEOUT,
             call(Arc::clone(broker), leader, places),
         ));
     }
-    while let Some(response) = asking.join_next().await {
+    while let Some(response) = requests.join_next().await {
         if let Ok(Ok(Some(found))) = response {
             extents.extend(found);
         }

@@ -1,17 +1,17 @@
-//! Members of a share group, the leaders of its partition and the share coordinator at random, against what members were promised.
+//! A randomized model of a share group's members, the leaders of its partition and the share coordinator.
 //!
-//! Nothing here waits or is parallel: what is parallel in a cluster is cut into steps, and chance decides which is next. Members
-//! accept, release, reject and renew, fall silent and end without a word. Another broker leads, and the one before goes on until it
-//! notices. The share coordinator is loaded again from its log. What is to be stored is late, or its answer is lost. Then all comes
-//! to rest, and
+//! Nothing here waits or runs in parallel: concurrent work is cut into steps, and chance decides which is next. Members accept,
+//! release, reject and renew, fall silent and crash. Another broker leads, and the one before goes on until it notices. The share
+//! coordinator is loaded again from its log. A write is late, or its response is lost. Then all comes to rest, and the model checks
+//! the delivery guarantees:
 //!
 //! - no record was with two members within its lock, as long as the same broker led,
 //! - none was delivered more often than allowed, and no delivery was forgotten whose outcome was stored,
-//! - what was accepted or rejected never came back,
+//! - no accepted or rejected record came back,
 //! - no record is lost: each was accepted, or was given up and is in the dead letter queue if there is one.
 //!
-//! The glue between [`SharePartition`] and [`ShareCoordinator`] is [`super::store`], [`super::load`] and [`super::dead_letters`],
-//! once more and without IO. That the model finds what it is for is shown by faults in that glue.
+//! The glue between [`SharePartition`] and [`ShareCoordinator`] repeats [`super::store`], [`super::load`] and [`super::dead_letters`]
+//! without IO. Faults injected into that glue show that the model finds violations.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -79,11 +79,11 @@ fn every_record_is_accepted_or_given_up_by_one_member_at_a_time() {
 }
 
 #[test]
-fn what_is_broken_on_purpose_is_found() {
+fn injected_faults_are_found() {
     let config = config();
     for broken in [
         Broken::LeadersAreNotFenced,
-        Broken::AnswersTooSoon,
+        Broken::RespondsTooSoon,
         Broken::TheStartIsNotStored,
         Broken::FormerLeadersBury,
         Broken::LocksEndTooSoon,
@@ -95,21 +95,21 @@ fn what_is_broken_on_purpose_is_found() {
     }
 }
 
-/// What a broker could do wrong.
+/// A fault that is injected into a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Broken {
     /// The share coordinator does not hear that another broker leads.
     LeadersAreNotFenced,
     /// Members are told "done" before it is stored.
-    AnswersTooSoon,
+    RespondsTooSoon,
     /// Each leader looks anew where the group begins.
     TheStartIsNotStored,
-    /// Who leads no longer says that dead letters are written, and has not written them.
+    /// A former leader reports dead letters as written without having written them.
     FormerLeadersBury,
     LocksEndTooSoon,
     /// The last member has left, and something is still being stored.
     ForgetsTooSoon,
-    /// The share coordinator has answered for what a crash takes back.
+    /// The share coordinator has confirmed a write that a crash takes back.
     TheLastRowIsLost,
 }
 
@@ -133,12 +133,12 @@ impl Random {
     }
 }
 
-/// What the model knows of an offset.
+/// The model's knowledge of an offset.
 #[derive(Debug, Clone, Default)]
 struct Known {
     /// The log has a record there.
     is_record: bool,
-    /// Who works on it, until when, and who led when it was given.
+    /// The member that holds the record, the end of its lock, and the leader epoch of the delivery.
     holder: Option<(Arc<str>, i64, i32)>,
     /// The highest count that a member was told.
     count: i16,
@@ -155,7 +155,7 @@ struct Known {
 struct Member {
     id: Arc<str>,
     has_session: bool,
-    /// What it was given, with the delivery count.
+    /// The offsets that the member holds, with their delivery counts.
     held: BTreeMap<i64, i16>,
 }
 
@@ -166,7 +166,7 @@ struct Share {
     phase: Phase,
     /// The broker does not know that another one leads.
     believes: bool,
-    /// The broker has it for whoever asks.
+    /// The broker serves requests from this share.
     is_open: bool,
     latest: i64,
 }
@@ -191,7 +191,7 @@ enum Sent {
     Outcomes {
         state_epoch: i32,
         write: Write,
-        /// What a member said, with the delivery counts that it knows.
+        /// A member's acknowledgements, with the delivery counts that it knows.
         said: Vec<(i64, i16, AcknowledgeType)>,
         /// These are in the dead letter queue.
         buried: Vec<GivenUp>,
@@ -218,7 +218,7 @@ struct World<'a> {
     batches: Vec<Range>,
     log_end: i64,
     known: Vec<Known>,
-    /// The first record that a member was given. Nobody was promised those before it.
+    /// The first record that a member was given. The guarantees do not cover those before it.
     start: Option<i64>,
     leader_epoch: i32,
     shares: Vec<Share>,
@@ -247,7 +247,7 @@ fn key() -> Key {
     }
 }
 
-/// Returns how many records were accepted, or what was wrong.
+/// Returns how many records were accepted, or the violation.
 fn run(seed: u64, broken: Option<Broken>, config: &Config) -> Result<usize, String> {
     let mut image = ClusterImage::empty("tests");
     let topic = MetadataRecord::Topic(TopicRecord {
@@ -334,7 +334,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// A member that nobody knew before.
+    /// Adds a new member.
     fn join(&mut self) {
         self.member_count += 1;
         self.members.push(Member {
@@ -374,7 +374,7 @@ impl World<'_> {
         self.change(|records| records.expire(&rules, now));
     }
 
-    /// Changes the state on all brokers, and has what follows stored.
+    /// Changes the state on all brokers, and sends the resulting writes.
     fn change(&mut self, change: impl Fn(&mut SharePartition) -> Option<Write>) {
         for share in self.shares.iter_mut().filter(|it| it.is_open) {
             if let Phase::Ready(state_epoch, records) = &mut share.phase
@@ -391,7 +391,7 @@ impl World<'_> {
         }
     }
 
-    /// Another broker leads, and asks for the state when the first member comes. The one before does not know of it yet.
+    /// Another broker leads, and reads the state when the first member comes. The one before does not know of it yet.
     fn lead(&mut self) {
         self.leader_epoch += 1;
         for member in &mut self.members {
@@ -405,7 +405,7 @@ impl World<'_> {
         }
     }
 
-    /// What these brokers have sent may still arrive.
+    /// Messages that these brokers have sent may still arrive.
     fn crash_former_leaders(&mut self) {
         let leader_epoch = self.leader_epoch;
         self.shares.retain(|it| it.leader_epoch == leader_epoch);
@@ -435,7 +435,7 @@ impl World<'_> {
         self.forget();
     }
 
-    /// Nobody asks for the leader's share any more.
+    /// Closes the leader's share if no member has a session.
     fn forget(&mut self) {
         if self.members.iter().any(|it| it.has_session) {
             return;
@@ -450,7 +450,7 @@ impl World<'_> {
         }
     }
 
-    /// What the leader has.
+    /// The current leader's open share.
     fn leading(&mut self) -> Option<&mut Share> {
         let share = self.shares.last_mut();
         share.filter(|it| it.is_open && it.leader_epoch == self.leader_epoch)
@@ -567,7 +567,7 @@ impl World<'_> {
             .iter()
             .map(|(offset, _, response)| (Range::one(*offset), *response))
             .collect();
-        let answers_too_soon = self.is(Broken::AnswersTooSoon);
+        let responds_too_soon = self.is(Broken::RespondsTooSoon);
         let Some(share) = self.leading() else {
             return Ok(());
         };
@@ -594,7 +594,7 @@ impl World<'_> {
         let Some(write) = write else {
             return Ok(());
         };
-        if answers_too_soon {
+        if responds_too_soon {
             tell(&mut self.known, &mem::take(&mut said), true);
         }
         message.sent = Sent::Outcomes {
@@ -607,7 +607,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// One message arrives or is lost, and so is its answer.
+    /// One message arrives or is lost, and so is its response.
     fn deliver(&mut self) -> Result<(), String> {
         if self.messages.is_empty() {
             return Ok(());
@@ -881,7 +881,7 @@ impl Known {
     }
 }
 
-/// A member hears what became of its words.
+/// A member receives the result of its acknowledgements.
 fn tell(known: &mut [Known], said: &[(i64, i16, AcknowledgeType)], is_stored: bool) {
     for (offset, count, response) in said {
         let known = &mut known[index(*offset)];

@@ -1,4 +1,4 @@
-//! What a share group has of one partition: which records are available, who has locked the others, and what became of them
+//! A share group's state of one partition: which records are available, which member has locked the others, and their outcomes
 //! (KIP-932). Pure.
 //!
 //! ```text
@@ -19,15 +19,15 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use self::archiving::{Decided, GivenUp, rejected, released};
 
-/// What became of records. The numbers are those in the share coordinator's records.
+/// The outcome of records. The numbers are those in the share coordinator's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// The records can be acquired again.
     Available = 0,
     Acknowledged = 2,
-    /// Nobody gets the records any more, and the dead letter queue is still to have them.
+    /// The records are no longer delivered, and are still to be written to the dead letter queue.
     Archiving = 3,
-    /// Nobody gets the records any more: they were rejected, delivered too often, or are none.
+    /// The records are no longer delivered: they were rejected or delivered too often, or the offsets have no records.
     Archived = 4,
 }
 
@@ -48,7 +48,7 @@ impl Outcome {
     }
 }
 
-/// What a member says of records that it was given.
+/// A member's acknowledgement of records that it was given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AcknowledgeType {
     /// There is no record at the offset: the log was compacted, or has a control record there.
@@ -96,7 +96,7 @@ pub(crate) struct Stored {
     pub(crate) delivery_count: i16,
 }
 
-/// Outcomes on their way to the share coordinator. [`SharePartition::finish`] is told what became of them.
+/// Outcomes on their way to the share coordinator. [`SharePartition::finish`] takes the result of the write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Write {
     pub(crate) start_offset: i64,
@@ -109,13 +109,13 @@ pub(crate) struct Write {
 /// Why acknowledgements of a partition are refused, all of them together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// Nobody was ever given these offsets.
+    /// These offsets were never delivered.
     NeverDelivered,
     /// The member does not hold the records, or has acknowledged them already.
     NotHeld,
 }
 
-/// What holds for the group.
+/// The group's settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Rules {
     /// `share.delivery.count.limit`
@@ -129,20 +129,20 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    /// Is a record alone in the answer that gives it this delivery count? A bad record then cannot spoil a good one's last chance.
+    /// Is a record with this delivery count alone in its response? A bad record then cannot spoil a good one's last chance.
     pub(crate) fn delivers_alone(&self, delivery_count: i16) -> bool {
         2 < self.delivery_count_limit && self.delivery_count_limit <= delivery_count
     }
 }
 
-/// What was read of the log.
+/// The result of a read of the log.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Read<'a> {
-    /// The offset that was asked for.
+    /// The requested offset.
     pub(crate) from: i64,
     /// The producers' batches, in order.
     pub(crate) batches: &'a [Range],
-    /// What nobody is to get of them, because its transactions were aborted.
+    /// The batches of aborted transactions, which must not be delivered.
     pub(crate) aborted: &'a [Range],
 }
 
@@ -154,7 +154,7 @@ pub(crate) struct RecordLimits {
     pub(crate) is_strict: bool,
     /// Acquired records are told in pieces that end with a producer's batch once they are so large.
     pub(crate) batch_size: i64,
-    /// The answer has records of other partitions already.
+    /// The response has records of other partitions already.
     pub(crate) has_others: bool,
 }
 
@@ -174,7 +174,7 @@ enum State {
         member: Arc<str>,
         /// When the lock ends (ms of the clock that the caller uses).
         until: i64,
-        /// What is being stored.
+        /// The outcome that is being stored.
         outcome: Option<Outcome>,
     },
     Archiving {
@@ -310,7 +310,7 @@ impl SharePartition {
         acquired
     }
 
-    /// Gives records that nobody had before.
+    /// Acquires records that were never delivered.
     fn acquire_new(
         &mut self,
         at: i64,
@@ -348,7 +348,7 @@ impl SharePartition {
         acquired
     }
 
-    /// Archives records of aborted transactions that were just acquired, and tells nobody of them.
+    /// Archives records of aborted transactions that were just acquired, and removes them from `acquired`.
     fn take_out(&mut self, aborted: &[Range], acquired: &mut Vec<Acquired>) {
         for gone in aborted {
             let mut rest = Vec::with_capacity(acquired.len());
@@ -382,7 +382,7 @@ impl SharePartition {
         self.advance();
     }
 
-    /// Notes what a member says of its records. All of it is refused if anything is. The outcomes count when the returned write is
+    /// Applies a member's acknowledgements. All are refused if one is. The outcomes count when the returned write is
     /// [finished](Self::finish); there is none if only locks were renewed.
     pub(crate) fn acknowledge(
         &mut self,
@@ -444,12 +444,12 @@ impl SharePartition {
         Ok(())
     }
 
-    /// Gives back what a member has locked, as if it had released it.
+    /// Releases all records that a member has locked.
     pub(crate) fn release(&mut self, member: &str, rules: &Rules) -> Option<Write> {
         self.give_back(rules, |holder, _| *holder == *member)
     }
 
-    /// Gives back what members have held for too long.
+    /// Releases records whose locks have expired.
     pub(crate) fn expire(&mut self, rules: &Rules, now: i64) -> Option<Write> {
         self.give_back(rules, |_, until| until <= now)
     }
@@ -493,7 +493,7 @@ impl SharePartition {
         })
     }
 
-    /// The share coordinator has stored the outcomes, or has not. What is not stored stays locked until its time is over.
+    /// Takes the result of a write to the share coordinator. If it failed, the records stay locked until their locks expire.
     pub(crate) fn finish(&mut self, write: &Write, is_stored: bool) {
         for stored in &write.batches {
             let Range { first, last } = stored.range;
@@ -535,8 +535,8 @@ impl SharePartition {
         locks.min()
     }
 
-    /// The log begins here now. Whatever members say of records before it is of no account. Returns whether the group has to go on
-    /// elsewhere.
+    /// Follows the log start offset. Acknowledgements of records before it are ignored. Returns whether the group's start offset has
+    /// moved.
     pub(crate) fn log_starts(&mut self, log_start: i64) -> bool {
         if log_start <= self.start {
             return false;
@@ -638,7 +638,7 @@ impl RecordLimits {
 }
 
 /// How many offsets of a span may be delivered at a time, if it has come back so often that one bad record among them is likely:
-/// half of what was delivered together, then a quarter, and so on.
+/// half of the offsets that were delivered together, then a quarter, and so on.
 fn portion(span: &Span, limit: i16) -> Option<i64> {
     let suspicious = 2.max((limit + 1) / 2);
     if span.delivery_count < suspicious {

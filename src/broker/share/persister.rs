@@ -1,4 +1,4 @@
-//! The way to the share coordinator of a group's partition, on this broker or another one.
+//! Requests to the share coordinator of a group's partition, on this broker or another one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -45,14 +45,14 @@ use crate::broker::{Broker, coordinators::runtime::Job};
 
 const LOG: &str = "sordini::share::coordinator";
 
-/// How long another broker may take to answer.
+/// The timeout of a request to another broker.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a request is tried, and the first pause between two attempts. Each one is twice as long as the one before.
 const ATTEMPTS: u32 = 8;
 const BACKOFF: Duration = Duration::from_millis(25);
 
-/// Asks the share coordinator, and again while it is not there.
+/// Calls the share coordinator, and retries while it is unavailable.
 pub(crate) async fn call_with_retries(
     broker: &Arc<Broker>,
     request: Request,
@@ -262,7 +262,7 @@ pub(super) fn done(code: Option<i16>) -> Result<Response, ErrorCode> {
     }
 }
 
-/// Begins the states that a group has asked for, and tells the group. Ends when the broker stops.
+/// Initializes the states that a group has requested, and reports to the group. Ends when the broker stops.
 pub(crate) async fn initialize(broker: Arc<Broker>, job: Job<GroupCoordinator>) {
     let begin_and_tell = async {
         let Task::Initialize(states) = &job.task else {
@@ -288,7 +288,7 @@ pub(crate) async fn initialize(broker: Arc<Broker>, job: Job<GroupCoordinator>) 
                     Ok(_) => {
                         begun.entry(*topic_id).or_default().insert(*index);
                     }
-                    // The group asks again.
+                    // The group retries.
                     Err(code) => {
                         let group_id = &*states.group_id;
                         warn!(
@@ -314,8 +314,8 @@ pub(crate) async fn initialize(broker: Arc<Broker>, job: Job<GroupCoordinator>) 
     }
 }
 
-/// Has the share coordinator forget what it has of a group that is about to be deleted. `index` is the group's partition of
-/// `__consumer_offsets`. A group of another kind has nothing there.
+/// Deletes the share coordinator's states of a group that is about to be deleted. `index` is the group's partition of
+/// `__consumer_offsets`. A group of another kind has no such states.
 pub(crate) async fn forget(
     broker: &Arc<Broker>,
     index: i32,
@@ -340,7 +340,7 @@ pub(crate) async fn forget(
     Ok(())
 }
 
-/// What the share coordinator is to store.
+/// Converts outcomes into a write request for the share coordinator.
 pub(super) fn write(write: &Write, state_epoch: i32, leader_epoch: i32) -> request::Write {
     let batches = write.batches.iter().map(|stored| StateBatch {
         first_offset: stored.range.first,
@@ -357,7 +357,7 @@ pub(super) fn write(write: &Write, state_epoch: i32, leader_epoch: i32) -> reque
     }
 }
 
-/// Where the group begins, if nothing was said of that.
+/// The write that stores the start offset of a group that has none yet.
 pub(super) fn start(start_offset: i64, state_epoch: i32, leader_epoch: i32) -> request::Write {
     request::Write {
         state_epoch,
@@ -368,7 +368,7 @@ pub(super) fn start(start_offset: i64, state_epoch: i32, leader_epoch: i32) -> r
     }
 }
 
-/// What the share coordinator has stored. `None` for a state that is not known here.
+/// Converts a batch that the share coordinator has stored. `None` for an unknown delivery state.
 pub(super) fn stored(batch: &StateBatch) -> Option<Stored> {
     Some(Stored {
         range: Range {

@@ -18,11 +18,11 @@ use crate::{broker::Broker, request::Error};
 /// How much a member may get of one partition.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
-    /// Less than this is not worth an answer.
+    /// Less than this is not worth a response.
     pub(crate) min_bytes: usize,
     /// The first batch may be larger than this.
     pub(crate) max_bytes: usize,
-    /// What the answer still has room for. Not even the first batch may be larger.
+    /// The room left in the response. Not even the first batch may be larger.
     pub(crate) room_bytes: usize,
     pub(crate) wanted: RecordLimits,
 }
@@ -30,8 +30,8 @@ pub(crate) struct Limits {
 /// The least that is read at once.
 const READ_MIN: usize = 64 << 10;
 
-/// How much to read for so many records, by the size that those before had: members name limits that are a hundred times what
-/// their records need. Who gets fewer than it may have asks again.
+/// How much to read for so many records, by the size of earlier ones: members name limits that are a hundred times larger than their
+/// records need. A member that gets fewer records than it may have fetches again.
 fn read_size(records_max: i64, record_size: usize, max_bytes: usize) -> usize {
     let records_max = usize::try_from(records_max).unwrap_or(0);
     let wanted = records_max.saturating_mul(record_size);
@@ -41,18 +41,18 @@ fn read_size(records_max: i64, record_size: usize, max_bytes: usize) -> usize {
         .min(max_bytes)
 }
 
-/// What a member gets of one partition.
+/// The records that a member gets of one partition.
 #[derive(Debug)]
 pub(crate) struct Given {
     /// Whole batches, with all acquired records in them.
     pub(crate) records: Content,
     pub(crate) acquired: Vec<Acquired>,
-    /// The answer must have no other records.
+    /// The response must have no other records.
     pub(crate) is_alone: bool,
 }
 
 impl Share {
-    /// Gives the member records that nobody has. There are none if the state is still being read.
+    /// Acquires available records for the member. There are none if the state is still being read.
     pub(crate) async fn take(
         &self,
         broker: &Broker,
@@ -65,7 +65,7 @@ impl Share {
             true => Isolation::ReadCommitted,
             false => Isolation::ReadUncommitted,
         };
-        // One after the other, so that each finds what the one before has left.
+        // Members read one at a time, so that each finds the records that the one before has left.
         let _turn = self.turn.lock().await;
         let from = match &*lock(&self.state) {
             Phase::Loading => None,
@@ -82,8 +82,8 @@ impl Share {
         let size = size.min(limits.room_bytes);
         let read = match self.partition.read(from, size, true, reader, now) {
             Ok(read) => read,
-            // Retention has passed the group, which goes on where the log begins. Or the log is not as long as that: somebody has
-            // moved the group there, and it waits.
+            // Retention has passed the group, which goes on where the log begins. Or an administrator has moved the group beyond the
+            // end of the log, and it waits.
             Err(partition::Error::Storage(storage::error::Error::OffsetOutOfRange { .. })) => {
                 let start = self.partition.log().start_offset();
                 if self.look(|ready| ready.records.log_starts(start)) == Ok(true) {
@@ -131,7 +131,7 @@ impl Share {
             }));
         }
         if next.is_some_and(|next| from < next) {
-            // All of that was aborted. What comes after it may be there.
+            // All these records were aborted. Later ones may be available.
             self.changed();
         }
         Ok(None)

@@ -1,4 +1,4 @@
-//! Share sessions: what each member fetches from this broker, so that its requests name only what changes (KIP-932). Pure.
+//! Share sessions: the partitions that each member fetches from this broker, so that requests name only changes (KIP-932). Pure.
 //!
 //! - A member has one session, and one count of requests for ShareFetch and ShareAcknowledge together.
 //! - Epoch 0 opens a session in place of an older one, and -1 ends it.
@@ -46,7 +46,7 @@ struct Session {
     from: SocketAddr,
     next_epoch: i32,
     partitions: BTreeSet<Place>,
-    /// Where the last answer had an error: the member is to hear when that is over.
+    /// The partitions that had an error in the last response: the member must be told when it clears.
     failed: BTreeSet<Place>,
     /// The partition that was the first to give records the last time.
     served_first: Option<Place>,
@@ -63,7 +63,7 @@ pub(crate) struct Sessions {
     partition_count: usize,
 }
 
-/// What a request asks for, with what the session knows.
+/// The partitions of a request, merged with those of its session.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
     /// In the order in which they are to be served. They take turns at being the first, so that none starves.
@@ -173,15 +173,15 @@ impl Sessions {
         self.groups.get_mut(&member.group_id)?.get_mut(&member.id)
     }
 
-    /// Notes the first partition that gives records to an answer. It is the last one to be asked for the next answer.
+    /// Notes the first partition that gives records to a response. It is read last for the next response.
     pub(crate) fn served_first(&mut self, member: &Member, place: Place) {
         if let Some(session) = self.get_mut(member) {
             session.served_first = Some(place);
         }
     }
 
-    /// Notes whether a partition is answered with an error. Returns whether the member is to hear of the partition although it
-    /// gets no records.
+    /// Notes whether a partition has an error in the response. Returns whether the response must include the partition even without
+    /// records.
     pub(crate) fn note(&mut self, member: &Member, place: Place, is_error: bool) -> bool {
         let Some(session) = self.get_mut(member) else {
             return is_error;
@@ -252,7 +252,7 @@ mod tests {
     const HERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 
     #[test]
-    fn a_session_knows_what_its_member_fetches() {
+    fn a_session_remembers_the_partitions_of_its_member() {
         let mut sessions = Sessions::new(2, 100);
         let (a, none) = (member("a"), || std::iter::empty());
         let plan = sessions.fetch(&a, HERE, 0, places(&[0, 1, 2]), none(), false);

@@ -1,7 +1,7 @@
-//! What this broker has counted of share groups, by group and topic.
+//! This broker's statistics of share groups, by group and topic.
 //!
-//! A count outlives the share that it is of: the last records that consumers give back before they end are to be seen too. It is
-//! forgotten when nobody has used it for an hour.
+//! A counter outlives its share, so that the records that consumers release just before they exit are visible too. It is dropped
+//! after an hour without use.
 
 use std::{
     collections::HashMap,
@@ -19,7 +19,7 @@ const KEPT_MS: i64 = 3_600_000;
 /// So many new counts are made before old ones are looked for.
 const ROOM: usize = 1000;
 
-/// What became of a topic's records in a group.
+/// The outcomes of a topic's records in a group.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) accepted: AtomicU64,

@@ -86,8 +86,8 @@ pub(super) fn serve_added(
     })
 }
 
-/// Nobody has asked for the default address: it may belong to another node on this machine, and is no reason not to
-/// start.
+/// Binds the metrics listener. Failing to bind the default address does not prevent the start: the operator did not choose that
+/// address, and it may belong to another node on this machine.
 pub(super) async fn bind_metrics(config: &Config) -> Result<Option<http::Endpoint>, StartError> {
     let Some(address) = config.metrics_listener else {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! Why a broker does not start, for whoever started it.
+//! The errors of a broker's startup.
 
 use std::{fmt, io, net::SocketAddr};
 
@@ -30,13 +30,13 @@ pub enum StartError {
     },
     /// A store of certificates cannot be used.
     Certificates(Unusable),
-    /// The keys for logins by Kerberos cannot be used.
+    /// The keys for Kerberos authentication cannot be used.
     Keys {
         listener: String,
         source: gssapi::Error,
     },
     Controller(replication::error::Error),
-    /// Controllers of other nodes do not say what the cluster is.
+    /// The cluster's metadata cannot be fetched from the remote controllers.
     Metadata(replication::error::Error),
     /// The controller does not want this broker.
     Refused(Refusal),
@@ -81,7 +81,7 @@ impl fmt::Display for StartError {
 impl std::error::Error for StartError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
-            // What it says itself is in the text already.
+            // The inner error's own message is already part of the text.
             Self::Directory(err) | Self::Controller(replication::error::Error::Storage(err)) => {
                 err.source()
             }

@@ -1,4 +1,4 @@
-//! Whether a controller without other voters may begin a cluster.
+//! The check of whether a controller without other voters may begin a cluster.
 //!
 //! In Apache Kafka, such a controller may be waiting to join a dynamic quorum. Here it would begin a cluster of its own, and two
 //! clusters with one id would take writes. So each of its `controller.quorum.bootstrap.servers` is checked at the first start.

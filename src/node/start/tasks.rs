@@ -1,4 +1,4 @@
-//! What a broker does beside serving, until it stops.
+//! The tasks that tie a broker to the controllers until it stops.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub(super) fn fail_with_controller(
     })
 }
 
-/// A broker that does not know what the others know would go on with leaders of before.
+/// Fails the broker if it cannot follow the metadata log: it would go on with stale leaders.
 pub(super) fn fail_with_metadata(broker: &Arc<Broker>, followed: metadata::Task) -> JoinHandle<()> {
     let broker = Arc::clone(broker);
     tokio::spawn(async move {
@@ -58,7 +58,7 @@ pub(super) fn watch_sessions(broker: &Arc<Broker>) -> JoinHandle<()> {
     })
 }
 
-/// Controllers of other nodes hear that this broker lives.
+/// Sends this broker's heartbeats to the remote controllers.
 pub(super) fn send_heartbeats(broker: &Arc<Broker>) -> Option<JoinHandle<()>> {
     if broker.link().is_alone() {
         return None;

@@ -1,4 +1,4 @@
-//! Which logger says how much (pure): as much as its own level allows, or else as much as the module it is in.
+//! The levels of loggers (pure). A logger without a level of its own inherits that of its parent module.
 //!
 //! A logger is a module that logs, or one that holds such modules. Its name is the module's with dots between the words, for
 //! `kafka-configs.sh` takes no colons: `sordini.server.connection`. Above all of them is `root`.
@@ -15,7 +15,7 @@ use super::modules::MODULES;
 
 pub(crate) const ROOT: &str = "root";
 
-/// Kafka's levels. Nothing here is `Fatal`, and what is an error is not kept back by it.
+/// Kafka's levels. No event is `Fatal`, so that level lets errors through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Level {
     Off,
@@ -92,7 +92,7 @@ impl Levels {
             root: Level::Off,
             own: BTreeMap::new(),
         };
-        // What asks for spans has no level that could be told in Kafka's words.
+        // A directive that selects spans has no equivalent among Kafka's levels.
         let readable = filter
             .split(',')
             .filter_map(|one| Targets::from_str(one).ok());
@@ -141,8 +141,8 @@ impl Levels {
         self.own.remove(logger);
     }
 
-    /// What a filter in the words of `tracing` has to say for these levels to hold. It names every logger: a directive of
-    /// `tracing` also holds for modules whose names begin alike.
+    /// The `tracing` directives that set these levels. They name every logger, because a directive also applies to modules whose
+    /// names begin alike.
     pub(super) fn directives(&self) -> Vec<String> {
         let all = self.all().into_iter();
         all.map(|(logger, level)| match &*logger {

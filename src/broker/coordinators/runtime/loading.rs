@@ -1,4 +1,4 @@
-//! A shard is made from its partition's log, from the first record to the last.
+//! The loading of a shard: a replay of its partition's log from the first record to the last.
 
 use std::{
     collections::HashMap,
@@ -17,14 +17,14 @@ use super::{Active, Runtime, Shard, State};
 
 const LOG: &str = "sordini::coordinator::runtime::loading";
 
-/// What one read of a log being loaded takes.
+/// The size of one read while a log is loaded.
 const LOAD_BYTES: usize = 4 << 20;
 
 /// How long a partition that could not be read rests before it is tried again: at first, and at most.
 const LOAD_REST: Duration = Duration::from_secs(1);
 const LOAD_REST_MAX: Duration = Duration::from_secs(60);
 
-/// What a partition's log has made.
+/// The result of replaying a partition's log.
 struct Loaded<M> {
     machine: M,
     record_count: u64,
@@ -40,7 +40,7 @@ enum LoadError {
 }
 
 impl<M: Machine> Runtime<M> {
-    /// Loads the shard, again and again if its log cannot be read: nobody else would ever try.
+    /// Loads the shard, and retries while its log cannot be read: nothing else would trigger another attempt.
     pub(super) fn start_loading(self: &Arc<Self>, shard: Arc<Shard<M>>) {
         let runtime = Arc::clone(self);
         tokio::spawn(async move {
@@ -74,7 +74,7 @@ impl<M: Machine> Runtime<M> {
     }
 
     /// # Errors
-    /// If the log could not be read this time. What was read and made no sense will not make any later.
+    /// If the log could not be read this time. A record that cannot be decoded is no such error, because a retry would not help.
     fn open(&self, shard: &Shard<M>) -> Result<(), Error> {
         let started = Instant::now();
         let partition = shard.partition.name();

@@ -1,4 +1,4 @@
-//! The loop around a machine that can be held while it is loaded, on a broker in this process.
+//! Tests of the runtime, on an in-process broker, with a machine that can be held while it loads.
 
 use std::{
     convert::Infallible,
@@ -27,7 +27,7 @@ const TOPIC: &str = "counted";
 /// Of a counted record: that of a group without a name.
 const KEY: &str = "\0\x02\0\0";
 
-/// Counts records. The first is replayed when somebody says so.
+/// Counts records. Replaying the first one waits for the test's signal.
 struct Counter {
     go: Option<Receiver<()>>,
     count: usize,
@@ -68,7 +68,7 @@ impl Machine for Counter {
 
     fn replay(&mut self, (): (), _: Origin) {
         if let Some(go) = self.go.take() {
-            // Whoever could say so may have failed.
+            // The test may have failed before it sent the signal.
             let _ = go.recv();
         }
         self.count += 1;
@@ -152,7 +152,7 @@ impl World {
         self.running.broker()
     }
 
-    /// A runtime that has begun to load, and what lets its machine go on.
+    /// A runtime that has begun to load, and the sender that lets its machine go on.
     fn runtime(&self) -> (Arc<Runtime<Counter>>, Sender<()>) {
         let broker = Arc::clone(self.broker());
         let (go, held) = channel();
@@ -177,7 +177,7 @@ impl World {
     }
 }
 
-/// Asks until the partition is loaded, or known not to be.
+/// Retries until the partition is loaded, or has failed to load.
 async fn settled(runtime: &Arc<Runtime<Counter>>) -> Outcome<Counter> {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
@@ -206,7 +206,7 @@ async fn requests_are_sent_away_while_their_partition_is_loaded() {
     }
     go.send(()).expect("it waits for this");
     assert_eq!(settled(&runtime).await, Ok(3));
-    // What was appended meanwhile has been replayed.
+    // The records that were appended meanwhile have been replayed.
     assert_eq!(runtime.call("any", Call::Count).await, Ok(4));
     let mut counts = Vec::new();
     let states = runtime.each(|machine| counts.push(machine.count));

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_comes_in_the_next_batch_or_without_its_value() {
+    fn a_record_that_does_not_fit_comes_in_the_next_batch_or_without_its_value() {
         let mut log = Builder::new().base_offset(5);
         log.push(0, None, Some(&[b'a'; 600]), &[]);
         log.push(0, None, Some(&[b'b'; 600]), &[]);

@@ -4,7 +4,7 @@
 //! locked -> archiving -> the dead letter queue has them -> archived
 //! ```
 //!
-//! Nobody gets the records meanwhile, and the start offset waits for them. Without a dead letter queue they are archived at once.
+//! The records are not delivered meanwhile, and the start offset waits. Without a dead letter queue they are archived at once.
 
 use super::{Outcome, Range, Rules, SharePartition, State, Stored, Write};
 
@@ -16,7 +16,7 @@ pub(crate) enum Cause {
     DeliveredTooOften,
 }
 
-/// Records that nobody gets any more although none has accepted them.
+/// Records that are no longer delivered although no member has accepted them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct GivenUp {
     pub(crate) range: Range,
@@ -91,12 +91,12 @@ fn give_up(given_up: &mut Vec<GivenUp>, range: Range, delivery_count: i16, cause
     }
 }
 
-/// What becomes of records that a member rejects.
+/// The outcome of records that a member rejects.
 pub(super) fn rejected(rules: &Rules) -> (Outcome, Option<Cause>) {
     (given_up(rules), Some(Cause::Rejected))
 }
 
-/// What becomes of records that come back.
+/// The outcome of records that come back.
 pub(super) fn released(delivery_count: i16, rules: &Rules) -> (Outcome, Option<Cause>) {
     match delivery_count < rules.delivery_count_limit {
         true => (Outcome::Available, None),
@@ -122,8 +122,8 @@ impl SharePartition {
         })
     }
 
-    /// The records that the dead letter queue is still to have. A new leader asks for them. Why they were given up is not stored,
-    /// so their delivery count has to say it.
+    /// The records that are still to be written to the dead letter queue, for a new leader. Why they were given up is not stored, so
+    /// it is inferred from their delivery count.
     pub(crate) fn dead_letters(&self, rules: &Rules) -> Vec<GivenUp> {
         let mut letters = Vec::new();
         for (first, span) in &self.spans {

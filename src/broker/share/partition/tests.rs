@@ -25,7 +25,7 @@ fn records_are_acquired_in_whole_batches_unless_the_limit_is_strict() {
 }
 
 #[test]
-fn large_answers_come_in_pieces_that_end_with_a_batch() {
+fn large_responses_come_in_pieces_that_end_with_a_batch() {
     let mut partition = SharePartition::restore(0, &[]);
     let limits = RecordLimits {
         batch_size: 10,
@@ -56,7 +56,7 @@ fn outcomes_count_when_they_are_stored() {
 }
 
 #[test]
-fn what_could_not_be_stored_stays_locked_until_its_time_is_over() {
+fn records_stay_locked_until_their_locks_expire_if_a_write_fails() {
     let mut partition = SharePartition::restore(0, &[]);
     get(&mut partition, "a", "0-9", 10);
     let write = ack_type(&mut partition, "a", "0-9 accept").expect("held");
@@ -173,7 +173,7 @@ fn only_so_many_records_are_locked() {
 }
 
 #[test]
-fn a_new_leader_gives_out_again_what_was_locked() {
+fn a_new_leader_redelivers_locked_records() {
     let stored = |first, last, outcome, delivery_count| Stored {
         range: Range { first, last },
         outcome,
@@ -211,7 +211,7 @@ fn records_that_the_log_has_lost_are_passed_over() {
 }
 
 #[test]
-fn records_of_aborted_transactions_are_given_to_nobody() {
+fn records_of_aborted_transactions_are_not_delivered() {
     let mut partition = SharePartition::restore(0, &[]);
     let batches = ranges("0-4 5-9 10-14");
     let read = Read {
@@ -225,7 +225,7 @@ fn records_of_aborted_transactions_are_given_to_nobody() {
 }
 
 #[test]
-fn what_is_given_up_waits_for_the_dead_letter_queue() {
+fn records_that_are_given_up_wait_for_the_dead_letter_queue() {
     let rules = Rules {
         has_dead_letters: true,
         delivery_count_limit: 1,
@@ -272,12 +272,12 @@ fn what_is_given_up_waits_for_the_dead_letter_queue() {
     assert_eq!(partition.archive(&left), None);
 }
 
-/// What a test that knows only single records expects.
+/// The expected state of one record, in a model without spans.
 #[derive(Debug, Clone, Default)]
 struct Plain {
     count: i16,
     holder: Option<usize>,
-    /// Nobody is to get it any more.
+    /// The record must not be delivered again.
     is_over: bool,
 }
 
@@ -287,7 +287,7 @@ enum Step {
     AcknowledgeType(usize, i64, i64, AcknowledgeType, bool),
     Leave(usize, bool),
     Expire(bool),
-    /// The dead letter queue gets what it is to have.
+    /// The pending records are written to the dead letter queue.
     Bury(bool),
     Restart,
 }
@@ -312,8 +312,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Members take, answer, leave and fall silent, and leaders restart. No record is with two members, none is delivered more
-    /// often than allowed, and what was accepted does not come back.
+    /// Members acquire, acknowledge, leave and fall silent, and leaders restart. No record is with two members, none is delivered
+    /// more often than allowed, and no accepted record comes back.
     #[test]
     fn every_record_is_with_one_member_or_done(steps in prop::collection::vec(step(), 1..80), has_dead_letters: bool) {
         let rules = Rules { has_dead_letters, ..RULES };
@@ -402,7 +402,7 @@ proptest! {
             known.sort_by_key(|one| one.range.first);
             known.retain(|one| known_start <= one.range.last);
         }
-        // Whatever happened, everything can be finished.
+        // After any sequence of steps, all records can be finished.
         for _ in 0..1000 {
             now += 100;
             if let Some(write) = partition.expire(&rules, now) {
