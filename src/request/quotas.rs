@@ -1,7 +1,7 @@
-//! Client quotas, as this broker obeys them: what clients have used here, and how long they must wait.
+//! Client quotas, as this broker enforces them: each client's usage here, and how long it must wait.
 //!
 //! ```text
-//! request -> Bill (only while the cluster has quotas) -> handler -> charge -> answer, with its throttle time
+//! request -> QuotaUsage (only while there are quotas) -> handler -> charge -> response, with its throttle time
 //!                                                                      |
 //!                                               the connection is not read for as long
 //! ```
@@ -37,8 +37,8 @@ pub(crate) use self::{
     usage::{QuotaUsage, Throttling, Verdict},
 };
 
-/// The longest wait for request time and for connections: one span of the window, as in Apache Kafka. What is used up there
-/// comes back by itself.
+/// The longest wait for request time and for connections: one span of the window, as in Apache Kafka. Those quotas recover by
+/// themselves.
 const SHORT_WAIT_SPANS: i64 = 1;
 
 pub(crate) struct Quotas {
@@ -106,7 +106,7 @@ impl Quotas {
         self.has_addresses.store(has_addresses, Relaxed);
     }
 
-    /// What a request is charged to; `None` while no quota is set.
+    /// The usage that a request is charged to; `None` while no quota is set.
     pub(crate) fn usage(
         self: &Arc<Self>,
         principal: &Principal,
@@ -123,7 +123,7 @@ impl Quotas {
         Some(Arc::new(QuotaUsage::new(Arc::clone(self), client, size)))
     }
 
-    /// Counts what a client has used of one kind, and returns how long it must wait.
+    /// Records a client's bytes against one quota, and returns how long it must wait.
     #[expect(clippy::cast_precision_loss, reason = "bytes of a request")]
     fn charge_bytes(&self, key: Key, client: &Client, bytes: usize) -> Duration {
         let buckets = match key {
@@ -166,14 +166,14 @@ impl Quotas {
         self.waits(key, rule.user, rule.client_id, waits_ms, now)
     }
 
-    /// An answer to Fetch was not sent.
-    #[expect(clippy::cast_precision_loss, reason = "bytes of an answer")]
+    /// Refunds the bytes of a Fetch response that was not sent.
+    #[expect(clippy::cast_precision_loss, reason = "bytes of a response")]
     fn give_back(&self, client: &Client, bytes: usize) {
         let key = Key::ConsumerByteRate;
         self.charge(key, &self.fetched, client, -(bytes as f64), 0);
     }
 
-    /// The most bytes that an answer to Fetch may have: more would be thrown away each time.
+    /// The most bytes that a Fetch response may have: a larger one would be thrown away each time.
     fn fetch_max(&self, client: &Client) -> Option<usize> {
         let followed = self.followed.load();
         let (user, id) = (client.user.name(), &*client.id);
@@ -268,13 +268,13 @@ impl Quotas {
         waits
     }
 
-    /// Who had to wait lately, and how long in all.
+    /// The clients that were throttled lately, and for how long in all.
     pub(crate) fn waited(&self) -> Vec<Waited> {
         lock(&self.stats).all(clock::steady_now())
     }
 }
 
-/// Whom a request is charged to.
+/// The user and client id that a request is charged to.
 struct Client {
     user: Principal,
     id: StrBytes,
@@ -284,7 +284,7 @@ fn milliseconds(ms: i64) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
-/// Each change under these locks is arithmetic, so a panic elsewhere leaves the numbers usable.
+/// Each change under these locks is arithmetic, so a panic in another thread leaves the numbers usable.
 fn lock<T>(numbers: &Mutex<T>) -> MutexGuard<'_, T> {
     numbers.lock().unwrap_or_else(PoisonError::into_inner)
 }

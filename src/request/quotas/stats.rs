@@ -1,19 +1,19 @@
-//! Who had to wait, and for how long: for the metrics (pure).
+//! Statistics of throttled clients, for the metrics (pure).
 
 use std::{collections::HashMap, time::Duration};
 
 use security::quotas::key::Key;
 
-/// The most names that have figures of their own; those that come later share one.
+/// The most names that have statistics of their own; those that come later share one entry.
 const NAMES_MAX: usize = 200;
 
 /// The longest part of a name that is shown, in characters.
 const NAME_MAX: usize = 100;
 
-/// How long (ms) figures outlive the last wait.
+/// How long (ms) an entry outlives the last wait.
 const KEPT_MS: i64 = 3_600_000;
 
-/// What names stand for that have no figures of their own.
+/// The name of the shared entry.
 const OTHERS: &str = "(others)";
 
 /// A client that had to wait.
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_beyond_the_limit_share_their_figures() {
+    fn names_beyond_the_limit_share_one_entry() {
         let mut stats = Stats::default();
         let second = Duration::from_secs(1);
         let mut wait = |user: usize, now| {

@@ -7,7 +7,7 @@ use protocol::ApiKey;
 
 use super::Throttling;
 
-/// Raises both a response's throttle time and the receipt's to the longer of the two. A handler may have set the former.
+/// Raises the throttle times of a response and of `throttling` to the longer of the two. A handler may have set the former.
 pub(crate) fn raise(throttle_time_ms: &mut i32, mut throttling: Throttling) -> Throttling {
     throttling.throttle_time = longer(throttle_time_ms, throttling.throttle_time);
     throttling

@@ -1,4 +1,4 @@
-//! What one request costs its client: bytes, and the time that it keeps a thread busy.
+//! The quota usage of one request: its bytes, and the time that it keeps a thread busy.
 
 use std::{
     fmt,
@@ -32,14 +32,14 @@ impl fmt::Debug for QuotaUsage {
     }
 }
 
-/// Goes with an answer whose request was charged.
+/// Goes with a response whose request was charged.
 pub(crate) struct Throttling {
     pub(crate) usage: Arc<QuotaUsage>,
     /// For how long the connection is not read.
     pub(crate) throttle_time: Duration,
 }
 
-/// What becomes of an answer to Fetch.
+/// Whether a Fetch response is sent or withheld.
 pub(crate) enum Verdict {
     Sent(Throttling),
     Withheld(Throttling),
@@ -57,8 +57,7 @@ impl QuotaUsage {
         }
     }
 
-    /// Charges a Produce. Returns how long its client must wait. The time of one with `acks=0` is charged to nobody, as in
-    /// Apache Kafka.
+    /// Charges a Produce. Returns how long its client must wait. The time of one with `acks=0` is not charged, as in Apache Kafka.
     pub(crate) fn produced(self: &Arc<Self>, has_response: bool) -> Throttling {
         let key = Key::ProducerByteRate;
         let for_bytes = self.quotas.charge_bytes(key, &self.client, self.size);
@@ -69,7 +68,7 @@ impl QuotaUsage {
         self.throttling(for_bytes.max(for_time))
     }
 
-    /// Charges an answer to Fetch with so many bytes. If its client must wait, it does not get them, and they do not count.
+    /// Charges a Fetch response of `size` bytes. If its client must wait, it does not get them, and they do not count.
     pub(crate) fn fetched(self: &Arc<Self>, size: usize) -> Verdict {
         let throttling = self.shared(size);
         // One batch may be larger than what the limit gives in the whole window. It would be withheld for ever.
@@ -93,7 +92,7 @@ impl QuotaUsage {
         self.throttling(self.charge_time())
     }
 
-    /// The most bytes that an answer to Fetch may have.
+    /// The most bytes that a Fetch response may have.
     pub(crate) fn fetch_max(&self) -> Option<usize> {
         self.quotas.fetch_max(&self.client)
     }
@@ -110,14 +109,14 @@ impl QuotaUsage {
         .await
     }
 
-    /// A thread has done what it could for now.
+    /// Adds the time since a thread last took the request up.
     pub(crate) fn put_down(&self) {
         let now = self.elapsed();
         let stretch = now.saturating_sub(self.taken_up.swap(now, Relaxed));
         self.spent.fetch_add(stretch, Relaxed);
     }
 
-    /// The answer has been sent, which took time too. The client pays for it with its next request.
+    /// Charges the time that sending the response took. The client pays for it with its next request.
     pub(crate) fn close(&self) {
         let time = Duration::from_nanos(self.spent.swap(0, Relaxed));
         self.quotas.charge_time(&self.client, time, false);
