@@ -1,5 +1,8 @@
 //! What a reviewer would otherwise have to repeat.
 
+#[path = "tidy/direction.rs"]
+mod direction;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -91,19 +94,26 @@ fn sources(dir: &str) -> Vec<PathBuf> {
     files.into_iter().filter(|path| !is_test(path)).collect()
 }
 
-/// Where the program's sources are.
-const SOURCES: [&str; 10] = [
-    "protocol/src",
-    "security/src",
-    "storage/src",
-    "replication/src",
-    "network/src",
-    "config/src",
-    "client/src",
-    "tools/src",
-    "coordinator/src",
-    "src",
+/// The directories of the crates below `src/`.
+const CRATES: [&str; 9] = [
+    "protocol",
+    "security",
+    "storage",
+    "network",
+    "replication",
+    "config",
+    "coordinator",
+    "client",
+    "tools",
 ];
+
+/// The files of all crates that end up in the program.
+fn all_sources() -> Vec<PathBuf> {
+    let crates = CRATES
+        .iter()
+        .flat_map(|name| sources(&format!("{name}/src")));
+    crates.chain(sources("src")).collect()
+}
 
 /// `ListOffsets` to `list_offsets`.
 fn snake(name: &str) -> String {
@@ -213,8 +223,10 @@ fn is_in_word(c: char) -> bool {
 /// Clients change the levels of these by name.
 #[test]
 fn every_module_that_logs_has_a_logger() {
-    let files = SOURCES.iter().flat_map(|dir| sources(dir));
-    let mut modules: Vec<String> = files.flat_map(|path| loggers(&path)).collect();
+    let mut modules: Vec<String> = all_sources()
+        .iter()
+        .flat_map(|path| loggers(path))
+        .collect();
     modules.sort();
     modules.dedup();
     let list = "src/process/logging/modules.rs";
@@ -231,7 +243,7 @@ fn every_module_that_logs_has_a_logger() {
 #[test]
 fn only_the_edges_touch_sockets_and_files() {
     let sockets = ["TcpStream", "TcpListener", "UdpSocket"];
-    for path in SOURCES.iter().flat_map(|dir| sources(dir)) {
+    for path in all_sources() {
         let (text, name) = (code(&path), name(&path));
         let may_connect = name.starts_with("src/server/")
             || name == "src/http.rs"
@@ -250,36 +262,19 @@ fn only_the_edges_touch_sockets_and_files() {
     }
 }
 
-/// Whether a file says of itself that it is pure, or the table of coordinators in ARCHITECTURE.md says it.
+/// Whether a file is of `protocol`, or says that it is pure. `coordinator/clippy.toml` guards that crate.
 fn is_pure(path: &Path) -> bool {
-    const COORDINATORS: [&str; 13] = [
-        "group.rs",
-        "group/assignor",
-        "group/classic",
-        "group/consumer",
-        "group/members.rs",
-        "group/offsets",
-        "group/protocols.rs",
-        "group/record.rs",
-        "group/share",
-        "group/streams",
-        "timers.rs",
-        "transaction.rs",
-        "transaction/state.rs",
-    ];
     let name = name(path);
     let text = read(path);
     let mut head = text.lines().take_while(|line| line.len() > 3);
-    let coordinator = name.strip_prefix("src/coordinator/");
     name.starts_with("protocol/")
-        || coordinator.is_some_and(|name| COORDINATORS.iter().any(|one| name.starts_with(one)))
         || head.any(|line| line.contains("(pure)") || line.contains(" Pure."))
 }
 
 #[test]
 fn what_is_pure_neither_waits_nor_asks_for_the_time() {
     let mut count = 0;
-    for path in SOURCES.iter().flat_map(|dir| sources(dir)) {
+    for path in all_sources() {
         if !is_pure(&path) {
             continue;
         }
@@ -302,7 +297,7 @@ fn what_is_pure_neither_waits_nor_asks_for_the_time() {
             );
         }
     }
-    assert!(70 < count, "{count}");
+    assert!(50 < count, "{count}");
 }
 
 /// Lines that a file may have without its tests: more, and it is about two things.
@@ -313,7 +308,7 @@ const LONGER: [&str; 1] = ["config/src/table.rs"];
 
 #[test]
 fn no_file_has_outgrown_its_reader() {
-    for path in SOURCES.iter().flat_map(|dir| sources(dir)) {
+    for path in all_sources() {
         let (lines, name) = (code(&path).lines().count(), name(&path));
         assert!(
             lines <= LINES_MAX || LONGER.contains(&&*name),
@@ -324,11 +319,7 @@ fn no_file_has_outgrown_its_reader() {
 
 #[test]
 fn a_module_is_a_file_of_its_name_beside_its_directory() {
-    for path in ["bench/src"]
-        .iter()
-        .chain(&SOURCES)
-        .flat_map(|dir| files_under(dir))
-    {
+    for path in all_sources().into_iter().chain(files_under("bench/src")) {
         assert!(
             !path.ends_with("mod.rs"),
             "{}: call it after the module, beside the directory",
@@ -385,50 +376,13 @@ fn n() {}
 }
 
 #[test]
-fn crates_use_only_what_is_below_them() {
-    let forbidden = [
-        (
-            "protocol/Cargo.toml",
-            &["security", "storage", "replication", "tokio"][..],
-        ),
-        (
-            "security/Cargo.toml",
-            &["storage", "replication", "tokio"][..],
-        ),
-        (
-            "storage/Cargo.toml",
-            &["security", "replication", "tokio", "kafka-protocol"][..],
-        ),
-        ("replication/Cargo.toml", &["metrics"][..]),
-    ];
-    for (file, names) in forbidden {
-        let text = read(&root().join(file));
-        for name in names {
-            let uses = text.lines().any(|line| {
-                line.strip_prefix(name)
-                    .is_some_and(|rest| rest.starts_with([' ', '.', '=']))
-            });
-            assert!(!uses, "{file} depends on {name}");
-        }
-    }
-}
-
-#[test]
 fn no_test_sleeps_and_no_code_is_left_for_later() {
     let words = [
         "to".to_owned() + "do!(",
         "unimple".to_owned() + "mented!(",
         "FIX".to_owned() + "ME",
     ];
-    for dir in [
-        "protocol",
-        "security",
-        "storage",
-        "replication",
-        "src",
-        "tests",
-        "bench",
-    ] {
+    for dir in CRATES.iter().chain(&["src", "tests", "bench"]) {
         for path in files_under(dir) {
             let text = read(&path);
             for word in &words {
@@ -542,6 +496,23 @@ fn links_between_pages_lead_to_files_and_headings_that_exist() {
         }
     }
     assert!(40 < count, "{count}");
+}
+
+#[test]
+fn the_paths_in_the_pages_for_contributors_exist() {
+    let mut count = 0;
+    for page in ["ARCHITECTURE.md", "CONTRIBUTING.md"] {
+        let text = read(&root().join(page));
+        for word in text.split(|c: char| !is_in_word(c) && !"/.-".contains(c)) {
+            let top = word.split_once('/').map_or("", |(top, _)| top);
+            if CRATES.contains(&top) || ["src", "tests"].contains(&top) {
+                let path = root().join(word.trim_end_matches('.'));
+                assert!(path.exists(), "{page}: there is no {word}");
+                count += 1;
+            }
+        }
+    }
+    assert!(100 < count, "{count}");
 }
 
 #[test]

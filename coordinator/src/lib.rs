@@ -13,6 +13,9 @@
 //! - No answer leaves before the high watermark has passed all that its machine had replayed when it was given: a
 //!   reader is not shown what a change of leader could take back.
 
+// A test measures how long a request takes.
+#![cfg_attr(test, allow(clippy::disallowed_types))]
+
 pub mod batches;
 pub mod group;
 pub mod share;

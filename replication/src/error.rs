@@ -1,4 +1,4 @@
-//! Why the controller refused or failed. No Kafka codes: `src/api/error.rs` turns these into them.
+//! Why the controller refused or failed. No Kafka codes: `src/request/error.rs` turns these into them.
 //!
 //! A [`Refusal`] is an answer: the request was understood, and this part of it will not be done. An
 //! [`Error`] means that the controller could not do its work.

@@ -1,0 +1,147 @@
+//! The direction of imports, between crates and between the modules of `src/`.
+
+use std::path::Path;
+
+use super::{CRATES, code, is_in_word, name, read, root, sources};
+
+/// A crate may use every crate that a path of arrows leads to.
+const CRATE_ARROWS: [&str; 3] = [
+    "src -> tools -> client -> config -> replication -> network -> security -> protocol",
+    "src -> coordinator -> config",
+    "replication -> storage -> protocol",
+];
+
+/// The same for the modules of `src/`. Modules between the same two arrows do not use each other.
+const MODULE_ARROWS: &str =
+    "node -> http, server -> api -> broker -> controller -> request, metrics, process";
+
+/// The files that import upward, and what they import.
+const EXCEPTIONS: [(&str, &str); 2] = [
+    // Calls the handlers of a controller in the same process.
+    ("src/broker/link/request.rs", "api"),
+    // Binds a listener that a dynamic configuration adds.
+    ("src/broker/listeners.rs", "server"),
+];
+
+/// These crates work without a runtime.
+const WITHOUT_TOKIO: [&str; 5] = ["protocol", "security", "storage", "config", "coordinator"];
+
+#[test]
+fn crates_use_only_the_crates_below_them() {
+    for user in CRATES {
+        let manifest = read(&root().join(user).join("Cargo.toml"));
+        for used in CRATES.into_iter().filter(|it| depends_on(&manifest, it)) {
+            assert!(leads_to(&CRATE_ARROWS, user, used), "{user} uses {used}");
+        }
+        let is_forbidden = |used| match used {
+            "tokio" => WITHOUT_TOKIO.contains(&user),
+            "kafka-protocol" => user == "storage",
+            // It has the clock.
+            "network" => user == "coordinator",
+            // Only the node counts.
+            _ => true,
+        };
+        for used in ["tokio", "kafka-protocol", "network", "metrics"] {
+            let uses = depends_on(&manifest, used);
+            assert!(!uses || !is_forbidden(used), "{user} uses {used}");
+        }
+    }
+    let workspace = read(&root().join("Cargo.toml"));
+    let listed = workspace.matches("package = \"sordini-").count();
+    assert_eq!(listed, CRATES.len(), "CRATES lacks a crate");
+}
+
+#[test]
+fn the_modules_of_the_node_use_only_the_modules_below_them() {
+    let mut upward = Vec::new();
+    for path in sources("src") {
+        let name = name(&path);
+        let module = path.with_extension("");
+        let module = module.strip_prefix(root().join("src")).expect("under src");
+        let user = top_of(module);
+        if ["lib", "main"].contains(&user) {
+            continue;
+        }
+        for used in imports(&code(&path), module.iter().count()) {
+            if used != user && !leads_to(&[MODULE_ARROWS], user, &used) {
+                upward.push((name.clone(), used));
+            }
+        }
+    }
+    upward.dedup();
+    let upward: Vec<(&str, &str)> = upward.iter().map(|(a, b)| (&**a, &**b)).collect();
+    assert_eq!(upward, EXCEPTIONS);
+}
+
+#[test]
+fn the_architecture_page_shows_these_arrows() {
+    let page = read(&root().join("ARCHITECTURE.md"));
+    for arrows in CRATE_ARROWS.iter().chain(&[MODULE_ARROWS]) {
+        assert!(page.contains(arrows), "{arrows}");
+    }
+}
+
+#[test]
+fn imports_are_found_in_trees_in_paths_and_behind_super() {
+    let text = "\
+use crate::{a::{x, y}, b,
+    c::Z};
+// crate::comment
+use super::sibling;
+fn f() { $crate::d::g(); super::super::e::g(); other_crate::h(); }
+pub(crate) struct S;
+";
+    assert_eq!(imports(text, 2), ["a", "b", "c", "d", "e"]);
+}
+
+fn top_of(module: &Path) -> &str {
+    let top = module.iter().next().and_then(|top| top.to_str());
+    top.expect("a module")
+}
+
+fn depends_on(manifest: &str, name: &str) -> bool {
+    let mut rests = manifest.lines().filter_map(|line| line.strip_prefix(name));
+    rests.any(|rest| rest.starts_with([' ', '.', '=']))
+}
+
+fn leads_to(arrows: &[&str], from: &str, to: &str) -> bool {
+    arrows.iter().any(|line| {
+        let layers = line.split(" -> ").map(|layer| layer.split(", "));
+        let mut below = layers.skip_while(|layer| !layer.clone().any(|it| it == from));
+        let mut next = below.nth(1).into_iter().flatten();
+        next.any(|next| next == to || leads_to(arrows, next, to))
+    })
+}
+
+/// The items of the crate's root that `text` names. `depth` counts the modules between the root and the text.
+fn imports(text: &str, depth: usize) -> Vec<String> {
+    let lines = text.lines().filter_map(|line| line.split("//").next());
+    let text = lines.collect::<Vec<_>>().join(" ");
+    let text = text.replace(&"super::".repeat(depth), "crate::");
+    let starts = text.match_indices("crate::");
+    let starts = starts.filter(|(at, _)| !text[..*at].ends_with(is_in_word));
+    let trees = starts.map(|(at, root)| &text[at + root.len()..]);
+    trees.flat_map(branches).collect()
+}
+
+/// The first segment of each path in a `use` tree: `{a::{x, y}, b}` has `a` and `b`.
+fn branches(tree: &str) -> Vec<String> {
+    let word = |text: &str| -> String {
+        let chars = text.trim_start().chars();
+        chars.take_while(|c| is_in_word(*c)).collect()
+    };
+    if !tree.starts_with('{') {
+        return vec![word(tree)];
+    }
+    let (mut branches, mut open) = (Vec::new(), 0);
+    for (at, c) in tree.char_indices() {
+        open += i32::from(c == '{') - i32::from(c == '}');
+        match (open, c) {
+            (0, _) => break,
+            (1, '{' | ',') => branches.push(word(&tree[at + 1..])),
+            _ => (),
+        }
+    }
+    branches.retain(|branch| !branch.is_empty());
+    branches
+}
