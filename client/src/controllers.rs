@@ -1,7 +1,7 @@
-//! A client that asks the controllers themselves (`--bootstrap-controller`, KIP-919). It needs no broker.
+//! Requests sent directly to the controllers (`--bootstrap-controller`, KIP-919). They need no broker.
 //!
-//! A controller passes nothing on, so the client goes to the active one. If it cannot, it stays with the controller that
-//! has answered. That controller still describes the cluster, and refuses changes.
+//! A controller forwards nothing, so the client connects to the active one. If it cannot, it stays with the controller that
+//! responded. That controller still describes the cluster, and refuses changes.
 
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
@@ -32,7 +32,7 @@ impl Client {
         self.uses_controllers
     }
 
-    /// The answer has the controllers in place of the brokers.
+    /// The response lists the controllers in place of the brokers.
     pub async fn describe_controllers(&mut self) -> Result<DescribeClusterResponse, Error> {
         let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
         let response = self.describe_cluster(&request).await?;

@@ -1,4 +1,4 @@
-//! Why a cluster did not do what it was asked, in words for the person who asked.
+//! The client's errors, worded for the user of a tool.
 
 use std::fmt;
 
@@ -7,9 +7,9 @@ use protocol::error::{self, ErrorCode};
 
 #[derive(Debug)]
 pub enum Error {
-    /// What was given as a server is not `host:port`.
+    /// A bootstrap server is not `host:port`.
     Address(String),
-    /// None of the servers that were given answers.
+    /// No bootstrap server responds.
     Bootstrap(peer::Error),
     /// A broker is not where it says it is.
     Advertised { node: i32, source: peer::Error },
@@ -25,7 +25,7 @@ pub enum Error {
     Setting(String),
 }
 
-/// An error code in an answer, and what the broker said about it.
+/// An error code in a response, with the broker's message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     pub code: ErrorCode,
@@ -136,7 +136,7 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// Did a connection end, or keep silent, before the answer came?
+/// Did the connection close, or time out, before the response arrived?
 fn is_broken_off(err: &peer::Error) -> bool {
     matches!(
         err,
@@ -152,7 +152,7 @@ fn with_cause(f: &mut fmt::Formatter<'_>, err: &peer::Error) -> fmt::Result {
     }
 }
 
-/// What Kafka's Java clients call the error; scripts look for these names.
+/// The name of the error's exception in Kafka's Java clients. Scripts look for these names.
 fn exception(code: ErrorCode) -> String {
     match code {
         ErrorCode::NonEmptyGroup => "GroupNotEmptyException".to_owned(),

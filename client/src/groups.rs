@@ -1,4 +1,4 @@
-//! Questions that only a group's coordinator can answer.
+//! Requests to a group's coordinator.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -52,7 +52,7 @@ pub struct Committed {
     pub leader_epoch: i32,
 }
 
-/// Who commits: a member of the group, or with [`Committer::NOBODY`] somebody outside of it.
+/// The sender of an offset commit: a member of the group, or with [`Committer::NOBODY`] a client outside of it.
 #[derive(Debug, Clone)]
 pub struct Committer {
     pub member_id: String,
@@ -69,13 +69,13 @@ impl Committer {
 /// The newest OffsetCommit and OffsetFetch that name topics; later ones know them by id only.
 const OFFSETS: i16 = 9;
 
-/// From this version on an OffsetFetch asks for groups.
+/// From this version on an OffsetFetch request has a list of groups.
 const GROUPED: i16 = 8;
 
-/// From this version on a FindCoordinator names many groups; this client still asks for one at a time.
+/// From this version on a FindCoordinator request names many groups. This client still looks up one at a time.
 const BATCHED: i16 = 4;
 
-/// What a coordinator is looked up for.
+/// The key type of a FindCoordinator request.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Key {
     Group = 0,
@@ -118,8 +118,8 @@ impl Client {
         }
     }
 
-    /// Asks a group's coordinator, and the next one if it moves. `code` finds what is wrong in an answer; only
-    /// what concerns the coordinator is asked again, the rest is the caller's.
+    /// Sends a request to a group's coordinator, and to the next one if it moves. `code` extracts the error code from a response.
+    /// Only coordinator errors are retried. The caller handles the rest.
     pub async fn in_group<R: Request>(
         &mut self,
         group: &str,
@@ -168,7 +168,7 @@ impl Client {
         let mut groups = Vec::new();
         for broker in self.brokers().await?.into_keys() {
             let version = self.peer(broker).await?.version::<ListGroupsRequest>(5)?;
-            // A filter that a broker does not know is applied here, to what it says about each group.
+            // If the broker does not support a filter, the client applies it to the groups in the response.
             let request = ListGroupsRequest::default()
                 .with_states_filter(if 4 <= version {
                     texts(states)
@@ -340,7 +340,7 @@ impl Client {
     }
 }
 
-/// Does the answer only say that the group speaks the older protocol, or none yet?
+/// Does the error only mean that the group uses the classic protocol, or none yet?
 fn is_another_kind(refusal: &Refusal) -> bool {
     matches!(
         refusal.code,
@@ -404,8 +404,8 @@ fn classic_group(group: describe_groups_response::DescribedGroup, coordinator: i
     }
 }
 
-/// What a member of a classic group was assigned, as its leader wrote it: a version, then the assignment. Nothing if
-/// the group's members are not consumers.
+/// Decodes the assignment of a classic group's member, as its leader wrote it: a version, then the partitions. Empty if the
+/// group's members are not consumers.
 pub fn decode_assignment(bytes: bytes::Bytes) -> Assignment {
     let mut rest = bytes;
     let Some(version) = rest.first_chunk::<2>().map(|v| i16::from_be_bytes(*v)) else {

@@ -1,12 +1,11 @@
-//! A cluster as the command line's tools see it: brokers that are asked, each for what it knows.
+//! The Kafka client of the command line tools.
 //!
-//! A request goes to any broker, to a certain one, to the leader of a partition or to a group's coordinator.
-//! Each call names the newest version its caller can fill in; what is sent is the newest that the broker serves
-//! too. What may pass (a coordinator that is loading, a leader that is being elected) is asked again until the
-//! time for the whole operation is over.
+//! A request goes to any broker, to a given one, to the leader of a partition or to a group's coordinator. Each call names the
+//! newest version that its caller can fill in, and the client sends the newest that the broker serves too. A transient error (a
+//! coordinator that is loading, a leader that is being elected) is retried until the deadline of the whole operation.
 //!
-//! A connection that failed, or that the broker has closed, is opened anew by the next call. Whether there is a next call
-//! is the caller's decision: most tools ask once, those that run for long go on ([`Error::is_away`]).
+//! The next call reopens a connection that failed, or that the broker has closed. The caller decides whether there is a next
+//! call: most tools try once, and long-running tools retry ([`Error::is_away`]).
 
 mod controllers;
 mod error;
@@ -38,10 +37,10 @@ pub use settings::{Settings, literal_properties, resolved_properties};
 pub use topics::{Listed, Partition, leaderless, unknown_partition};
 pub use transactions::Abort;
 
-/// Between two attempts at what may pass.
+/// The backoff between two attempts after a transient error.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The newest Metadata that is understood here: with topic ids and without a name where an id was asked for.
+/// The newest Metadata version that this client handles: it has topic ids, and no name for a topic requested by id.
 const METADATA: i16 = 12;
 
 /// Connections to the brokers of one cluster.
@@ -49,9 +48,9 @@ const METADATA: i16 = 12;
 pub struct Client {
     settings: Settings,
     caller: Caller,
-    /// Where to ask when nobody is connected.
+    /// The bootstrap servers, which are tried when no connection is open.
     servers: Vec<String>,
-    /// The server that answered, whatever its broker's number is.
+    /// The connection to the first server that responded, whatever its broker id is.
     first: Option<Peer>,
     /// `host:port` of each broker, as it advertises itself.
     addresses: BTreeMap<i32, String>,
@@ -64,7 +63,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to the first of `servers` (`host:port,...`) that answers.
+    /// Connects to the first of `servers` (`host:port,...`) that responds.
     ///
     /// If the settings say so, one that is not there yet is waited for; `waiting` is told when that begins, and why.
     pub async fn connect(
@@ -96,7 +95,7 @@ impl Client {
             let Err(err) = client.first().await else {
                 return Ok(client);
             };
-            // Nobody is there yet, or nobody who is ready. A name that nobody knows is not waited for.
+            // No server is listening yet, or none is ready. A host name that does not resolve is not waited for.
             let passing = matches!(
                 err,
                 Error::Bootstrap(
@@ -145,27 +144,27 @@ impl Client {
         Peer::connect(address, &self.caller, settings.connect_timeout).await
     }
 
-    /// What the broker that any request goes to serves.
+    /// The API versions of the broker that [`Self::any`] sends to.
     pub async fn versions(&mut self) -> Result<&ApiVersionsResponse, Error> {
         Ok(self.first().await?.versions())
     }
 
-    /// The version in which that broker will be asked.
+    /// The version in which a request is sent to that broker.
     pub async fn version<R: Request>(&mut self, newest: i16) -> Result<i16, Error> {
         Ok(self.first().await?.version::<R>(newest)?)
     }
 
-    /// How long one request may wait for its answer.
+    /// How long one request may wait for its response.
     pub fn request_timeout(&self) -> Duration {
         self.settings.request_timeout
     }
 
-    /// The same for a request's own field.
+    /// The request timeout in milliseconds, for a request's own field.
     pub fn timeout_ms(&self) -> i32 {
         i32::try_from(self.settings.request_timeout.as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// Asks any broker. One that is not the controller passes on what is the controller's.
+    /// Sends a request to any broker. The broker forwards requests that are meant for the controller.
     pub async fn any<R: Request>(
         &mut self,
         newest: i16,
@@ -176,13 +175,13 @@ impl Client {
         let version = first.version::<R>(newest)?;
         let response = first.call(version, request, timeout).await;
         if response.is_err() {
-            // Its answer may still be on the way; the next request must not take it for its own.
+            // The response may still arrive, and the next request must not take it for its own.
             self.first = None;
         }
         Ok(response?)
     }
 
-    /// Asks the broker with this number.
+    /// Sends a request to the broker with this id.
     pub async fn at<R: Request>(
         &mut self,
         node: i32,
@@ -193,7 +192,7 @@ impl Client {
         self.at_for(node, newest, request, timeout).await
     }
 
-    /// The same for a request that the broker may keep for long.
+    /// Like [`Self::at`], with its own timeout, for a request that the broker may hold for long.
     pub(crate) async fn at_for<R: Request>(
         &mut self,
         node: i32,
@@ -210,7 +209,7 @@ impl Client {
         Ok(response?)
     }
 
-    /// Sends the broker with this number a request that has no answer.
+    /// Sends the broker with this id a request that has no response.
     pub async fn send_to<R: Request>(
         &mut self,
         node: i32,
@@ -245,7 +244,7 @@ impl Client {
             self.reached.insert(node);
             return Ok(peer);
         }
-        // Not asked for yet, or it has moved. If it is only down, so may be all others, and this is what fails.
+        // The address is not known yet, or the broker has moved. If it is only down, all others may be too, and this call fails.
         self.brokers().await?;
         let address = self.addresses.get(&node).ok_or(Error::NoBroker(node))?;
         match self.connect_to(address).await {
@@ -276,7 +275,7 @@ impl Client {
         })
     }
 
-    /// What any broker knows of these topics, or of all. Never creates one.
+    /// The metadata of these topics, or of all, from any broker. Never creates a topic.
     pub async fn metadata(&mut self, topics: Option<&[&str]>) -> Result<MetadataResponse, Error> {
         let topics = topics.map(|topics| {
             let topic =
@@ -304,7 +303,7 @@ impl Client {
         Ok(response)
     }
 
-    /// Waits before the next attempt at what may pass. `false`: the time is over.
+    /// Waits before a retry. Returns `false` if the operation's deadline leaves no time for one.
     pub async fn pause(&self) -> bool {
         if !self.has_time() {
             return false;
@@ -323,7 +322,7 @@ impl Client {
     }
 }
 
-/// `Err` if a broker answered with an error code.
+/// `Err` if a response has an error code.
 pub fn refused(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
     match ErrorCode::try_from_code(code) {
         None => Ok(()),

@@ -1,4 +1,4 @@
-//! How a tool talks to the cluster: what `--command-config` may say, and what it says in vain.
+//! The client's settings, read from `--command-config`. Keys that have no effect here are ignored.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
@@ -11,19 +11,19 @@ use security::{
 
 use crate::Error;
 
-/// What Kafka's tools wait for a whole operation (`default.api.timeout.ms`).
+/// The timeout of a whole operation in Kafka's tools (`default.api.timeout.ms`).
 const API_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What they wait for one answer (`request.timeout.ms`).
+/// Their timeout for one response (`request.timeout.ms`).
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What they wait for a connection (`socket.connection.setup.timeout.ms`).
+/// Their timeout for connecting (`socket.connection.setup.timeout.ms`).
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What was said of the login, which has a meaning only together.
+/// The SASL settings, which have a meaning only together.
 #[derive(Debug, Clone, Default)]
 struct LoginSettings {
-    is_asked_for: bool,
+    uses_sasl: bool,
     mechanism: Option<String>,
     jaas: Option<Secret>,
     user: Option<String>,
@@ -64,8 +64,8 @@ impl Settings {
         }
     }
 
-    /// Takes what a file of client configuration says. Keys that change nothing here are passed over, except those
-    /// that ask for a safety that would be missing.
+    /// Reads a file of client configuration. Keys that have no effect here are ignored, except those that demand a protection
+    /// that would be missing.
     pub fn read(&mut self, file: &Path) -> Result<(), Error> {
         for (key, value) in resolved_properties(file)? {
             self.set(&key, &value)?;
@@ -95,7 +95,7 @@ impl Settings {
             "socket.connection.setup.timeout.ms" => self.connect_timeout = ms()?,
             "security.protocol" => {
                 let protocol = value.trim().to_ascii_uppercase();
-                (self.is_encrypted, self.login.is_asked_for) = match protocol.as_str() {
+                (self.is_encrypted, self.login.uses_sasl) = match protocol.as_str() {
                     "PLAINTEXT" => (false, false),
                     "SSL" => (true, false),
                     "SASL_PLAINTEXT" => (false, true),
@@ -145,7 +145,7 @@ impl Settings {
 }
 
 impl LoginSettings {
-    /// The login module in `sasl.jaas.config`. If the settings have no login at all, that of the JAAS file.
+    /// The login module in `sasl.jaas.config`. If the settings have no credentials at all, that of the JAAS file.
     fn entry(&self, mechanism: Mechanism) -> Result<Option<jaas::Entry>, String> {
         let Some(text) = &self.jaas else {
             let file = JaasFile::of_process().filter(|_| self.user.is_none());
@@ -160,10 +160,10 @@ impl LoginSettings {
         }
     }
 
-    /// Whom the tool says that it is: as Java's clients are told it, or as librdkafka's.
+    /// The tool's credentials, configured as for Java clients or as for librdkafka.
     fn login(&self) -> Result<Option<Login>, Error> {
         let wrong = |why: String| Err(Error::Setting(why));
-        if !self.is_asked_for {
+        if !self.uses_sasl {
             return Ok(None);
         }
         // Kafka's default.
@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_login_is_said_as_to_clients_of_java_or_of_librdkafka() {
+    fn credentials_are_configured_as_for_java_clients_or_for_librdkafka() {
         let login = |lines: &[(&str, &str)]| {
             let mut settings = Settings::new("test");
             for (key, value) in lines {

@@ -1,4 +1,4 @@
-//! Share groups, as their coordinator knows them.
+//! Requests about share groups, to their coordinators.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use protocol::{ApiKey, share::DescribeShareGroupOffsetsResponse};
 
 use crate::{Client, Error, Partition, Refusal, groups::no_response, refused, topic_name};
 
-/// How far a share group has come in a partition. What is not known is `None`.
+/// A share group's progress in a partition. Unknown values are `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
     pub start_offset: Option<i64>,
@@ -116,7 +116,7 @@ impl Client {
         Ok(())
     }
 
-    /// Has a share group without members forget topics. Returns what became of each.
+    /// Deletes the offsets of topics in a share group without members. Returns the result for each topic.
     pub async fn forget_in_share_group(
         &mut self,
         id: &str,

@@ -1,4 +1,4 @@
-//! Streams groups, as their coordinator knows them.
+//! Requests about streams groups, to their coordinators.
 
 use protocol::{
     ApiKey,

@@ -1,4 +1,4 @@
-//! Questions about partitions that only their leaders can answer.
+//! Requests about partitions, to their leaders.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ impl Client {
         Ok(partitions)
     }
 
-    /// Who leads each partition of these topics; -1 where nobody does. A topic that does not exist has none.
+    /// The leader of each partition of these topics, or -1 if it has none. A topic that does not exist has no entries.
     pub async fn leaders(&mut self, topics: &[&str]) -> Result<BTreeMap<Partition, i32>, Error> {
         let response = self.metadata(Some(topics)).await?;
         let mut leaders = BTreeMap::new();
@@ -64,7 +64,7 @@ impl Client {
         Ok(without)
     }
 
-    /// Asks the leaders for offsets by time, or by one of the times with a meaning (-1 latest, -2 earliest...).
+    /// Queries the leaders for offsets by timestamp, or by one of the special timestamps (-1 latest, -2 earliest...).
     pub async fn list_offsets(
         &mut self,
         wanted: &BTreeMap<Partition, i64>,
@@ -133,7 +133,7 @@ impl Client {
     }
 }
 
-/// What a cluster says of a partition that it does not have.
+/// The error for a partition that does not exist.
 pub fn unknown_partition() -> Refusal {
     Refusal {
         code: ErrorCode::UnknownTopicOrPartition,
@@ -141,7 +141,7 @@ pub fn unknown_partition() -> Refusal {
     }
 }
 
-/// What a cluster says of a partition that has no leader.
+/// The error for a partition that has no leader.
 pub fn leaderless() -> Refusal {
     Refusal {
         code: ErrorCode::LeaderNotAvailable,
@@ -149,7 +149,7 @@ pub fn leaderless() -> Refusal {
     }
 }
 
-/// Is it worth asking again?
+/// Is the request worth retrying?
 fn may_pass(response: &Result<Listed, Refusal>) -> bool {
     response.as_ref().is_err_and(|refusal| {
         refusal.code.is_retriable() && refusal.code != ErrorCode::UnknownTopicOrPartition

@@ -1,15 +1,15 @@
-//! What a topic may be called, and which topics belong to the brokers.
+//! Topic names: the rules for a valid one, and the names of the internal topics.
 
 /// Longest name, in bytes: a directory is called after it, with a partition index and a suffix.
 pub const LENGTH_MAX: usize = 249;
 
-/// What groups and their members have committed.
+/// The topic of groups' metadata and committed offsets.
 pub const OFFSETS: &str = "__consumer_offsets";
 
-/// What becomes of transactions.
+/// The topic of the transactions' states.
 pub const TRANSACTIONS: &str = "__transaction_state";
 
-/// What share groups have done with the records of their partitions.
+/// The topic of share groups' delivery state for the records of their partitions.
 pub const SHARE_STATE: &str = "__share_group_state";
 
 const INTERNAL: [&str; 3] = [OFFSETS, TRANSACTIONS, SHARE_STATE];
@@ -19,7 +19,7 @@ pub fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
-/// `Err` says what is wrong with the name.
+/// `Err` says why the name is invalid.
 pub fn check(name: &str) -> Result<(), &'static str> {
     if name.is_empty() {
         return Err("the empty string is not allowed");
@@ -39,7 +39,7 @@ pub fn check(name: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// A name that a client has sent, as the log shows it. What cannot be the name of a topic may be anything.
+/// A name that a client has sent, as the log shows it. An invalid name is hidden, because it may contain anything.
 pub fn shown(name: &str) -> &str {
     match check(name) {
         Ok(()) => name,

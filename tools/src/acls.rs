@@ -1,4 +1,4 @@
-//! `sordini acls`: what `kafka-acls.sh` does.
+//! `sordini acls`: the equivalent of `kafka-acls.sh`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -295,7 +295,7 @@ impl Options {
     }
 }
 
-/// What can be done to a resource of this type.
+/// The operations that are valid on a resource of this type.
 fn possible(kind: ResourceType) -> Vec<Operation> {
     use Operation as O;
     let configs = [O::DESCRIBE_CONFIGS, O::ALTER_CONFIGS];

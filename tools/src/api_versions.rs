@@ -1,4 +1,4 @@
-//! `sordini api-versions`: what `kafka-broker-api-versions.sh` does.
+//! `sordini api-versions`: the equivalent of `kafka-broker-api-versions.sh`.
 
 use clap::Args;
 use kafka_protocol::messages::{ApiVersionsResponse, api_versions_response::ApiVersion};

@@ -1,4 +1,4 @@
-//! `sordini cluster`: what `kafka-cluster.sh` does.
+//! `sordini cluster`: the equivalent of `kafka-cluster.sh`.
 
 use clap::{Args, Subcommand};
 use client::{Client, refused};

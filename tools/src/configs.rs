@@ -1,4 +1,4 @@
-//! `sordini configs`: what `kafka-configs.sh` does.
+//! `sordini configs`: the equivalent of `kafka-configs.sh`.
 //!
 //! Users, clients and addresses have quotas, which are other requests: see [`quotas`].
 
@@ -116,7 +116,7 @@ impl Options {
     }
 }
 
-/// What has configurations here.
+/// The types of resources that have configurations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Topic,
@@ -186,13 +186,13 @@ impl Kind {
     }
 }
 
-/// What is described or changed.
+/// The subject of `--describe` or `--alter`.
 enum Target {
     Configs(Entity),
     Quotas(quotas::Subject),
 }
 
-/// What has configurations. The empty name of a broker is all brokers' default.
+/// A resource with configurations. The empty name of a broker stands for the defaults of all brokers.
 struct Entity {
     kind: Kind,
     name: Option<String>,
@@ -351,7 +351,7 @@ fn deleted(options: &Options) -> Vec<&str> {
     keys.filter(|key| !key.is_empty()).collect()
 }
 
-/// What `--alter` is to set, and to set back.
+/// The keys that `--alter` sets or resets.
 fn changes(options: &Options, entity: &Entity) -> Result<Vec<AlterableConfig>, Failure> {
     let added = added(options)?;
     let mut changes: Vec<AlterableConfig> = added
@@ -489,7 +489,7 @@ async fn describe(
     Ok(())
 }
 
-/// The names of all resources of a kind, sorted; of brokers also the empty one, for what holds for all.
+/// The names of all resources of a kind, sorted. For brokers this includes the empty name, for the cluster-wide defaults.
 async fn known(kind: Kind, client: &mut Client) -> Result<Vec<String>, Failure> {
     let mut names: Vec<String> = match kind {
         Kind::Topic => {
@@ -550,7 +550,7 @@ async fn configs(
     Ok(configs)
 }
 
-/// A configuration's line; `of` narrows the synonyms of a broker's default to what was set for all brokers.
+/// A configuration's line. `of` narrows the synonyms of a broker's default to the values set for all brokers.
 fn line(config: &DescribeConfigsResourceResult, of: Option<i8>) -> String {
     let synonyms = config.synonyms.iter();
     let synonyms =

@@ -1,4 +1,4 @@
-//! What a tool prints: results on standard output, errors and warnings on standard error.
+//! A tool's output: results on standard output, errors and warnings on standard error.
 //!
 //! Names of groups, principals and the like are chosen by clients, so control characters in every line are escaped here. A line feed in a
 //! text therefore never ends a line. Only [`Console::bytes`] prints data as it is.
@@ -13,7 +13,7 @@ use crate::Failure;
 
 /// Standard output behind a buffer, and standard error.
 ///
-/// Answers are flushed before a complaint is written, so that the two stay in order where they go to one terminal.
+/// Results are flushed before an error is written, so that the two stay in order when they go to one terminal.
 #[derive(Debug)]
 pub(super) struct Console {
     out: BufWriter<Stdout>,
@@ -56,7 +56,7 @@ impl Console {
 
     /// Prints a line on standard error.
     pub(super) fn error(&mut self, text: &str) {
-        // Nobody is left to tell when neither can be written to.
+        // If neither stream can be written to, the failure cannot be reported.
         let _ = self.out.flush();
         let _ = self
             .err

@@ -1,4 +1,4 @@
-//! `sordini consume`: what `kafka-console-consumer.sh` does: records to standard output.
+//! `sordini consume`: the equivalent of `kafka-console-consumer.sh`. It prints records to standard output.
 //!
 //! With `--group` it is a real member of the group (of the classic protocol, with the range assignor, which Kafka's Java
 //! clients offer too): it shares the partitions with the other members, commits what it has printed, and leaves. Without a
@@ -38,7 +38,7 @@ const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// How often topics and partitions that are new are looked for.
 const REFRESH: Duration = Duration::from_secs(30);
 
-/// Before the cluster is asked again after a broker could not be reached.
+/// The backoff before a retry after a broker could not be reached.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 const LATEST: i64 = -1;
@@ -165,7 +165,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         topics_changed: false,
     };
     let outcome = session.run(console).await;
-    // Whatever happened: what was printed counts, and the group need not wait for this member.
+    // Even after an error, commit the printed records and leave, so that the group need not wait for this member.
     let closed = session.close().await;
     let count = session.printed;
     let told = console.flush();
@@ -326,7 +326,7 @@ impl Session<'_> {
                 heard_at = Instant::now();
             }
             self.print(&records, limit, console)?;
-            // A broker that restarts is waited for: whoever reads for long outlives that.
+            // A long-running consumer must outlive the restart of a broker, so it waits.
             let away = match self.keep_up().await {
                 Ok(()) => self.fetcher.away(),
                 Err(Failure::Client(err)) if may_pass(&err) => {
@@ -381,7 +381,7 @@ impl Session<'_> {
         let mut found = BTreeMap::new();
         let response = match &self.options.topic {
             Some(topic) => {
-                // Asking for it creates it, where the cluster allows that: Kafka's tool does so too.
+                // The Metadata request creates the topic if the cluster allows that, as with Kafka's tool.
                 let topic = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
                 let request = MetadataRequest::default()
                     .with_topics(Some(vec![topic]))
@@ -432,7 +432,7 @@ impl Session<'_> {
         let known = self.fetcher.positions();
         let first_time = known.is_empty();
         partitions.retain(|partition| !known.contains_key(partition));
-        // What is written to a partition that has appeared meanwhile is all new.
+        // All records in a partition that has appeared meanwhile are new.
         let start = if first_time { start } else { EARLIEST };
         self.fetcher.begin(&partitions, start).await?;
         self.topics_changed = false;
@@ -441,7 +441,7 @@ impl Session<'_> {
 
     /// Becomes a member of the group, or takes part in its rebalance, and begins where the group is.
     async fn join(&mut self) -> Result<(), Failure> {
-        // Whatever comes of it, this member reads on only when it knows what, and from where.
+        // Whether or not the join succeeds, this member fetches again only when it knows its partitions and offsets.
         self.fetcher.forget_all();
         self.consumed.clear();
         let joined = self.join_at_committed().await;
@@ -475,7 +475,7 @@ impl Session<'_> {
         for (partition, offset) in known {
             self.fetcher.begin_at(partition, offset);
         }
-        // Where a group begins is committed too: what is written until a member comes back is not missed.
+        // The starting offsets are committed too, so that the group misses no records written before a member returns.
         self.note_positions(&[]);
         Ok(())
     }
@@ -498,7 +498,7 @@ impl Session<'_> {
         }
     }
 
-    /// What there is to do between two fetches.
+    /// The work between two fetches.
     async fn keep_up(&mut self) -> Result<(), Failure> {
         let nothing_yet = self.fetcher.positions().is_empty()
             && (self.membership.is_none() || self.partitions.is_empty());
@@ -544,7 +544,7 @@ impl Session<'_> {
     }
 }
 
-/// Is it worth going on? A broker that restarts is away first, and then reads what it knows of the group.
+/// Is the error worth a retry? A broker that restarts is unreachable first, and then loads the group's state.
 fn may_pass(err: &client::Error) -> bool {
     match err {
         client::Error::Refused(refusal) => matches!(
@@ -570,7 +570,7 @@ pub(super) fn stop_on_signal() -> Arc<AtomicBool> {
         tokio::spawn(async move {
             signal.recv().await;
             stopping.store(true, Ordering::Relaxed);
-            // Whoever insists need not wait for an answer.
+            // A second signal exits at once, without waiting for a response.
             signal.recv().await;
             std::process::exit(130);
         });

@@ -1,4 +1,4 @@
-//! `sordini delegation-tokens`: what `kafka-delegation-tokens.sh` does. Times are in UTC.
+//! `sordini delegation-tokens`: the equivalent of `kafka-delegation-tokens.sh`. Times are in UTC.
 
 use chrono::{DateTime, Datelike};
 use clap::Args;

@@ -1,4 +1,4 @@
-//! `sordini delete-records`: what `kafka-delete-records.sh` does.
+//! `sordini delete-records`: the equivalent of `kafka-delete-records.sh`.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -45,7 +45,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     Ok(())
 }
 
-/// Asks the leader of each partition; what became of it is a line for each.
+/// Sends DeleteRecords to the leader of each partition. Returns a line with the result for each.
 async fn delete(
     wanted: &BTreeMap<Partition, i64>,
     client: &mut Client,

@@ -1,8 +1,8 @@
-//! `sordini dump-log`: what `kafka-dump-log.sh` does. It reads files and asks no broker, so it works on what a broker has
-//! left behind, and beside one that runs.
+//! `sordini dump-log`: the equivalent of `kafka-dump-log.sh`. It reads files and contacts no broker, so it works on the files of
+//! a stopped broker and of a running one.
 //!
-//! What differs: formats before magic 2, which no broker has written since 2017, are not read, nor decoders by their Java
-//! classes, remote log metadata and share groups' state.
+//! Unlike Kafka's tool, it does not read formats before magic 2, which no broker has written since 2017, remote log metadata or
+//! share groups' state, and it loads no decoders by their Java classes.
 
 mod batches;
 mod decoder;
@@ -79,7 +79,7 @@ impl Options {
     }
 }
 
-/// What is wrong with files, told when all of them have been read. By file.
+/// The problems found in each file. They are reported after all files have been read.
 #[derive(Debug, Default)]
 struct Problems {
     /// Offsets of an index, and of the batches that are there instead.

@@ -1,4 +1,4 @@
-//! `sordini features`: what `kafka-features.sh` does, of which describing, upgrading and downgrading by level.
+//! `sordini features`: the equivalent of `kafka-features.sh`, for describing, upgrading and downgrading by level.
 
 use std::collections::BTreeMap;
 
@@ -192,7 +192,7 @@ impl Change {
         }
     }
 
-    /// Brokers change all or nothing, so what is wrong with one is said of each.
+    /// Brokers apply all updates or none, so the error of one is reported for each.
     async fn run(
         &self,
         levels: &[(String, i16)],

@@ -1,4 +1,4 @@
-//! `sordini get-offsets`: what `kafka-get-offsets.sh` does.
+//! `sordini get-offsets`: the equivalent of `kafka-get-offsets.sh`.
 
 mod patterns;
 

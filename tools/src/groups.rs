@@ -1,4 +1,4 @@
-//! `sordini groups`: what `kafka-consumer-groups.sh` does.
+//! `sordini groups`: the equivalent of `kafka-consumer-groups.sh`.
 
 mod csv;
 mod delete;
@@ -147,7 +147,7 @@ async fn connect(options: &Options, console: &mut Console) -> Result<Client, Fai
     crate::connect(servers, settings, console).await
 }
 
-/// What does not go together, in Kafka's words.
+/// Refuses options that conflict, in Kafka's words.
 fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
     let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
     let has_group = !options.group.is_empty();

@@ -1,4 +1,4 @@
-//! What the tools of share groups and of streams groups do alike.
+//! Commands that the tools for share groups and for streams groups have in common.
 
 use client::{Client, Error, Refusal, refused};
 use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
@@ -9,8 +9,8 @@ use crate::{
     table::{self, fixed, growing},
 };
 
-/// Lists the groups of a type. With `state`, which is what stands behind `--state`, it shows their states too, and only groups in
-/// those that it names.
+/// Lists the groups of a type. With `state`, the value of `--state`, it shows their states too, and only groups in the states
+/// that it names.
 pub(super) async fn list(
     kind: &str,
     state: Option<&str>,

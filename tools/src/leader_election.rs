@@ -1,4 +1,4 @@
-//! `sordini leader-election`: what `kafka-leader-election.sh` does.
+//! `sordini leader-election`: the equivalent of `kafka-leader-election.sh`.
 
 use std::{
     collections::BTreeMap,

@@ -1,11 +1,11 @@
 //! Kafka's command line tools, as subcommands: the same flags, the same tables, the same sentences.
 //!
-//! Each tool has its file. A tool asks through [`client`] and says what it found through [`Console`]; what
-//! went wrong it returns as a [`Failure`], which is put into words here, in the manner of Kafka's tool of that name,
-//! so that a script which looks for Kafka's words finds them.
+//! Each tool has its file. A tool sends requests through [`client`] and prints its results through `Console`. It returns an error
+//! as a `Failure`, which is worded here in the manner of Kafka's tool of that name, so that a script which looks for Kafka's
+//! words finds them.
 //!
-//! What differs from Kafka's tools: lists are sorted where theirs are in the order of a hash table, no stack traces,
-//! one line about what is wrong instead of the whole help text.
+//! Differences from Kafka's tools: lists are sorted where theirs are in the order of a hash table, there are no stack traces, and
+//! a usage error prints one line instead of the whole help text.
 
 mod acls;
 mod api_versions;
@@ -98,7 +98,7 @@ struct Connection {
     #[arg(short, long, value_name = "file")]
     command_config: Option<PathBuf>,
     /// If no broker answers, try again for up to default.api.timeout.ms, as Kafka's tools do
-    // May be given twice: the image's scripts give it, and so may who calls them.
+    // May be given twice: the image's scripts give it, and so may their caller.
     #[arg(long, overrides_with = "wait")]
     wait: bool,
 }
@@ -113,18 +113,18 @@ struct EitherConnection {
     bootstrap_controller: Option<String>,
 }
 
-/// Why a tool did not do what it was asked.
+/// Why a tool failed.
 #[derive(Debug)]
 enum Failure {
-    /// The command line asks for what cannot be.
+    /// The command line is invalid.
     Usage(String),
     /// The cluster did not do it, or is not there.
     Client(client::Error),
     /// It was seen here that it cannot be done.
     Refused(String),
-    /// Everything has been said already; how the process ends is all that is left.
+    /// The errors have been printed already. Only the exit code is left.
     Said(u8),
-    /// Nobody reads what is printed any more, as in `... | head`.
+    /// The reader of standard output has closed it, as in `... | head`.
     Closed,
 }
 
@@ -136,7 +136,7 @@ impl<E: Into<client::Error>> From<E> for Failure {
 
 /// How Kafka's tool says that something failed.
 struct Manner {
-    /// What the sentence begins with.
+    /// The start of the error message.
     prefix: &'static str,
     stream: Stream,
     /// Does Kafka's tool begin so too when it sees by itself that something cannot be done?
@@ -217,7 +217,7 @@ pub fn run(tool: Tool) -> ExitCode {
     let mut console = Console::new();
     let manner = tool.manner();
     let name = tool.name();
-    // One connection is asked and waited for at a time, so one thread is enough and starts fastest.
+    // A tool waits for one connection at a time, so one thread is enough and starts fastest.
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -294,7 +294,7 @@ fn conclude(
     };
     let text = format!("{prefix}{text}");
     match manner.stream {
-        // Nobody is left to tell if standard output is closed.
+        // If standard output is closed, that failure cannot be reported.
         Stream::Out => drop(console.line(&text).and_then(|()| console.flush())),
         Stream::OutParagraph => drop(console.paragraph(&text).and_then(|()| console.flush())),
         Stream::Err => console.error(&text),

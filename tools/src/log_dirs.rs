@@ -1,4 +1,4 @@
-//! `sordini log-dirs`: what `kafka-log-dirs.sh` does.
+//! `sordini log-dirs`: the equivalent of `kafka-log-dirs.sh`.
 
 use std::collections::BTreeSet;
 
@@ -125,7 +125,7 @@ async fn chosen(list: &str, client: &mut Client) -> Result<Vec<i32>, Failure> {
     Ok(if chosen.is_empty() { there } else { chosen })
 }
 
-/// The topics with all their partitions, since a broker is asked about partitions. Those that do not exist have none.
+/// The topics with all their partitions, since the request names partitions. Topics that do not exist have none.
 async fn named(
     topics: &BTreeSet<&str>,
     client: &mut Client,

@@ -1,4 +1,4 @@
-//! `sordini produce`: what `kafka-console-producer.sh` does: each line of standard input becomes a record.
+//! `sordini produce`: the equivalent of `kafka-console-producer.sh`. Each line of standard input becomes a record.
 //!
 //! Lines are read by a thread of their own and gathered for as long as `--timeout` says or until a batch is full,
 //! then written to the partitions' leaders, idempotently unless told otherwise.
@@ -191,7 +191,7 @@ struct Line {
     _room: Option<OwnedSemaphorePermit>,
 }
 
-/// Reads lines until the end of standard input, asking for them if a person types.
+/// Reads lines until the end of standard input, with a prompt if it is a terminal.
 fn read_lines(size_max: usize) -> mpsc::Receiver<Result<Line, input::Error>> {
     let room = Arc::new(Semaphore::new(BYTES_WAITING as usize));
     let runtime = tokio::runtime::Handle::current();
@@ -202,7 +202,7 @@ fn read_lines(size_max: usize) -> mpsc::Receiver<Result<Line, input::Error>> {
         let mut input = Input::new(stdin.lock(), size_max);
         loop {
             if is_person {
-                // A prompt that cannot be shown is missed by nobody.
+                // A failure to show the prompt is harmless.
                 let _ = std::io::stdout()
                     .write_all(b">")
                     .and_then(|()| std::io::stdout().flush());

@@ -1,4 +1,4 @@
-//! `sordini metadata-quorum`: what `kafka-metadata-quorum.sh` does, of which describing.
+//! `sordini metadata-quorum`: the equivalent of `kafka-metadata-quorum.sh`, for describing the quorum.
 
 use clap::{Args, Subcommand};
 use client::{refused, topic_name};

@@ -1,4 +1,4 @@
-//! `sordini reassign-partitions`: what `kafka-reassign-partitions.sh` does.
+//! `sordini reassign-partitions`: the equivalent of `kafka-reassign-partitions.sh`.
 //!
 //! The cluster moves the partitions. This tool proposes where to, starts and cancels moves, and says how far they are. It also
 //! sets the limits on how fast they go, and takes them off when everything is done.
@@ -130,7 +130,7 @@ impl Options {
         }
     }
 
-    /// Refuses an action without what it needs, or with what it has no use for.
+    /// Refuses an action that lacks a required option, or has one that it does not use.
     fn check(&self, action: Action) -> Result<(), Failure> {
         use Action::{Cancel, Execute, Generate, List, Verify};
         match action {
@@ -447,7 +447,7 @@ async fn list(client: &mut Client, console: &mut Console) -> Result<(), Failure>
     Ok(())
 }
 
-/// Starts to move replicas to other directories of their brokers. One that is only now coming to its broker is asked for again.
+/// Starts to move replicas to other directories of their brokers. The request is retried for a replica that is not on its broker yet.
 async fn move_to_directories(
     mut waiting: BTreeMap<Replica, String>,
     timeout: Duration,

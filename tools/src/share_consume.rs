@@ -1,6 +1,6 @@
-//! `sordini share-consume`: what `kafka-console-share-consumer.sh` does: records of a share group to standard output.
+//! `sordini share-consume`: the equivalent of `kafka-console-share-consumer.sh`. It prints a share group's records to standard output.
 //!
-//! Records that were printed are accepted, or given back or rejected if asked. What came and was not printed is given back.
+//! Printed records are accepted, or released or rejected if an option says so. Records that were fetched and not printed are released.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,11 +33,11 @@ use crate::{
 /// How long a fetch waits for records: also how soon an interrupt is noticed.
 const FETCH_WAIT_MS: i32 = 500;
 
-/// What one answer may bring.
+/// The limits for one response.
 const RECORDS_MAX: i32 = 500;
 const BYTES_MAX: i32 = 50 << 20;
 
-/// How members say what became of a record.
+/// The acknowledgement types.
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
@@ -144,7 +144,7 @@ async fn read(
                 };
                 responses.push((record.offset, said));
             }
-            // Records that cannot be written get no answer, so the end of the session gives them back.
+            // Records that cannot be written are not acknowledged, so the end of the session releases them.
             console.flush()?;
             for (offset, said) in responses {
                 member.response(place, offset, said);
@@ -168,11 +168,11 @@ struct Member {
     assigned: BTreeMap<Place, Partition>,
     /// By leader.
     sessions: BTreeMap<i32, Session>,
-    /// What the leaders are to hear: first and last offset, and what became of the records.
+    /// The pending acknowledgements for the leaders: first offset, last offset and type.
     responses: BTreeMap<Place, Vec<(i64, i64, i8)>>,
 }
 
-/// What a leader remembers of the member.
+/// The member's share session with one leader.
 #[derive(Default)]
 struct Session {
     next_epoch: i32,
@@ -181,7 +181,7 @@ struct Session {
 }
 
 impl Member {
-    /// Says that this member is alive, if it is time, and learns what it is to fetch.
+    /// Sends a heartbeat if one is due, and takes the assignment from the response.
     async fn live(&mut self, topic: &str) -> Result<(), Failure> {
         if self.epoch != 0 && self.heard_at.elapsed() < self.heartbeat_interval {
             return Ok(());
@@ -238,7 +238,7 @@ impl Member {
             .with_member_epoch(self.epoch)
     }
 
-    /// Asks every leader for records, and tells it what became of those of before.
+    /// Fetches records from every leader, and acknowledges those of the previous fetch.
     async fn fetch(&mut self) -> Result<Vec<(Place, Vec<Fetched>)>, Failure> {
         let mut leaders: Vec<i32> = self.assigned.keys().map(|(leader, ..)| *leader).collect();
         leaders.dedup();
@@ -337,7 +337,7 @@ impl Member {
                 .into_iter()
                 .partition(|record| mine.contains(&record.offset));
             records = rest;
-            // Offsets without a record are acquired too, and are answered as such.
+            // Offsets without a record are acquired too, and are acknowledged as gaps.
             let mut next = acquired.first_offset;
             for record in &taken {
                 self.skip(place, next, record.offset - 1);
@@ -367,7 +367,7 @@ impl Member {
         }
     }
 
-    /// Tells the leaders what is left to tell, and leaves the group.
+    /// Sends the pending acknowledgements to the leaders, and leaves the group.
     async fn leave(&mut self) -> Result<(), Failure> {
         while let Some(&leader) = self.sessions.keys().next() {
             self.end_session(leader).await?;

@@ -1,4 +1,4 @@
-//! `sordini share-groups`: what `kafka-share-groups.sh` does.
+//! `sordini share-groups`: the equivalent of `kafka-share-groups.sh`.
 
 mod describe;
 mod reset;

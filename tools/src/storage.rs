@@ -1,5 +1,5 @@
-//! `sordini storage`: what `kafka-storage.sh` does before a first start. A node also formats its own directories when
-//! it starts, so formatting only decides the cluster's id, its first users, and whether the node is meant to be the only controller.
+//! `sordini storage`: the equivalent of `kafka-storage.sh`, for use before a first start. A node also formats its own directories when it
+//! starts, so formatting only decides the cluster's id, its first users, and whether the node is meant to be the only controller.
 
 mod scram;
 

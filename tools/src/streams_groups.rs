@@ -1,4 +1,4 @@
-//! `sordini streams-groups`: what `kafka-streams-groups.sh` does.
+//! `sordini streams-groups`: the equivalent of `kafka-streams-groups.sh`.
 
 mod describe;
 mod internal;
@@ -121,7 +121,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
 }
 
-/// Ends well whatever becomes of it, as Kafka's tool does.
+/// Succeeds even if a deletion is refused, as Kafka's tool does.
 async fn delete(
     options: &Options,
     client: &mut Client,

@@ -1,4 +1,4 @@
-//! Which topics a pattern means: a regular expression that must match a topic's whole name, as in Java.
+//! A filter of topics: a regular expression that must match a topic's whole name, as in Java.
 //!
 //! Commas separate alternatives, as Kafka's tools take them.
 

@@ -1,4 +1,4 @@
-//! `sordini topics`: what `kafka-topics.sh` does.
+//! `sordini topics`: the equivalent of `kafka-topics.sh`.
 
 mod describe;
 
@@ -121,7 +121,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
 }
 
-/// What does not go together, in Kafka's words.
+/// Refuses options that conflict, in Kafka's words.
 fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
     if !options.delete_config.is_empty() {
         console.error(
@@ -239,7 +239,7 @@ async fn create(
     let configs = options.config.iter().map(|pair| config(pair));
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))
-        // The cluster's default, or what the assignment says.
+        // -1 stands for the cluster's default, or for the count in the assignment.
         .with_num_partitions(partitions.unwrap_or(-1))
         .with_replication_factor(factor.unwrap_or(-1))
         .with_assignments((0..).zip(assignments).map(assignment).collect())
@@ -329,7 +329,7 @@ async fn alter(options: &Options, client: &mut Client) -> Result<(), Failure> {
     for name in &names {
         let assignments = match &assignment {
             None => None,
-            // All partitions are listed, as for a new topic; only what is new about them is sent.
+            // The option lists all partitions, as for a new topic. Only the new ones are sent.
             Some(all) => {
                 let there = client.partitions(name).await?.len();
                 let new = all.iter().skip(there).map(|brokers| {

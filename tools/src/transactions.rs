@@ -1,4 +1,4 @@
-//! `sordini transactions`: what `kafka-transactions.sh` does (KIP-664).
+//! `sordini transactions`: the equivalent of `kafka-transactions.sh` (KIP-664).
 
 mod abort;
 mod hanging;

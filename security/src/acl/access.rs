@@ -1,9 +1,8 @@
-//! What the sender of a request may do.
+//! The permissions of the sender of a request.
 //!
-//! Every request carries its [`Access`]. Whoever wants a topic, a group or a transactional id for a client gets it only
-//! with a right to it: [`Broker::partition_for`](sordini::broker::Broker::partition_for),
-//! [`Broker::ask_group_for`](sordini::broker::Broker::ask_group_for) and the like ask here first. Without an authorizer
-//! everything is allowed, and asking costs a comparison with nothing.
+//! Every request carries its [`Access`]. A handler gets a topic, a group or a transactional id for a client only if the client is
+//! authorized for it: `Broker::partition_for`, `Broker::call_group_for` and the like check here first. Without an authorizer
+//! everything is allowed, and a check costs one comparison with `None`.
 
 mod audit;
 
@@ -28,7 +27,7 @@ use super::{
 };
 use crate::principal::Principal;
 
-/// The authorizer of this node, and what it has decided so far.
+/// The authorizer of this node, with the counts of its decisions.
 #[derive(Debug, Default)]
 pub struct Authorization {
     pub rules: Authorizer,
@@ -37,11 +36,11 @@ pub struct Authorization {
     owned: Mutex<Owned>,
 }
 
-/// Which entries principals have. Many producers that start at once ask for it, and each time it would take a walk through all
-/// entries.
+/// A cache of each principal's ACL entries. Many producers that start at once need them, and each lookup would otherwise walk
+/// through all entries.
 #[derive(Debug, Default)]
 struct Owned {
-    /// What holds for these lists.
+    /// The ACLs for which the cache is valid.
     acls: Arc<Acls>,
     by_principal: HashMap<Principal, Arc<[Arc<Acl>]>>,
 }
@@ -49,7 +48,7 @@ struct Owned {
 /// How many principals are remembered.
 const OWNERS_MAX: usize = 10_000;
 
-/// What the sender of one request may do, by the access control lists of the moment when it came.
+/// The permissions of the sender of one request, by the ACLs at the time when it arrived.
 ///
 /// The request's lines of the audit log are written when the last clone is dropped. State that outlives the request keeps
 /// [`Access::detached`].
@@ -69,13 +68,13 @@ struct Requester {
 /// Whether the audit log hears of a denial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Aim {
-    /// The client has asked for just this.
+    /// The client has requested exactly this access.
     Access,
-    /// It has not: an answer leaves out what the client may not see.
+    /// The check only filters: a response leaves out the resources that the client may not see.
     Choice,
 }
 
-/// The client has no right to a resource of this type.
+/// The client is not authorized for a resource of this type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Forbidden(pub ErrorCode);
 
@@ -117,7 +116,7 @@ impl Authorization {
         entries
     }
 
-    /// The rights of a client that sends a request now.
+    /// The permissions of a client that sends a request now.
     pub fn access(
         self: &Arc<Self>,
         acls: Arc<Acls>,
@@ -176,12 +175,12 @@ impl Access {
             .ok_or(Forbidden(ErrorCode::ClusterAuthorizationFailed))
     }
 
-    /// The same where another right would do as well: nobody is told if it is missing.
+    /// Like [`Self::cluster`], where another permission would do as well: a denial is neither an error nor audited as one.
     pub fn has_cluster(&self, operation: Operation) -> bool {
         self.may(Aim::Choice, operation, ResourceType::CLUSTER, CLUSTER_NAME)
     }
 
-    /// Whether a topic, a group or a transactional id belongs in an answer that the client did not ask for by name.
+    /// Whether a topic, a group or a transactional id that the client did not request by name belongs in a response.
     pub fn sees_topic(&self, name: &str) -> bool {
         self.may(Aim::Choice, Operation::DESCRIBE, ResourceType::TOPIC, name)
     }
@@ -200,7 +199,7 @@ impl Access {
         self.may(Aim::Access, operation, ResourceType::USER, user.as_str())
     }
 
-    /// Whether a delegation token belongs in an answer.
+    /// Whether a delegation token belongs in a response.
     pub fn sees_token(&self, id: &str) -> bool {
         let kind = ResourceType::DELEGATION_TOKEN;
         self.may(Aim::Choice, Operation::DESCRIBE, kind, id)
@@ -212,7 +211,7 @@ impl Access {
         self.may(Aim::Choice, operation, ResourceType::TOPIC, topic)
     }
 
-    /// May the client create this topic, by a right to the cluster or to the topic?
+    /// May the client create this topic, by a permission on the cluster or on the topic?
     pub fn create_topic(&self, name: &str) -> Result<(), Forbidden> {
         match self.has_cluster(Operation::CREATE) {
             true => Ok(()),

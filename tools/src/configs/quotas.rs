@@ -14,7 +14,7 @@ use security::quotas::key::{CLIENT_ID, IP, Key, USER};
 use super::{Options, added, deleted};
 use crate::{Failure, console::Console};
 
-/// Who has quotas.
+/// The types of entities that have quotas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     User,
@@ -72,7 +72,7 @@ impl Kind {
     }
 }
 
-/// What the command line names, if that has quotas.
+/// The entity that the command line names, if it is one with quotas.
 pub(super) fn subject(options: &Options) -> Result<Option<Subject>, Failure> {
     let mut parts: Vec<Part> = Vec::new();
     for (at, plural) in options.entity_type.iter().enumerate() {
@@ -128,7 +128,7 @@ fn check(parts: &[Part], options: &Options) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What `--alter` is to set and to remove.
+/// The quotas that `--alter` sets and removes.
 pub(super) struct Changes {
     limits: Vec<(String, f64)>,
     removed: Vec<String>,
@@ -189,7 +189,7 @@ pub(super) async fn alter(
     })
 }
 
-/// Refuses to remove what is not there, as Kafka's tool does.
+/// Refuses to remove a quota that is not set, as Kafka's tool does.
 async fn check_limited(
     parts: &[Part],
     removed: &[String],
@@ -211,7 +211,7 @@ async fn check_limited(
     }
 }
 
-/// Refuses what is no quota of these entities, as Kafka's tool does.
+/// Refuses keys that are not quotas of these entities, as Kafka's tool does.
 fn check_keys<'a>(
     parts: &[Part],
     keys: impl Iterator<Item = &'a str>,
@@ -294,7 +294,7 @@ fn line(entry: &Described) -> String {
     )
 }
 
-/// As Java prints it, which is what scripts around Kafka's tool read: `1024.0`, and `1.048576E7` from ten million on.
+/// Formats as Java does, because scripts around Kafka's tool parse it: `1024.0`, and `1.048576E7` from ten million on.
 fn number(value: f64) -> String {
     if (1e-3..1e7).contains(&value) {
         return format!("{value:?}");

@@ -18,7 +18,7 @@ use security::{
 use super::{Options, added, deleted};
 use crate::{Failure, console::Console};
 
-/// What becomes of a user's credentials.
+/// The changes to a user's credentials.
 pub(super) struct Changes {
     user: String,
     new: Vec<(Hash, u32, Secret)>,

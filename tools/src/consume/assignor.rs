@@ -1,5 +1,5 @@
-//! Kafka's range assignor (pure): of each topic, every member gets partitions in a row, the first members one more if
-//! they do not come out even.
+//! Kafka's range assignor (pure). Every member gets consecutive partitions of each topic. If they do not divide evenly, the first
+//! members get one more.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub(super) struct Member {
     pub(super) topics: Vec<String>,
 }
 
-/// Who gets what. `partitions` says how many each topic has.
+/// Each member's assignment. `partitions` has the partition count of each topic.
 pub(super) fn range(
     members: &[Member],
     partitions: &BTreeMap<String, i32>,

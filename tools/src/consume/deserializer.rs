@@ -1,4 +1,4 @@
-//! Keys and values as text (pure): what Kafka's own deserializers make of bytes, and Java prints of that.
+//! Keys and values as text (pure): decoded as by Kafka's own deserializers, and printed as by Java.
 
 use std::borrow::Cow;
 
@@ -26,7 +26,7 @@ impl Deserializer {
         }
     }
 
-    /// `Err` says what is wrong with the bytes.
+    /// `Err` says why the bytes cannot be decoded.
     pub(super) fn text<'a>(self, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, String> {
         let number = match self {
             Self::Raw => return Ok(Cow::Borrowed(bytes)),

@@ -1,4 +1,4 @@
-//! Records out of partitions, from their leaders, in order.
+//! The consumer's fetcher: it reads the records of partitions from their leaders, in order.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,14 +22,14 @@ use protocol::{
 /// The newest Fetch that names topics; later ones know them by id only.
 const FETCH: i16 = 12;
 
-/// What one partition and one answer may bring, as with Kafka's consumer.
+/// The size limits for one partition and for one response, as in Kafka's consumer.
 const PARTITION_BYTES: i32 = 1 << 20;
 const RESPONSE_BYTES: i32 = 50 << 20;
 
-/// What a batch may grow to when it is decompressed.
+/// The largest size of a decompressed batch.
 const DECOMPRESSED_MAX: usize = 1 << 30;
 
-/// Before a partition is asked again that had no leader.
+/// The backoff before a partition that had no leader is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,7 +88,7 @@ pub(super) struct Fetcher {
     isolation: Isolation,
     /// The next offset of each partition that is read.
     positions: BTreeMap<Partition, i64>,
-    /// Where partitions are to begin that have no leader to ask for the offset (-1 end, -2 start).
+    /// The starting points (-1 end, -2 start) of partitions that have no leader to query for the offset.
     unplaced: BTreeMap<Partition, i64>,
     leaders: BTreeMap<Partition, i32>,
     /// Why the last fetch did not reach a broker, or a partition.
@@ -168,8 +168,8 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Waits up to `wait` for records. A partition that moves or is cut off meanwhile is looked for again; a broker that
-    /// cannot be reached is no error, or what others have answered would be lost.
+    /// Waits up to `wait` for records. A partition that moves or is truncated meanwhile is looked up again. An unreachable broker
+    /// is not an error, because the responses of the other brokers would be lost.
     pub(super) async fn fetch(&mut self, wait: Duration) -> Result<Vec<Fetched>, Error> {
         self.away = None;
         match self.place().await {
@@ -255,8 +255,8 @@ impl Fetcher {
         Ok(())
     }
 
-    /// `None` if a broker cannot be reached. It may have restarted, or another leads now: the cluster is asked before the
-    /// next attempt.
+    /// `None` if a broker cannot be reached. It may have restarted, or another broker may lead now, so the leaders are looked up
+    /// before the next attempt.
     async fn unless_away<T>(&mut self, outcome: Result<T, Error>) -> Result<Option<T>, Error> {
         match outcome {
             Ok(response) => Ok(Some(response)),
@@ -272,7 +272,7 @@ impl Fetcher {
 
     async fn recover(&mut self, partition: Partition, refusal: Refusal) -> Result<(), Error> {
         match refusal.code {
-            // Retention has gone past the position, or the log was cut: read on from what there is.
+            // Retention has passed the position, or the log was truncated: continue from the earliest offset.
             ErrorCode::OffsetOutOfRange => {
                 let begun = self.begin(&[partition], -2).await;
                 self.unless_away(begun).await.map(drop)
@@ -286,7 +286,7 @@ impl Fetcher {
         }
     }
 
-    /// Takes the records out of what came for a partition, and moves its position behind them.
+    /// Takes the records out of a partition's response, and moves its position past them.
     fn take(
         &mut self,
         partition: Partition,
@@ -322,7 +322,7 @@ impl Fetcher {
                 let wrong = |err: &dyn std::fmt::Display| corrupt(&partition, err);
                 for record in batch.records(DECOMPRESSED_MAX).map_err(|err| wrong(&err))? {
                     let record = record.map_err(|err| wrong(&err))?;
-                    // A batch may begin before the offset that was asked for.
+                    // A batch may begin before the requested offset.
                     if *position <= record.offset {
                         records.push(Fetched::new(&partition, &header, record));
                     }
@@ -334,7 +334,7 @@ impl Fetcher {
     }
 }
 
-/// The whole batches in an answer, the last of which may be cut off.
+/// The complete batches in a response, whose last batch may be truncated.
 fn whole_batches(mut bytes: Bytes, partition: &Partition) -> Result<Vec<Batch>, Error> {
     let mut batches = Vec::new();
     while protocol::batch::HEADER_SIZE <= bytes.len() {

@@ -1,7 +1,7 @@
 //! A member of a consumer group, of the classic protocol.
 //!
-//! The member asks the coordinator to join and waits until all others have; one of them, the leader, says who reads what,
-//! which may be this one. From then on it says regularly that it is alive, and learns so that the group rebalances.
+//! The member sends JoinGroup and waits until all others have. The leader, which may be this member, assigns the partitions. From
+//! then on the member sends heartbeats, and learns from their responses when the group rebalances.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -28,7 +28,7 @@ const SESSION_TIMEOUT_MS: i32 = 45_000;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long the others may take to join; this member waits a little longer for the answer.
+/// How long the other members may take to join. This member waits a little longer for the response.
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(310);
 
@@ -72,7 +72,7 @@ impl Membership {
         GroupId(self.group.clone().into())
     }
 
-    /// Joins the group, or joins it again, until it has settled; what this member is to read then.
+    /// Joins or rejoins the group until it is stable. Returns this member's partitions.
     pub(super) async fn join(
         &mut self,
         topics: &[String],
@@ -150,10 +150,10 @@ impl Membership {
             .await
     }
 
-    /// What to do about a refusal to join: join anew where that is the remedy.
+    /// Handles an error of JoinGroup: prepares to rejoin if that is the remedy.
     fn start_over(&mut self, joined: &JoinGroupResponse, refusal: Refusal) -> Result<(), Error> {
         match refusal.code {
-            // The coordinator gives an id first, so that a member whose answer is lost does not join twice.
+            // The coordinator assigns an id first, so that a member whose response is lost does not join twice.
             ErrorCode::MemberIdRequired => self.member_id = joined.member_id.clone(),
             ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => {
                 self.member_id = StrBytes::from_static_str("");
@@ -191,7 +191,7 @@ impl Membership {
         COMMIT_INTERVAL <= self.committed_at.elapsed()
     }
 
-    /// Commits what has been read since the last time.
+    /// Commits the offsets consumed since the last commit.
     pub(super) async fn commit(
         &mut self,
         consumed: &BTreeMap<Partition, Committed>,
@@ -215,7 +215,7 @@ impl Membership {
         }
     }
 
-    /// Joining did not come to its end: who is to read what is open, and so it must join again.
+    /// The join did not complete, so the assignment is unknown and the member must rejoin.
     pub(super) fn lose(&mut self) {
         self.is_lost = true;
     }
@@ -252,14 +252,14 @@ impl Membership {
                 MemberIdentity::default().with_member_id(self.member_id.clone()),
             ]),
         };
-        // Whatever the answer: the session ends by itself.
+        // An error code in the response is ignored: the session expires by itself.
         client.at(coordinator, 5, &request).await?;
         self.generation = -1;
         Ok(())
     }
 }
 
-/// What each member reads, decided by this one as the leader.
+/// Computes each member's assignment when this member is the leader.
 async fn assign(
     joined: &JoinGroupResponse,
     client: &mut Client,
@@ -323,7 +323,7 @@ fn encoded(assignment: &Assignment) -> Result<Bytes, Error> {
     )
 }
 
-/// A version, and what is written in it.
+/// Encodes a message of the consumer protocol after its version.
 fn embedded(message: &impl Encodable) -> Result<Bytes, Error> {
     let mut bytes = BytesMut::new();
     bytes.put_i16(EMBEDDED);

@@ -16,13 +16,13 @@ use crate::{Failure, console::Console};
 /// Offset, length, leader epoch or CRC, and magic: as much of a batch as all formats have in common.
 const PREFIX_SIZE: usize = 17;
 
-/// What the length of a batch does not count.
+/// The leading bytes of a batch that its length field does not count.
 const LENGTH_END: u64 = 12;
 
 /// The least that the length of a batch of any format can be.
 const LENGTH_MIN: i32 = 14;
 
-/// What the records of one batch may take when decompressed.
+/// The largest size of one batch's records when decompressed.
 const DECOMPRESSED_MAX: usize = 1 << 30;
 
 const MAGIC: u8 = 2;
@@ -103,7 +103,7 @@ impl<'a> Batches<'a> {
         read.map_err(|err| unreadable(self.path, &err))
     }
 
-    /// What is left behind the last batch.
+    /// The number of bytes after the last batch.
     fn rest(&self) -> u64 {
         self.end - self.position
     }
@@ -217,7 +217,7 @@ fn shown(found: &Found, is_valid: bool) -> String {
     )
 }
 
-/// A record's line, with its end. What it holds is shown as it is.
+/// A record's line, with its line end. The key and value are not escaped.
 fn line(header: &Header, record: &Record, options: &Options) -> Result<Vec<u8>, Failure> {
     let mut line = Vec::new();
     if !options.skip_record_metadata {
@@ -269,7 +269,7 @@ fn metadata(header: &Header, record: &Record) -> Result<String, Failure> {
     ))
 }
 
-/// What a broker or a controller has noted down about the log.
+/// Describes a control record, which a broker or a controller has written.
 fn control(record: &Record) -> Result<String, Failure> {
     let key = record.key.clone().unwrap_or_default();
     let value = record.value.clone().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What keys and values of records mean.
+//! Decoders for the keys and values of records.
 
 use bytes::Bytes;
 use protocol::{

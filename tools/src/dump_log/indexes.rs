@@ -7,7 +7,7 @@ use storage::index::{Entry, OffsetEntry, TimeEntry};
 use super::{Options, Problems, absolute, base_offset, batches::Batches, read};
 use crate::{Failure, console::Console};
 
-/// An index's entries, whatever they are: a file that is being written ends in zeros.
+/// All entries of an index, unchecked: a file that is being written ends in zeros.
 fn entries<E: Entry>(bytes: &[u8]) -> Vec<E> {
     bytes.chunks_exact(E::SIZE).filter_map(E::decode).collect()
 }
@@ -115,7 +115,7 @@ pub(super) fn dump_times(
     Ok(())
 }
 
-/// What is wrong with an entry, and what is there instead.
+/// The fault of an index entry, with the value that was found instead.
 enum Problem {
     NotFound(i64),
     Time(i64),

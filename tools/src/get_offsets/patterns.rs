@@ -1,4 +1,4 @@
-//! Which partitions are asked about: `topic:1`, `topic:0-3` (3 left out), `topic:5-`, `topic:-3`, `:2`.
+//! Patterns that select partitions: `topic:1`, `topic:0-3` (3 left out), `topic:5-`, `topic:-3`, `:2`.
 
 use super::Options;
 use crate::{Failure, topic_filter::TopicFilter};

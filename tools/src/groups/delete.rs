@@ -50,7 +50,7 @@ pub(super) async fn groups(
     Ok(())
 }
 
-/// Deletes what a group has committed for some topics.
+/// Deletes a group's committed offsets for some topics.
 pub(super) async fn offsets(
     group: &str,
     scopes: &[Scope],

@@ -50,7 +50,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// What a reader of the table should know about it.
+/// Warns the reader of the table if the group is empty, rebalancing or dead.
 fn tell_state(group: &Group, console: &mut Console) -> Result<(), Failure> {
     let id = &group.id;
     match &*group.state {
@@ -104,7 +104,7 @@ async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Ta
             or_dash(end.map(|end| end.offset)),
             or_dash(lag),
         ]);
-        row.extend(who(member));
+        row.extend(member_cells(member));
         rows.push(row);
     };
     let members = busiest_first(group);
@@ -126,7 +126,7 @@ async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Ta
         let columns = if verbose { 6 } else { 5 };
         let mut row = vec![group.id.clone()];
         row.extend(std::iter::repeat_n("-".to_owned(), columns));
-        row.extend(who(Some(member)));
+        row.extend(member_cells(Some(member)));
         rows.push(row);
     }
 
@@ -243,7 +243,7 @@ async fn state(group: &Group, verbose: bool, client: &mut Client) -> Result<Tabl
     Ok((columns, vec![row]))
 }
 
-fn who(member: Option<&Member>) -> [String; 3] {
+fn member_cells(member: Option<&Member>) -> [String; 3] {
     let of = |text: Option<&String>| text.map_or("-".to_owned(), String::clone);
     [
         of(member.map(|member| &member.id)),

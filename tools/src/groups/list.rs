@@ -1,4 +1,4 @@
-//! `--list`: the groups, with their types and states if asked.
+//! `--list`: the groups, with their types and states on request.
 
 use client::Client;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -90,7 +90,7 @@ fn wanted(list: Option<&str>, known: &[&str], what: &str) -> Result<Vec<String>,
         .collect()
 }
 
-/// A broker may write `classic` where Kafka's tool shows `Classic`; what it does not say is unknown.
+/// A broker may write `classic` where Kafka's tool shows `Classic`. An empty text is shown as `Unknown`.
 fn canonical(text: &str, known: &[&str]) -> String {
     let name = known.iter().find(|name| name.eq_ignore_ascii_case(text));
     match name {

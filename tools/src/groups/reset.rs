@@ -1,4 +1,4 @@
-//! `--reset-offsets`: where a group's offsets are moved, and moving them.
+//! `--reset-offsets`: computes a group's new offsets and commits them.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -51,7 +51,7 @@ pub(crate) struct Goals {
     by_duration: Option<String>,
 }
 
-/// What is to be done with the offsets, of which partitions.
+/// How the offsets are reset, and for which partitions.
 #[derive(Debug)]
 pub(crate) struct Plan {
     goal: Goal,
@@ -176,7 +176,7 @@ pub(super) async fn run(
 type Named = BTreeMap<String, Offsets>;
 
 impl Plan {
-    /// What the file says that the plan is in, if it is in one.
+    /// Reads the offsets of `--from-file`. `None` if the plan is not in a file.
     pub(crate) async fn file(
         &self,
         groups: &[String],

@@ -1,4 +1,4 @@
-//! How a line becomes a record: headers, key and value between separators (pure). The rules are those of Kafka's
+//! The parser of input lines: headers, key and value between separators (pure). The rules are those of Kafka's
 //! `LineMessageReader`.
 
 use bytes::Bytes;
@@ -110,7 +110,7 @@ impl Format {
         Ok(())
     }
 
-    /// The record of a line; `Err` says what is missing in it.
+    /// The record of a line. `Err` names the missing part.
     pub(super) fn parse(&self, line: &[u8], number: u64) -> Result<Record, String> {
         let mut rest = line;
         let mut headers = Vec::new();
@@ -144,7 +144,7 @@ impl Format {
         })
     }
 
-    /// Takes what stands before a separator off the front. `None` if there is no separator and that is no error.
+    /// Takes the bytes before a separator off the front. `None` if there is no separator and that is no error.
     fn take<'a>(
         &self,
         rest: &mut &'a [u8],
@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_a_value_unless_more_is_asked_of_it() {
+    fn a_line_is_a_value_unless_more_parsing_is_configured() {
         check(&[], "a\tb", "- a\tb []");
         check(&[("parse.key", "true")], "k\tv\tw", "k v\tw []");
         check(

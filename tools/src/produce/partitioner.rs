@@ -1,5 +1,5 @@
-//! Which partition a record goes to (pure): by its key, as all of Kafka's Java clients choose, so that records with one
-//! key meet whoever writes them.
+//! The partitioner (pure). It hashes a record's key as Kafka's Java clients do, so that records with one key reach the same
+//! partition from any of these producers.
 
 /// The partition of a key among `count`.
 pub(super) fn of_key(key: &[u8], count: i32) -> i32 {

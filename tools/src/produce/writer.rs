@@ -1,4 +1,4 @@
-//! Records on their way: gathered by partition, sent to the leaders, sent again when that may help.
+//! The producer's writer: it batches records by partition, sends them to the leaders, and retries when that may help.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -47,7 +47,7 @@ impl Acks {
     }
 }
 
-/// Who writes, for brokers that drop what they have already.
+/// The idempotent producer's identity, by which brokers drop duplicates.
 #[derive(Debug, Clone, Copy)]
 struct Producer {
     id: i64,
@@ -62,10 +62,10 @@ pub(super) struct Writer {
     producer: Option<Producer>,
     /// The next sequence number of each partition.
     sequences: BTreeMap<i32, i32>,
-    /// Each partition's leader, or -1; empty until the topic has been asked for.
+    /// Each partition's leader, or -1. Empty until the topic's metadata has been fetched.
     leaders: BTreeMap<i32, i32>,
-    /// When the leaders were last asked for.
-    asked_at: Instant,
+    /// When the leaders were last looked up.
+    looked_up_at: Instant,
     gathered: BTreeMap<i32, Vec<(Record, i64)>>,
     bytes: BTreeMap<i32, usize>,
     /// The partition that records without a key go to until a batch is full.
@@ -83,7 +83,7 @@ impl Writer {
             producer: None,
             sequences: BTreeMap::new(),
             leaders: BTreeMap::new(),
-            asked_at: Instant::now(),
+            looked_up_at: Instant::now(),
             gathered: BTreeMap::new(),
             bytes: BTreeMap::new(),
             // Or many short runs would all write to the first partition.
@@ -93,7 +93,7 @@ impl Writer {
         }
     }
 
-    /// When what has been gathered is to be sent.
+    /// When the gathered records are due to be sent.
     pub(super) fn due(&self) -> Instant {
         self.due.unwrap_or_else(Instant::now)
     }
@@ -103,7 +103,7 @@ impl Writer {
         self.lost
     }
 
-    /// Takes a record, and sends what has been gathered if that makes a full batch.
+    /// Adds a record, and sends the gathered records if it fills a batch.
     pub(super) async fn add(
         &mut self,
         record: Record,
@@ -139,7 +139,7 @@ impl Writer {
         led.map(|(index, _)| *index).nth(turn).unwrap_or(0)
     }
 
-    /// Sends all that has been gathered and waits for the answers.
+    /// Sends all gathered records and waits for the responses.
     pub(super) async fn flush(&mut self, console: &mut Console) -> Result<(), Failure> {
         self.due = None;
         self.bytes.clear();
@@ -147,7 +147,7 @@ impl Writer {
             let outcome = self.write(partition, &records, console).await;
             let Err(err) = outcome else { continue };
             self.lost += records.len() as u64;
-            // Nobody knows whether it was written, so nobody knows which sequence number is next: begin anew.
+            // The batch may or may not have been written, so the next sequence number is unknown: start as a new producer.
             self.producer = None;
             self.sequences.clear();
             for (record, _) in &records {
@@ -168,16 +168,16 @@ impl Writer {
             }
         }
         let lacks_leader = self.leaders.values().any(|leader| *leader < 0);
-        if lacks_leader && RETRY_PAUSE_MAX <= self.asked_at.elapsed() {
+        if lacks_leader && RETRY_PAUSE_MAX <= self.looked_up_at.elapsed() {
             // No write fails that would tell when the partition is back. An error shows at the next write.
             let _ = self.find_leaders().await;
         }
-        // The next records without a key go elsewhere.
+        // The next records without a key go to another partition.
         self.sticky = self.sticky.wrapping_add(1) & i32::MAX;
         Ok(())
     }
 
-    /// Waits until the topic is there: asking for it makes the cluster create it, if the cluster is allowed to.
+    /// Waits until the topic exists. The Metadata request makes the cluster create it, if automatic creation is enabled.
     async fn find_topic(&mut self) -> Result<(), Failure> {
         let deadline = Instant::now() + self.sending.max_block;
         loop {
@@ -202,9 +202,9 @@ impl Writer {
         }
     }
 
-    /// Asks who leads the topic's partitions. The inner error says why nobody does.
+    /// Looks up the leaders of the topic's partitions. The inner error says why there are none.
     async fn find_leaders(&mut self) -> Result<Result<(), Refusal>, Error> {
-        self.asked_at = Instant::now();
+        self.looked_up_at = Instant::now();
         let topic = MetadataRequestTopic::default().with_name(Some(topic_name(&self.topic)));
         let request = MetadataRequest::default()
             .with_topics(Some(vec![topic]))
@@ -227,8 +227,8 @@ impl Writer {
         Ok(Ok(()))
     }
 
-    /// Writes records to a partition, trying again while that may help. With a sequence number a broker knows what it has,
-    /// so sending again never writes twice.
+    /// Writes records to a partition, and retries while that may help. A broker detects duplicates by the sequence number, so
+    /// with one a retry never writes twice.
     async fn write(
         &mut self,
         partition: i32,
@@ -244,7 +244,7 @@ impl Writer {
                 return Ok(());
             };
             let (may_pass, counts) = match &err {
-                // Another leads, or nobody yet: nothing has been written, and it will be somebody soon.
+                // The leader has moved or is being elected: nothing has been written, and there will be a leader soon.
                 Error::Refused(refusal) => (refusal.code.is_retriable(), !is_leaderless(refusal)),
                 // Where it says it is, it has never been: that is rather a setting than a restart.
                 Error::Advertised { .. } => (true, true),
@@ -260,7 +260,7 @@ impl Writer {
                 told = true;
             }
             tokio::time::sleep(pause).await;
-            // Whatever went wrong, the leader may be another now; if that cannot be asked, the next attempt says so.
+            // After any error the leader may have changed. If the lookup fails, the next attempt reports that.
             let _ = self.find_leaders().await;
         }
     }
@@ -330,7 +330,7 @@ impl Writer {
             .flat_map(|topic| &topic.partition_responses);
         for reply in responses {
             match refused(reply.error_code, reply.error_message.as_ref()) {
-                // It was written by an attempt whose answer was lost.
+                // An earlier attempt wrote the batch, and its response was lost.
                 Err(refusal) if refusal.code == ErrorCode::DuplicateSequenceNumber => (),
                 outcome => outcome?,
             }
@@ -366,7 +366,7 @@ fn pause_before(retry: u32) -> Duration {
     RETRY_PAUSE.saturating_mul(factor).min(RETRY_PAUSE_MAX)
 }
 
-/// Does the answer only say that the leader is to be looked for?
+/// Does the error only mean that the leader must be looked up?
 fn is_leaderless(refusal: &Refusal) -> bool {
     matches!(
         refusal.code,

@@ -1,4 +1,4 @@
-//! What `reassign-partitions` asks of the cluster.
+//! The requests that `reassign-partitions` sends to the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -212,7 +212,7 @@ pub(super) async fn reassign(
     Ok(refusals)
 }
 
-/// Asks brokers to move replicas to these directories. Returns what each said.
+/// Requests that brokers move replicas to these directories. Returns the result for each replica.
 pub(super) async fn move_to_directories(
     wanted: &BTreeMap<Replica, String>,
     client: &mut Client,

@@ -1,4 +1,4 @@
-//! Where partitions are to go: read from JSON, proposed, and written as JSON (pure).
+//! Reassignment plans: read from JSON, proposed, and written as JSON (pure).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ pub(super) type Replica = (String, i32, i32);
 /// Partitions and their replicas; the first one is to lead.
 pub(super) type Assignment = BTreeMap<Partition, Vec<i32>>;
 
-/// What a file says about partitions.
+/// The content of a reassignment file.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     /// As written, so that one may be there twice.
@@ -58,7 +58,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// What is to be done, if that is possible.
+    /// The target assignment, or why the plan is invalid.
     pub(super) fn targets(&self) -> Result<Assignment, String> {
         if self.partitions.is_empty() {
             return Err("Partition reassignment list cannot be empty".to_owned());
@@ -181,7 +181,7 @@ pub(super) fn replicas(assignment: &Assignment) -> impl Iterator<Item = Replica>
     })
 }
 
-/// The file that asks for this assignment. Kafka's keys stand in Kafka's order, which a map would not keep.
+/// The reassignment file for this assignment. Kafka's keys stand in Kafka's order, which a map would not keep.
 pub(super) fn to_json(assignment: &Assignment, homes: &BTreeMap<Replica, Home>) -> String {
     let partitions = assignment.iter().map(|((topic, index), replicas)| {
         let dir = |broker: &i32| {
@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_moving_already_comes_from_where_it_was() {
+    fn a_partition_that_is_moving_already_comes_from_its_original_replicas() {
         let partition = |index| ("t".to_owned(), index);
         let underway = Underway {
             replicas: vec![1, 3, 2],

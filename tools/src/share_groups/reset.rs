@@ -1,4 +1,4 @@
-//! `--reset-offsets`: a share group without members goes on elsewhere.
+//! `--reset-offsets`: moves the offsets of a share group without members.
 
 use std::collections::BTreeMap;
 

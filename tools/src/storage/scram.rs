@@ -12,8 +12,8 @@ use security::{
     token::from_text,
 };
 
-/// Reads `SCRAM-SHA-256=[name=alice,password=secret,iterations=4096]`. Quotes around a value are left out. Fails with what is
-/// wrong, without the password.
+/// Reads `SCRAM-SHA-256=[name=alice,password=secret,iterations=4096]`. Quotes around a value are left out. The error gives the
+/// reason, without the password.
 pub(super) fn user(text: &str) -> Result<UserScramCredentialRecord, String> {
     let (mechanism, fields) = text
         .split_once('=')
@@ -69,7 +69,7 @@ pub(super) fn user(text: &str) -> Result<UserScramCredentialRecord, String> {
             );
         }
     };
-    // What looks like another field may be the rest of a password.
+    // An unknown field is not named, because it may be the rest of a password.
     if !values.is_empty() {
         return Err(
             "--add-scram has only the fields name, password, saltedpassword, salt and iterations"

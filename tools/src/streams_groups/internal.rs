@@ -1,4 +1,4 @@
-//! The topics that an application has made for itself. They outlive its group, and go only if the tool deletes them.
+//! The internal topics of a streams application. They outlive its group, and go only if the tool deletes them.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use protocol::streams::DescribedGroup;
 
 use crate::{Failure, console::Console, topics};
 
-/// How the names of such topics end. What else the topology names may be another application's.
+/// The suffixes of internal topics' names. Other topics in the topology may belong to another application.
 const ENDINGS: [&str; 4] = [
     "-changelog",
     "-repartition",
@@ -44,7 +44,7 @@ pub(super) async fn of(
     Ok(own)
 }
 
-/// Deletes the topics of groups that have been deleted, and says what became of them.
+/// Deletes the topics of groups that have been deleted, and prints the results.
 pub(super) async fn delete_all(
     groups: Vec<(String, Vec<String>)>,
     client: &mut Client,
@@ -74,7 +74,7 @@ pub(super) async fn delete_all(
     Ok(())
 }
 
-/// What the topology has beside the topics that others write.
+/// The topology's repartition and changelog topics, without its source topics.
 fn named(group: &DescribedGroup) -> BTreeSet<String> {
     let subtopologies = group.topology.iter().flat_map(|it| &it.subtopologies);
     let topics = subtopologies.flatten().flat_map(|subtopology| {

@@ -1,4 +1,4 @@
-//! `--reset-offsets`: an application that is stopped goes on elsewhere.
+//! `--reset-offsets`: moves the offsets of a stopped streams application.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::{
     topics,
 };
 
-/// What does not go together, in Kafka's words.
+/// Refuses options that conflict, in Kafka's words.
 pub(super) fn check(options: &Options) -> Result<(), Failure> {
     let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
     if options.dry_run && options.execute {

@@ -22,14 +22,14 @@ use crate::{Failure, console::Console};
 /// A topic as a resource that has configurations.
 const TOPIC_RESOURCE: i8 = 2;
 
-/// Where a configuration's value comes from when nobody has set it.
+/// The source of a configuration value that has not been set.
 const DEFAULT_CONFIG: i8 = 5;
 
 /// How long a broker looks for a controller before it lists moves from its own metadata. Topics are described most urgently
 /// when there is none.
 const CONTROLLER_WAIT_MS: i32 = 5000;
 
-/// The configurations of a topic that somebody has set, on the topic or below it.
+/// A topic's configurations that have been set, on the topic or on the brokers.
 type Configs = BTreeMap<String, String>;
 
 /// The replicas a partition is moving to and from.
@@ -186,7 +186,7 @@ async fn by_id(id: &str, options: &Options, client: &mut Client) -> Result<Vec<S
     }
 }
 
-/// The topics with their partitions, which come in as many answers as it takes.
+/// The topics with their partitions, which may take several responses.
 async fn describe(
     names: &[String],
     limit: i32,
@@ -223,7 +223,7 @@ async fn describe(
                 .with_topic_name(next.topic_name)
                 .with_partition_index(next.partition_index)
         });
-        // A cursor that does not move would be asked for ever.
+        // A cursor that does not advance would repeat the request for ever.
         if next.is_none() || next == cursor {
             return Ok(topics);
         }
@@ -231,7 +231,7 @@ async fn describe(
     }
 }
 
-/// What is set for each topic, and its min.insync.replicas.
+/// The configurations that are set for each topic, and its min.insync.replicas.
 async fn configs(
     names: &[String],
     client: &mut Client,
@@ -267,7 +267,7 @@ async fn configs(
     Ok(topics)
 }
 
-/// Partitions whose replicas are changing. A broker that cannot move any does not serve the question.
+/// Partitions whose replicas are changing. A broker that cannot move any does not serve the request.
 async fn reassignments(client: &mut Client) -> Result<Moves, Failure> {
     let request = ListPartitionReassignmentsRequest::default()
         .with_topics(None)

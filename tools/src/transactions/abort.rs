@@ -1,4 +1,4 @@
-//! `abort`: appends an abort marker to one partition, without asking the transaction's coordinator.
+//! `abort`: appends an abort marker to one partition, bypassing the transaction's coordinator.
 
 use clap::Args;
 use client::{Abort, Client, Error, Partition};
