@@ -1,4 +1,4 @@
-//! Who may do what is asked of this node: `authorizer.class.name`, and what its authorizer reads.
+//! The authorizer's settings: `authorizer.class.name`, and the keys that the authorizer reads.
 
 use security::{acl::authorizer::Authorizer, principal::Principal};
 
@@ -46,7 +46,7 @@ pub(super) fn read(read: &mut Reader<'_>) -> Option<Authorizer> {
     })
 }
 
-/// What is allowed and hardly meant.
+/// Warnings about settings that are valid but probably unintended.
 pub(super) fn warnings(settings: &Settings, config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
     let origin = |key| match settings.origin(key) {

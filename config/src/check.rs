@@ -1,8 +1,8 @@
-//! What may be asked of a topic, a broker, a group or a client metrics subscription while the cluster runs.
+//! Validation of dynamic configuration changes to a topic, a broker, a group or a client metrics subscription.
 //!
-//! `proposed` is always everything that would be set, not only what changes: some limits hold between keys.
-//! Messages are Kafka's. So is which of the two refusals a request gets: a broker's are called invalid requests
-//! though they are about configurations (KAFKA-13609), and clients have learnt that.
+//! `proposed` always has every key that would be set, not only the changed ones, because some limits hold between keys. The
+//! messages are Kafka's, and so is the choice between the two errors: a broker's invalid configuration is an invalid request
+//! (KAFKA-13609), and clients rely on that.
 
 use std::collections::BTreeMap;
 
@@ -108,7 +108,7 @@ const THREAD_POOLS: [&str; 5] = [
     "background.threads",
 ];
 
-/// What a client metrics subscription can select clients by.
+/// The selectors by which a client metrics subscription matches clients.
 const CLIENT_SELECTORS: [&str; 6] = [
     "client_instance_id",
     "client_id",
@@ -146,8 +146,8 @@ impl Config {
         Ok(())
     }
 
-    /// What is asked of one broker. `existing` is what is stored by now. The controller asks, which may be another node, so what only
-    /// the broker can judge is left out.
+    /// Validates a change for one broker. `existing` is the stored configuration. The caller is the controller, which may be
+    /// another node, so keys that only the broker can judge are left out.
     pub fn check_broker(
         &self,
         proposed: &BTreeMap<String, String>,
@@ -165,7 +165,7 @@ impl Config {
         self.check_together(&self.settings.cluster, proposed)
     }
 
-    /// What is asked of all brokers at once. `existing` is what is stored by now.
+    /// Validates a change for all brokers at once. `existing` is the stored configuration.
     pub fn check_broker_defaults(
         &self,
         proposed: &BTreeMap<String, String>,
@@ -287,8 +287,8 @@ impl Config {
         }
     }
 
-    /// What Kafka refuses though either value would do: thread pools change by no more than a factor of two
-    /// at a time, and a limit on connections does not lock everybody out.
+    /// Refuses changes that Kafka refuses though either value is valid: thread pools change by no more than a factor of two at a
+    /// time, and a limit on connections must not lock out every client.
     fn check_change(&self, changed: &Config) -> Result<(), Refused> {
         for name in THREAD_POOLS {
             let (old, new) = (self.limit(name), changed.limit(name));
@@ -321,7 +321,7 @@ impl Config {
     }
 }
 
-/// Leaves out what is stored, is ignored, and stays as it is: it must not keep the others from being changed.
+/// Leaves out stored values that are ignored and unchanged: they must not block changes to other keys.
 fn without(
     layer: Layer,
     ignored: &[Ignored],
@@ -337,10 +337,10 @@ fn without(
     proposed
 }
 
-/// What no broker lets itself be told while it runs, for one or for all.
+/// Refuses keys and values that cannot be set dynamically, whether for one broker or for all.
 fn check_update(proposed: &BTreeMap<String, String>) -> Result<(), Refused> {
     check_names(proposed.keys().map(String::as_str))?;
-    // A name nobody knows is let through, as Kafka does: it may belong to a plugin.
+    // An unknown key is accepted, as in Kafka: it may belong to a plugin.
     for (name, text) in proposed {
         if let Some(key) = table::broker(name) {
             key.parse(text).map_err(Refused::InvalidRequest)?;
@@ -355,7 +355,7 @@ pub(super) fn is_per_broker(name: &str) -> bool {
         || table::of_listener(name).is_some_and(|key| !CHANGEABLE.contains(&key.name))
 }
 
-/// These can be set while a broker runs, whatever the values.
+/// Checks that these keys can be set while a broker runs, whatever their values.
 pub(super) fn check_names<'a>(
     names: impl IntoIterator<Item = &'a str> + Clone,
 ) -> Result<(), Refused> {
@@ -497,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_may_be_told_only_what_can_change_while_it_runs() {
+    fn a_running_broker_accepts_only_dynamic_keys() {
         broker("message.max.bytes=5", "");
         broker("nobody.knows=1", "");
         broker("listener.name.plaintext.ssl.keystore.password=x", "");
@@ -538,7 +538,7 @@ mod tests {
         );
     }
 
-    /// Or nothing could be changed before somebody has found out which of them it is.
+    /// Otherwise nothing could be changed until an operator has found the ignored value.
     #[test]
     fn a_stored_value_that_is_ignored_does_not_keep_others_from_being_changed() {
         let config = single_node();
@@ -560,7 +560,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_stays_within_what_the_broker_allows() {
+    fn a_group_stays_within_the_brokers_bounds() {
         group("consumer.session.timeout.ms=50000", "");
         group("streams.num.warmup.replicas=20", "");
         group(
@@ -610,7 +610,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_metrics_subscription_selects_by_what_clients_have() {
+    fn a_client_metrics_subscription_selects_by_client_attributes() {
         client_metrics("match=client_id=a.*,client_software_name=b", "");
         client_metrics("metrics=*", "");
         client_metrics("match=foo=bar", "Illegal client matching pattern: foo=bar");

@@ -1,4 +1,4 @@
-//! Settings with which a node would not find the others, or would talk to them less safely than it was told to.
+//! Checks for settings with which a node would not find the others, or would connect to them less securely than configured.
 
 use crate::{
     Config, listeners,
@@ -93,7 +93,7 @@ pub(super) fn warning(config: &Config) -> Option<String> {
     })
 }
 
-/// A single node starts without a login for other brokers. That matters when one joins.
+/// A single node starts without credentials for other brokers. That matters when one joins.
 pub(super) fn warning_of_login(settings: &Settings, config: &Config) -> Option<String> {
     const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
     let listener = &config.inter_broker_listener_name;

@@ -1,4 +1,4 @@
-//! DescribeConfigs: a key's value, who set it, and what else it could have been.
+//! DescribeConfigs: a key's value, its source and its synonyms.
 //!
 //! The sources, their order and Kafka's quirks in it are those of its `ConfigHelper`. One quirk that shows: a
 //! topic's `retention.ms` that comes from `log.retention.hours` has no synonyms and counts as a default, since
@@ -13,18 +13,18 @@ use crate::{
     table, topic,
 };
 
-/// One key of an answer.
+/// One key of a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     pub name: String,
-    /// `None` if there is none, and always for what is secret.
+    /// `None` if there is no value, and always for a sensitive key.
     pub value: Option<String>,
     pub source: Source,
     pub is_read_only: bool,
     pub is_sensitive: bool,
     /// `None` for keys that are not Kafka's.
     pub kind: Option<Kind>,
-    /// The value and what would hold without it, the strongest first.
+    /// The value and its fallbacks, in order of precedence.
     pub synonyms: Vec<Synonym>,
     pub documentation: &'static str,
 }
@@ -36,7 +36,7 @@ pub struct Synonym {
     pub source: Source,
 }
 
-/// Who set a value.
+/// The source of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
     Topic,
@@ -49,7 +49,7 @@ pub enum Source {
 }
 
 impl Source {
-    /// Its number in the answer.
+    /// The source's code in the response.
     pub fn code(self) -> i8 {
         match self {
             Source::Topic => 1,
@@ -81,7 +81,7 @@ impl Config {
         )
     }
 
-    /// This broker: every key of Kafka, and whatever else was set.
+    /// This broker: every key of Kafka, and any other key that was set.
     pub fn describe_broker(&self) -> Vec<Entry> {
         let settings = &self.settings;
         let known = table::BROKER
@@ -105,7 +105,7 @@ impl Config {
         known.chain(others).collect()
     }
 
-    /// What is set for all brokers at once: the answer for the broker without a name.
+    /// The keys set for all brokers at once: the response for the broker with the empty name.
     pub fn describe_broker_defaults(&self) -> Vec<Entry> {
         let names = self.settings.cluster.keys();
         names
@@ -171,7 +171,7 @@ fn describe_resource(
 }
 
 fn broker_entry(settings: &Settings, name: &str, key: Option<&'static Key>) -> Entry {
-    // Who knows what hides behind a name nobody knows: Kafka shows no value either.
+    // An unknown key may hold a secret, so its value is hidden, as in Kafka.
     let is_sensitive = key.is_none_or(Key::is_sensitive);
     let value = match key {
         Some(key) => settings.value(key).map(|text| normalised(key, text)),

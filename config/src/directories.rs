@@ -1,4 +1,4 @@
-//! Log directories: which there are, and which of them are for what.
+//! The log directories and their roles.
 
 use std::path::PathBuf;
 

@@ -1,8 +1,8 @@
-//! Dynamic configuration as it is stored, which is not always as this version would take it.
+//! Stored dynamic configuration, which may have values that this version would refuse.
 //!
-//! Another version may have accepted it, Kafka's before 4.0 for one, and the directory was then taken over. What cannot be
-//! followed counts as none, key by key: if one took the others with it, a retention that was lifted would be back, and
-//! records would be deleted. A value that was refused here in the first place never gets this far: see `check`.
+//! Another version, such as Kafka before 4.0, may have accepted them before the directory was taken over. A value that cannot be
+//! applied counts as unset, key by key: if it invalidated the others, a retention limit that was lifted would be back, and
+//! records would be deleted. A value that this version refuses is never stored: see `check`.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -13,7 +13,7 @@ use crate::{
     table,
 };
 
-/// Whom a dynamic value is for.
+/// The scope of a dynamic value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Layer {
     AllBrokers,
@@ -62,7 +62,7 @@ impl Layers {
 }
 
 impl Config {
-    /// The same node with what can be followed of the dynamic configuration that is stored, and what cannot.
+    /// The configuration with every stored dynamic value that can be applied, and the list of those that cannot.
     pub fn following(
         &self,
         cluster: &BTreeMap<String, String>,
@@ -88,7 +88,7 @@ impl Config {
             return (config, ignored);
         }
         let stored = self.without_bad(stored, &mut ignored);
-        // Each was accepted with the others, so all are. If not, what was there at the start still holds.
+        // Each value was accepted with the others, so all are. If not, the configuration from startup still holds.
         let config = self.with_dynamic(&stored.all, &stored.own);
         (config.unwrap_or_else(|_| self.clone()), ignored)
     }
@@ -99,7 +99,7 @@ impl Config {
         let all = all.map(|(key, value)| (Layer::AllBrokers, key, value));
         let own = stored.own.into_iter();
         let own = own.map(|(key, value)| (Layer::ThisBroker, key, value));
-        // There is nothing wrong with a name that nobody knows; there is no limit on how many there are, either.
+        // An unknown key is never invalid, and there is no limit on their number.
         let (mut open, unknown): (Vec<_>, Vec<_>) = all.chain(own).partition(|(_, key, _)| {
             table::broker(key).is_some() || table::of_listener(key).is_some()
         });
@@ -158,8 +158,8 @@ fn reason(err: Error) -> String {
 mod tests {
     use super::*;
 
-    /// As Kafka of before 4.0 took it: segments of half a mebibyte. All were ignored with it, and after five minutes
-    /// what should be kept for ever was deleted.
+    /// Kafka before 4.0 accepted segments of half a mebibyte. If all keys were ignored with that one, records that should be kept
+    /// for ever would be deleted after five minutes.
     #[test]
     fn a_key_that_cannot_be_read_does_not_take_the_others_with_it() {
         let (config, ignored) = following(
@@ -182,16 +182,16 @@ mod tests {
         );
     }
 
-    /// What two keys mean together is nobody's fault alone, and the rest is followed.
+    /// A conflict between two keys is the fault of neither alone, and the other keys are applied.
     #[test]
-    fn values_that_contradict_what_the_node_was_started_with_are_ignored_too() {
+    fn values_that_contradict_the_static_configuration_are_ignored_too() {
         let (config, ignored) = following("log.roll.ms=0 log.retention.ms=-1", "");
         assert_eq!(config.topic(&BTreeMap::new()).log.retention_ms, -1);
         assert_eq!(ignored.len(), 1, "{ignored:?}");
     }
 
     #[test]
-    fn what_is_fixed_at_the_start_stays_as_it_was() {
+    fn read_only_keys_keep_their_values_from_startup() {
         let (config, ignored) = following(
             "node.id=7 max.connections.per.ip=5 listeners=PLAINTEXT://:1",
             "listeners=OTHER://:1 ssl.keystore.password=x",
@@ -207,7 +207,7 @@ mod tests {
         );
     }
 
-    /// The configuration, and what was ignored as it is told.
+    /// The configuration, and the messages about the ignored values.
     fn following(cluster: &str, broker: &str) -> (Config, Vec<String>) {
         let fixed = Config::single_node(&[]).expect("the built-in configuration");
         let map = |settings: &str| -> BTreeMap<String, String> {

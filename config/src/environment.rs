@@ -23,7 +23,7 @@ pub use self::topics::FirstTopic;
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
-/// What start scripts keep for themselves: those of `kafka.docker.Constants` of 4.4.0, then those of the other images.
+/// Variables that belong to start scripts: those of `kafka.docker.Constants` of 4.4.0, then those of the other images.
 const NOT_PROPERTIES: [&str; 30] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
@@ -65,16 +65,16 @@ const COMMANDS: [&str; 4] = [
     "RACK_COMMAND",
 ];
 
-/// What the environment says.
+/// The settings from the environment.
 #[derive(Default)]
 pub(super) struct Environment {
     /// By key: the value, and the variable that it comes from.
     pub(super) properties: BTreeMap<String, (String, String)>,
-    /// Those of the keys that only follow from variables. What a file writes out goes before them.
+    /// The keys that are only derived from variables. A value in a file takes precedence over them.
     pub(super) derived: BTreeSet<String>,
     /// The cluster that a new directory is for.
     pub(super) cluster_id: Option<String>,
-    /// What is created at the first start.
+    /// The topics and accounts that are created at the first start.
     pub(super) topics: Vec<FirstTopic>,
     pub(super) accounts: Vec<FirstAccount>,
     /// A JAAS file that counts because of where it is mounted.
@@ -98,7 +98,7 @@ impl<'a> Variables<'a> {
 }
 
 impl Environment {
-    /// `read_file` reads what variables name: certificates and their passwords.
+    /// `read_file` reads the files that variables name: certificates and their passwords.
     pub(super) fn read(
         variables: &[(String, String)],
         read_file: &dyn Fn(&str) -> io::Result<String>,
@@ -130,7 +130,7 @@ impl Environment {
         self.properties.insert(key.to_owned(), set);
     }
 
-    /// The same for what follows from other variables: a property that is written out goes before it.
+    /// Sets a property that is derived from other variables. An explicit property takes precedence.
     fn derive(&mut self, key: &str, value: &str, variable: &str) {
         if !self.properties.contains_key(key) {
             self.set(key, value, variable);
@@ -176,8 +176,7 @@ fn dotted(name: &str) -> String {
         .replace("...", "-")
         .replace("..", "_")
 }
-/// What `KAFKA_LISTENERS` is when only `KAFKA_ADVERTISED_LISTENERS` was given: the same names and ports on
-/// every interface.
+/// The value of `KAFKA_LISTENERS` when only `KAFKA_ADVERTISED_LISTENERS` was given: the same names and ports on every interface.
 pub(super) fn listeners_of(advertised: &str) -> String {
     let on_every_interface = |listener: &str| match listener.split_once("://") {
         Some((name, address)) => match address.rsplit_once(':') {
@@ -197,7 +196,7 @@ pub(super) fn listeners_of(advertised: &str) -> String {
 mod tests {
     use super::*;
 
-    /// The answers are those of `kafka.docker.KafkaDockerWrapper` of Kafka 4.4.0, but for `KAFKA_CFG_`.
+    /// The expected values are those of `kafka.docker.KafkaDockerWrapper` of Kafka 4.4.0, except for `KAFKA_CFG_`.
     #[test]
     fn lines_are_continued_as_in_a_properties_file() {
         for (written, meant) in [
@@ -245,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn listeners_follow_what_is_advertised() {
+    fn listeners_follow_the_advertised_listeners() {
         assert_eq!(
             listeners_of("PLAINTEXT://localhost:9092,TC-0://broker:19092,V6://[::1]:9093"),
             "PLAINTEXT://0.0.0.0:9092,TC-0://0.0.0.0:19092,V6://0.0.0.0:9093"

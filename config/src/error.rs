@@ -1,4 +1,4 @@
-//! Why there is no configuration, in words for who wrote it.
+//! Configuration errors, worded for the operator.
 
 use std::{fmt, io, path::PathBuf};
 

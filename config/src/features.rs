@@ -1,7 +1,6 @@
-//! The features of the cluster: what this version can live with, and what a new cluster starts with.
+//! The cluster's features: the levels that this version supports, and those of a new cluster.
 //!
-//! Clients choose what to do by the finalized levels in ApiVersions, so nothing is finalized here that
-//! does not work.
+//! Clients choose their behaviour by the finalized levels in ApiVersions, so no feature is finalized here that does not work.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +15,7 @@ const FEATURES: &[(&str, i16, i16, i16)] = &[
 ];
 
 /// Features that Apache Kafka has finalized, in a directory taken over from it or in a cluster that this broker joins, and of
-/// which nothing works here yet. They are left as they are and shown to nobody. `kraft.version` is about controllers alone.
+/// which nothing works here yet. They are left unchanged and are not reported. `kraft.version` concerns only controllers.
 const LEFT_ALONE: &[(&str, i16, i16)] = &[("kraft.version", 0, 1)];
 
 /// May clients be told of this feature?
@@ -24,7 +23,7 @@ pub fn works(name: &str) -> bool {
     FEATURES.iter().any(|(feature, ..)| *feature == name)
 }
 
-/// What a broker of this version can live with, in a cluster that has it finalized.
+/// The finalized levels with which a broker of this version can run.
 pub fn tolerated() -> BTreeMap<String, (i16, i16)> {
     let mut ranges = supported();
     let range = |&(name, min, max): &(&str, i16, i16)| (name.to_owned(), (min, max));
@@ -32,7 +31,7 @@ pub fn tolerated() -> BTreeMap<String, (i16, i16)> {
     ranges
 }
 
-/// What the cluster has finalized and this version cannot live with, each with what it can.
+/// A message for each finalized level with which this version cannot run. It names the supported range.
 pub fn beyond(finalized: &BTreeMap<String, i16>) -> Vec<String> {
     let tolerated = tolerated();
     let beyond = finalized.iter().filter_map(|(name, level)| {
@@ -49,7 +48,7 @@ pub fn supported() -> BTreeMap<String, (i16, i16)> {
     FEATURES.iter().map(range).collect()
 }
 
-/// What a new cluster is formatted with.
+/// The levels with which a new cluster is formatted.
 pub fn initial() -> BTreeMap<String, i16> {
     FEATURES
         .iter()

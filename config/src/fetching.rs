@@ -1,4 +1,4 @@
-//! How this broker fetches partitions that other brokers lead, and moves replicas between its log directories.
+//! Settings for fetching partitions that other brokers lead, and for moving replicas between log directories.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ impl Fetching {
 }
 
 impl Fetching {
-    /// What measures a rate of replication.
+    /// A throttle that measures a rate of replication.
     pub fn throttle(&self) -> Throttle {
         let (span, spans_max) = self.quota_window;
         let span_ms = i64::try_from(span.as_millis()).unwrap_or(i64::MAX);

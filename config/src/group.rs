@@ -1,4 +1,4 @@
-//! What the group coordinator goes by: the broker's keys, and a group's own values where it has some.
+//! The group coordinator's settings: the broker's keys, and a group's overrides.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,7 +12,7 @@ use crate::{Config, key::Value, settings::Reader, table, topic};
 pub struct Groups {
     /// `group.coordinator.rebalance.protocols` names it.
     pub consumer_protocol: bool,
-    /// How many threads may find out what members' expressions match.
+    /// The number of threads that may resolve members' regular expressions.
     pub background_threads: usize,
 
     pub initial_rebalance_delay_ms: i32,
@@ -28,7 +28,7 @@ pub struct Groups {
     pub offsets_commit_timeout: Duration,
     pub offsets_retention_check_interval_ms: i64,
     pub offsets_retention_ms: i64,
-    /// Of what is written into `__consumer_offsets`.
+    /// The compression of batches written to `__consumer_offsets`.
     pub offsets_topic_compression: Compression,
     pub offsets_topic_num_partitions: i32,
     pub offsets_topic_replication_factor: i16,
@@ -55,7 +55,7 @@ impl MigrationPolicy {
     }
 }
 
-/// What holds for one group of the consumer protocol. Times are in milliseconds.
+/// The effective settings of one group of the consumer protocol. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerGroupConfig {
     pub assignment_interval_ms: i32,
@@ -109,15 +109,15 @@ fn compression(read: &mut Reader<'_>) -> Compression {
     })
 }
 
-/// Keys that have a meaning through the groups of the consumer protocol: as what holds for those that have no value of
-/// their own, and as the bounds of those that have.
+/// The broker's keys that apply to groups of the consumer protocol: as defaults for groups without an override, and as bounds for
+/// the overrides.
 pub(super) fn consumer_keys() -> impl Iterator<Item = &'static str> {
     let all = table::BROKER.iter().map(|key| key.name);
     all.filter(|name| name.starts_with("group.consumer.") && name.ends_with(".ms"))
 }
 
 impl Config {
-    /// A group's value of this key, or what holds for groups without one.
+    /// A group's value of this key, or the default for groups without one.
     pub(super) fn group_value(
         &self,
         overrides: &BTreeMap<String, String>,
@@ -128,7 +128,7 @@ impl Config {
         own.or_else(|| key.parse(&topic::inherited(&self.settings, key)?).ok())
     }
 
-    /// What holds for a group with these overrides; a value that cannot be read counts as none.
+    /// The effective settings of a group with these overrides. A value that cannot be parsed counts as unset.
     pub fn consumer_group(&self, overrides: &BTreeMap<String, String>) -> ConsumerGroupConfig {
         let millis = |name| match self.group_value(overrides, name) {
             Some(Value::Integer(number)) => i32::try_from(number).unwrap_or(i32::MAX),

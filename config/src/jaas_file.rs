@@ -1,4 +1,4 @@
-//! The file of logins that `-Djava.security.auth.login.config` names in `KAFKA_OPTS`.
+//! The JAAS file that `-Djava.security.auth.login.config` names in `KAFKA_OPTS`.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -16,7 +16,7 @@ pub(super) const JAAS_FILE: &str = "java.security.auth.login.config";
 #[derive(Debug, Clone)]
 pub struct JaasFile {
     path: PathBuf,
-    /// Or why it cannot be read, which matters only if a login needs it.
+    /// Or why the file cannot be read, which matters only if one of its entries is needed.
     contexts: Result<BTreeMap<String, Vec<Entry>>, String>,
 }
 

@@ -1,4 +1,4 @@
-//! What `KAFKA_OPTS` tells Java, as far as it matters here: `-DNAME=VALUE`.
+//! The Java system properties in `KAFKA_OPTS` that matter here: `-DNAME=VALUE`.
 //!
 //! Files for Kafka's images name the JAAS file there, the default trust store, and the addresses from which keys of tokens may be read.
 
@@ -16,7 +16,7 @@ pub(super) fn read(environment: &[(String, String)]) -> BTreeMap<String, String>
     properties
 }
 
-/// What this process is told.
+/// A system property from this process's environment.
 pub fn java_property(name: &str) -> Option<String> {
     let variables = VARIABLES.map(|name| (name.to_owned(), env::var(name).unwrap_or_default()));
     read(&variables).remove(name)

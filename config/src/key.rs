@@ -1,8 +1,8 @@
-//! What one configuration key is: its type, its default, what it may be set to and when.
+//! The definition of one configuration key: its type, its default, its valid values and its update mode.
 //!
-//! A value is checked in two steps, as Kafka's `ConfigDef` does: the text is parsed by the key's
-//! [`Kind`], and what came out is held against its [`Valid`] range. Both refusals are worded as Kafka words
-//! them, because clients and their tests show and match those messages.
+//! A value is checked in two steps, as in Kafka's `ConfigDef`: the text is parsed by the key's [`Kind`], and the result is
+//! checked against its [`Valid`] range. Both errors are worded as Kafka words them, because clients and their tests show and
+//! match those messages.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use crate::listeners;
 pub struct Key {
     pub name: &'static str,
     pub kind: Kind,
-    /// `None` is Kafka's null: there is no value until somebody sets one.
+    /// `None` is Kafka's null: the key has no value until it is set.
     pub default: Option<&'static str>,
     pub valid: Valid,
     pub update: Update,
@@ -36,7 +36,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The type's number in a DescribeConfigs answer (0 is "unknown", for keys that are not in the table).
+    /// The type's code in a DescribeConfigs response (0 is "unknown", for keys that are not in the table).
     pub fn code(self) -> i8 {
         match self {
             Kind::Boolean => 1,
@@ -66,7 +66,7 @@ impl Kind {
     }
 }
 
-/// Who may change a broker's key while it runs. Topic and group keys may always be changed.
+/// The update mode of a broker's key. Topic and group keys may always be changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Update {
     ReadOnly,
@@ -76,7 +76,7 @@ pub enum Update {
     ClusterWide,
 }
 
-/// What a key may be set to, beyond being of its kind.
+/// The valid values of a key, within its kind.
 #[derive(Debug, Clone, Copy)]
 pub enum Valid {
     Any,
@@ -275,7 +275,7 @@ impl Key {
         format!("Not a number of type {}", self.kind.name())
     }
 
-    /// What may be written here, for the person who wrote something else.
+    /// A description of the valid values, for the error about an invalid one.
     pub fn allowed(&self) -> String {
         match (self.valid, self.kind) {
             (Valid::Any, Kind::Boolean) => "true or false".to_owned(),

@@ -1,13 +1,13 @@
-//! What this node was told to be: `server.properties`, the environment and `--override`, read into [`Config`].
+//! The node's configuration: `server.properties`, the environment and `--override`, read into [`Config`].
 //!
-//! - Four layers, the later wins: what is built in, the file, `KAFKA_*` variables, overrides. What is built in for
-//!   a single node counts only while neither a file nor a variable sets anything, as in the Apache image.
-//! - Above them lie the dynamic layers, which come from the cluster's metadata: the defaults of all brokers, then
-//!   those of this one. [`Config::following`] makes a new `Config`; whoever holds one holds a consistent one.
+//! - There are four layers, and the later wins: built-in values, the file, `KAFKA_*` variables, overrides. The built-in values
+//!   for a single node count only while neither a file nor a variable sets anything, as in the Apache image.
+//! - Above them lie the dynamic layers, which come from the cluster's metadata: the defaults of all brokers, then those of this
+//!   one. [`Config::following`] makes a new `Config`, so every `Config` is consistent.
 //! - Everything that is wrong is found at once, before anything is opened. A key that is unknown, or known and
 //!   without effect here, is a warning: the images of Kafka's users are full of both.
 //!
-//! [`table`] has every key with its type, default and range; [`describe`] answers questions about them.
+//! `table` has every key with its type, default and range. `describe` builds the entries of DescribeConfigs from them.
 
 mod authorizer;
 mod check;
@@ -84,9 +84,9 @@ use settings::{Reader, Settings};
 #[derive(Debug, Clone)]
 pub struct Config {
     pub node_id: i32,
-    /// Who may do what is asked of it; `None` allows everything.
+    /// Authorizes the requests to this node. `None` allows everything.
     pub authorizer: Option<Authorizer>,
-    /// What `CLUSTER_ID` says. A directory of another cluster is refused, as by Apache's image.
+    /// The value of `CLUSTER_ID`. A directory of another cluster is refused, as by Apache's image.
     pub cluster_id: Option<String>,
     /// `KAFKA_CREATE_TOPICS`
     pub first_topics: Vec<FirstTopic>,
@@ -98,14 +98,14 @@ pub struct Config {
 
     /// Where clients are served; controllers' listeners are not among them.
     pub listeners: Vec<Listener>,
-    /// What clients are told. A port of 0 stands for the one that was bound.
+    /// The addresses given to clients. A port of 0 stands for the one that was bound.
     pub advertised_listeners: Vec<Listener>,
     pub controller_listeners: Vec<Listener>,
     pub advertised_controller_listeners: Vec<Listener>,
     pub inter_broker_listener_name: String,
     /// How clients log in, by the names of the listeners where they must.
     pub sasl: BTreeMap<String, Arc<Sasl>>,
-    /// Whom this node says that it is, where other brokers and controllers ask for a login.
+    /// This node's credentials for other brokers and for controllers, where their listeners require SASL.
     pub inter_broker_login: Option<Arc<Login>>,
     pub controller_login: Option<Arc<Login>>,
     /// `ssl.*`, for each listener with `SSL` or `SASL_SSL` that is served, or by which others are reached.
@@ -187,7 +187,7 @@ pub struct Config {
 
     /// Where `/metrics` is served; `None` where it is not.
     pub metrics_listener: Option<SocketAddr>,
-    /// What whoever reads them must say.
+    /// The credentials that a reader of the metrics must present.
     pub metrics_readers: Allowed,
 
     /// How delegation tokens are made; `None`: not at all.
@@ -205,8 +205,8 @@ impl Config {
     /// The same node after a change of its dynamic configuration: `cluster` holds for every broker, `broker`
     /// for this one.
     ///
-    /// Fails with what is wrong: whoever accepts a change asks first. What was accepted, by whatever version, is
-    /// followed as far as it can be: [`Config::following`].
+    /// Fails with the problems found, so a change is validated by calling this first. Stored values, whichever version accepted
+    /// them, are applied as far as possible by [`Config::following`].
     pub fn with_dynamic(
         &self,
         cluster: &BTreeMap<String, String>,
@@ -219,7 +219,7 @@ impl Config {
         }))
     }
 
-    /// What should be said at the start: keys nobody knows, and keys that do nothing here.
+    /// The warnings to log at startup: unknown keys, and keys that have no effect here.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -234,12 +234,12 @@ impl Config {
         self.settings.effective()
     }
 
-    /// Where a key of the broker was set; `None` if nobody has set it.
+    /// Where a key of the broker was set. `None` if it is not set.
     pub fn origin(&self, name: &str) -> Option<Origin> {
         self.settings.origin(name)
     }
 
-    /// Has somebody said what this key of the broker is to be?
+    /// Has this key of the broker been set explicitly?
     pub fn is_set(&self, name: &str) -> bool {
         self.settings.is_set(name)
     }
@@ -259,7 +259,7 @@ impl Config {
         }
     }
 
-    /// What is known of a key of this kind of resource.
+    /// The definition of a key of this kind of resource.
     pub fn key(kind: ResourceKind, name: &str) -> Option<&'static Key> {
         match kind {
             ResourceKind::Topic => table::find(table::TOPIC, name),
@@ -450,7 +450,7 @@ fn logins(
         "sasl.mechanism.controller.protocol",
     );
     let name = &network.inter_broker_listener_name;
-    // One that is only a controller looks whether brokers are there, and does not need a login for that.
+    // A node that is only a controller just probes whether brokers are reachable, and needs no credentials for that.
     let is_needed = !is_alone && roles != ["controller"];
     let to_brokers = sasl::login(read, settings, network, name, broker, is_needed);
     let controllers = read.list("controller.listener.names");

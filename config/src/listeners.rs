@@ -38,7 +38,7 @@ impl Protocol {
         }
     }
 
-    /// Do those who connect say who they are by SASL?
+    /// Do clients authenticate by SASL?
     pub fn asks_for_login(self) -> bool {
         matches!(self, Protocol::SaslPlaintext | Protocol::SaslSsl)
     }
@@ -226,8 +226,8 @@ impl Network {
             && !names.any(|(name, _)| is_secured(name))
             && !controllers.iter().any(|name| is_secured(name))
         {
-            // A map that nobody wrote has no room for the controllers' listener; Kafka makes it plaintext, unless somebody
-            // wants other listeners to be safe.
+            // The default map has no entry for the controllers' listener. Kafka makes it plaintext, unless another listener is
+            // secured.
             for name in &controllers {
                 protocols.entry(name.clone()).or_insert(Protocol::Plaintext);
             }
@@ -327,12 +327,12 @@ fn inter_broker_listener(read: &mut Reader<'_>, listeners: &[Listener]) -> Strin
         );
     }
     let Some(name) = by_name else {
-        // Kafka insists on a listener named like the protocol. One node has nobody to talk to over it.
+        // Kafka insists on a listener named like the protocol. A single node has no peer to reach over it.
         let named = listeners
             .iter()
             .find(|listener| listener.name == by_protocol);
-        let is_asked_for = read.settings().is_set("security.inter.broker.protocol");
-        let speaks_it = |it: &&Listener| is_asked_for && it.protocol.to_string() == by_protocol;
+        let is_explicit = read.settings().is_set("security.inter.broker.protocol");
+        let speaks_it = |it: &&Listener| is_explicit && it.protocol.to_string() == by_protocol;
         return named
             .or(listeners.iter().find(speaks_it))
             .or(listeners.first())
@@ -352,7 +352,7 @@ fn inter_broker_listener(read: &mut Reader<'_>, listeners: &[Listener]) -> Strin
     name
 }
 
-/// What clients are told of a listener that advertises nothing else.
+/// The advertised address of a listener that has no entry in `advertised.listeners`.
 pub(super) fn reachable(mut listener: Listener, settings: &Settings) -> Listener {
     if matches!(listener.host.as_str(), "" | "0.0.0.0" | "::") {
         listener.host = own_host(settings);
@@ -360,9 +360,9 @@ pub(super) fn reachable(mut listener: Listener, settings: &Settings) -> Listener
     listener
 }
 
-/// What others call this machine, for listeners that are bound to every interface and advertise nothing else.
+/// This machine's host name, for listeners that are bound to every interface and advertise nothing else.
 fn own_host(settings: &Settings) -> String {
-    // Started without any configuration, a node is somebody's own, and a laptop's name need not resolve.
+    // A node without any configuration runs on a developer's machine, and a laptop's name need not resolve.
     if settings.is_built_in("log.dirs") {
         return "localhost".to_owned();
     }
@@ -374,7 +374,7 @@ fn own_host(settings: &Settings) -> String {
     NAME.clone()
 }
 
-/// What `hostname --fqdn` prints. In a pod the short name resolves only for the pod itself.
+/// The name that `hostname --fqdn` prints. In a pod the short name resolves only for the pod itself.
 fn canonical_name(host: &str) -> Option<String> {
     let hints = AddrInfoHints {
         flags: libc::AI_CANONNAME,
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_bound_is_refused() {
+    fn listeners_that_cannot_be_bound_are_refused() {
         check("9092", Err("Unable to parse 9092"));
         check("PLAINTEXT://host", Err("Unable to parse"));
         check("PLAINTEXT://host:70000", Err("Unable to parse"));

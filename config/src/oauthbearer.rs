@@ -1,7 +1,7 @@
-//! Which tokens let their bearer in (OAUTHBEARER).
+//! Settings for validating clients' tokens (OAUTHBEARER).
 //!
-//! Where neither the address of an issuer's keys nor a class is named, tokens are not signed, as in Kafka. An address without a
-//! class is enough here: in Kafka everybody could still make a token.
+//! If neither the address of an issuer's keys nor a class is named, tokens are unsigned, as in Kafka. An address without a class
+//! is enough here, whereas Kafka would still accept a token that any client can make.
 
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ pub(super) fn warnings(config: &Config) -> impl Iterator<Item = String> {
     })
 }
 
-/// Must tokens be signed at this listener? `None`: a class is named that nobody knows here.
+/// Must tokens be signed at this listener? `None` if an unknown class is named.
 pub(super) fn wants_signed(read: &mut Reader<'_>, listener: &str) -> Option<bool> {
     read.of_mechanism(listener, Mechanism::OAuthBearer.name(), |read| {
         let has_url = read.optional_text(URL).is_some();
@@ -184,7 +184,7 @@ mod tests {
         "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 
     #[test]
-    fn kafkas_own_settings_ask_for_signed_tokens() {
+    fn kafkas_own_settings_require_signed_tokens() {
         let handler = format!("{OWN}{HANDLER}");
         let old = CLASS.replace("oauthbearer.", "oauthbearer.secured.");
         for class in [CLASS, &old] {
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_let_in_others_is_refused() {
+    fn settings_that_would_admit_other_clients_are_refused() {
         let handler = format!("{OWN}{HANDLER}");
         let own_url = format!("{OWN}{URL}");
         let url = (URL, "http://127.0.0.1/keys");
@@ -254,7 +254,7 @@ mod tests {
         assert!(refused.contains("KAFKA_OPTS"), "{refused}");
     }
 
-    /// A listener that asks for tokens, with these settings: the number of issuers, or what is wrong.
+    /// Loads an OAUTHBEARER listener with these settings. Returns the number of issuers, or the error.
     fn check(settings: &[(&str, &str)]) -> Result<usize, String> {
         check_with(&[], settings)
     }

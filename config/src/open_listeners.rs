@@ -1,8 +1,8 @@
 //! Listeners that are added and removed while the broker runs (KIP-226): `listeners` and `listener.security.protocol.map`, set for one
 //! broker.
 //!
-//! A listener that is open keeps its address, its protocol and its settings until it is closed, as in Kafka. What clients are told
-//! (`advertised.listeners`) is fixed at the start. An added listener is advertised by its own address.
+//! An open listener keeps its address, its protocol and its settings until it is closed, as in Kafka. `advertised.listeners` is
+//! fixed at startup. An added listener is advertised by its own address.
 
 use std::collections::BTreeMap;
 
@@ -12,18 +12,18 @@ use crate::{
     listeners, table,
 };
 
-/// What can be set for an open listener, besides stores of certificates.
+/// The keys that can be set for an open listener, besides stores of certificates.
 pub(super) const CHANGEABLE: [&str; 3] = [
     "max.connection.creation.rate",
     "max.connections",
     "num.network.threads",
 ];
 
-/// Only the broker itself can judge these: they must fit what it was started with.
+/// Only the broker itself can judge these keys: they must fit its static configuration.
 pub(super) const JUDGED_BY_THE_BROKER: [&str; 2] = ["listener.security.protocol.map", "listeners"];
 
 impl Config {
-    /// What this node was started with, with the listeners of `next`. Those that are advertised stay.
+    /// Merges the listeners of this static configuration into `next`. Advertised listeners stay.
     pub(super) fn with_listeners_of(&self, mut next: Config) -> Config {
         let is_advertised = |it: &&Listener| find(&self.advertised_listeners, &it.name).is_some();
         for listener in self.listeners.iter().filter(is_advertised) {
@@ -70,7 +70,7 @@ impl Config {
         self
     }
 
-    /// Does `next` leave alone what is advertised, and the listeners that are open `now`? Asked of what the node was started with.
+    /// Checks that `next` keeps the advertised listeners, and changes none that is open `now`. `self` is the static configuration.
     pub fn check_listeners(&self, now: &Config, next: &Config) -> Result<(), Refused> {
         let named = next.named();
         let mut advertised = self.advertised_listeners.iter();
@@ -125,7 +125,7 @@ impl Config {
         Ok(())
     }
 
-    /// The names that `listeners` has, whatever is open.
+    /// The names in `listeners`, whether or not they are open.
     fn named(&self) -> Vec<String> {
         let value = self.settings.set_value("listeners").unwrap_or_default();
         let names = value.split(',').filter_map(|entry| entry.split_once("://"));

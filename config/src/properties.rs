@@ -1,8 +1,7 @@
 //! Java's `.properties` files: `key=value` lines as `java.util.Properties` reads them.
 //!
-//! What would surprise: `:` and plain blanks separate a key from its value as `=` does, a backslash at the
-//! end of a line joins it with the next, a value keeps its trailing blanks, and of a key written twice the last
-//! line wins.
+//! The surprising rules: `:` and plain blanks separate a key from its value as `=` does, a backslash at the end of a line joins
+//! it with the next, a value keeps its trailing blanks, and of a key written twice the last line wins.
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Property {
@@ -94,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_end_at_the_first_separator_and_values_keep_what_follows() {
+    fn keys_end_at_the_first_separator_and_values_keep_the_rest() {
         check("a=1", &[("a", "1", 1)]);
         check("a = 1", &[("a", "1", 1)]);
         check("a:1", &[("a", "1", 1)]);

@@ -1,4 +1,4 @@
-//! How long the past counts for client quotas.
+//! The time window over which client quotas are measured.
 
 use security::quotas::Window;
 

@@ -1,7 +1,7 @@
-//! How clients log in at the listeners of this node, and how this node logs in at those of others.
+//! SASL settings: how clients authenticate at this node's listeners, and how this node authenticates at those of others.
 //!
-//! A mechanism's login is written as JAAS text: in `listener.name.LISTENER.MECHANISM.sasl.jaas.config`, or else in the file
-//! that `-Djava.security.auth.login.config` names in `KAFKA_OPTS`.
+//! A mechanism's login module is written as JAAS text: in `listener.name.LISTENER.MECHANISM.sasl.jaas.config`, or else in the
+//! file that `-Djava.security.auth.login.config` names in `KAFKA_OPTS`.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -26,19 +26,19 @@ use crate::{
 
 const JAAS: &str = "sasl.jaas.config";
 
-/// What Apache Kafka uses if no class is named.
+/// The class that Apache Kafka uses if none is named.
 const PLAIN_HANDLER: &str =
     "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler";
 
 const SERVICE: &str = "sasl.kerberos.service.name";
 
-/// What one listener asks of those who connect.
+/// The SASL settings of one listener.
 #[derive(Debug, Clone)]
 pub struct Sasl {
     pub mechanisms: BTreeMap<Mechanism, Offer>,
     /// `sasl.server.max.receive.size`.
     pub message_max: usize,
-    /// How long a refused client waits for its answer.
+    /// How long the response to a failed authentication is delayed.
     pub refusal_delay: Duration,
 }
 
@@ -46,27 +46,27 @@ pub struct Sasl {
 #[derive(Debug, Clone)]
 pub struct Offer {
     pub users: Users,
-    /// How long a login lasts (`connections.max.reauth.ms`); `None`: for ever.
+    /// How long an authenticated session lasts (`connections.max.reauth.ms`). `None`: for ever.
     pub session_max: Option<Duration>,
-    /// Whom this node says that it is, where it uses this mechanism itself.
+    /// This node's credentials, where it authenticates with this mechanism itself.
     pub own: Option<Login>,
 }
 
-/// Where it is known who may log in.
+/// The source of the users that may authenticate.
 #[derive(Debug, Clone)]
 pub enum Users {
     Listed(Accounts),
     /// SCRAM accounts, and delegation tokens.
     InMetadata,
-    /// Tokens that nobody has signed name their users themselves.
+    /// Unsigned tokens, which name their users themselves.
     Unsecured(Unsecured),
     /// Tokens that their issuer has signed.
     Signed(Arc<Issuer>),
-    /// Whoever has a ticket.
+    /// Any principal that has a Kerberos ticket.
     Kerberos(gssapi::Service),
 }
 
-/// By the listeners' names. Those that ask for no login are not among them.
+/// The SASL settings by listener name. Listeners without SASL have no entry.
 pub(super) fn read<'a>(
     read: &mut Reader<'_>,
     settings: &Settings,
@@ -163,9 +163,9 @@ fn kerberos(read: &mut Reader<'_>, entry: &Entry, listener: &str) -> Option<gssa
     }
 }
 
-/// Whom this node says that it is where it connects to others. `mechanism_key` says how.
+/// This node's credentials for connections to other nodes. `mechanism_key` names the mechanism.
 ///
-/// Where `is_needed`, there must be such a login if the listener asks for one.
+/// If `is_needed` and the listener requires SASL, missing credentials are an error.
 pub(super) fn login(
     read: &mut Reader<'_>,
     settings: &Settings,
@@ -262,7 +262,7 @@ fn parsed_entry(
     }
 }
 
-/// Complains if there is no entry, but not again if there is one that cannot be read.
+/// Reports a missing entry, unless an entry that cannot be read has been reported already.
 fn wanted<'a>(
     read: &mut Reader<'_>,
     entry: &'a Option<Entry>,

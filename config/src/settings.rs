@@ -1,4 +1,4 @@
-//! The layers of configuration: who set what, and which of them holds.
+//! The layers of configuration: where each key was set, and which value takes precedence.
 
 use std::{
     borrow::Cow,
@@ -64,7 +64,7 @@ impl Setting {
 
 #[derive(Clone, Default)]
 pub(super) struct Settings {
-    /// What the node was started with.
+    /// The static configuration, read at startup.
     pub(super) fixed: BTreeMap<String, Setting>,
     pub(super) cluster: BTreeMap<String, String>,
     pub(super) broker: BTreeMap<String, String>,
@@ -178,8 +178,8 @@ impl Settings {
             .collect()
     }
 
-    /// Keys of Kafka that were set while the cluster ran and have no effect. Names that nobody knows are not among them:
-    /// any client can make up any number of those.
+    /// Keys of Kafka that were set dynamically and have no effect. Unknown keys are not among them, because any client can make
+    /// up any number of those.
     pub(super) fn idle_dynamic(&self, used: &Used) -> Vec<String> {
         let set: BTreeSet<&String> = self.cluster.keys().chain(self.broker.keys()).collect();
         set.into_iter()
@@ -261,13 +261,13 @@ const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// The names of all settings that were read.
 pub(super) type Used = BTreeSet<Cow<'static, str>>;
 
-/// Reads settings into typed values, and remembers what was wrong and what was read.
+/// Reads settings into typed values, and records the problems and the keys that were read.
 ///
 /// A value that cannot be read is noted once, and the default stands in for it so that reading goes on and the
 /// next mistake is found too.
 pub(super) struct Reader<'a> {
     settings: &'a Settings,
-    /// What may stand before a key, the narrowest first.
+    /// The prefixes that a key may have, the narrowest first.
     prefixes: Vec<String>,
     used: Used,
     problems: Vec<Problem>,
@@ -309,7 +309,7 @@ impl<'a> Reader<'a> {
         (self.used, self.problems)
     }
 
-    /// Reads for one listener. What is set for it, after `listener.name.NAME.`, goes before what is set for all.
+    /// Reads for one listener. A key with the prefix `listener.name.NAME.` takes precedence over the plain key.
     pub(super) fn of_listener<T>(
         &mut self,
         listener: &str,
@@ -337,14 +337,14 @@ impl<'a> Reader<'a> {
         result
     }
 
-    /// The name under which a key is set for what is being read.
+    /// The name under which a key is set in the current scope.
     fn full_name(&self, name: &'static str) -> Cow<'static, str> {
         let mut names = self.prefixes.iter().map(|prefix| format!("{prefix}{name}"));
         let own = names.find(|name| self.settings.is_set(name));
         own.map_or(Cow::Borrowed(name), Cow::Owned)
     }
 
-    /// A key that counts only where it is set for exactly what is being read, and not for more.
+    /// A key that counts only if it is set with the narrowest prefix of the current scope.
     pub(super) fn own_text(&mut self, name: &str) -> Option<String> {
         let own = format!("{}{name}", self.prefixes.first()?);
         let text = self.settings.set_value(&own)?.trim().to_owned();
@@ -352,7 +352,7 @@ impl<'a> Reader<'a> {
         Some(text)
     }
 
-    /// A value as it is written for what is being read, without a default. The key need not be in the table.
+    /// A value as it is written for the current scope, without a default. The key need not be in the table.
     pub(super) fn written(&mut self, name: &'static str) -> Option<&'a str> {
         let name = self.full_name(name);
         let text = self.settings.set_value(&name);
@@ -360,8 +360,8 @@ impl<'a> Reader<'a> {
         text
     }
 
-    /// May this node read from an address that a key names? Whoever starts it may choose, within the list if there is one. Whoever
-    /// changes its configuration later needs the list, as in Kafka.
+    /// May this node read from an address that a key names? The static configuration may name any, within the list if there is
+    /// one. A dynamic change needs the list, as in Kafka.
     pub(super) fn may_read_from(&self, key: &'static str, url: &str) -> bool {
         match &self.settings.allowed_urls {
             Some(urls) => is_listed(url, urls),
@@ -369,12 +369,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Notes what is wrong with the login of a mechanism: `why` follows the name of its key. It must not show a password.
+    /// Records a problem with a mechanism's JAAS text. `why` follows the name of its key, and must not show a password.
     pub(super) fn refuse_login(&mut self, listener: &str, mechanism: Mechanism, why: &str) {
-        self.refuse_secret(&login_of(listener, mechanism), why);
+        self.refuse_secret(&jaas_key(listener, mechanism), why);
     }
 
-    /// Notes what is wrong with a value that must not be shown: `why` follows the name of its key.
+    /// Records a problem with a value that must not be shown. `why` follows the name of its key.
     pub(super) fn refuse_secret(&mut self, name: &str, why: &str) {
         self.problems.push(Problem {
             reason: format!("{name} {why}"),
@@ -384,7 +384,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn has_refused_login(&self, listener: &str, mechanism: Mechanism) -> bool {
-        let name = login_of(listener, mechanism);
+        let name = jaas_key(listener, mechanism);
         let mut problems = self.problems.iter();
         problems.any(|problem| problem.reason.starts_with(&name))
     }
@@ -393,7 +393,7 @@ impl<'a> Reader<'a> {
         self.settings
     }
 
-    /// Refuses what contradicts another key, as Kafka words that.
+    /// Refuses a value that contradicts another key, in Kafka's words.
     pub(super) fn refuse_together(&mut self, name: &'static str, why: &str) {
         self.problems.push(Problem {
             reason: format!("requirement failed: {why}"),
@@ -402,7 +402,7 @@ impl<'a> Reader<'a> {
         });
     }
 
-    /// A key that Kafka leaves to its plugins: it is in no table. Empty if nobody has set it.
+    /// A key that Kafka leaves to its plugins: it is in no table. Empty if it is not set.
     pub(super) fn text_of_plugin(&mut self, name: &'static str) -> &'a str {
         self.used.insert(Cow::Borrowed(name));
         self.settings.set_value(name).unwrap_or_default()
@@ -430,7 +430,7 @@ impl<'a> Reader<'a> {
         });
     }
 
-    /// Is this set for what is being read alone?
+    /// Is this key set with a prefix of the current scope?
     pub(super) fn is_own(&self, name: &'static str) -> bool {
         self.full_name(name) != name
     }
@@ -521,7 +521,7 @@ pub(super) fn is_listed(url: &str, allowed: &str) -> bool {
     allowed.split(',').any(|allowed| allowed.trim() == url)
 }
 
-fn login_of(listener: &str, mechanism: Mechanism) -> String {
+fn jaas_key(listener: &str, mechanism: Mechanism) -> String {
     let mechanism = mechanism.name().to_lowercase();
     format!("{}{mechanism}.sasl.jaas.config", table::prefix_of(listener))
 }

@@ -1,4 +1,4 @@
-//! What share groups go by (KIP-932): the broker's keys, and a group's own values where it has some.
+//! The settings of share groups (KIP-932): the broker's keys, and a group's overrides.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,7 +13,7 @@ pub struct ShareGroups {
     pub max_share_sessions: usize,
     /// Dead letter topics are created when they are first needed (`errors.deadletterqueue.auto.create.topics.enable`).
     pub dead_letter_auto_create: bool,
-    /// What their names begin with (`errors.deadletterqueue.topic.name.prefix`).
+    /// The prefix of dead letter topics' names (`errors.deadletterqueue.topic.name.prefix`).
     pub dead_letter_prefix: String,
     /// How long a group waits for the share coordinator before it repeats InitializeShareGroupState.
     pub initialize_retry_interval_ms: i32,
@@ -26,14 +26,14 @@ pub struct ShareGroups {
     pub state_topic_segment_bytes: i32,
 }
 
-/// What holds for one share group. Times are in milliseconds.
+/// The effective settings of one share group. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareGroupConfig {
     pub assignment_interval_ms: i32,
     pub auto_offset_reset: OffsetReset,
     /// Dead letters have the key and the value of the record (`errors.deadletterqueue.copy.record.enable`).
     pub copies_dead_letters: bool,
-    /// The topic that gets what the group gives up (`errors.deadletterqueue.topic.name`).
+    /// The topic for the records that the group gives up on (`errors.deadletterqueue.topic.name`).
     pub dead_letter_topic: Option<String>,
     pub delivery_count_limit: i16,
     pub heartbeat_interval_ms: i32,
@@ -79,8 +79,7 @@ impl ShareGroups {
     }
 }
 
-/// Keys that have a meaning through share groups: as what holds for those that have no value of their own, and as the bounds of
-/// those that have.
+/// The broker's keys that apply to share groups: as defaults for groups without an override, and as bounds for the overrides.
 pub(super) fn keys() -> impl Iterator<Item = &'static str> {
     let bounds = table::BROKER.iter().map(|key| key.name);
     let is_inherited = |name: &&str| {
@@ -92,7 +91,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
 }
 
 impl Config {
-    /// What holds for a share group with these overrides; a value that cannot be read counts as none.
+    /// The effective settings of a share group with these overrides. A value that cannot be parsed counts as unset.
     pub fn share_group(&self, overrides: &BTreeMap<String, String>) -> ShareGroupConfig {
         let value = |name| self.group_value(overrides, name);
         let number = |name| match value(name) {

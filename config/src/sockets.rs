@@ -1,10 +1,9 @@
-//! How sockets are set up.
+//! Socket options.
 
 use crate::settings::{Reader, Settings};
 
-/// How sockets are set up. Where nobody has said how, as suits the system rather than as Kafka's defaults
-/// have it: 100 KiB would keep the system from growing the buffers of distant clients, and 50 connections
-/// are too few for a thousand clients that come back after a restart.
+/// Socket options. Keys that are not set suit the system rather than follow Kafka's defaults: 100 KiB would keep the system from
+/// growing the buffers of distant clients, and 50 connections are too few for a thousand clients that come back after a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sockets {
     /// `socket.listen.backlog.size`: connections that may wait to be accepted.

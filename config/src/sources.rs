@@ -1,4 +1,4 @@
-//! The layers a configuration is read from: what is built in, the file, the environment, overrides.
+//! The sources of the static configuration: built-in values, the file, the environment, overrides.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +19,7 @@ use crate::{
     table,
 };
 
-/// What one node does when nobody has told it anything: Kafka's defaults, in `./data`.
+/// The settings of a single node without any configuration: Kafka's defaults, in `./data`.
 const SINGLE_NODE: &[(&str, &str)] = &[
     ("controller.listener.names", "CONTROLLER"),
     ("log.dirs", "./data"),
@@ -79,7 +79,7 @@ impl Config {
         Config::of(file, &sources.environment, &sources.overrides)
     }
 
-    /// A single node with these settings: what a test, or a caller in the same process, starts a broker with.
+    /// A single node with these settings, for a test or another caller that starts a broker in its own process.
     pub fn single_node(settings: &[(&str, &str)]) -> Result<Config, Error> {
         let own = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
         let overrides: Vec<(String, String)> = settings.iter().map(own).collect();
@@ -142,7 +142,7 @@ impl Config {
     }
 }
 
-/// The lines of a client's file, with what its config providers say.
+/// The lines of a client's file, with references to config providers resolved.
 pub fn client_properties(path: &Path) -> Result<Vec<(String, String)>, Error> {
     let mut lines = read(path)?.into_iter().collect();
     providers::resolve(
@@ -152,7 +152,7 @@ pub fn client_properties(path: &Path) -> Result<Vec<(String, String)>, Error> {
     Ok(lines.into_iter().map(|(key, it)| (key, it.value)).collect())
 }
 
-/// A stray backslash makes the next line a part of the value. If that line has a secret, any complaint about the value would
+/// A stray backslash makes the next line a part of the value. If that line has a secret, any error message about the value would
 /// show it.
 fn refuse_swallowed(file: &[(String, Setting)]) -> Result<(), Error> {
     let secrets = table::BROKER
@@ -178,7 +178,7 @@ fn refuse_swallowed(file: &[(String, Setting)]) -> Result<(), Error> {
         .map_or(Ok(()), |problem| Err(Error::Invalid(vec![problem])))
 }
 
-/// Says what goes without saying: a node's number under both of its names, and its roles.
+/// Fills in the implied settings: a node's id under both of its names, and its roles.
 fn complete(fixed: &mut BTreeMap<String, Setting>) {
     // Before Kafka 4.0 it had another name.
     if let Some(secret) = fixed.remove("delegation.token.master.key") {
@@ -194,7 +194,7 @@ fn complete(fixed: &mut BTreeMap<String, Setting>) {
             fixed.insert(key.to_owned(), setting);
         }
     }
-    // Kafka demands these. Whoever left them out, as Compose files for older brokers do, means one node.
+    // Kafka demands these. A configuration without them, such as a Compose file for older brokers, means one node.
     for (key, value) in [
         ("node.id", "1"),
         ("broker.id", "1"),

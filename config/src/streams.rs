@@ -1,4 +1,4 @@
-//! What streams groups go by (KIP-1071): the broker's keys, and a group's own values where it has some.
+//! The settings of streams groups (KIP-1071): the broker's keys, and a group's overrides.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ pub struct StreamsGroups {
     pub max_size: usize,
 }
 
-/// What holds for one streams group. Times are in milliseconds.
+/// The effective settings of one streams group. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamsGroupConfig {
     /// How many offsets the state of a task may lag and still count as caught up.
@@ -39,8 +39,7 @@ impl StreamsGroups {
     }
 }
 
-/// Keys that have a meaning through streams groups: as what holds for those that have no value of their own, and as the bounds
-/// of those that have.
+/// The broker's keys that apply to streams groups: as defaults for groups without an override, and as bounds for the overrides.
 pub(super) fn keys() -> impl Iterator<Item = &'static str> {
     let all = table::BROKER
         .iter()
@@ -57,7 +56,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
 }
 
 impl Config {
-    /// What holds for a streams group with these overrides; a value that cannot be read counts as none.
+    /// The effective settings of a streams group with these overrides. A value that cannot be parsed counts as unset.
     pub fn streams_group(&self, overrides: &BTreeMap<String, String>) -> StreamsGroupConfig {
         let long = |name| match self.group_value(overrides, name) {
             Some(Value::Integer(number)) => number,

@@ -1,15 +1,15 @@
 //! Every configuration key: of brokers, topics, groups and client metrics, as Apache Kafka 4.4.0 has them.
 //!
-//! This is the one place where a key's type, default and range are written. Reading `server.properties`, checking
-//! what CreateTopics and AlterConfigs ask for and answering DescribeConfigs all go by it. A row reads
+//! This is the one place where a key's type, default and range are written. It is used to read `server.properties`, to validate
+//! CreateTopics and AlterConfigs, and to serve DescribeConfigs. A row reads
 //!
 //! ```text
-//! "name": Kind = default, what it may be, who may change it => "the broker's key that stands in for it";
+//! "name": Kind = default, valid values, update mode => "the broker's key that stands in for it";
 //!     "one sentence for the person who looks it up";
 //! ```
 //!
-//! A key of Kafka that has no meaning here is in the table too: it is accepted, checked and described, and
-//! setting it is answered with a warning that says so, if it is one of the broker's and not the default of a topic's.
+//! A key of Kafka that has no meaning here is in the table too: it is accepted, checked and described. Setting it logs a warning
+//! that says so, if it is one of the broker's and not the default of a topic's.
 
 use crate::key::{
     Key,
@@ -40,7 +40,7 @@ macro_rules! keys {
     (@broker $broker:literal) => { Some($broker) };
 }
 
-/// What a node is started with; some of it can be changed while it runs.
+/// The broker's keys. Some of them can be changed while it runs.
 pub(super) static BROKER: &[Key] = keys! {
     "add.partitions.to.txn.retry.backoff.max.ms": Int = "100", AtLeast(0), ReadOnly;
         "The longest the broker keeps retrying to add a partition to a transaction while the one before it completes.";
@@ -834,7 +834,7 @@ pub(super) static DYNAMIC_ONLY: &[Key] = keys! {
         "Bytes a second that moves between log directories may use.";
 };
 
-/// What a topic may have of its own.
+/// The keys that a topic may override.
 pub(super) static TOPIC: &[Key] = keys! {
     "cleanup.policy": List = "delete", ListOf(&["compact", "delete"]) => "log.cleanup.policy";
         "What happens to old segments: delete, compact, both, or neither.";
@@ -915,7 +915,7 @@ pub(super) static TOPIC: &[Key] = keys! {
         "Whether a replica that is not in sync may become the leader if no other can. Records can be lost.";
 };
 
-/// What a group may have of its own.
+/// The keys that a group may override.
 pub(super) static GROUP: &[Key] = keys! {
     "consumer.assignment.interval.ms": Int = "1000", AtLeast(0) => "group.consumer.assignment.interval.ms";
         "The least time between two assignments.";
@@ -973,7 +973,7 @@ pub(super) static GROUP: &[Key] = keys! {
         "How often members report the offsets of their tasks.";
 };
 
-/// What a client metrics subscription consists of.
+/// The keys of a client metrics subscription.
 pub(super) static CLIENT_METRICS: &[Key] = keys! {
     "interval.ms": Int = "300000", Any;
         "How often matching clients push their metrics.";
@@ -999,7 +999,7 @@ pub(super) fn is_internal(key: &Key) -> bool {
     has_internal_default || key.name.starts_with("internal.")
 }
 
-/// What stands before the keys that are set for one listener.
+/// The prefix of the keys that are set for one listener.
 pub(super) fn prefix_of(listener: &str) -> std::string::String {
     format!("{LISTENER}{}.", listener.to_lowercase())
 }

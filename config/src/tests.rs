@@ -22,9 +22,9 @@ fn a_node_that_is_told_nothing_serves_plaintext_on_9092_from_the_working_directo
     assert_eq!(config.warnings(), [""; 0]);
 }
 
-/// As in the image: whoever sets anything has to say everything that differs from Kafka's own defaults.
+/// As in the image: a configuration that sets anything must set everything that differs from Kafka's own defaults.
 #[test]
-fn what_is_built_in_counts_only_while_nothing_is_set() {
+fn built_in_values_count_only_while_nothing_is_set() {
     let config = load("", &["KAFKA_NODE_ID=7"], &[]).expect("a configuration");
     assert_eq!(config.node_id, 7);
     assert_eq!(config.log_dirs, [PathBuf::from("/tmp/kafka-logs")]);
@@ -71,7 +71,7 @@ fn the_environment_goes_over_the_file_and_an_override_over_both() {
     );
 }
 
-/// What the Java Testcontainers module sets, which names no voters and listeners with dashes.
+/// The environment of the Java Testcontainers module, which names no voters and has listeners with dashes.
 #[test]
 fn a_testcontainers_environment_starts_one_node() {
     let config = load(
@@ -114,7 +114,7 @@ fn a_testcontainers_environment_starts_one_node() {
 }
 
 #[test]
-fn listeners_follow_what_the_environment_advertises() {
+fn listeners_follow_the_advertised_listeners_of_the_environment() {
     let config = load(
         "",
         &["KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://broker:19092"],
@@ -162,7 +162,7 @@ fn each_listener_has_the_tls_that_was_set_for_it() {
 }
 
 #[test]
-fn what_is_wrong_with_tls_is_said_with_the_name_that_was_set() {
+fn a_tls_error_names_the_key_that_was_set() {
     refused(
         "listeners=SSL://:1\nlistener.name.ssl.ssl.enabled.protocols=TLSv1",
         &[],
@@ -244,7 +244,7 @@ fn a_secret_is_not_shown_where_it_is_wrong_or_listed() {
 }
 
 #[test]
-fn whoever_writes_down_kafkas_defaults_is_not_refused() {
+fn kafkas_defaults_are_accepted_when_set_explicitly() {
     let builder = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
     let file = format!(
         "principal.builder.class={builder}\ncreate.topic.policy.class.name=\n\
@@ -321,7 +321,7 @@ fn dynamic_keys_that_do_nothing_are_known() {
 }
 
 #[test]
-fn what_is_set_for_a_listener_goes_before_what_is_set_for_all() {
+fn a_listeners_own_key_takes_precedence_over_the_plain_key() {
     let set = [
         ("connections.max.reauth.ms", "1"),
         ("listener.name.a.connections.max.reauth.ms", "2"),
@@ -406,7 +406,7 @@ fn load(file: &str, environment: &[&str], overrides: &[&str]) -> Result<Config, 
     )
 }
 
-/// A listener that asks for a login, with what follows.
+/// Loads a SASL listener with these further settings.
 fn with_login(more: &[&str], environment: &[&str]) -> Result<Config, String> {
     let own = [
         "listeners=SASL_PLAINTEXT://:9092",
@@ -419,7 +419,7 @@ fn with_login(more: &[&str], environment: &[&str]) -> Result<Config, String> {
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 #[test]
-fn a_login_that_cannot_be_read_is_refused_with_its_key_and_without_the_password() {
+fn unreadable_jaas_text_is_refused_with_its_key_and_without_the_password() {
     let key = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
     let refused = |more: &[&str]| with_login(more, &[]).expect_err("it is wrong");
     let error = refused(&[&format!("{key}={PLAIN} user_a=\"geheim\"")]);
@@ -447,7 +447,7 @@ fn a_login_that_cannot_be_read_is_refused_with_its_key_and_without_the_password(
 }
 
 #[test]
-fn a_jaas_file_may_say_who_logs_in() {
+fn a_jaas_file_may_list_the_users() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("jaas.conf");
     let options = format!(

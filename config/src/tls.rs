@@ -11,7 +11,7 @@ use crate::{
     table,
 };
 
-/// What holds for each of these listeners, whether this node serves it or only connects to it.
+/// The TLS settings of each of these listeners, whether this node serves it or only connects to it.
 pub(super) fn read<'a>(
     read: &mut Reader<'_>,
     listeners: impl Iterator<Item = (&'a str, Protocol)>,
@@ -40,7 +40,7 @@ fn value(read: &mut Reader<'_>, key: &'static str, protocol: Protocol) -> Option
         "ssl.allow.dn.changes" | "ssl.allow.san.changes" => Some(read.boolean(key).to_string()),
         // Nothing at all turns the check off.
         "ssl.endpoint.identification.algorithm" => read.optional_text(key),
-        // Clients that log in by SASL are asked for certificates only where their own listener says so, as in Kafka.
+        // A SASL_SSL listener requests client certificates only if its own prefixed key says so, as in Kafka.
         "ssl.client.auth" if protocol == Protocol::SaslSsl && !read.is_own(key) => None,
         _ => read.optional_text(key).filter(|text| !text.is_empty()),
     }
@@ -59,7 +59,7 @@ fn refuse_broken_pem(read: &mut Reader<'_>) {
     }
 }
 
-/// Listeners that let clients in without a certificate, though `ssl.client.auth` seems to ask for one.
+/// Warns of listeners that accept clients without a certificate, though `ssl.client.auth` seems to require one.
 pub(super) fn warnings(settings: &Settings, config: &Config) -> Vec<String> {
     const KEY: &str = "ssl.client.auth";
     if settings.set_value(KEY).map(str::trim) != Some("required") {

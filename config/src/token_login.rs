@@ -1,4 +1,4 @@
-//! How a node or a tool gets the token with which it logs in (OAUTHBEARER). Both have the same keys.
+//! Settings for obtaining the token with which a node or a tool authenticates (OAUTHBEARER). Both have the same keys.
 //!
 //! The address of an issuer is enough here. Kafka needs the name of its class too.
 
@@ -51,7 +51,7 @@ const ONLY_GRANT: &str = "only the grant client_credentials with a client secret
 /// The value of a key, unless it is blank.
 type Values<'a> = dyn FnMut(&'static str) -> Option<String> + 'a;
 
-/// The login of this node at a listener of others. An error follows the name of the JAAS key, and shows no value.
+/// This node's credentials for a listener of other nodes. An error follows the name of the JAAS key, and shows no value.
 pub(super) fn of_node(
     read: &mut Reader<'_>,
     listener: &str,
@@ -74,7 +74,7 @@ pub(super) fn of_node(
     .map_err(without_token)
 }
 
-/// The login of a tool, with errors as for a node.
+/// A tool's credentials, with errors as for a node.
 pub fn of_tool<'a>(
     entry: &Entry,
     written: impl Fn(&str) -> Option<&'a str>,
@@ -206,7 +206,7 @@ mod tests {
         );
     }
 
-    /// The user as whom a node logs in at other brokers, or what is wrong.
+    /// The user as which a node authenticates at other brokers, or the error.
     fn check(options: &str, settings: &[(&str, &str)]) -> Result<Option<String>, String> {
         let module = format!("{PACKAGE}OAuthBearerLoginModule required {options};");
         let own = [

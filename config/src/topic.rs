@@ -1,4 +1,4 @@
-//! What holds for one topic: its own values, and the broker's where it has none.
+//! The effective settings of one topic: its overrides, and the broker's values for the other keys.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::{
 /// The configuration of a topic. A field is named after its key, dots as underscores.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicConfig {
-    /// What the log below needs to know.
+    /// The settings that the storage layer needs.
     pub log: storage::config::Config,
     pub compression_type: Compression,
     pub max_message_bytes: usize,
@@ -38,8 +38,8 @@ pub enum Compression {
 }
 
 impl Config {
-    /// What holds for a topic with these overrides. An override that cannot be read counts as none: it was
-    /// checked when it was set, so only a newer version of us could have accepted it.
+    /// The effective settings of a topic with these overrides. An override that cannot be parsed counts as unset: it was checked
+    /// when it was set, so only a newer version could have accepted it.
     pub fn topic(&self, overrides: &BTreeMap<String, String>) -> TopicConfig {
         let topic = Topic {
             settings: &self.settings,

@@ -1,4 +1,4 @@
-//! What the transaction coordinator goes by.
+//! The transaction coordinator's settings.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ pub struct Transactions {
     pub producer_id_expiration_check_interval: Duration,
     pub remove_expired_interval_ms: i64,
     pub transactional_id_expiration_ms: i64,
-    /// How long who adds a partition waits for the end of the transaction before.
+    /// How long the broker retries adding a partition while the previous transaction completes.
     pub add_partitions_retry_max: Duration,
 
     pub state_log_min_isr: i32,
@@ -42,7 +42,7 @@ impl Transactions {
         }
     }
 
-    /// Whether a producer may ask for this transaction timeout.
+    /// Whether a producer may request this transaction timeout.
     pub fn is_timeout(&self, timeout_ms: i32) -> bool {
         (1..=self.max_timeout_ms).contains(&timeout_ms)
     }

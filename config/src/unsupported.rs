@@ -1,4 +1,4 @@
-//! What is refused, because leaving it out in silence would be dangerous.
+//! Unsupported settings that are refused, because ignoring them silently would be dangerous.
 
 use replication::cluster::ResourceKind;
 
@@ -31,7 +31,7 @@ pub(super) fn refuse(read: &mut Reader<'_>, config: &Config) {
     }
 }
 
-/// Whoever writes down Kafka's default wants nothing else.
+/// Kafka's default class is accepted: naming it changes nothing.
 fn refuse_class(read: &mut Reader<'_>, name: &'static str, result: &str) {
     let default = Config::key(ResourceKind::Broker, name).and_then(|key| key.default);
     let class = read.text(name);

@@ -1,4 +1,4 @@
-//! The clocks. Everything below `src/` takes time as an argument; this is where it comes from.
+//! The clocks. State machines take the time as an argument, and their callers read it here.
 
 use std::{
     sync::OnceLock,
@@ -13,7 +13,7 @@ pub fn now() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Milliseconds on a clock that nobody sets, for deadlines: it counts from when it was first asked.
+/// Milliseconds on a monotonic clock, for deadlines. It counts from the first call.
 pub fn steady_now() -> i64 {
     static FIRST: OnceLock<Instant> = OnceLock::new();
     let since = FIRST.get_or_init(Instant::now).elapsed();

@@ -1,4 +1,4 @@
-//! What OAUTHBEARER reads from an issuer: the keys that verify clients' tokens, and this process's own token.
+//! OAUTHBEARER's requests to an issuer: for the keys that verify clients' tokens, and for this process's own token.
 pub mod jwks;
 pub mod source;
 pub mod token;

@@ -41,14 +41,14 @@ pub enum Stream {
 pub struct Security {
     /// `None`: connections are not encrypted.
     pub tls: Option<Arc<tls::Client>>,
-    /// `None`: nobody logs in.
+    /// `None`: the connection does not authenticate by SASL.
     pub login: Option<Arc<Login>>,
 }
 
-/// Who calls another node, and how the connection is secured.
+/// The client side of connections to other nodes: its id and its security settings.
 #[derive(Debug, Clone)]
 pub struct Caller {
-    /// What this side calls itself (`client.id`).
+    /// This side's `client.id`.
     pub client_id: Arc<str>,
     pub security: Security,
 }
@@ -56,7 +56,7 @@ pub struct Caller {
 /// Why there is no connection.
 #[derive(Debug)]
 pub enum Failure {
-    /// The address is not `host:port`, or nobody knows the host.
+    /// The address is not `host:port`, or the host does not resolve.
     Address(String),
     /// Nothing accepted the connection.
     Connect(io::Error),
@@ -64,12 +64,12 @@ pub enum Failure {
     Io(io::Error),
     /// The two sides do not agree on how to encrypt, or one does not trust the other.
     Handshake(String),
-    /// The login is refused. The text has the other side's reason, and no password.
+    /// Authentication failed. The text has the other side's reason, and no password.
     Login(String),
 }
 
 impl Security {
-    /// Whoever is called `client_id` connects so.
+    /// A caller with this `client_id` and these settings.
     pub fn caller(&self, client_id: &str) -> Caller {
         Caller {
             client_id: client_id.into(),
@@ -79,13 +79,13 @@ impl Security {
 }
 
 impl Caller {
-    /// Nothing is encrypted, and nobody logs in.
+    /// A caller without TLS and without SASL.
     pub fn plain(client_id: &str) -> Self {
         Security::default().caller(client_id)
     }
 
-    /// Connects to `host:port`, and logs in if that is to be. Also returns when the login has ended so far that another
-    /// connection should be used.
+    /// Connects to `host:port`, and authenticates if SASL is configured. Also returns the time at which the session is so close
+    /// to expiry that a new connection should be used.
     pub async fn connect(&self, address: &str) -> Result<(Stream, Option<Instant>), Failure> {
         let mut stream = Stream::connect(address, &self.security).await?;
         let Some(login) = &self.security.login else {
@@ -140,7 +140,7 @@ impl Stream {
         }
     }
 
-    /// The socket below, for what is the same with and without encryption. Nothing is read from it or written to it.
+    /// The underlying socket, for operations that do not depend on encryption. Nothing is read from it or written to it.
     pub fn socket(&self) -> &TcpStream {
         match self {
             Self::Plain(socket) => socket,
@@ -157,7 +157,7 @@ impl Stream {
         }
     }
 
-    /// Says that the other side will send at least `missing` more bytes without being asked. It must be said anew after each read.
+    /// Declares that the other side will send at least `missing` more bytes unprompted. Call it again after each read.
     ///
     /// Clients write TLS in records of 16 KiB or less. Waking up for each costs more than decrypting it.
     pub fn anticipate(&mut self, missing: usize) -> io::Result<()> {
@@ -178,7 +178,7 @@ impl Stream {
         }
     }
 
-    /// Ends what this side says, when all of it has been taken.
+    /// Shuts down the writing side, after all pending bytes have been written.
     pub async fn shutdown(&mut self) -> io::Result<()> {
         match self {
             Self::Plain(socket) => socket.shutdown().await,
@@ -191,12 +191,12 @@ impl Stream {
     pub fn close(&mut self) {
         if let Self::Tls(stream) = self {
             let mut context = Context::from_waker(Waker::noop());
-            // Whoever has gone does not need to hear it.
+            // A peer that has disconnected does not need the alert.
             let _ = Pin::new(stream).poll_shutdown(&mut context);
         }
     }
 
-    /// Has the other side ended the connection, or said something nobody asked for? To be asked while nothing is awaited.
+    /// Has the other side closed the connection, or sent unsolicited bytes? Call it only while no response is awaited.
     pub fn has_ended(&mut self) -> bool {
         // Reading has nothing to read as long as all is well.
         match self {
@@ -204,7 +204,7 @@ impl Stream {
                 Err(err) => err.kind() != io::ErrorKind::WouldBlock,
                 Ok(_) => true,
             },
-            // What TLS says for itself is read here too.
+            // This also consumes TLS's own messages.
             Self::Tls(stream) => {
                 let mut context = Context::from_waker(Waker::noop());
                 let mut byte = [0];
@@ -220,7 +220,7 @@ fn host(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
-/// Has something been read or decrypted that nobody has asked for yet? Such bytes wake nobody.
+/// Are there bytes that have been read or decrypted but not consumed yet? Such bytes wake no task.
 fn has_more(stream: &TlsStream<Ahead>) -> bool {
     let (socket, session) = stream.get_ref();
     socket.has_more() || !session.wants_read()

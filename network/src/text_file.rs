@@ -14,7 +14,7 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 /// A larger file was named by mistake, like a log segment or a device without an end.
 const SIZE_MAX: usize = 64 << 20;
 
-/// A file in UTF-8. Other bytes are an error that names their line: what they mean would be a guess.
+/// Reads a file in UTF-8. Other bytes are an error that names their line, because their meaning would be a guess.
 pub fn read(path: &Path) -> io::Result<String> {
     let bytes = read_bytes(path)?;
     refuse_utf16(&bytes)?;
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn properties_are_utf8_or_what_java_reads() {
+    fn properties_are_utf8_or_latin1_as_in_java() {
         for (bytes, want) in [
             (&b"rack=K\xf6ln"[..], "rack=Köln\n"),
             ("rack=Köln".as_bytes(), "rack=Köln\n"),

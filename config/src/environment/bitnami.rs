@@ -1,4 +1,4 @@
-//! What only `bitnami/kafka` has: users and passwords as lists, certificates with fixed names, and initial controllers.
+//! Variables that only `bitnami/kafka` has: users and passwords as lists, certificates with fixed names, and initial controllers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -107,7 +107,7 @@ fn logins(all: &mut Environment, variables: &Variables<'_>) {
         scram(of_quorum, of_controllers.into_iter()),
     ]
     .concat();
-    let listeners = listeners_with_login(all);
+    let listeners = sasl_listeners(all);
     let has_accounts = !clients.is_empty() || of_brokers.or(of_controllers).is_some();
     if listeners.is_empty() || !has_accounts && all.jaas_file.is_none() {
         return;
@@ -183,8 +183,8 @@ fn jaas<'a>(
     text
 }
 
-/// The names in lower case of the listeners that ask for a login. That of controllers is among them on every node.
-fn listeners_with_login(all: &Environment) -> BTreeSet<String> {
+/// The names, in lower case, of the listeners that require SASL. On every node this includes the controllers' listener.
+fn sasl_listeners(all: &Environment) -> BTreeSet<String> {
     let named = all.get("listeners").or(all.get("advertised.listeners"));
     let protocols = all
         .get("listener.security.protocol.map")
@@ -233,7 +233,7 @@ fn certificates(
         None if mounted("certs/kafka.keystore.jks", read_file).is_some() => TYPE,
         None => return,
     };
-    // That image's default. With Kafka's, a listener that asks for certificates there would let everybody in here.
+    // That image's default. With Kafka's, a listener that requires certificates there would accept every client here.
     all.derive("ssl.client.auth", "required", "KAFKA_TLS_CLIENT_AUTH");
     let path = |file: &str| {
         let file = format!("certs/{file}");

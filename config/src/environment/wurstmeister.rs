@@ -1,4 +1,4 @@
-//! What only files for older images say: one host name and one port, without listeners.
+//! Variables of older images: one host name and one port, without listeners.
 
 use super::{Environment, Variables};
 

@@ -17,7 +17,7 @@ fn broker(overrides: &[&str]) -> Result<crate::Config, String> {
 }
 
 #[test]
-fn brokers_replicate_by_the_protocol_that_is_asked_for_or_do_not_start() {
+fn brokers_replicate_by_the_configured_protocol_or_do_not_start() {
     assert_eq!(
         broker(&[]).expect("a broker").inter_broker_listener_name,
         "SAFE"

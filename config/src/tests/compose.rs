@@ -77,7 +77,7 @@ fn a_file_for_the_wurstmeister_image_has_one_listener_and_its_topics() {
 }
 
 #[test]
-fn a_file_goes_before_what_only_follows_from_variables() {
+fn a_file_takes_precedence_over_values_derived_from_variables() {
     let config = load("ssl.client.auth=none", &["KAFKA_TLS_TYPE=JKS"], &[]);
     let settings = config.expect("a configuration").settings;
     assert_eq!(settings.set_value("ssl.client.auth"), Some("none"));

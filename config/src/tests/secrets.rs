@@ -157,7 +157,7 @@ fn a_class_for_the_principals_of_one_listener_is_refused() {
 }
 
 #[test]
-fn what_is_allowed_and_hardly_meant_is_a_warning() {
+fn a_valid_but_probably_unintended_setting_is_a_warning() {
     let lines = [
         "authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
         "super.users=user:admin;User:a, User:b",

@@ -1,9 +1,9 @@
 //! The keys by which signed tokens are checked (OAUTHBEARER), read from their issuer and kept up to date (a JWK set, "JWKS").
 //!
-//! - A login never waits for an issuer. It is decided with the keys that were read last. These stay in use while the issuer is away
-//!   or answers nonsense. A JWK set without keys is no nonsense: the issuer has withdrawn them.
-//! - A token with an unknown key is refused, and makes the issuer be asked before its time, as in Kafka. It may have a new key.
-//!   Tokens that somebody has made up cannot make this node ask more often than [`BETWEEN_EARLY`].
+//! - Authentication never waits for an issuer. It uses the keys that were read last. These stay in use while the issuer is
+//!   unreachable or its response is invalid. A JWK set without keys is valid: the issuer has withdrawn them.
+//! - A token with an unknown key is refused, and triggers an early refresh, as in Kafka, because the issuer may have a new key.
+//!   Forged tokens cannot make this node refresh more often than `BETWEEN_EARLY`.
 
 mod missing;
 
@@ -39,7 +39,7 @@ const RETRY_MIN: Duration = Duration::from_millis(10);
 /// A file costs nothing to read, so a new one is found soon.
 const FILE_REFRESH_MAX: Duration = Duration::from_secs(10);
 
-/// When an issuer is asked.
+/// The schedule for refreshing an issuer's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Times {
     /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`
@@ -98,7 +98,7 @@ impl Readers {
         }
     }
 
-    /// Returns when each issuer has answered once or has failed to, so that the first clients find keys.
+    /// Returns when the first read from each issuer has succeeded or failed, so that the first clients find keys.
     pub async fn have_read(&self) {
         let readers: Vec<_> = self.readers().iter().map(|it| it.is_read.clone()).collect();
         for mut is_read in readers {
@@ -124,7 +124,7 @@ impl Issuer {
         }
     }
 
-    /// What a token says, if this issuer has signed it and it is for this cluster.
+    /// A token's claims, if this issuer has signed it and it is for this cluster.
     pub fn validate(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
         let keys = self.keys.load();
         let Some(keys) = &*keys else {

@@ -16,7 +16,7 @@ use crate::{
     text_file,
 };
 
-/// An answer that takes longer is none.
+/// The timeout for an issuer's response.
 const TIME_MAX: Duration = Duration::from_secs(10);
 
 /// More than any issuer has.
@@ -33,12 +33,12 @@ pub enum Source {
 pub struct Address {
     uri: Uri,
     host: String,
-    /// Whom this node trusts there; `None`: nothing is encrypted.
+    /// The trust settings for this address. `None`: the connection is not encrypted.
     tls: Option<tls::Settings>,
 }
 
 impl Source {
-    /// `trust` is what `ssl.*` says for such connections. Fails with what is wrong with the address.
+    /// `trust` has the `ssl.*` settings for such connections. The error says why the address is invalid.
     pub fn parse(url: &str, trust: tls::Settings) -> Result<Self, String> {
         let (scheme, rest) = url.split_once(':').unwrap_or_default();
         let scheme = scheme.to_ascii_lowercase();
@@ -130,7 +130,7 @@ impl Address {
         }
     }
 
-    /// Reads the stores anew, as somebody may have exchanged them.
+    /// Reads the stores again, because they may have been replaced.
     async fn trust(&self) -> Result<Option<Arc<tls::Client>>, String> {
         let Some(settings) = self.tls.clone() else {
             return Ok(None);
@@ -168,7 +168,7 @@ async fn text(body: Incoming) -> Result<String, String> {
     String::from_utf8(body.into()).map_err(|_| "the answer is no text".to_owned())
 }
 
-/// With what lies below it: hyper's errors say only what has failed.
+/// The error with its causes: hyper's own message names only the step that failed.
 fn reason(err: impl std::error::Error) -> String {
     let mut text = err.to_string();
     let mut source = err.source();
@@ -179,7 +179,7 @@ fn reason(err: impl std::error::Error) -> String {
     text
 }
 
-/// Without what follows a question mark: that may be a secret.
+/// Leaves out the query string, which may hold a secret.
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,7 +1,7 @@
-//! The token with which a node or a tool logs in at others (OAUTHBEARER, KIP-768).
+//! The token with which a node or a tool authenticates at other nodes (OAUTHBEARER, KIP-768).
 //!
-//! - One task asks the issuer, from the first login on. Logins only read its result, so their number means nothing to the issuer.
-//! - A login waits only if there is neither a token nor a failure to report.
+//! - One task requests tokens, from the first authentication on. Connections only read its result, so they add no load on the issuer.
+//! - A connection waits only if there is neither a token nor a failure to report.
 //! - A token that a server refuses is renewed early. It stays in use until there is a new one.
 
 use std::{

@@ -1,4 +1,4 @@
-//! A client's handshake.
+//! The server side of a client's TLS handshake.
 
 use std::{io, sync::LazyLock, time::Duration};
 
@@ -21,10 +21,10 @@ use super::{
 /// How long a client may take. After a restart thousands come at once, and the last of them wait for the others.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(30);
 
-/// The first byte of whoever speaks TLS: a record of the handshake.
+/// The first byte that a TLS client sends: the type of a handshake record.
 const HANDSHAKE: u8 = 22;
 
-/// How long a refused client may take to read why, and how much of what it says meanwhile is read.
+/// How long a refused client may take to read the reason, and how many of its bytes are read meanwhile.
 const FAREWELL_MAX: Duration = Duration::from_secs(1);
 const UNREAD_MAX: usize = 64 << 10;
 
@@ -47,8 +47,8 @@ pub(super) async fn accept(socket: TcpStream, tls: &tls::Server) -> Result<Strea
     let deadline = Instant::now() + HANDSHAKE_MAX;
     let speaks_tls = timeout_at(deadline, speaks_tls(&socket)).await;
     if !speaks_tls.map_err(too_late)?.map_err(Failure::Io)? {
-        // A client without TLS would take an alert for the length of an answer. Java's makes room for its 350 MB, and ends
-        // with an OutOfMemoryError.
+        // A client without TLS would take an alert for the length of a response. The Java client allocates those 350 MB, and
+        // fails with an OutOfMemoryError.
         let _ = timeout(FAREWELL_MAX, farewell(socket)).await;
         return Err(Failure::Handshake(tls::NO_TLS.to_owned()));
     }

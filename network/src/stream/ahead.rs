@@ -1,4 +1,4 @@
-//! A socket that is read in larger pieces than rustls asks for: 4 KiB at a time, while a record has up to 16.
+//! A socket with read-ahead: rustls reads only 4 KiB at a time, while a record has up to 16.
 
 use std::{
     io::{self, IoSlice},
@@ -26,7 +26,7 @@ const UNFINISHED_MAX: u32 = 32 << 10;
 #[derive(Debug)]
 pub struct Ahead {
     socket: TcpStream,
-    /// What was read and not asked for yet, from `at` on. A silent connection has no buffer.
+    /// The bytes that were read ahead and not consumed yet, from `at` on. An idle connection has no buffer.
     kept: Vec<u8>,
     at: usize,
     read_size: usize,

@@ -1,4 +1,4 @@
-//! The calling side of a login by SASL, on a connection that is ready otherwise.
+//! The client side of SASL authentication, on a connection that is otherwise ready.
 
 use std::{
     sync::Arc,
@@ -16,16 +16,16 @@ use tokio::io::AsyncReadExt;
 
 use super::{Failure, Stream};
 
-/// What the mechanism says goes in SaslAuthenticate after this one. Brokers have it since 1.0.
+/// From this version on, the mechanism's messages go in SaslAuthenticate. Brokers have it since 1.0.
 const HANDSHAKE: i16 = 1;
 
-/// The first version that says how long a login lasts. Brokers have it since 2.2.
+/// The first version that has the session's lifetime. Brokers have it since 2.2.
 const AUTHENTICATE: i16 = 1;
 
-/// The largest answer to a login.
+/// The largest response during authentication.
 const RESPONSE_SIZE_MAX: usize = 1 << 20;
 
-/// Of a login that ends, this share is used. Then the next request goes by a new connection.
+/// The share of a session's lifetime that is used. After it, the next request goes over a new connection.
 const USED: f64 = 0.85;
 
 /// Logs in, and returns when the connection should not be used any more.
@@ -68,7 +68,7 @@ pub(super) async fn log_in(
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
     let (own, host) = (Arc::clone(login), host.to_owned());
-    // Kerberos asks for a ticket.
+    // Kerberos may block while it requests a ticket.
     let begun = tokio::task::spawn_blocking(move || own.begin(&host, now_ms)).await;
     let begun = begun.map_err(|err| Failure::Login(err.to_string()))?;
     let mut step = Some(begun.map_err(|err| refused(err.to_string()))?);

@@ -1,4 +1,4 @@
-//! Has a thread that computes for long leave its processor to threads that answer clients.
+//! Scheduling hints that make a CPU-bound thread yield to the threads that serve clients.
 
 use std::{future::poll_fn, pin::pin};
 
@@ -7,10 +7,10 @@ use nix::{errno::Errno, libc};
 /// The longest time slice that Linux grants, in nanoseconds.
 const SLICE_MAX_NS: u64 = 100_000_000;
 
-/// From now on a thread that is woken takes the processor from the calling one at once. The calling thread keeps its share of the
-/// processor, so it does not starve as it would with a lower priority.
+/// From now on a thread that is woken preempts the calling one at once. The calling thread keeps its share of CPU time, so it
+/// does not starve as it would with a lower priority.
 ///
-/// Linux 6.12 and later prefer the thread with the shorter time slice. Older ones ignore the wish.
+/// Linux 6.12 and later prefer the thread with the shorter time slice. Older kernels ignore the hint.
 pub(super) fn ask_for_long_slices() -> nix::Result<()> {
     let wanted = libc::sched_attr {
         sched_runtime: SLICE_MAX_NS,

@@ -1,25 +1,25 @@
-//! Which unknown keys are worth asking their issuer for. (pure)
+//! The unknown keys that have triggered a refresh recently (pure).
 
 use std::collections::VecDeque;
 
-/// A key that was asked for in vain is not asked for again for so long, as in Kafka.
+/// A key that a refresh did not find triggers no other refresh for this long, as in Kafka.
 const AGAIN_AFTER_MS: i64 = 60_000;
 
-/// So many keys are remembered, as in Kafka. Whoever sends more is slowed down by the time between two readings.
+/// This many keys are remembered, as in Kafka. A client that sends more is limited by the time between two refreshes.
 const REMEMBERED_MAX: usize = 16;
 
 /// Longer names are made up.
 const ID_MAX: usize = 1000;
 
-/// Keys that were asked for, with the time. The oldest come first.
+/// Keys that triggered a refresh, with the time. The oldest come first.
 #[derive(Debug, Default)]
 pub(super) struct Missing(VecDeque<(String, i64)>);
 
 impl Missing {
-    /// Also notes that the issuer is asked now.
+    /// Also records that the key triggers a refresh now.
     pub(super) fn should_refresh(&mut self, id: &str, now_ms: i64) -> bool {
         self.0
-            .retain(|(_, asked)| now_ms < asked.saturating_add(AGAIN_AFTER_MS));
+            .retain(|(_, refreshed_ms)| now_ms < refreshed_ms.saturating_add(AGAIN_AFTER_MS));
         if ID_MAX < id.len() || self.0.iter().any(|(known, _)| known == id) {
             return false;
         }
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_asked_for_once_a_minute() {
+    fn a_key_triggers_a_refresh_once_a_minute() {
         let mut missing = Missing::default();
         assert!(missing.should_refresh("a", 0));
         assert!(!missing.should_refresh("a", 59_999));
