@@ -83,7 +83,7 @@ pub(super) enum Key {
 }
 
 impl Client {
-    /// The broker that coordinates a group. It is waited for: the first question about a group makes the cluster
+    /// The broker that coordinates a group. It is waited for: the first request about a group makes the cluster
     /// create `__consumer_offsets`.
     pub async fn coordinator(&mut self, group: &str) -> Result<i32, Error> {
         self.find_coordinator(Key::Group, group).await

@@ -1,7 +1,7 @@
 //! A connection to another broker: a request goes out, its response comes back.
 //!
-//! Connecting includes asking which versions the other side serves, so a caller says how new a request it
-//! can make and gets the newest that both sides know. Requests are sent one at a time.
+//! Connecting includes an ApiVersions request, so a caller names the newest version that it can build and gets the newest that
+//! both sides support. Requests are sent one at a time.
 
 pub mod wire;
 
@@ -26,10 +26,10 @@ use tokio::io::AsyncReadExt;
 
 use crate::stream::{Caller, Failure, Stream};
 
-/// The largest response that is read. What a peer may claim is bounded; what it sends is kept as it arrives.
+/// The largest response that is read. This bounds the size that a peer may claim. Its bytes are buffered as they arrive.
 const RESPONSE_MAX: usize = 256 << 20;
 
-/// The version in which a peer is first asked for its versions. From 4 on it says all of its features; up to 3 it leaves out
+/// The version of the first ApiVersions request. From 4 on the response lists all of the peer's features. Up to 3 it leaves out
 /// those that may be at level 0.
 const API_VERSIONS: i16 = 4;
 
@@ -39,23 +39,23 @@ pub struct Peer {
     address: String,
     client_id: StrBytes,
     stream: Stream,
-    /// When the login has ended so far that another connection should be used.
+    /// When the SASL session is so close to expiry that a new connection should be used.
     ends_at: Option<Instant>,
     inbox: Inbox,
     correlation_id: i32,
     versions: ApiVersionsResponse,
 }
 
-/// Why a peer did not answer; each says what was tried and on what address.
+/// Why a request to a peer failed. Each variant names the step that failed and the address.
 #[derive(Debug)]
 pub enum Error {
-    /// The address is not `host:port`, or nobody knows the host.
+    /// The address is not `host:port`, or the host does not resolve.
     Address { address: String, reason: String },
     /// Nothing accepted the connection.
     Connect { address: String, source: io::Error },
-    /// No answer came in time.
+    /// No response arrived in time.
     Silent { address: String, waited: Duration },
-    /// The connection ended while an answer was awaited.
+    /// The connection closed while a response was awaited.
     Closed { address: String, request: ApiKey },
     /// Reading or writing failed.
     Io { address: String, source: io::Error },
@@ -63,13 +63,13 @@ pub enum Error {
     Handshake { address: String, reason: String },
     /// This side is not let in.
     Login { address: String, reason: String },
-    /// What came back is not the answer: something other than a broker listens there, or it listens for TLS.
+    /// The bytes received are not the response: the listener is not a broker, or it expects TLS.
     NotKafka { address: String, reason: String },
     /// Both sides know the request, but no version of it in common; or this peer does not serve it at all.
     Unserved {
         address: String,
         request: ApiKey,
-        /// What the peer serves.
+        /// The range of versions that the peer serves.
         served: Option<(i16, i16)>,
     },
     /// This side cannot put the request into that version.
@@ -77,7 +77,7 @@ pub enum Error {
 }
 
 impl Peer {
-    /// Connects to `host:port` and asks which versions are served there, all within `timeout`.
+    /// Connects to `host:port` and requests the peer's API versions, all within `timeout`.
     pub async fn connect(address: &str, caller: &Caller, timeout: Duration) -> Result<Peer, Error> {
         let connecting = Self::open(address, caller, timeout);
         match tokio::time::timeout(timeout, connecting).await {
@@ -102,8 +102,8 @@ impl Peer {
         Ok(peer)
     }
 
-    /// A broker that does not know our version of the question answers in version 0, and says there how new a question it
-    /// understands.
+    /// A broker that does not support the request's version responds in version 0, and names there the newest version that it
+    /// supports.
     async fn request_versions(&mut self, timeout: Duration) -> Result<ApiVersionsResponse, Error> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("sordini"))
@@ -128,8 +128,8 @@ impl Peer {
         }
     }
 
-    /// Has the other side closed the connection, or said something nobody asked for, while nothing was awaited? Or has this
-    /// side's login ended?
+    /// Has the other side closed the connection, or sent unsolicited bytes while no response was awaited? Or has this side's SASL
+    /// session expired?
     pub fn has_ended(&mut self) -> bool {
         self.ends_at.is_some_and(|end| end <= Instant::now()) || self.stream.has_ended()
     }
@@ -139,12 +139,12 @@ impl Peer {
         (!self.has_ended()).then_some(self)
     }
 
-    /// Where this connection leads, as it was asked for.
+    /// The peer's address, as the caller gave it.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// What the peer said when it was asked for its versions.
+    /// The peer's ApiVersions response.
     pub fn versions(&self) -> &ApiVersionsResponse {
         &self.versions
     }
@@ -175,7 +175,7 @@ impl Peer {
 
     /// Sends a request in `version` and waits for its response. Each of the two may take `timeout`.
     ///
-    /// After an error the connection is of no more use: an answer may still be on its way.
+    /// After an error the connection is unusable: a response may still be on its way.
     pub async fn call<R: Request>(
         &mut self,
         version: i16,
@@ -442,7 +442,7 @@ mod tests {
     static CALLER: LazyLock<Caller> = LazyLock::new(|| Caller::plain("test"));
 
     #[tokio::test]
-    async fn nobody_there_is_said_with_the_address() {
+    async fn a_failure_to_connect_names_the_address() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();
         drop(listener);
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_that_is_not_kafkas_is_told_from_silence() {
+    async fn a_response_that_is_not_kafkas_is_distinguished_from_a_timeout() {
         let said = error_after(b"HTTP/1.1 400 Bad Request\r\n\r\n", REQUEST_TIMEOUT).await;
         assert!(matches!(said, Error::NotKafka { .. }), "{said}");
         let said = error_after(b"\0\0\0\x04\0\0\0\x09", REQUEST_TIMEOUT).await;
@@ -500,10 +500,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_broker_is_asked_for_its_versions_in_the_newest_that_it_understands() {
+    async fn api_versions_is_sent_in_the_newest_version_that_the_broker_supports() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();
-        // (what it understands, the version it is asked in next)
+        // (the newest version that the broker supports, the version of the next request)
         for (understood, asked) in [(Some(3), 3), (Some(2), 2), (Some(9), 3), (None, 0)] {
             let server = async {
                 let (mut socket, _) = listener.accept().await.expect("a client");
@@ -520,7 +520,7 @@ mod tests {
         }
     }
 
-    /// Answers one request in this version, and tells the version that the request had.
+    /// Responds to one request in this version, and returns the version that the request had.
     async fn respond(
         socket: &mut TcpStream,
         version: i16,
@@ -547,7 +547,7 @@ mod tests {
         i16::from_be_bytes([request[2], request[3]])
     }
 
-    /// What a client makes of a server that reads its first request, says `outcome` and leaves.
+    /// The client's error after a server reads its first request, sends `response` and disconnects.
     async fn error_after(response: &'static [u8], timeout: Duration) -> Error {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();

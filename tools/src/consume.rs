@@ -562,7 +562,7 @@ pub(super) fn stop_on_signal() -> Arc<AtomicBool> {
     use tokio::signal::unix::{SignalKind, signal};
     let stopping = Arc::new(AtomicBool::new(false));
     for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
-        // Where signals cannot be waited for they end the process by themselves.
+        // A signal whose handler cannot be installed kills the process by default.
         let Ok(mut signal) = signal(kind) else {
             continue;
         };

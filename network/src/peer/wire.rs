@@ -14,7 +14,7 @@ use tokio::io::AsyncReadExt;
 
 use crate::stream::{Caller, Stream};
 
-/// The largest answer that is read.
+/// The largest response that is read.
 const RESPONSE_SIZE_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl Wire {
         })
     }
 
-    /// Sends a request and returns the body of its answer.
+    /// Sends a request and returns the body of its response.
     pub async fn call(&mut self, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let mut frame = self.head(key, version, body.len())?;
@@ -76,7 +76,7 @@ impl Wire {
         Ok(head)
     }
 
-    /// Returns when the other side has ended the connection. To be called while no answer is awaited.
+    /// Returns when the other side has closed the connection. Call it only while no response is awaited.
     pub async fn ended(&mut self) {
         loop {
             if self.stream.readable().await.is_err() || self.stream.has_ended() {

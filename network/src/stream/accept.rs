@@ -28,7 +28,7 @@ const HANDSHAKE: u8 = 22;
 const FAREWELL_MAX: Duration = Duration::from_secs(1);
 const UNREAD_MAX: usize = 64 << 10;
 
-/// The threads on which handshakes compute: half as many as there are processors. A signature takes a millisecond, in which
+/// The threads on which handshakes compute: half as many as there are CPUs. A signature takes a millisecond, in which
 /// a worker of the broker would look at no socket. `None` if they cannot be started.
 static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);

@@ -21,7 +21,7 @@ pub(super) fn ask_for_long_slices() -> nix::Result<()> {
     Errno::result(done).map(drop)
 }
 
-/// Offers the processor to other threads before each step of the work. One that is waiting for it would otherwise wait for the end of
+/// Offers the CPU to other threads before each step of the work. One that is waiting for it would otherwise wait for the end of
 /// the time slice.
 pub(super) async fn giving_way<T>(work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
