@@ -1,4 +1,4 @@
-//! A machine's records as batches, and back.
+//! The encoding of a state machine's records as batches, and their decoding.
 
 use std::error::Error;
 

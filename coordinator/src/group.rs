@@ -1,9 +1,9 @@
-//! The group coordinator: one partition of `__consumer_offsets` as a machine.
+//! The group coordinator: the state machine of one partition of `__consumer_offsets`.
 //!
-//! - [`classic`], [`consumer`], [`share`] and [`streams`] are the kinds of group, each a state machine of its own; [`offsets`] is what
-//!   groups have committed, whatever their kind. Each brings its part of `impl GroupCoordinator`.
-//! - [`members`] is what all but the classic ones have in common.
-//! - Here is what they share: the map of groups, the deadlines, and which request, record or deadline is whose.
+//! - [`classic`], [`consumer`], [`share`] and [`streams`] are the group types, each with its own state machine.
+//!   [`offsets`] holds the committed offsets of every type. Each adds its part of `impl GroupCoordinator`.
+//! - [`members`] is shared by all types but the classic one.
+//! - This file holds the map of groups and the deadlines, and routes requests, records and deadlines to their group.
 
 mod assignor;
 mod classic;
@@ -50,9 +50,9 @@ pub struct GroupCoordinator {
     offsets: Offsets,
     timers: Timers<Timer>,
     stats: Arc<Stats>,
-    /// Who waited in a group when the record was replayed that ended it.
+    /// The requests that were waiting in a group when a replayed record removed it.
     called_off: Vec<Ticket>,
-    /// What was written before has been replayed: what is replayed now happens now.
+    /// Loading has finished: records replayed from now on are new events.
     is_live: bool,
 }
 
@@ -84,7 +84,7 @@ impl Kind {
     }
 }
 
-/// What is waited for. Setting the same one again moves it.
+/// The deadlines of the coordinator. Setting the same one again moves it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Timer {
     /// It is time to look for offsets that have expired.
@@ -95,7 +95,7 @@ enum Timer {
     Member(Arc<str>, members::Timer),
 }
 
-/// What a coordinator wants done outside.
+/// Work that the coordinator hands to its runtime.
 #[derive(Debug)]
 pub enum Task {
     /// Members' expressions are to be held against the names of topics.
@@ -127,7 +127,7 @@ impl Group {
         }
     }
 
-    /// May this member (`None`: nobody in particular) be told of the group's offsets?
+    /// May this member (`None`: an unidentified client) fetch the group's offsets?
     fn check_fetch(&self, member_id: Option<&str>, member_epoch: i32) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(group) => group.check_fetch(member_id, member_epoch),
@@ -150,7 +150,7 @@ impl Group {
     fn check_delete_offsets(&self) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(group) => group.check_delete_offsets(),
-            // A real broker asks nothing of a group that says what it reads but that.
+            // A real broker only checks the subscriptions of such a group.
             Self::Consumer(_) | Self::Streams(_) => Ok(()),
             Self::Share(_) => Err(ErrorCode::GroupIdNotFound),
         }
@@ -227,7 +227,7 @@ impl Group {
 /// Is shown topics' ids and partitions.
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(Uuid, i32);
 
-/// Who commits offsets, as OffsetCommit and TxnOffsetCommit say it.
+/// The sender of an OffsetCommit or TxnOffsetCommit, as the request identifies it.
 #[derive(Clone, Copy)]
 pub(crate) struct Committer<'a> {
     pub(crate) member_id: &'a str,
@@ -237,8 +237,8 @@ pub(crate) struct Committer<'a> {
     pub(crate) transactional: bool,
     /// Of the request.
     pub(crate) version: i16,
-    /// Names what is committed, by topic id, to the function it is given. Looked at only when the epoch is an older
-    /// one: a member may still commit in it what it has had since (KIP-1251).
+    /// Calls its argument with each committed partition, by topic id. Used only if the epoch is an older one: a member
+    /// may still commit in that epoch for partitions that it has owned since (KIP-1251).
     pub(crate) partitions: &'a dyn Fn(Visit<'_>),
 }
 
@@ -247,8 +247,8 @@ pub(crate) struct Committer<'a> {
 pub(crate) enum RetentionBase {
     /// With each commit.
     Commit,
-    /// When the group became empty (ms), also for what was committed later: a real broker took such a commit away
-    /// with the others.
+    /// When the group became empty (ms). This applies to later commits too: a real broker expired such a commit with
+    /// the others.
     Empty(i64),
 }
 
@@ -381,7 +381,7 @@ impl Machine for GroupCoordinator {
     }
 }
 
-/// What compaction leaves of a log: the last record of each key, without tombstones.
+/// A log after compaction: the last record of each key, without tombstones.
 #[cfg(test)]
 fn compacted(log: &[GroupRecord]) -> Vec<GroupRecord> {
     let mut seen = std::collections::HashSet::new();

@@ -1,17 +1,17 @@
-//! Coordinators: state machines whose memory is a partition of an internal topic.
+//! Coordinators: state machines that store their state in a partition of an internal topic.
 //!
 //! ```text
-//! request -> handle (decide) -> append -> replay -> high watermark -> answer
+//! request -> handle (decide) -> append -> replay -> high watermark -> response
 //! ```
 //!
-//! A coordinator is a pure [`Machine`]; [`runtime`] is the one loop around all of them.
+//! A coordinator is a pure [`Machine`]. The broker runs each in the same loop, `sordini::broker::coordinators::runtime`.
 //!
-//! - What must survive is changed by *replay* alone, one record at a time, on every path: live, while a partition
-//!   is loaded, in tests. `handle` looks at it and returns the records that would change it.
-//! - What need not survive (who waits for an answer, when whose session ends) is changed by `handle` and `tick`.
-//! - An append comes first and is replayed afterwards: what could not be appended has changed nothing.
-//! - No answer leaves before the high watermark has passed all that its machine had replayed when it was given: a
-//!   reader is not shown what a change of leader could take back.
+//! - Durable state is changed only by *replay*, one record at a time, on every path: live, while a partition loads, and
+//!   in tests. `handle` reads that state and returns the records that would change it.
+//! - Transient state (waiting requests, session deadlines) is changed by `handle` and `tick`.
+//! - Records are appended first and replayed afterwards, so a failed append changes nothing.
+//! - A response is sent only after the high watermark has passed every record that the machine had replayed when it
+//!   produced the response. A client therefore never sees state that a leader change could undo.
 
 // A test measures how long a request takes.
 #![cfg_attr(test, allow(clippy::disallowed_types))]
@@ -35,7 +35,7 @@ use protocol::{
 use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
-/// Somebody waits for an answer, and is given exactly one.
+/// A request that waits for its response. It gets exactly one.
 #[derive(Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Ticket(u64);
 
@@ -44,7 +44,7 @@ impl Ticket {
         Self(number)
     }
 
-    /// For who keeps tickets in a map.
+    /// The ticket's number, for use as a map key.
     pub fn number(&self) -> u64 {
         self.0
     }
@@ -57,46 +57,45 @@ pub struct Producer {
     pub epoch: i16,
 }
 
-/// What a machine may know of the world when it decides.
+/// The inputs from outside that a machine may use when it decides.
 pub struct Env<'a> {
-    /// Milliseconds since the epoch: for what is written down.
+    /// Milliseconds since the Unix epoch, for timestamps in records.
     pub now: i64,
-    /// Milliseconds on a clock that nobody sets: for deadlines. When the other is set right by a minute no session
-    /// ends for it.
+    /// Milliseconds on a monotonic clock, for deadlines. Correcting the wall clock by a minute expires no session.
     pub steady_now: i64,
     pub image: &'a Arc<ClusterImage>,
     pub config: &'a Config,
     /// More than this in keys and values cannot be appended at once.
     pub records_bytes_max: usize,
-    /// Makes ids that nobody has had before.
+    /// Generates unique ids.
     pub new_id: &'a mut dyn FnMut() -> Uuid,
 }
 
-/// What a machine has decided. What it holds outside the log and follows from the append is not changed before it:
-/// what could not be appended then has nothing to be undone.
+/// A machine's decision. State outside the log that depends on the append changes only afterwards, so a failed append
+/// leaves nothing to undo.
 #[derive(Debug)]
 pub struct Effects<M: Machine> {
     /// Appended as one batch, all or nothing, and replayed in this order.
     pub append: Vec<M::Record>,
     /// In whose transaction the records are written, if in one: they count when it has committed.
     pub producer: Option<Producer>,
-    /// Given when what is appended here, and before, has committed. If it cannot be appended, each of these gets
-    /// the error instead.
+    /// Sent once these records and all earlier ones have committed. If the append fails, each ticket gets the error
+    /// instead.
     pub responses: Vec<(Ticket, Outcome<M>)>,
-    /// Done when what is appended here has been replayed, or could not be appended.
+    /// Runs after these records have been replayed, or after the append has failed.
     pub then: Option<Then<M>>,
-    /// Begun when what is appended here, and before, has committed; never if it cannot be appended.
+    /// Started once these records and all earlier ones have committed; never if the append fails.
     pub tasks: Vec<M::Task>,
 }
 
-/// What becomes of what a machine holds outside the log when it knows what became of an append.
+/// Runs after an append succeeds or fails, and updates state that is not in the log.
 pub struct Then<M: Machine>(Box<Follow<M>>);
 
 type Follow<M> =
     dyn FnOnce(&mut M, Result<(), ErrorCode>, &mut Env<'_>) -> Vec<(Ticket, Outcome<M>)>;
 
 impl<M: Machine> Then<M> {
-    /// `follow` is told whether it could be appended, and returns answers that are given at once.
+    /// `follow` receives the result of the append, and returns responses that are sent at once.
     pub(crate) fn new(
         follow: impl FnOnce(&mut M, Result<(), ErrorCode>, &mut Env<'_>) -> Vec<(Ticket, Outcome<M>)>
         + 'static,
@@ -104,7 +103,7 @@ impl<M: Machine> Then<M> {
         Self(Box::new(follow))
     }
 
-    /// The same for what follows only if it could.
+    /// Like [`Self::new`], but `follow` runs only if the append succeeded.
     pub(crate) fn if_written(
         follow: impl FnOnce(&mut M, &mut Env<'_>) -> Vec<(Ticket, Outcome<M>)> + 'static,
     ) -> Self {
@@ -130,7 +129,7 @@ impl<M: Machine> fmt::Debug for Then<M> {
     }
 }
 
-/// An answer, or the code it was refused with; the API's handler knows where in its response a code goes.
+/// A response or an error code. The API's handler knows where the code goes in its response.
 pub type Outcome<M> = Result<<M as Machine>::Response, ErrorCode>;
 
 impl<M: Machine> Default for Effects<M> {
@@ -146,7 +145,7 @@ impl<M: Machine> Default for Effects<M> {
 }
 
 impl<M: Machine> Effects<M> {
-    /// Nothing but this answer.
+    /// Only this response.
     pub fn respond(ticket: Ticket, response: Outcome<M>) -> Self {
         Self {
             responses: vec![(ticket, response)],
@@ -154,7 +153,7 @@ impl<M: Machine> Effects<M> {
         }
     }
 
-    /// These records, and this answer when they have committed.
+    /// These records, and this response once they have committed.
     pub fn append(records: Vec<M::Record>, ticket: Ticket, response: M::Response) -> Self {
         Self {
             append: records,
@@ -202,7 +201,7 @@ pub trait Machine: Sized + Send + 'static {
     /// `None` is a record of a later version of Kafka, which is passed over.
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Self::Record>, DecodeError>;
 
-    /// Decides what comes of a request.
+    /// Decides the effects of a request.
     fn handle(
         &mut self,
         ticket: Ticket,
@@ -213,7 +212,7 @@ pub trait Machine: Sized + Send + 'static {
     /// Applies one record.
     fn replay(&mut self, record: Self::Record, origin: Origin);
 
-    /// A transaction is over: what was replayed with this producer counts, or is forgotten.
+    /// Ends a transaction: the records replayed for this producer take effect, or are discarded.
     fn end_transaction(&mut self, producer: Producer, commit: bool);
 
     /// All that was written has been replayed, and requests are about to come.
@@ -228,9 +227,9 @@ pub trait Machine: Sized + Send + 'static {
     /// Does one thing whose time has come; `None` when there is none.
     fn tick(&mut self, env: &mut Env<'_>) -> Option<Effects<Self>>;
 
-    /// These records could not be appended, and who was to be answered with them is refused. This is for what the
-    /// machine holds outside the log and [`Effects::then`] does not serve: the answers are for others who waited.
-    /// What is to happen next is due at once ([`Machine::next_deadline`]).
+    /// These records could not be appended, and the requests that depended on them have failed. Updates state outside
+    /// the log that [`Effects::then`] does not cover, and returns responses for other waiting requests. Any follow-up
+    /// work is due at once ([`Machine::next_deadline`]).
     fn append_failed(
         &mut self,
         records: Vec<Self::Record>,

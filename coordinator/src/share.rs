@@ -1,11 +1,11 @@
-//! The share coordinator: one partition of `__share_group_state` as a machine (KIP-932).
+//! The share coordinator: the state machine of one partition of `__share_group_state` (KIP-932).
 //!
-//! It keeps what share groups have done with the records of their partitions, for the brokers that lead these partitions.
-//! [`state`] is one of them.
+//! It stores the delivery state of share groups' records for the leaders of their partitions. [`state`] is the state of
+//! one group in one partition.
 //!
 //! - A leader first reads the state. By that an earlier leader, whose epoch is lower, can no longer write.
 //! - A write is an update in the log. After so many of them a snapshot has everything again.
-//! - The topic is not compacted. What stands before the last snapshot of every partition is deleted. A partition without writes
+//! - The topic is not compacted. Records before the last snapshot of every partition are deleted. A partition without writes
 //!   gets another snapshot if it alone keeps much of the log.
 
 pub mod request;
@@ -65,7 +65,7 @@ enum Timer {
     DropDeletedTopics,
 }
 
-/// Nobody needs what the log has before this offset.
+/// The log is not needed before this offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DeleteBefore(pub i64);
 
@@ -144,7 +144,7 @@ impl Machine for ShareCoordinator {
         }
     }
 
-    /// Nobody writes to this topic in a transaction.
+    /// This topic has no transactional writes.
     fn end_transaction(&mut self, _producer: Producer, _commit: bool) {}
 
     fn loaded(&mut self, env: &mut Env<'_>) -> Effects {
@@ -169,7 +169,7 @@ impl Machine for ShareCoordinator {
         })
     }
 
-    /// What is due is tried again when its time comes next.
+    /// The work is retried when its timer next fires.
     fn append_failed(
         &mut self,
         _records: Vec<ShareRecord>,

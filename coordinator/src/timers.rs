@@ -1,4 +1,4 @@
-//! Deadlines by what they are for (pure): setting one again moves it.
+//! Deadlines by key (pure): setting a key again moves its deadline.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_set_again_is_due_once_and_then() {
+    fn a_timer_set_again_is_due_once_at_the_new_time() {
         let mut timers = Timers::default();
         timers.set("a", 10);
         timers.set("b", 20);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cancelled_is_never_due() {
+    fn a_cancelled_timer_is_never_due() {
         let mut timers = Timers::default();
         timers.set("a", 10);
         timers.cancel(&"a");

@@ -1,9 +1,9 @@
-//! The transaction coordinator: one partition of `__transaction_state` as a machine.
+//! The transaction coordinator: the state machine of one partition of `__transaction_state`.
 //!
-//! - [`state`] is one transactional id; here are the map of them, the deadlines, and which request is whose.
-//! - How a transaction ends is decided by a record; then [`markers`] tells every partition that has part in it, and
-//!   when it has, a second record says so. What was decided before a crash is carried out after it.
-//! - [`verification`] is for those who write in a transaction: is this partition part of it?
+//! - [`state`] is one transactional id. This file holds the map of ids and the deadlines, and routes requests.
+//! - A record decides how a transaction ends. `sordini::broker::coordinators::markers` then writes a marker to each of
+//!   its partitions, and a second record completes it. A decision made before a crash is carried out after it.
+//! - `sordini::broker::coordinators::verification` checks for a transactional write that its partition is in the transaction.
 
 #[cfg(test)]
 mod model;
@@ -41,7 +41,7 @@ const LOG: &str = "sordini::coordinator::transaction";
 
 pub type Effects = crate::Effects<TransactionCoordinator>;
 
-/// How long to wait before what could not be written is tried again.
+/// The delay before a failed write is retried.
 const RETRY_MS: i64 = 1000;
 
 /// How many transactional ids are forgotten in one batch.
@@ -50,7 +50,7 @@ const FORGOTTEN_MAX: usize = 1000;
 /// A partition's transactional ids.
 #[derive(Debug, Default)]
 pub struct TransactionCoordinator {
-    /// In order, so that what a load and an expiry start comes in the same order each time.
+    /// Ordered, so that loading and expiry start their work in the same order each time.
     transactions: BTreeMap<Arc<str>, Transaction>,
     timers: Timers<Timer>,
     /// How far the steady clock, by which deadlines are kept, is ahead of the one whose time is in records (ms).
@@ -59,7 +59,7 @@ pub struct TransactionCoordinator {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Timer {
-    /// It is time to look for transactional ids that nobody uses.
+    /// It is time to look for unused transactional ids.
     Forget,
     /// The transaction's time is over.
     Abort(Arc<str>),
@@ -178,7 +178,7 @@ impl Machine for TransactionCoordinator {
         }
     }
 
-    /// Nobody writes to this topic in a transaction.
+    /// This topic has no transactional writes.
     fn end_transaction(&mut self, _producer: Producer, _commit: bool) {}
 
     fn loaded(&mut self, env: &mut Env<'_>) -> Effects {
@@ -265,7 +265,7 @@ impl Machine for TransactionCoordinator {
     }
 }
 
-/// What a request comes to.
+/// The outcome of a request.
 struct Decided {
     append: Vec<TransactionRecord>,
     tasks: Vec<WriteMarkers>,
@@ -318,7 +318,7 @@ impl TransactionCoordinator {
             let Some(id) = new_id else {
                 return Ok(Decided::respond(Response::NeedsId));
             };
-            // Whatever it says it was: nobody knows better.
+            // The id is unknown, so the producer id and epoch that the client claims cannot be checked and are ignored.
             let state = State::fresh(id, timeout_ms, env.now);
             return Ok(Decided {
                 append: vec![record::row(transactional_id, &state)],
@@ -340,7 +340,7 @@ impl TransactionCoordinator {
             .refused_if(Response::Done, ErrorCode::ConcurrentTransactions))
     }
 
-    /// The records and tasks for what was decided; `told` makes the answer from the state that comes of it.
+    /// The records and tasks for a decision. `told` builds the response from the resulting state.
     fn carry_out(
         &self,
         transactional_id: &Arc<str>,
@@ -450,7 +450,7 @@ impl TransactionCoordinator {
         listed.collect()
     }
 
-    /// Transactional ids that nobody has used for long.
+    /// Deletes the transactional ids that have been idle for too long.
     fn forget_idle(&mut self, env: &Env<'_>) -> Effects {
         let config = &env.config.transactions;
         let idle_since = env
@@ -476,7 +476,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// How many transactional ids there are, by what they are doing.
+    /// The status of each transactional id.
     pub fn statuses(&self) -> impl Iterator<Item = Status> {
         self.transactions.values().map(|known| known.state().status)
     }
@@ -499,8 +499,8 @@ fn deadline(state: &State, clock_offset: i64) -> Option<i64> {
     (state.status == Status::Ongoing).then(|| end.saturating_add(clock_offset))
 }
 
-/// How a transaction that is to end is written down, and what is to be done then. Without partitions nobody has to be
-/// told, and it is over at once, unless another id has to be had first.
+/// The records and tasks that end a transaction. One without partitions needs no markers and completes at once, unless
+/// it first needs a new producer id.
 fn prepare(
     transactional_id: &Arc<str>,
     state: &State,

@@ -1,9 +1,9 @@
-//! Who reads what: the assignors that the broker runs for groups of the consumer protocol (pure).
+//! The server-side assignors for groups of the consumer protocol (pure).
 //!
-//! - Every partition of every topic that somebody is subscribed to goes to exactly one of those subscribed to it.
-//! - What comes out depends on what goes in alone, and members are looked at in the order of their ids.
-//! - Racks play no part, as they play none in the assignors of Apache Kafka since 4.0: they are known, and a
-//!   topic whose replicas move to other racks is assigned anew, with the same outcome.
+//! - Every partition of every subscribed topic goes to exactly one of the topic's subscribers.
+//! - The result depends only on the input, and members are processed in the order of their ids.
+//! - Racks are ignored, as in the assignors of Apache Kafka since 4.0. A topic whose replicas move to other racks is
+//!   assigned again, with the same result.
 
 mod range;
 pub(super) mod simple;
@@ -27,14 +27,14 @@ pub(super) enum Assignor {
     Range,
 }
 
-/// What an assignor goes by of one member.
+/// An assignor's input for one member.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Subscriber<'a> {
     pub(super) id: &'a str,
     pub(super) instance_id: Option<&'a str>,
     /// Topics that exist.
     pub(super) topics: &'a BTreeSet<Uuid>,
-    /// What it has been assigned before.
+    /// The member's previous assignment.
     pub(super) before: &'a Partitions,
 }
 
@@ -52,8 +52,8 @@ impl Assignor {
         }
     }
 
-    /// What each of `members` gets, in their order; borrowed is what somebody had. `partition_count` knows every
-    /// topic subscribed to.
+    /// The assignment of each of `members`, in their order; an unchanged one is borrowed. `partition_count` must know
+    /// every subscribed topic.
     pub(super) fn assign<'a>(
         self,
         members: &[Subscriber<'a>],
@@ -142,7 +142,7 @@ pub(super) mod tests {
         }
     }
 
-    /// Runs `assignor` on a group whose topics all have `count` partitions, and writes down what comes of it.
+    /// Runs `assignor` on a group whose topics all have `count` partitions, and compares the result with `want`.
     #[track_caller]
     pub(super) fn check(assignor: Assignor, count: i32, group: &str, want: &str) {
         let group = Group::parse(group);
@@ -164,8 +164,8 @@ pub(super) mod tests {
         assert_eq!(shown.collect::<Vec<_>>(), want);
     }
 
-    /// How many partitions topics have, the topics of each member, and what some earlier assignment gave members:
-    /// member, topic, partition.
+    /// The partition count of each topic, the topics of each member, and an earlier assignment as (member, topic,
+    /// partition).
     type Drawn = (Vec<i32>, Vec<BTreeSet<u128>>, Vec<(usize, u128, i32)>);
 
     /// Members with up to five of five topics each.
@@ -209,7 +209,7 @@ pub(super) mod tests {
                 let all: i32 = read.iter().map(|topic| count(*topic)).sum();
                 prop_assert_eq!(owners.len(), usize::try_from(all).unwrap());
             }
-            // What is even stays, and nobody has two more than another who could take one of his.
+            // A balanced assignment is stable, and no member has two more than another that could take one of them.
             let given = Assignor::Uniform.assign(&group.subscribers(), count);
             let given: Vec<Partitions> = given.into_iter().map(Cow::into_owned).collect();
             let size = |it: &Partitions| it.values().map(BTreeSet::len).sum::<usize>();

@@ -1,15 +1,13 @@
-//! Groups of the classic protocol: members join, one of them leads and assigns, all learn what they got.
+//! Groups of the classic protocol: members join, the leader assigns, and all members receive their assignments.
 //!
-//! - A generation begins when all members have joined, or those who did not in time are gone. It is written down
-//!   when the leader has brought the assignment, and is what a group is loaded with.
-//! - Who is joining, who has to come and whose session ends when is known to this broker alone. After a change of
-//!   leader or a restart the generation that was written last is in force, and members that are gone since are
-//!   noticed by their sessions.
-//! - The subject of a group, its members' metadata and its assignment, is the clients' business. The one look
-//!   that is taken at it is [`subscription`].
+//! - A generation begins when all members have joined or the late ones have been removed. It is written to the log when
+//!   the leader has sent the assignment, and a group is loaded from that record.
+//! - Pending joins and session deadlines exist only in this broker's memory. After a leader change or a restart the
+//!   last written generation applies, and members that have gone since are removed when their sessions expire.
+//! - Member metadata and assignments are opaque to the broker. Only [`subscription`] reads any of it.
 //!
-//! [`member`], [`state`] and the rounds of joining ([`rebalance`]) are beneath the requests: [`join`], [`sync`] with
-//! heartbeats, and [`leave`]. [`show`] is for who lists and describes groups.
+//! The requests are [`join`], [`sync`] (with heartbeats) and [`leave`]. They build on [`member`], [`state`] and
+//! [`rebalance`]. [`show`] lists and describes groups.
 
 pub(super) mod join;
 pub(super) mod leave;
@@ -57,9 +55,9 @@ pub struct ClassicGroup {
     members: BTreeMap<Arc<str>, Box<Member>>,
     /// Instance ids of static members, and the member ids they go by.
     static_members: BTreeMap<Arc<str>, Arc<str>>,
-    /// Ids that were given out and with which nobody has joined yet.
+    /// Member ids that were issued and have not been used to join yet.
     pending_join: BTreeSet<Arc<str>>,
-    /// Members of this generation that have not asked for their assignment yet.
+    /// Members of this generation that have not sent SyncGroup yet.
     pending_sync: BTreeSet<Arc<str>>,
     /// In the first rebalance after being empty.
     initial: Option<InitialDelay>,
@@ -69,12 +67,12 @@ pub struct ClassicGroup {
     staged: Option<(Arc<str>, Box<Member>)>,
 }
 
-/// What a group waits for.
+/// The events that a group waits for, each with a deadline.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Timer {
     /// The members that have not joined.
     Join,
-    /// The members that have not asked for their assignment.
+    /// The members that have not sent SyncGroup.
     Sync,
     /// A sign of life from this member.
     Session(Arc<str>),
@@ -138,7 +136,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Offsets of classic groups are shown to everybody.
+    /// Any client may fetch the offsets of a classic group.
     pub(super) fn check_fetch(
         &self,
         _member_id: Option<&str>,
@@ -193,7 +191,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Nobody is joining it either.
+    /// The group has no members, and no member is joining.
     pub(super) fn is_empty(&self) -> bool {
         self.state == State::Empty
     }
@@ -234,7 +232,7 @@ impl ClassicGroup {
         self.since = Some(now);
     }
 
-    /// The record of this generation, where every member has what `assignment` gives it.
+    /// The record of this generation, with each member's assignment taken from `assignment`.
     fn record(
         &self,
         group_id: &str,
@@ -259,8 +257,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Applies a record of this group. What members hold besides stays with those that stay. Returns whether
-    /// a rebalance ends with it.
+    /// Applies a record of this group. Members that stay keep their state that is not in the record. Returns whether
+    /// the record completes a rebalance.
     fn replay(&mut self, value: &GroupMetadataValue) -> bool {
         let staged = self.staged.take();
         let protocol_type = &*value.protocol_type;
@@ -303,7 +301,7 @@ impl ClassicGroup {
         before == State::CompletingRebalance && self.state == State::Stable
     }
 
-    /// Looks at what the members read.
+    /// Recomputes the subscribed topics from the members' metadata.
     fn note_subscriptions(&mut self) {
         self.subscribed = None;
         if !self.is_of_consumers() {
@@ -351,7 +349,7 @@ impl fmt::Display for ClassicGroup {
     }
 }
 
-/// One decision: what is known when it is taken, and what comes of it.
+/// One decision: its inputs and its effects.
 struct Turn<'a> {
     group_id: Arc<str>,
     now: i64,
@@ -401,7 +399,7 @@ impl<'a> Turn<'a> {
 }
 
 impl GroupCoordinator {
-    /// The classic group of this id, and what it decides in.
+    /// The classic group with this id, and the context of its decision.
     fn classic<'a>(
         &'a mut self,
         group_id: &str,
@@ -445,7 +443,7 @@ impl GroupCoordinator {
         let empty = || Group::Classic(ClassicGroup::empty(0));
         let group = self.groups.entry(group_id).or_insert_with(empty);
         if !matches!(group, Group::Classic(_)) {
-            // What was there of the other kind has been converted.
+            // The group was of another type and has been converted.
             *group = empty();
         }
         if let Group::Classic(group) = group
@@ -458,7 +456,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Nothing is waited for in a group that is no more. Who waited in it waits on, until somebody tells.
+    /// Cancels the timers of a removed group. Its waiting requests move to `called_off` until they get a response.
     fn classic_removed(&mut self, group_id: &Arc<str>, group: ClassicGroup) {
         let sessions = group.members.keys().chain(&group.pending_join);
         let sessions = sessions.map(|id| Timer::Session(Arc::clone(id)));
@@ -481,7 +479,7 @@ impl GroupCoordinator {
                 turn.expect(id, member.session_timeout_ms);
             }
             if group.members.len() > turn.config.max_size {
-                // Nobody waits yet, so this answers and writes nothing.
+                // No request is waiting yet, so this produces no response and no record.
                 group.prepare_rebalance(&mut turn, "it has more members than it may have");
             }
         }
@@ -528,7 +526,7 @@ impl GroupCoordinator {
     }
 }
 
-/// What is counted over all classic groups of a partition.
+/// Counters over all classic groups of a partition.
 #[derive(Debug, Default)]
 pub(crate) struct Stats {
     /// Rebalances that ended with an assignment.

@@ -1,20 +1,20 @@
-//! Groups of the consumer protocol (KIP-848): the broker assigns, and leads each member to its assignment by itself.
+//! Groups of the consumer protocol (KIP-848): the broker assigns, and reconciles each member separately.
 //!
 //! ```text
-//!   the group's epoch        goes on whenever somebody comes, goes or reads other topics, and when topics change
+//!   the group's epoch        advances when a member joins, leaves or changes its subscription, and when topics change
 //!   -> target assignment     computed for an epoch at a heartbeat, at most every consumer.assignment.interval.ms
-//!   -> members' assignments  each led there in its own time: gives back first, gets what is free, heartbeat by heartbeat
+//!   -> members' assignments  each member revokes first, then gets the free partitions, heartbeat by heartbeat
 //! ```
 //!
-//! - All of this is in records and changed by [`ConsumerGroup::replay`] alone; a heartbeat only says which records
-//!   there are to be. Sessions, and who has to give something back by when, are timers: a member's go when it does, on
-//!   replay, and what follows from records that a heartbeat brings follows when they are in the log.
+//! - All of this is in records and changed only by [`ConsumerGroup::replay`]; a heartbeat only decides which records to
+//!   write. Session and revocation deadlines are timers. A member's timers are cancelled when its removal is replayed,
+//!   and the effects of a heartbeat's records apply once the records are in the log.
 //! - Members of the classic protocol can live in such a group ([`classic_members`]), and groups pass from one
 //!   protocol to the other ([`migration`]).
 //! - Epochs begin at 1 and are not written down before the first change: a group whose members read nothing stays in 1.
 //!
-//! [`heartbeat`] is what members say, [`refusal`] what they are refused for, [`leave`] how they go, [`targets`] who is to have
-//! what, [`reconciliation`] the step from one assignment to the next, [`resolution`] what members' expressions match.
+//! [`heartbeat`] handles requests, [`refusal`] validates them, [`leave`] removes members, [`targets`] computes the target
+//! assignment, [`reconciliation`] steps from one assignment to the next, and [`resolution`] resolves regular expressions.
 
 mod classic_members;
 mod embedded;
@@ -76,9 +76,9 @@ pub struct ConsumerGroup {
     target_epoch: i32,
     target_timestamp: i64,
     targets: BTreeMap<Arc<str>, Arc<Partitions>>,
-    /// Who has a partition: in which epoch its owner is, until he has given it back.
+    /// For each owned partition, the epoch of its owner, until the owner has revoked it.
     owners: BTreeMap<Uuid, BTreeMap<i32, i32>>,
-    /// What members' expressions have been found to match.
+    /// The topics that the members' regular expressions resolved to.
     regexes: BTreeMap<Arc<str>, Resolved>,
     looked: Looked,
 }
@@ -94,11 +94,11 @@ struct Looked {
     regexes_at: i64,
     /// Expressions are being resolved, a few at a time: in the metadata of which offset, and up to which one.
     pass: Option<(i64, Arc<str>)>,
-    /// What they match could not be written down, and is not looked for again before this (ms).
+    /// A resolution could not be written, and is not retried before this time (ms).
     regexes_rest_until: i64,
     /// So many are resolved at a time, and written down together.
     regexes_at_once: usize,
-    /// What these match is more than can be written down; they are not looked at before this (ms).
+    /// Expressions that match more topics than can be written, each with the time of its next attempt (ms).
     regexes_too_large: BTreeMap<Arc<str>, i64>,
     /// Of the member with an expression that spoke last. As in Apache Kafka, they hold for all expressions of the group.
     access: Access,
@@ -132,9 +132,9 @@ impl Default for ConsumerGroup {
 }
 
 impl ConsumerGroup {
-    /// Members may commit in their epoch, and in an older one what they have had since (KIP-1251).
+    /// Members may commit in their epoch, and in an older one for partitions that they have owned since (KIP-1251).
     pub(super) fn check_commit(&self, commit: &Committer<'_>) -> Result<(), ErrorCode> {
-        // Somebody who is no member may commit while nobody is.
+        // A non-member may commit while the group is empty.
         if commit.epoch < 0 && self.members.is_empty() {
             return Ok(());
         }
@@ -254,7 +254,7 @@ impl ConsumerGroup {
         owners.is_none_or(|owners| !owners.contains_key(&index))
     }
 
-    /// What its members are waited for when the group has been loaded.
+    /// The members' deadlines after the group has been loaded.
     pub(super) fn deadlines(&self, group_id: &str, env: &Env<'_>) -> Vec<(Timer, i32)> {
         let session_timeout_ms = config(group_id, env).session_timeout_ms;
         let mut deadlines = Vec::new();
@@ -397,8 +397,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Nobody has what this member had. A log that has been compacted may show first who has a partition now, and
-    /// then who had it: what is another's meanwhile stays his.
+    /// Releases this member's partitions. A compacted log may show a partition's current owner before its previous
+    /// owner, so a partition that another member owns by now stays with that member.
     fn release(&mut self, current: &Current) {
         for owned in [&current.assigned, &current.revoking] {
             for (topic, partitions) in owned {
@@ -418,7 +418,7 @@ impl ConsumerGroup {
     }
 }
 
-/// What a member is told whose epoch is not the one it says.
+/// The error for a member that sends an epoch other than its own.
 fn stale(member: &Member) -> ErrorCode {
     if member.is_classic() {
         ErrorCode::IllegalGeneration
@@ -454,12 +454,12 @@ fn epoch_record(group_id: &str, epoch: i32, metadata_hash: i64) -> GroupRecord {
     }
 }
 
-/// What holds for this group.
+/// The effective configuration of this group.
 fn config(group_id: &str, env: &Env<'_>) -> ConsumerGroupConfig {
     env.config.consumer_group(overrides(group_id, env))
 }
 
-/// What `image` says of how many partitions a topic has.
+/// The topic's partition count in `image`; 0 if the topic does not exist.
 fn partition_count(image: &ClusterImage, topic: Uuid) -> i32 {
     let topic = image.topic_by_id(topic);
     topic.map_or(0, |topic| {

@@ -1,7 +1,7 @@
-//! What consumer, share and streams groups have in common: members that send heartbeats.
+//! The common part of consumer, share and streams groups: members that send heartbeats.
 //!
-//! A group is there when the first of its records is, and gone with the tombstone of its epoch. Sessions, and what else is waited
-//! for, are not in the log: a member's deadlines go with its tombstone, and a new coordinator gives everybody a whole session.
+//! A group exists from its first record until the tombstone of its epoch. Sessions and other deadlines are not in the
+//! log: a member's tombstone cancels its deadlines, and a new coordinator gives every member a full session.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -21,20 +21,20 @@ const LOG: &str = "sordini::coordinator::group::members";
 /// When a removal is tried again that could not be written down.
 const RETRY_MS: i32 = 1000;
 
-/// What a group waits for.
+/// The events that a group waits for, each with a deadline.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Timer {
     /// A sign of life from this member.
     Session(Arc<str>),
-    /// What this member has to give back.
+    /// This member's revocation of partitions or tasks.
     Rebalance(Arc<str>),
     /// A member of the classic protocol, called to join again.
     Join(Arc<str>),
-    /// The same, to ask for its assignment.
+    /// The SyncGroup of a member of the classic protocol.
     Sync(Arc<str>),
     /// There are expressions of a consumer group to be resolved.
     Regexes,
-    /// The share coordinator's answer about new states.
+    /// The share coordinator's response about new states.
     States,
     /// More members of a streams group, before the first of them get their tasks.
     FirstMembers,
@@ -86,7 +86,7 @@ pub(super) fn target_of(target: &Partitions) -> TargetAssignmentMemberValue {
     }
 }
 
-/// What is configured for this group alone.
+/// The configuration overrides of this group.
 pub(super) fn overrides<'a>(group_id: &str, env: &Env<'a>) -> &'a BTreeMap<String, String> {
     static NOTHING: BTreeMap<String, String> = BTreeMap::new();
     let overrides = env.image.config(ResourceKind::Group, group_id);
@@ -126,7 +126,7 @@ impl GroupCoordinator {
         let group_id = group_of(&record);
         let id = match self.groups.get_key_value(group_id) {
             Some((id, group)) if group.kind() == kind => Arc::clone(id),
-            // What there is to be forgotten has been.
+            // There is nothing left to delete.
             _ if record.is_tombstone() => return,
             Some((id, _)) => Arc::clone(id),
             None => Arc::from(group_id),
@@ -156,7 +156,7 @@ impl GroupCoordinator {
             .get(&id)
             .is_none_or(|group| group.kind() != kind)
         {
-            // What was there has been converted, or was there for its offsets alone.
+            // The previous group has been converted, or existed only for its offsets.
             let new = match kind {
                 Kind::Consumer => Group::Consumer(ConsumerGroup::default()),
                 Kind::Share => Group::Share(ShareGroup::default()),
@@ -172,7 +172,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Everybody has a whole session from now on.
+    /// Gives every member a full session from now on.
     pub(super) fn members_loaded(&mut self, env: &mut Env<'_>) {
         let mut due = Vec::new();
         for (group_id, group) in &mut self.groups {

@@ -1,10 +1,10 @@
-//! What groups have committed: up to where they have read each partition.
+//! Committed offsets: how far each group has read each partition.
 //!
-//! - [`table`] holds the offsets; [`commit`], [`fetch`], [`delete`] and [`expiry`] are what is done with them.
-//! - An offset that is committed in a transaction is *pending* until the transaction's marker comes: it is kept by
-//!   producer, beside what counts already, and readers who ask for stability are sent away meanwhile.
-//! - Of two commits for a partition the one later in the log holds, also when the earlier one's transaction ends
-//!   last: compaction may have taken away the order in which they came to count.
+//! - [`table`] holds the offsets; [`commit`], [`fetch`], [`delete`] and [`expiry`] are the operations on them.
+//! - An offset committed in a transaction is *pending* until the transaction's marker arrives. It is kept by producer,
+//!   beside the committed offset, and fetches that require stable offsets are refused meanwhile.
+//! - Of two commits for a partition the later one in the log wins, even if the earlier one's transaction ends last:
+//!   compaction may have removed the order in which they took effect.
 
 mod commit;
 mod delete;
@@ -35,7 +35,7 @@ pub(crate) struct Offsets {
     /// The producers that have something pending in a group. Invariant: each is in `pending`, with this group.
     open: HashMap<Arc<str>, BTreeSet<i64>>,
     topics: Names,
-    /// The topics of this image were compared with ours, and what had gone was dropped.
+    /// The last image whose topics were compared with ours to drop the offsets of deleted topics.
     compared: Option<Arc<ClusterImage>>,
     /// Groups that are still to be looked at for expired offsets, when it was too much for one turn.
     expiring: Vec<Arc<str>>,
@@ -44,7 +44,7 @@ pub(crate) struct Offsets {
 }
 
 impl Offsets {
-    /// What a group has committed.
+    /// A group's committed offsets.
     pub(super) fn of(&self, group_id: &str) -> Option<&Topics> {
         self.committed.group(group_id)
     }
@@ -65,7 +65,7 @@ impl Offsets {
             .is_some_and(|ids| ids.iter().any(pending))
     }
 
-    /// What transactions have pending in a group.
+    /// The pending offsets of a group, for each open transaction.
     fn pending_in(&self, group_id: &str) -> impl Iterator<Item = &Topics> {
         let ids = self.open.get(group_id).into_iter().flatten();
         ids.filter_map(move |id| self.pending.get(id)?.group(group_id))
@@ -91,7 +91,7 @@ impl Offsets {
         }
     }
 
-    /// Forgets the offset, also what is pending of it: what is deleted does not come back when a transaction ends.
+    /// Removes the offset and its pending commits, so that a deleted offset does not return when a transaction ends.
     fn remove(&mut self, key: &OffsetCommitKey) {
         let OffsetCommitKey {
             group: group_id,
@@ -135,7 +135,7 @@ impl Offsets {
         }
     }
 
-    /// What was pending counts, unless something later does already.
+    /// Commits pending offsets, unless a later record has already been committed.
     fn settle(&mut self, group_id: &Arc<str>, topics: Topics) {
         for (topic, partitions) in topics {
             for pending in partitions {
@@ -180,7 +180,7 @@ impl GroupCoordinator {
         self.replay_offset(key, value, origin);
     }
 
-    /// Who has offsets is a group: one without members, if nobody has joined it.
+    /// Offsets always belong to a group. Creates one without members if the group does not exist.
     fn group_with_offsets(&mut self, group_id: &str) -> Arc<str> {
         if let Some((known, _)) = self.groups.get_key_value(group_id) {
             return Arc::clone(known);

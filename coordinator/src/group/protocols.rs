@@ -1,15 +1,15 @@
-//! What groups of both kinds know of members of the classic protocol: how they come, and which protocols they have in
-//! common (pure).
+//! The rules for members of the classic protocol that classic and consumer groups share: how they join, and which
+//! protocols they have in common (pure).
 //!
-//! Clients say how many protocols a member has: everything here takes time in proportion to what they have said
-//! altogether, and not to its square.
+//! Clients control how many protocols a member has, so everything here is linear in the total number of protocols, not
+//! quadratic.
 
 use std::collections::HashSet;
 
 /// The protocol type of consumers.
 pub(super) const CONSUMER: &str = "consumer";
 
-/// From this version of JoinGroup on an id is given out before anybody is a member with it.
+/// From this version of JoinGroup on, a client is given its member id before it becomes a member.
 pub(super) const MEMBER_ID_REQUIRED: i16 = 4;
 
 /// The names that stand in all of these lists; `None` if there are no lists.
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_in_all_is_common() {
+    fn names_in_every_list_are_common() {
         check(&[], None);
         check(&["a b"], Some("a b"));
         check(&["a b c", "c b", "b x c"], Some("b c"));

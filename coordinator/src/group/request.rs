@@ -1,7 +1,7 @@
-//! What the group coordinator is asked, and what it answers.
+//! The requests and responses of the group coordinator.
 //!
-//! Bodies are Kafka's messages as they came; what the connection knows besides stands in [`Client`]. A request goes
-//! to the partition that keeps its group. One that names several groups has been taken apart before.
+//! Bodies are Kafka's messages as received; [`Client`] adds the details of the connection. A request goes to the
+//! partition that holds its group. The caller splits a request that names several groups.
 
 use std::{collections::HashSet, net::IpAddr, sync::Arc};
 
@@ -30,7 +30,7 @@ use super::{
 };
 use crate::Machine;
 
-/// A request's body, and who sent it.
+/// A request's body and its sender.
 #[derive(Debug, Clone)]
 pub struct Sent<T> {
     pub client: Client,
@@ -59,8 +59,8 @@ impl Client {
 #[derive(Debug, Clone)]
 pub struct ConsumerHeartbeat {
     pub sent: Sent<ConsumerGroupHeartbeatRequest>,
-    /// What is wrong with the regular expression in it, if anything is. It is read before the group is asked: that may
-    /// take milliseconds, in which all groups of a partition would wait.
+    /// The result of checking the request's regular expression. The check runs before the request reaches the group,
+    /// because it may take milliseconds, during which all groups of a partition would wait.
     pub regex: Result<(), String>,
 }
 
@@ -72,7 +72,7 @@ impl ConsumerHeartbeat {
     }
 }
 
-/// Offsets of one group, as OffsetFetch from version 8 on asks for them; older versions are brought into this form.
+/// A request for one group's offsets, as in OffsetFetch from version 8 on. Older versions are converted to this form.
 #[derive(Debug, Clone)]
 pub struct FetchOffsets {
     pub group: OffsetFetchRequestGroup,
@@ -80,7 +80,7 @@ pub struct FetchOffsets {
     pub require_stable: bool,
 }
 
-/// Which groups ListGroups is about. Shared, as every partition of groups is asked with it.
+/// The filter of ListGroups. Shared, because it is sent to every partition of groups.
 #[derive(Debug, Clone, Default)]
 pub struct ListFilter {
     states: Arc<HashSet<String>>,
@@ -88,7 +88,7 @@ pub struct ListFilter {
 }
 
 impl ListFilter {
-    /// Nothing in one of them asks for all.
+    /// An empty list matches everything.
     pub fn new<'a>(
         states: impl Iterator<Item = &'a str>,
         types: impl Iterator<Item = &'a str>,
@@ -132,11 +132,11 @@ macro_rules! requests {
     };
 }
 
-/// A request whose answer is of a known type.
+/// A request whose response has a known type.
 pub trait TypedRequest {
     type Response;
     fn request(self) -> <GroupCoordinator as Machine>::Request;
-    /// `None` for the answer to something else.
+    /// `None` for the response to another kind of request.
     fn response(response: <GroupCoordinator as Machine>::Response) -> Option<Self::Response>;
 }
 
@@ -155,7 +155,7 @@ requests! {
     /// As DescribeGroups shows them.
     Describe(DescribeGroups) -> Vec<describe_groups_response::DescribedGroup>,
     ConsumerHeartbeat(ConsumerHeartbeat) -> ConsumerGroupHeartbeatResponse,
-    /// What members' expressions have been found to match.
+    /// The topics that the members' regular expressions resolved to.
     Resolved(Resolution) -> (),
     /// As ConsumerGroupDescribe shows them.
     ConsumerDescribe(DescribeConsumerGroups) -> Vec<consumer_group_describe_response::DescribedGroup>,

@@ -1,11 +1,11 @@
-//! Share groups: who is in them, and which partitions each member fetches from (KIP-932).
+//! Share groups: their members, and the partitions that each member fetches from (KIP-932).
 //!
 //! - A member gets its whole assignment at once. Several members may have one partition, and its leader gives each of them other
 //!   records.
-//! - Members are assigned only partitions whose state the share coordinator has. What a group reads anew is first *initializing*.
+//! - Members are assigned only partitions whose state the share coordinator has. A newly subscribed partition is first *initializing*.
 //! - All of this is in records and changed by [`ShareGroup::replay`] alone.
 //!
-//! [`heartbeat`] is what members say, [`state`] what the share coordinator is to do for the group, [`show`] what others are told.
+//! [`heartbeat`] handles members' requests, [`state`] has the work for the share coordinator, and [`show`] describes groups.
 
 mod heartbeat;
 mod show;
@@ -37,7 +37,7 @@ use super::{
 };
 use crate::Env;
 
-/// What a member is after it has joined, and all it ever is.
+/// The only state that a member has after it joins.
 const STABLE: i8 = 0;
 
 #[derive(Debug, Clone)]
@@ -50,10 +50,10 @@ pub struct ShareGroup {
     target_epoch: i32,
     target_timestamp: i64,
     targets: BTreeMap<Arc<str>, Partitions>,
-    /// What the share coordinator knows of the group.
+    /// The group's states at the share coordinator.
     states: States,
-    /// Offset of the metadata in which a heartbeat found that there was nothing to do for anybody, and since then nothing has
-    /// changed. Not in the log.
+    /// The metadata offset at which a heartbeat found no work for any member, if nothing has changed since. Not in the
+    /// log.
     settled_in: Option<i64>,
 }
 
@@ -65,7 +65,7 @@ struct Member {
     assigned: Partitions,
 }
 
-/// What a member says of itself.
+/// The metadata that a member sends.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct About {
     rack_id: Option<String>,
@@ -80,7 +80,7 @@ struct States {
     initializing: Partitions,
     initialized: Partitions,
     deleting: BTreeSet<Uuid>,
-    /// What the topics are called: records have it.
+    /// The topic names, which the records contain.
     names: BTreeMap<Uuid, String>,
 }
 
@@ -143,7 +143,7 @@ impl ShareGroup {
         self.members.is_empty()
     }
 
-    /// What its members, and the share coordinator, are waited for when the group has been loaded.
+    /// The deadlines for the members and the share coordinator after the group has been loaded.
     pub(super) fn deadlines(&self, group_id: &str, env: &Env<'_>) -> Vec<(Timer, i32)> {
         let session_timeout_ms = config(group_id, env).session_timeout_ms;
         let members = self.members.keys();
@@ -165,7 +165,7 @@ impl ShareGroup {
     /// Applies a record of this group.
     pub(super) fn replay(&mut self, record: GroupRecord) {
         use GroupRecord as R;
-        // A member that goes to its target concerns nobody else.
+        // A member that moves to its target does not affect the others.
         if !matches!(record, R::ShareGroupCurrentMemberAssignment { .. }) {
             self.settled_in = None;
         }
@@ -353,7 +353,7 @@ fn target_record(group_id: &str, member_id: &str, target: &Partitions) -> GroupR
     }
 }
 
-/// What holds for this group.
+/// The effective configuration of this group.
 fn config(group_id: &str, env: &Env<'_>) -> ShareGroupConfig {
     env.config.share_group(overrides(group_id, env))
 }

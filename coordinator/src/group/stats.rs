@@ -1,4 +1,4 @@
-//! What is shown of groups to who watches them: counts, and a copy of what there is at a moment.
+//! Statistics of groups for monitoring: counters, and a snapshot of the current state.
 
 use std::{
     collections::BTreeMap,
@@ -10,8 +10,8 @@ use std::{
 
 use super::GroupCoordinator;
 
-/// What all partitions of a broker have counted since it was started. What is replayed while a partition is loaded
-/// counts nowhere: it has happened before.
+/// Counters over all partitions of a broker since its start. Records replayed while a partition loads are not counted,
+/// because they are past events.
 #[derive(Debug, Default)]
 pub struct Stats {
     pub offset_commits: Count,
@@ -58,12 +58,12 @@ pub struct GroupView {
 #[derive(Debug)]
 pub struct TopicView {
     pub name: Arc<str>,
-    /// Partitions and what is committed for them.
+    /// Partitions and their committed offsets.
     pub offsets: Vec<(i32, i64)>,
 }
 
 impl GroupCoordinator {
-    /// Adds what this partition has. `room` is for how many groups, topics and partitions there is still room.
+    /// Adds this partition's groups. `room` is the number of groups, topics and partitions that still fit.
     pub fn show(&self, to: &mut View, room: &mut usize) {
         to.offset_count += self.offsets.count();
         for (id, group) in &self.groups {

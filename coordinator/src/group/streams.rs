@@ -1,19 +1,19 @@
-//! Streams groups (KIP-1071): the broker knows what a Kafka Streams application does, and gives its members their tasks.
+//! Streams groups (KIP-1071): the broker knows the topology of a Kafka Streams application, and assigns its tasks.
 //!
 //! ```text
-//!   topology        what the application reads and keeps; the first member brings it
+//!   topology        the application's sources and state stores; the first member brings it
 //!   -> layout       how many tasks that makes, and which internal topics are missing, by the topics that there are
-//!   -> target       who is to have which tasks, computed for an epoch of the group
-//!   -> members      each led to its target: gives back first, then gets what is free
+//!   -> target       the tasks that each member should have, computed for an epoch of the group
+//!   -> members      each moves to its target: it revokes first, then gets the free tasks
 //! ```
 //!
 //! - A task is a partition of a subtopology. One member processes it (*active*); others may keep a copy of its state (*standby*).
-//! - What must survive is in records and changed by [`StreamsGroup::replay`] alone. What members say of their state on disk, and of
-//!   a shutdown, is not.
+//! - Durable state is in records and changed only by [`StreamsGroup::replay`]. Members' reports of their state on disk,
+//!   and shutdown requests, are not durable.
 //!
-//! [`heartbeat`] is what members say, [`refusal`] what they are refused for, [`topology`] the layout, [`assignor`] the target,
-//! [`reconciliation`] the step from one assignment to the next, [`endpoints`] who can be asked for what state, [`show`] what
-//! others are told.
+//! [`heartbeat`] handles requests, [`refusal`] validates them, [`topology`] computes the layout, [`assignor`] the
+//! target, and [`reconciliation`] the step from one assignment to the next. [`endpoints`] tells where to query which
+//! state, and [`show`] describes groups.
 
 mod assignor;
 mod endpoints;
@@ -61,8 +61,8 @@ const COMMIT_WITH_EPOCH: i16 = 9;
 /// The status of a member whose application waits for topics that the broker creates.
 pub const MISSING_INTERNAL_TOPICS: i8 = topology::Status::MissingInternalTopics as i8;
 
-/// How soon a member asks again that waits for tasks (ms). Others need milliseconds to give them back, and Apache Kafka lets it wait
-/// for a whole `streams.heartbeat.interval.ms`.
+/// The heartbeat interval of a member that waits for tasks (ms). Other members revoke them within milliseconds, and
+/// Apache Kafka lets the member wait a whole `streams.heartbeat.interval.ms`.
 pub const SOON_MS: i32 = 200;
 
 /// How many topics a message names.
@@ -75,7 +75,7 @@ pub struct StreamsGroup {
     members: BTreeMap<Arc<str>, Member>,
     /// Instance ids of static members, and the member ids they go by.
     static_members: BTreeMap<String, Arc<str>>,
-    /// Who has which task, by what members have been given.
+    /// The holders of each task, according to the members' current assignments.
     holders: Holders,
     /// The epoch that the target assignment is for, and when it was computed (ms).
     target_epoch: i32,
@@ -84,19 +84,19 @@ pub struct StreamsGroup {
     known: Known,
 }
 
-/// What is not in the log. After a restart it is learned again from heartbeats.
+/// State that is not in the log. After a restart it is rebuilt from heartbeats.
 #[derive(Debug, Clone, Default)]
 struct Known {
     layout: Option<Arc<Layout>>,
     /// How far each member's copies of state are, and how far they could be.
     positions: BTreeMap<Arc<str>, Said>,
-    /// Who has asked for all members to stop.
+    /// The member that requested the shutdown of all members.
     shutdown: Option<Arc<str>>,
-    /// Counts changes of what members with an address have.
+    /// Counts changes to the tasks of members that have an endpoint.
     endpoint_epoch: i32,
 }
 
-/// What a member has last said of its copies.
+/// A member's last report on its copies of state.
 #[derive(Debug, Clone, Default)]
 struct Said {
     offsets: Positions,
@@ -125,7 +125,7 @@ impl Default for StreamsGroup {
 impl StreamsGroup {
     /// Members may commit in their epoch, and in an older one for the tasks that they have had since (KAFKA-19779).
     pub(super) fn check_commit(&self, commit: &Committer<'_>) -> Result<(), ErrorCode> {
-        // Somebody who is no member may commit while nobody is.
+        // A non-member may commit while the group is empty.
         if commit.epoch < 0 && self.members.is_empty() {
             return Ok(());
         }
@@ -219,7 +219,7 @@ impl StreamsGroup {
         }
     }
 
-    /// Were all topics there when somebody last looked?
+    /// Did all topics exist at the last check?
     fn is_ready(&self) -> bool {
         let epoch = self.topology.as_ref().map(|topology| topology.epoch);
         epoch == Some(self.metadata.validated_topology_epoch)
@@ -233,7 +233,7 @@ impl StreamsGroup {
         self.members.is_empty()
     }
 
-    /// What its members are waited for when the group has been loaded.
+    /// The members' deadlines after the group has been loaded.
     pub(super) fn deadlines(&mut self, group_id: &str, env: &Env<'_>) -> Vec<(Timer, i32)> {
         // Members may commit before one of them has said anything.
         let topology = self.topology.as_ref();
@@ -295,7 +295,7 @@ impl StreamsGroup {
             },
             R::StreamsGroupCurrentMemberAssignment { key, value } => {
                 let is_known = self.members.contains_key(&*key.member_id);
-                // What a member has may stand before what it says of itself: a compacted log has the last record of each.
+                // A member's assignment may precede its metadata: a compacted log has the last record of each.
                 if is_known || value.is_some() {
                     let current = value.map(Current::of_record).unwrap_or_default();
                     self.set_current(&key.member_id, current);
@@ -356,7 +356,7 @@ impl StreamsGroup {
         }
     }
 
-    /// What takes a member out of the group.
+    /// The records that remove a member from the group.
     pub(super) fn removal(&self, group_id: &str, member_id: &str) -> Vec<GroupRecord> {
         let mut records = Vec::from(member_tombstones(group_id, member_id));
         let epoch = self.metadata.epoch + 1;
@@ -368,14 +368,14 @@ impl StreamsGroup {
             },
         ));
         if self.members.len() == 1 {
-            // Nobody has anything, and nobody is to come and compute that.
+            // The target assignment is empty, and no member is left whose heartbeat would compute it.
             records.push(target_epoch_record(group_id, epoch, 0));
         }
         records
     }
 }
 
-/// Whoever writes a topology down may do it in another order.
+/// Sorts the subtopologies, because writers of a topology may order them differently.
 fn in_order(mut topology: StreamsGroupTopologyValue) -> StreamsGroupTopologyValue {
     let subtopologies = &mut topology.subtopologies;
     subtopologies.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
@@ -429,7 +429,7 @@ fn target_record(group_id: &str, member_id: &str, target: &Roles) -> GroupRecord
     }
 }
 
-/// What holds for this group.
+/// The effective configuration of this group.
 fn config(group_id: &str, env: &Env<'_>) -> StreamsGroupConfig {
     env.config.streams_group(overrides(group_id, env))
 }

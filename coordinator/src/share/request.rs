@@ -1,4 +1,4 @@
-//! What the share coordinator is asked, and what it answers. A request that names several partitions has been taken apart before.
+//! The requests and responses of the share coordinator. The caller splits a request that names several partitions.
 
 use std::sync::Arc;
 
@@ -63,13 +63,13 @@ impl Request {
 /// Where a group begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Initial {
-    /// The epoch of the group. Whoever has the state of an earlier one can no longer write.
+    /// The group epoch. A leader with the state of an earlier epoch can no longer write.
     pub state_epoch: i32,
     /// -1 if the group's `share.auto.offset.reset` is to say it.
     pub start_offset: i64,
 }
 
-/// What has become of records.
+/// An update of the delivery state of records.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Write {
     pub state_epoch: i32,
@@ -105,7 +105,7 @@ pub struct Summary {
 }
 
 impl Default for Summary {
-    /// Of what was never initialized.
+    /// The summary of a state that was never initialized.
     fn default() -> Self {
         Self {
             state_epoch: 0,

@@ -1,4 +1,4 @@
-//! What a share group has done with the records of a partition, as the share coordinator keeps it (pure).
+//! The delivery state of one partition's records in a share group, as the share coordinator stores it (pure).
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
@@ -137,7 +137,7 @@ impl ShareState {
         self.put(update.state_batches);
     }
 
-    /// Adds batches. Where they overlap with others, the newer outcome holds. What lies before the start is forgotten.
+    /// Adds batches. Where they overlap with others, the newer outcome wins. Offsets before the start offset are dropped.
     fn put(&mut self, batches: Vec<StateBatch>) {
         for batch in batches {
             let outcome = Outcome {

@@ -1,4 +1,4 @@
-//! What the share coordinator keeps, and whom it lets write.
+//! Tests of the share coordinator's stored state and of its fencing of writers.
 
 use std::sync::Arc;
 

@@ -1,15 +1,15 @@
-//! The coordinator with the logs of a topic's partitions, and clients of both generations at random, against what a
-//! reader may see.
+//! A model test of the coordinator with a topic's partition logs and random clients of both transaction versions. It
+//! checks the records that a reader may see.
 //!
-//! Nothing here waits or is parallel: what is parallel in a broker is cut into steps, and chance decides whose is next.
-//! Answers are lost and requests made again, also late; instances are replaced and go on; the time of transactions
-//! runs out; the broker crashes, and what it keeps is loaded again. Then all comes to rest, and
+//! Nothing here waits or runs in parallel: a broker's concurrent work is cut into steps, which run in random order.
+//! Responses are lost, requests are retried, also late; instances are replaced and keep running; transactions time out;
+//! the broker crashes and reloads its state. Then the system settles, and
 //!
-//! - what was committed is visible as a whole, once; what was not is not visible at all,
+//! - a committed transaction is visible as a whole, once; any other is not visible at all,
 //! - nothing is left open in any log.
 //!
-//! The glue between coordinator and logs is [`sordini::broker::coordinators::markers`] and [`sordini::broker::coordinators::verification`], once more and without IO.
-//! That the model finds what it is for is shown by faults in that glue.
+//! The model reimplements `markers` and `verification` of `sordini::broker::coordinators` without IO. Faults injected
+//! there show that the model detects the bugs that it is meant to detect.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -62,7 +62,7 @@ fn a_reader_sees_committed_transactions_whole_and_nothing_else() {
 
 /// Each of these once was a way to lose or to tear transactions, in this broker or in another.
 #[test]
-fn what_is_broken_on_purpose_is_found() {
+fn injected_faults_are_detected() {
     let config = Config::single_node(&[]).expect("a configuration");
     for broken in [
         Broken::NobodyIsVerified,
@@ -80,19 +80,19 @@ fn what_is_broken_on_purpose_is_found() {
     }
 }
 
-/// What a broker could do wrong.
+/// The faults that can be injected into the broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Broken {
-    /// Partitions let everybody write who names a transaction.
+    /// Partitions accept transactional writes without verification.
     NobodyIsVerified,
-    /// It is noted what the log has seen after the coordinator has answered, and not before.
+    /// The log's producer state is noted after the coordinator's response instead of before it.
     LooksTooLate,
-    /// Whoever comes is taken for who is current.
+    /// Every client is taken for the current producer.
     EpochsAreIgnored,
-    /// After a crash nobody goes on telling partitions.
+    /// Marker writes are not resumed after a crash.
     MarkersAreForgotten,
     APartitionIsNotTold,
-    /// An answer was given for what a crash takes back.
+    /// A response was sent for a record that a crash loses.
     TheLastRowIsLost,
     ARetriedMarkerAborts,
     TimeNeverEnds,
@@ -127,13 +127,13 @@ struct Log {
     visible: Vec<Label>,
 }
 
-/// What the model knows of a transaction.
+/// The model's knowledge of a transaction.
 #[derive(Debug, Default)]
 struct Known {
     /// Where its records were sent to.
     sent: Vec<usize>,
-    commit_asked: bool,
-    /// It was asked for more than once, or by somebody who did not hear the answer.
+    commit_requested: bool,
+    /// The commit was requested more than once, or its response was lost.
     is_in_doubt: bool,
     is_committed: bool,
     is_refused: bool,
@@ -174,7 +174,7 @@ struct Client {
     is_out_of_count: bool,
 }
 
-/// A request that was sent and that nobody waits for any more.
+/// A request that was sent and that its client no longer waits for.
 #[derive(Debug, Clone)]
 struct Late {
     client: Client,
@@ -184,7 +184,7 @@ struct Late {
 /// A Produce on its way through the broker.
 struct Writing {
     client: Client,
-    /// `None` if nobody waits for the answer.
+    /// `false` if the client no longer waits for the response.
     responses: bool,
     index: usize,
     sequence: i32,
@@ -194,7 +194,7 @@ struct Writing {
 
 enum Stage {
     Looks,
-    Asks(Standing),
+    Verifies(Standing),
     Appends(Standing),
 }
 
@@ -226,7 +226,7 @@ struct World<'a> {
     was_silent: bool,
 }
 
-/// Returns how many transactions were committed, or what was wrong.
+/// Returns the number of committed transactions, or the violation found.
 fn run(seed: u64, broken: Option<Broken>, config: &Config) -> Result<usize, String> {
     let mut world = World {
         random: Random(seed),
@@ -327,7 +327,7 @@ impl World<'_> {
         });
     }
 
-    /// Lets a client send what it has to, and hear the answer or not.
+    /// Lets a client send its next request. The response may be lost.
     fn go_on(&mut self, at: usize) -> Result<(), String> {
         if self.clients[at].waits {
             if self.random.one_in(20) {
@@ -344,7 +344,7 @@ impl World<'_> {
         client.attempts += 1;
         if let (Call::End { commit: true }, Some(transaction)) = (&request, client.transaction) {
             let known = &mut self.known[transaction];
-            known.commit_asked = true;
+            known.commit_requested = true;
             known.is_in_doubt |= 1 < client.attempts;
         }
         let client = client.clone();
@@ -368,7 +368,7 @@ impl World<'_> {
         }
         let response = self.coordinate(&client, &request);
         if self.random.one_in(8) {
-            // The answer is lost; it is asked again.
+            // The response is lost, and the client retries.
             return Ok(());
         }
         self.hear(client.number, &request, response)
@@ -380,15 +380,15 @@ impl World<'_> {
         client.waits = false;
         client.attempts = 0;
         client.request = Some(Call::End { commit: false });
-        // What it sends next would not follow what it has given up.
+        // Its next sequence number would not follow the batch that it gave up.
         client.is_out_of_count = true;
         for writing in &mut self.writing {
             writing.responses &= writing.client.number != client.number;
         }
     }
 
-    /// A client may have sent a request before, on a connection that it gave up. What the first generation sends so
-    /// is served before what it sends next; only the second is safe whenever it comes.
+    /// A client may have sent a request before, on a connection that it abandoned. For transaction version 1 such a
+    /// request is served before the client's next one; only version 2 is safe whenever it arrives.
     fn send_twice(&mut self, client: &Client, request: &Call) -> Result<(), String> {
         if !self.random.one_in(8) {
             return Ok(());
@@ -431,7 +431,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// What a client does next that has nothing to repeat.
+    /// The next request of a client that has nothing to retry.
     fn decide(&mut self, at: usize) -> Call {
         let end = self.random.below(8);
         let index = self.random.below(PARTITIONS);
@@ -463,7 +463,7 @@ impl World<'_> {
         }
     }
 
-    /// The client learns what came of its request.
+    /// Delivers the response to the client.
     fn hear(
         &mut self,
         number: usize,
@@ -555,7 +555,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// What the coordinator answers. Ids are taken from the controller on the way, as in the API's handlers.
+    /// The coordinator's response. Producer ids come from the controller on the way, as in the API's handlers.
     fn coordinate(&mut self, client: &Client, call: &Call) -> Result<Response, ErrorCode> {
         let transactional_id: Arc<str> = Arc::from(format!("id-{}", client.id));
         let producer = self.claimed(client);
@@ -592,7 +592,7 @@ impl World<'_> {
         }
     }
 
-    /// Who the client says it is.
+    /// The producer id and epoch that the client claims.
     fn claimed(&self, client: &Client) -> Producer {
         let nobody = Producer { id: -1, epoch: -1 };
         let claimed = client.producer.unwrap_or(nobody);
@@ -677,7 +677,7 @@ impl World<'_> {
         } = &mut self.telling[at];
         if left.is_empty() {
             let done = self.telling.swap_remove(at);
-            // Who coordinates no more is not heard.
+            // Markers of a previous coordinator epoch are not reported.
             if done.coordinator_epoch == self.coordinator_epoch {
                 let told = |new_id| Request::MarkersWritten {
                     transactional_id: Arc::clone(&done.task.transactional_id),
@@ -769,9 +769,9 @@ impl World<'_> {
             }
             Stage::Looks => Ok(Some(match log.standing(producer, client.bumps)? {
                 Standing::Open => Stage::Appends(Standing::Open),
-                standing => Stage::Asks(standing),
+                standing => Stage::Verifies(standing),
             })),
-            Stage::Asks(looked) => {
+            Stage::Verifies(looked) => {
                 match client.bumps {
                     true => {
                         let call = Call::Add {
@@ -823,7 +823,7 @@ impl World<'_> {
         }
     }
 
-    /// Nobody says anything for so long that everybody is forgotten, by the coordinator and by the logs.
+    /// All clients stay idle until both the coordinator and the logs have expired them.
     fn long_silence(&mut self) {
         self.was_silent = true;
         self.late.clear();
@@ -837,7 +837,7 @@ impl World<'_> {
         }
     }
 
-    /// The broker is gone, and with it what was on its way. What it has written is loaded again.
+    /// The broker crashes and loses its requests in flight. It then reloads the state that it wrote.
     fn crash(&mut self) {
         self.writing.clear();
         for client in &mut self.clients {
@@ -876,7 +876,7 @@ impl World<'_> {
         self.carry_out(effects);
     }
 
-    /// Nobody begins anything any more, and what was begun is over within a transaction's time.
+    /// Clients begin nothing new, and open transactions end within the transaction timeout.
     fn rest(&mut self) -> Result<(), String> {
         self.is_resting = true;
         while !self.late.is_empty() {
@@ -917,7 +917,7 @@ impl World<'_> {
         for (number, known) in self.known.iter().enumerate() {
             let labels = (0..known.sent.len()).map(|at| (number, at));
             let visible = labels.filter(|label| seen.contains_key(label)).count();
-            let may_be_visible = known.commit_asked && (known.is_in_doubt || !known.is_refused);
+            let may_be_visible = known.commit_requested && (known.is_in_doubt || !known.is_refused);
             if known.is_committed && visible < known.sent.len() {
                 return Err(format!("transaction {number} is lost: {known:?}"));
             }

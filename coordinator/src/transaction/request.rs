@@ -1,4 +1,4 @@
-//! What the transaction coordinator is asked, and what it answers.
+//! The requests and responses of the transaction coordinator.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -15,7 +15,7 @@ use crate::Producer;
 pub enum Request {
     Init {
         transactional_id: Arc<str>,
-        /// Who it was, if it goes on after an error.
+        /// The producer's previous id and epoch, if it resumes after an error.
         expected: Option<Producer>,
         timeout_ms: i32,
         new_id: Option<i64>,
@@ -52,21 +52,21 @@ pub enum Request {
 #[derive(Debug, PartialEq)]
 pub enum Response {
     Done,
-    /// Who the producer is from now on.
+    /// The producer's id and epoch from now on.
     Producer(Producer),
-    /// Ask again with `new_id`.
+    /// The caller must repeat the request with `new_id`.
     NeedsId,
-    /// Those of the partitions asked for that are not part of the transaction.
+    /// The requested partitions that are not part of the transaction.
     Missing(Partitions),
     Described(Box<Described>),
     Listed(Vec<Listed>),
 }
 
-/// Which transactional ids ListTransactions is about; what is empty or not there asks for all. Every partition of them
-/// is asked with it.
+/// The filter of ListTransactions, which is sent to every partition of the coordinator. An empty or absent field
+/// matches all ids.
 #[derive(Debug, Clone, Default)]
 pub struct ListFilter {
-    /// `None` asks for all.
+    /// `None` matches every status.
     pub statuses: Option<HashSet<Status>>,
     pub producer_ids: Arc<HashSet<i64>>,
     /// Those that have been going on for longer (ms).

@@ -8,13 +8,13 @@
 //! ```
 //!
 //! - *decide* (`&self`): check a request against the state; return the whole new state, or the code that refuses it.
-//! - *replay* (`&mut self`): take over a new state. Nothing else changes one, save for what a producer had before it
-//!   was given what it has now: that is known to nobody but the coordinator that gave it.
+//! - *replay* (`&mut self`): adopt a new state. Nothing else changes it, except for the producer's previous epoch,
+//!   which only the coordinator that bumped the epoch knows.
 //!
-//! Clients come in two generations, and each request says of which it is. In the older one (transaction version 1)
-//! a producer keeps its epoch through all its transactions. In the newer one (version 2, KIP-890) the end of each
-//! transaction bumps it, so that what comes late is of an older epoch; and aborting is allowed even when nothing was
-//! begun, since partitions are added on the way, and the client cannot know whether one was.
+//! Each request states its transaction version. In version 1 a producer keeps its epoch through all its transactions.
+//! In version 2 (KIP-890) the end of each transaction bumps the epoch, so that a late request has an older one. Version
+//! 2 also allows an abort when nothing has begun, because partitions are added implicitly and the client cannot know
+//! whether one was.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,8 +29,8 @@ use crate::Producer;
 /// The partitions of a transaction: topic to indexes.
 pub type Partitions = BTreeMap<Arc<str>, BTreeSet<i32>>;
 
-/// What is written for a client that bumps its epoch with every transaction, and of aborts that the coordinator
-/// itself decides on. Other transactions have 0.
+/// The transaction version written for a client that bumps its epoch with every transaction, and for aborts that the
+/// coordinator decides on. Other transactions have 0.
 pub const BUMPING: i16 = 2;
 
 /// No producer.
@@ -53,7 +53,7 @@ pub enum Status {
 }
 
 impl Status {
-    /// Is it decided how the transaction ends, but not everybody told?
+    /// Is the outcome decided, while markers are still to be written?
     pub(crate) fn is_prepared(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
@@ -81,14 +81,13 @@ pub struct State {
 #[derive(Debug)]
 pub struct Transaction {
     state: State,
-    /// The epoch that the producer had before its present one, if it may still call itself by it: the answer that
-    /// told it of the present one may have been lost.
+    /// The producer's previous epoch, if it may still use it: the response with the current epoch may have been lost.
     last_epoch: i16,
-    /// Who was given a new epoch by a request that named the one before, and that one.
+    /// The producer that got a new epoch from a request that named its previous epoch, and that previous epoch.
     resumed: Option<(Producer, i16)>,
 }
 
-/// What comes of a request that is not refused.
+/// The outcome of a request that is not refused.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Next {
     /// It is so already.
@@ -104,7 +103,7 @@ fn is_exhausted(epoch: i16) -> bool {
 }
 
 impl State {
-    /// Of a transactional id that nobody has used before.
+    /// The state of a new transactional id.
     pub fn fresh(producer_id: i64, timeout_ms: i32, now: i64) -> Self {
         Self {
             producer: Producer {
@@ -130,8 +129,8 @@ impl State {
         }
     }
 
-    /// Was the last epoch of all taken to fence the producer, and is it not known yet who goes on? Nobody may have that
-    /// epoch: whoever had it could not be fenced.
+    /// Was the highest epoch used to fence the producer, with no next producer id yet? No producer may receive that
+    /// epoch, because nothing could fence its holder.
     pub(crate) fn needs_successor(&self) -> bool {
         self.producer.epoch == i16::MAX && self.next_producer_id == NO_ID
     }
@@ -223,13 +222,13 @@ impl Transaction {
         }))
     }
 
-    /// `producer` is about to be given to who had `before` until now: should the answer be lost, it will ask again as
-    /// who it was.
+    /// Notes that the client with epoch `before` is about to receive `producer`. If the response is lost, the client
+    /// retries with `before`.
     pub fn remember(&mut self, producer: Producer, before: i16) {
         self.resumed = Some((producer, before));
     }
 
-    /// AddPartitionsToTxn, and whatever else makes partitions part of the transaction.
+    /// AddPartitionsToTxn, and any other request that adds partitions to the transaction.
     pub fn add(
         &self,
         from: Producer,
@@ -288,7 +287,7 @@ impl Transaction {
             (Status::PrepareCommit, true) | (Status::PrepareAbort, false) => {
                 Err(ErrorCode::ConcurrentTransactions)
             }
-            // A retry by a client that did not see the answer.
+            // A retry by a client that did not receive the response.
             (Status::CompleteCommit, true) | (Status::CompleteAbort, false) => Ok(Next::Unchanged),
             _ => Err(ErrorCode::InvalidTxnState),
         }
@@ -346,8 +345,8 @@ impl Transaction {
         }))
     }
 
-    /// The coordinator itself ends the transaction: its time is over, or another producer wants to begin. Whoever has
-    /// been in it is fenced.
+    /// The coordinator itself aborts the transaction: it has timed out, or another producer wants to begin. The current
+    /// producer is fenced.
     pub fn fenced(&self, now: i64) -> State {
         State {
             producer: next_epoch(self.state.producer),
@@ -393,14 +392,14 @@ impl Transaction {
         self.state = state;
     }
 
-    /// May this be who the producer is now, or was a moment ago?
+    /// Can `expected` be the current producer, or the one just before it?
     fn may_be(&self, expected: Producer) -> bool {
         expected.id == self.state.producer.id
             || (expected.id == self.state.previous_producer_id && is_exhausted(expected.epoch))
     }
 
-    /// Are the markers of the last transaction written? Until then it is not looked at who asks: the producer may have begun the
-    /// next transaction with the epoch, or the id, that it was given for it.
+    /// Are the markers of the last transaction written? Until then the sender is not checked: the producer may have
+    /// begun the next transaction with the epoch, or the id, that it was given for it.
     fn check_complete(&self) -> Result<(), ErrorCode> {
         match self.state.status.is_prepared() {
             true => Err(ErrorCode::ConcurrentTransactions),
@@ -426,7 +425,7 @@ impl Transaction {
     }
 }
 
-/// Nobody is given the last epoch of all: it is there for the coordinator to fence who has the one before.
+/// The highest epoch is reserved for fencing the holder of the one before it. No producer receives it.
 fn next_epoch(producer: Producer) -> Producer {
     Producer {
         epoch: producer.epoch.saturating_add(1),

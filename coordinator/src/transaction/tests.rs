@@ -1,5 +1,5 @@
-//! Scripts of what one transactional id goes through. The codes and epochs are those that Apache Kafka 4.4.0 answered
-//! to the same requests, and the last test reads what it wrote.
+//! Scripts of the life of one transactional id. The error codes and epochs are those that Apache Kafka 4.4.0 returned
+//! for the same requests, and the last test reads records that it wrote.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ fn a_producer_is_given_another_epoch_each_time() {
 }
 
 #[test]
-fn whoever_claims_to_have_been_somebody_nobody_knows_begins_anew() {
+fn a_client_that_claims_an_unknown_producer_id_begins_anew() {
     check("init from 777/3 = 100/0 | Empty 100/0");
 }
 
@@ -117,7 +117,7 @@ fn generations_follow_one_another() {
 }
 
 #[test]
-fn who_comes_next_has_what_was_left_unfinished_aborted() {
+fn a_new_producer_aborts_the_unfinished_transaction() {
     check(
         "init                = 100/0 | Empty 100/0
          add 100/0 t-0       = Done | Ongoing 100/0 t-0
@@ -133,7 +133,7 @@ fn who_comes_next_has_what_was_left_unfinished_aborted() {
 
 /// The producer itself, which lost its place: it goes on with the epoch that fenced it.
 #[test]
-fn who_goes_on_after_an_error_has_its_own_aborted() {
+fn a_producer_that_resumes_after_an_error_aborts_its_own_transaction() {
     check(
         "init                = 100/0 | Empty 100/0
          add 100/0 t-0       = Done | Ongoing 100/0 t-0
@@ -144,7 +144,7 @@ fn who_goes_on_after_an_error_has_its_own_aborted() {
 }
 
 #[test]
-fn what_takes_too_long_is_aborted() {
+fn a_transaction_that_times_out_is_aborted() {
     check(
         "init timeout=1000   = 100/0 | Empty 100/0
          wait 5000           =
@@ -172,7 +172,7 @@ fn an_abort_that_could_not_be_written_is_tried_again() {
 }
 
 #[test]
-fn what_could_not_be_written_has_changed_nothing() {
+fn a_failed_write_changes_nothing() {
     check(
         "init                = 100/0 | Empty 100/0
          fail                =
@@ -189,7 +189,7 @@ fn what_could_not_be_written_has_changed_nothing() {
 }
 
 #[test]
-fn what_was_decided_before_a_crash_is_carried_out_after_it() {
+fn a_decision_made_before_a_crash_is_carried_out_after_it() {
     check(
         "init                = 100/0 | Empty 100/0
          add 100/0 t-0       = Done | Ongoing 100/0 t-0
@@ -215,7 +215,7 @@ fn a_deadline_survives_a_restart() {
 
 /// A real broker forgets it too: the record has no place for it.
 #[test]
-fn after_a_restart_a_lost_answer_fences_who_waited_for_it() {
+fn after_a_restart_a_producer_that_lost_its_response_is_fenced() {
     check(
         "init                = 100/0 | Empty 100/0
          init from 100/0     = 100/1 | Empty 100/1
@@ -225,7 +225,7 @@ fn after_a_restart_a_lost_answer_fences_who_waited_for_it() {
     );
 }
 
-/// To the retry a real broker answers UNKNOWN_SERVER_ERROR: it trips over an epoch that is no longer to be bumped.
+/// A real broker responds to the retry with UNKNOWN_SERVER_ERROR: it fails on an epoch that can no longer be bumped.
 #[test]
 fn epochs_are_used_up_by_beginning_and_another_id_goes_on() {
     check(
@@ -271,9 +271,9 @@ fn the_last_epoch_of_all_is_for_fencing() {
     );
 }
 
-/// Who had it would not be fenced when its time is over, and could commit one half of what was aborted with the other.
+/// Its holder could not be fenced at the timeout, and could commit one half of a transaction whose other half was aborted.
 #[test]
-fn nobody_is_given_the_last_epoch_of_all() {
+fn no_producer_is_given_the_highest_epoch() {
     check(
         "epoch 32766         =
          add 100/32766 t-0   = Done | Ongoing 100/32766 t-0
@@ -322,7 +322,7 @@ fn a_transaction_of_nothing_is_over_at_once() {
 }
 
 #[test]
-fn who_has_been_silent_for_long_is_forgotten() {
+fn an_idle_transactional_id_expires() {
     check(
         "init                = 100/0 | Empty 100/0
          wait 604800000      = | gone
@@ -350,7 +350,7 @@ struct World {
 
 const ID: &str = "id";
 
-/// Runs a script of `command = response | state afterwards | what is to be done`; what is empty or as before is left out.
+/// Runs a script of `command = response | state afterwards | tasks`. Empty or unchanged parts are left out.
 #[track_caller]
 fn check(script: &str) {
     let mut world = World {

@@ -1,8 +1,7 @@
-//! Ranges: of each topic, members get partitions that follow one another, in the members' order.
+//! The range assignor: each member gets consecutive partitions of each topic, in the members' order.
 //!
-//! Members with the same subscriptions get partitions of the same numbers of topics of the same size, which is what
-//! those want who join topics. Static members come first, by their instance ids: those are the same after a
-//! restart, and so are their ranges.
+//! Members with the same subscription get the same partition numbers of equally large topics, which joins of topics
+//! need. Static members come first, ordered by instance id: that id survives a restart, and so do their ranges.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +9,10 @@ use uuid::Uuid;
 
 use super::{Partitions, Subscriber};
 
-/// What is left of a topic while ranges are cut from it.
+/// The unassigned rest of a topic while ranges are cut from it.
 struct Rest {
     next: i32,
-    /// What each still to come gets, and how many of them get one more.
+    /// How many partitions each remaining member gets, and how many members get one more.
     quota: i32,
     larger: i32,
 }
@@ -76,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn each_topic_is_shared_by_those_who_read_it() {
+    fn each_topic_is_shared_by_its_subscribers() {
         check(
             Assignor::Range,
             3,
@@ -90,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn static_members_come_first_whatever_their_member_ids() {
+    fn static_members_come_first_regardless_of_their_member_ids() {
         check(
             Assignor::Range,
             3,

@@ -1,7 +1,7 @@
 //! The assignor of share groups: members share partitions if there are more members than partitions (KIP-932).
 //!
-//! - Every partition has as many members as it takes for everybody to get one: ceil(members / partitions).
-//! - Members keep what they have, as long as neither they nor its partition have too much.
+//! - Every partition has enough members that each member gets a partition: ceil(members / partitions).
+//! - A member keeps a partition as long as neither the member nor the partition exceeds its quota.
 //! - Members of different subscriptions are assigned topic by topic.
 
 use std::{
@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::{Partitions, Subscriber};
 
-/// What each of `members` gets of `available`, in their order.
+/// The partitions of `available` that each of `members` gets, in the members' order.
 pub(in crate::group) fn assign(
     members: &[Subscriber<'_>],
     available: &Partitions,
@@ -71,7 +71,7 @@ fn share_out(
         .map(|partition| (*partition, sharing))
         .collect();
 
-    // How many each reader is still to get, and who may have one more than that.
+    // How many partitions each reader still needs, and which readers may have one more than that.
     let mut wanted: Vec<usize> = Vec::with_capacity(readers.len());
     let mut may_have_more = vec![true; readers.len()];
     for &reader in readers {
@@ -94,7 +94,7 @@ fn share_out(
         }
         wanted.push(least.saturating_sub(count));
     }
-    // Partitions that nobody has yet go first, and readers with the least.
+    // Unassigned partitions go first, and to the readers that have the fewest.
     let mut open: Vec<((Uuid, i32), usize)> = free.into_iter().filter(|it| 0 < it.1).collect();
     open.sort_by_key(|(_, free)| Reverse(*free));
     for round in 0..sharing {
@@ -173,7 +173,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn everybody_gets_something_and_everything_is_read(
+        fn every_member_gets_a_partition_and_every_partition_a_member(
             members in 1..20_usize,
             counts in prop::collection::vec(1..6_i32, 1..4),
             more in 0..5_usize,

@@ -1,11 +1,11 @@
-//! Even shares, and as little movement as evenness allows.
+//! The uniform assignor: balanced shares, with as little movement as the balance allows.
 //!
-//! - Everybody keeps what he had as far as he still reads it and has not more than his share; the rest goes to those
-//!   who have least.
-//! - Where all read the same topics a share is the mean, rounded up for as many as it takes: first for those who
-//!   have that much already, so that a group that is even stays as it is.
-//! - Where subscriptions differ, a partition moves as long as that makes two members more even; where nobody could
-//!   take one directly, along a chain of members who each take one and give one.
+//! - A member keeps its partitions of topics that it still subscribes to, up to its share. The rest goes to the members
+//!   that have the fewest.
+//! - If all subscriptions are equal, a share is the mean, rounded up for as many members as needed. Members that
+//!   already have that many are rounded up first, so that a balanced group does not change.
+//! - If subscriptions differ, a partition moves as long as that improves the balance of two members. If no member can
+//!   take one directly, partitions move along a chain of members that each take one and give one.
 
 use std::{
     borrow::Cow,
@@ -16,9 +16,9 @@ use uuid::Uuid;
 
 use super::{Partitions, Subscriber, read_the_same};
 
-/// How many steps evening out takes in all: some tenths of a second, in which nobody else in the group's partition is
-/// served, and members may ask for it each second. It ends by itself long before in groups as there are. What it had
-/// found until then is valid in any case, and the next assignment goes on from there.
+/// The limit on balancing steps: a few tenths of a second, during which no other request of the group's partition is
+/// served, and members can trigger it every second. Realistic groups finish much earlier. The result at the limit is
+/// always valid, and the next assignment continues from it.
 const STEPS_MAX: usize = 1_000_000;
 
 pub(super) fn assign<'a>(
@@ -37,7 +37,7 @@ pub(super) fn assign<'a>(
     }
 }
 
-/// What each member had and may keep, and the partitions that nobody has.
+/// The partitions that each member had and may keep, and the unassigned partitions.
 fn keep<'a>(
     members: &[Subscriber<'a>],
     counts: &BTreeMap<Uuid, i32>,
@@ -107,7 +107,7 @@ fn same_topics<'a>(
             take_beyond(given.to_mut(), *quota, &mut free);
         }
     }
-    // In the order of topics: what is given up is then not all of one topic.
+    // In topic order, so that the partitions given up are not all of one topic.
     free.sort_unstable();
     let mut free = free.into_iter();
     for (given, quota) in kept.iter_mut().zip(&quotas) {
@@ -167,7 +167,7 @@ fn different_topics(
 struct Shares {
     given: Vec<Partitions>,
     sizes: Vec<usize>,
-    /// Who reads each topic.
+    /// The subscribers of each topic.
     subscribers: BTreeMap<Uuid, Vec<usize>>,
     /// How often a reader of a topic has been looked at, or a partition moved, to make shares more even.
     steps: usize,
@@ -179,8 +179,8 @@ impl Shares {
         self.steps_max < self.steps
     }
 
-    /// Each partition goes to the one with least of those who read it; topics that few read come first, for their
-    /// partitions can go nowhere else.
+    /// Gives each partition to the subscriber that has the fewest. Topics with few subscribers come first, because
+    /// their partitions can go nowhere else.
     fn hand_out(&mut self, free: &[(Uuid, i32)]) {
         let mut by_topic: Vec<&[(Uuid, i32)]> = free.chunk_by(|a, b| a.0 == b.0).collect();
         by_topic.sort_by_key(|partitions| self.subscribers[&partitions[0].0].len());
@@ -204,8 +204,8 @@ impl Shares {
         }
     }
 
-    /// Moves partitions of each topic from who has most to who has least of those who read it. `false` when there
-    /// was nothing to move: then no two members can be made more even directly.
+    /// Moves partitions of each topic from its most loaded subscriber to its least loaded one. Returns `false` if
+    /// nothing moved: no two members can then be balanced directly.
     fn even_out(&mut self) -> bool {
         let mut has_moved = false;
         for (topic, readers) in &self.subscribers {
@@ -248,8 +248,8 @@ impl Shares {
         has_moved
     }
 
-    /// From each member, those with most first: as long as a chain leads to somebody with two less, one partition
-    /// moves along every link of it.
+    /// Starts from each member, the most loaded first. While a chain leads to a member with two partitions fewer, one
+    /// partition moves along every link of the chain.
     fn even_out_along_chains(&mut self) {
         let mut order: Vec<usize> = (0..self.given.len()).collect();
         order.sort_by_key(|&index| std::cmp::Reverse(self.sizes[index]));
@@ -271,7 +271,7 @@ impl Shares {
         }
     }
 
-    /// The shortest chain from `start` to a member with at least two less: which topic's partition goes to whom.
+    /// The shortest chain from `start` to a member with at least two partitions fewer, as (topic, receiving member).
     fn chain(&mut self, start: usize, settled: &mut Settled) -> Option<Vec<(Uuid, usize)>> {
         let most = self.sizes[start];
         let mut came_by: BTreeMap<usize, (Uuid, usize)> = BTreeMap::new();
@@ -311,8 +311,8 @@ impl Shares {
     }
 }
 
-/// Topics that a search has found to lead to nobody who has two less than this. A search from somebody with no more
-/// than that need not look there again, until something has moved.
+/// For each topic, a size from which a search found no member with two partitions fewer. A search from a member of at
+/// most that size can skip the topic until a partition moves.
 type Settled = BTreeMap<Uuid, usize>;
 
 /// The last partition of `topic` that `from` has goes to `to`.
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_gets_a_share_of_what_the_others_have() {
+    fn a_new_member_gets_a_share_of_the_partitions_of_the_others() {
         check(
             Assignor::Uniform,
             3,
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn an_even_group_stays_as_it_is_whoever_has_more() {
+    fn a_balanced_group_stays_as_it_is_whichever_member_has_more() {
         check(
             Assignor::Uniform,
             5,
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leaves_is_inherited_and_the_rest_stays() {
+    fn only_the_partitions_of_a_member_that_leaves_move() {
         check(
             Assignor::Uniform,
             6,
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_longer_read_or_gone_is_given_up() {
+    fn unsubscribed_and_deleted_partitions_are_given_up() {
         check(
             Assignor::Uniform,
             2,
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_reads_anything() {
+    fn members_without_topics_get_nothing() {
         check(Assignor::Uniform, 2, "a\nb", "a:\nb:");
         check(Assignor::Uniform, 2, "", "");
     }
@@ -435,8 +435,8 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_evens_out_those_who_share_no_topic() {
-        // c can take nothing of a, but one of b, who can take one of a.
+    fn a_chain_balances_members_that_share_no_topic() {
+        // c can take no partition from a, but one from b, and b can take one from a.
         check(
             Assignor::Uniform,
             3,
@@ -483,10 +483,10 @@ mod tests {
         }
     }
 
-    /// What members read is for them to say, and a group may be assigned anew each second. Each here shares a topic with
-    /// the one before it and one with the one behind it, and who comes first could have far too much.
+    /// Members choose their subscriptions, and a group may be reassigned every second. Here each member shares one
+    /// topic with its predecessor and one with its successor, and the first members could get far too many partitions.
     #[test]
-    fn a_search_without_end_is_given_up_and_what_was_found_is_valid() {
+    fn an_endless_search_is_given_up_with_a_valid_result() {
         let count = 400_u16;
         let lines = (0..count).map(|member| format!("m{member:04} {member} {}\n", member + 1));
         let group = Group::parse(&lines.collect::<String>());
@@ -504,7 +504,7 @@ mod tests {
         }
     }
 
-    /// What it takes to assign this group, whose members read different topics.
+    /// The number of steps needed to assign this group, whose members have different subscriptions.
     fn steps(group: &Group, count: i32) -> usize {
         let subscribers = group.subscribers();
         let topics = subscribers.iter().flat_map(|it| it.topics.iter().copied());

@@ -1,11 +1,11 @@
 //! JoinGroup at a group of the classic protocol.
 //!
-//! - Who has no id is given one. From version 4 on it comes back with it before it is a member (KIP-394), so that
-//!   a client whose connection breaks while it waits leaves nothing behind.
-//! - A static member (KIP-345) is known by its instance id: without a member id it takes the place of who had the
-//!   instance id before, and in a stable group gets that one's assignment without a rebalance.
-//! - A member that joins again with what it has said before is told of the generation; the leader, and who
-//!   says something new, bring a rebalance about.
+//! - A client without a member id is given one. From version 4 on it must rejoin with that id to become a member
+//!   (KIP-394), so that a client whose connection breaks while it waits leaves nothing behind.
+//! - A static member (KIP-345) is identified by its instance id. Without a member id it replaces the previous holder of
+//!   that instance id, and in a stable group it inherits the assignment without a rebalance.
+//! - A member that rejoins with unchanged metadata gets the current generation. A rejoin by the leader, or with changed
+//!   metadata, starts a rebalance.
 
 use std::sync::Arc;
 
@@ -28,8 +28,8 @@ use crate::{
     },
 };
 
-/// How long somebody waits as a new member (ms). It cannot send heartbeats yet, and that its connection has ended
-/// is not seen while its request waits.
+/// How long a new member may wait to join (ms). It cannot send heartbeats yet, and a closed connection goes unnoticed
+/// while its request waits.
 const NEW_MEMBER_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
 /// From this version on a leader can be told that there is nothing to assign (KIP-814).
@@ -97,8 +97,8 @@ impl GroupCoordinator {
         turn.effects
     }
 
-    /// Somebody comes to where there is no classic group: first it is written down that there is one, whatever becomes
-    /// of this member, and then the member joins it.
+    /// Handles a join for which no classic group exists. The group's record is written first, even if the join then
+    /// fails, and the member joins afterwards.
     pub(in crate::group) fn join_first(
         ticket: Ticket,
         join: Sent<JoinGroupRequest>,
@@ -110,7 +110,7 @@ impl GroupCoordinator {
             if let Err(code) = written {
                 return vec![(ticket, Err(code))];
             }
-            // Nobody is in the group yet, so this begins no generation and writes nothing.
+            // The group has no members yet, so this begins no generation and writes nothing.
             let joined = machine.join_classic(ticket, &join.client, &join.body, env);
             debug_assert!(joined.append.is_empty());
             joined.responses
@@ -144,8 +144,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Those who wait count while members are called, since the group may have more members than it may keep: the
-    /// last to come are then turned away.
+    /// During the join phase only the waiting members count, because the group may have more members than it may keep.
+    /// The last to rejoin are then refused.
     fn has_room_for(&self, member_id: &str, max: usize) -> bool {
         let member = self.members.get(member_id);
         match self.state {
@@ -237,7 +237,7 @@ impl ClassicGroup {
             self.update(turn, ticket, join, &id);
             self.rebalance_or_complete(turn, &reason("a member joins again", join));
         } else {
-            // It may not have got the answer to its first request.
+            // The response to its first request may have been lost.
             let response = self.joined(&id);
             turn.respond(ticket, Response::Join(response));
         }
@@ -277,7 +277,7 @@ impl ClassicGroup {
         if let Some(member) = self.members.get_mut(id) {
             member.update(join);
             if let Some(earlier) = member.joining.replace(ticket) {
-                // It has asked twice, and nobody can be waiting for this answer any more.
+                // The member sent a second request, so it no longer waits for the response to the first.
                 turn.refuse(earlier, ErrorCode::RebalanceInProgress);
             }
         }
@@ -356,8 +356,8 @@ impl ClassicGroup {
             response.leader = (**id).to_owned().into();
             response.skip_assignment = true;
         }
-        // In older versions a leader is told of the leader it replaces: who does not know itself for the leader
-        // assigns nothing, and nobody would hear of it.
+        // In older versions the response names the replaced leader. The member then does not take itself for the leader
+        // and computes no assignment, which no other member would receive.
 
         let mut record = self.record(&turn.group_id, |_, member| member.assignment.clone());
         if let GroupRecord::GroupMetadata {
@@ -388,7 +388,7 @@ pub(super) fn cut(reason: &str) -> &str {
     &reason[..end]
 }
 
-/// For the log: what happened, and what the client says of it (KIP-800).
+/// For the log: the event, and the reason that the client gives (KIP-800).
 fn reason(what: &str, join: &JoinGroupRequest) -> String {
     match join.reason.as_deref() {
         None | Some("") => what.to_owned(),

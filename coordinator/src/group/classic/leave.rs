@@ -1,5 +1,5 @@
-//! LeaveGroup at a group of the classic protocol: several members in one request, each by its id or, for who
-//! administers the group, by its instance id alone. Each is answered on its own.
+//! LeaveGroup at a group of the classic protocol. A request names several members, each by member id or, if an
+//! administrator sends it, by instance id alone. Each member gets its own error code.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ impl GroupCoordinator {
         let left = group.leave(&mut turn, members);
         let mut effects = turn.effects;
         let members = members.iter().zip(left);
-        let members = members.map(|(member, left)| answered(member, left));
+        let members = members.map(|(member, left)| member_response(member, left));
         let response = LeaveGroupResponse::default().with_members(members.collect());
         effects
             .responses
@@ -50,13 +50,13 @@ impl GroupCoordinator {
 
 /// None of them is known.
 pub(super) fn nobody(ticket: Ticket, leave: &LeaveGroupRequest) -> Effects {
-    let unknown = |member| answered(member, Err(ErrorCode::UnknownMemberId));
+    let unknown = |member| member_response(member, Err(ErrorCode::UnknownMemberId));
     let members = leave.members.iter().map(unknown).collect();
     let response = LeaveGroupResponse::default().with_members(members);
     Effects::respond(ticket, Ok(Response::Leave(response)))
 }
 
-fn answered(member: &MemberIdentity, left: Result<(), ErrorCode>) -> MemberResponse {
+fn member_response(member: &MemberIdentity, left: Result<(), ErrorCode>) -> MemberResponse {
     MemberResponse::default()
         .with_member_id(member.member_id.clone())
         .with_group_instance_id(member.group_instance_id.clone())

@@ -1,7 +1,7 @@
 //! A member of a group of the classic protocol.
 //!
-//! What a request or a record brings is copied: a slice would keep the whole frame, or the whole of what was read
-//! from the log, for as long as the member lives.
+//! Data from requests and records is copied: a slice would keep the whole frame, or the whole buffer read from the log,
+//! alive for as long as the member exists.
 
 use std::sync::Arc;
 
@@ -19,14 +19,14 @@ pub(super) struct Member {
     client_host: Box<str>,
     pub(super) rebalance_timeout_ms: i32,
     pub(super) session_timeout_ms: i32,
-    /// What it can be assigned partitions by, the one it likes best first.
+    /// The assignment protocols that it supports, in order of preference.
     protocols: Box<[Protocol]>,
     pub(super) assignment: Bytes,
     /// It has joined, and in no generation yet: it cannot send heartbeats.
     pub(super) is_new: bool,
-    /// Its JoinGroup, which is answered when the generation begins.
+    /// Its JoinGroup, which gets a response when the generation begins.
     pub(super) joining: Option<Ticket>,
-    /// Its SyncGroup, which is answered when there is an assignment.
+    /// Its SyncGroup, which gets a response when there is an assignment.
     pub(super) syncing: Option<Ticket>,
 }
 
@@ -72,8 +72,8 @@ impl Member {
         member
     }
 
-    /// What is in the record holds. What is not, its other protocols and what it waits for, stays: a record that has
-    /// just been made of this member changes nothing but the assignment, and of two that are loaded the later counts.
+    /// Applies the member's record. Its other protocols and waiting requests, which are not in the record, stay: a
+    /// record just made from this member changes only the assignment, and of two loaded records the later one wins.
     pub(super) fn follow(&mut self, metadata: &MemberMetadata, protocol: &str) {
         self.instance_id = metadata.group_instance_id.as_deref().map(Arc::from);
         if *self.client_id != *metadata.client_id {
@@ -83,7 +83,7 @@ impl Member {
             self.client_host = (&*metadata.client_host).into();
         }
         self.session_timeout_ms = metadata.session_timeout;
-        // Records of long ago know of one time-out.
+        // Old records have only one timeout.
         self.rebalance_timeout_ms = match metadata.rebalance_timeout {
             -1 => metadata.session_timeout,
             timeout => timeout,
@@ -97,7 +97,7 @@ impl Member {
         self.assignment = copied(&metadata.assignment);
     }
 
-    /// The same member with what it says now.
+    /// Updates the member from its latest JoinGroup.
     pub(super) fn update(&mut self, join: &JoinGroupRequest) {
         self.rebalance_timeout_ms = join.rebalance_timeout_ms;
         self.session_timeout_ms = join.session_timeout_ms;
@@ -110,7 +110,7 @@ impl Member {
         }
     }
 
-    /// Who takes the place of this static member: what it says is new, what it was assigned is not.
+    /// The replacement of this static member: it has the metadata of `join` and keeps the assignment.
     pub(super) fn replaced_by(&self, join: &JoinGroupRequest) -> Self {
         let mut member = Self {
             instance_id: self.instance_id.clone(),
@@ -142,13 +142,13 @@ impl Member {
         self.protocols.iter().map(|protocol| &*protocol.name)
     }
 
-    /// The same with what it says for the case that each is chosen.
+    /// The member's protocols, each with its metadata.
     pub(super) fn offers(&self) -> impl Iterator<Item = (&str, &Bytes)> {
         let protocols = self.protocols.iter();
         protocols.map(|protocol| (&*protocol.name, &protocol.metadata))
     }
 
-    /// What it says for the case that this protocol is chosen.
+    /// The member's metadata for this protocol.
     pub(super) fn metadata(&self, protocol: &str) -> Option<&Bytes> {
         let mut found = self.protocols.iter();
         let found = found.find(|own| *own.name == *protocol)?;
@@ -163,8 +163,8 @@ impl Member {
         &self.client_host
     }
 
-    /// Who waits for the group is alive, unless it is new: its connection may have ended, and it cannot know the id
-    /// under which it waits.
+    /// A member with a waiting request counts as alive, unless it is new: a new member's connection may have closed,
+    /// and it cannot know the id under which it waits.
     pub(super) fn is_alive_without_heartbeats(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }

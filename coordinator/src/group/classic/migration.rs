@@ -1,4 +1,4 @@
-//! What of a classic group goes with it into the consumer protocol, and comes back from it.
+//! The classic group's side of the migration to and from the consumer protocol.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::ClassicGroup;
 use crate::{Env, group::GroupCoordinator};
 
-/// What a member is, for a group of another kind.
+/// A view of a member for conversion to another group type.
 pub(in crate::group) struct Portrait<'a, P> {
     pub(in crate::group) id: &'a Arc<str>,
     pub(in crate::group) instance_id: Option<&'a str>,
@@ -17,7 +17,7 @@ pub(in crate::group) struct Portrait<'a, P> {
     pub(in crate::group) session_timeout_ms: i32,
     /// Name and metadata, the one it likes best first.
     pub(in crate::group) protocols: P,
-    /// What it says for the group's protocol, or if it has none yet for the one it likes best.
+    /// Its metadata for the group's protocol, or for its preferred protocol if the group has none yet.
     pub(in crate::group) metadata: &'a Bytes,
     pub(in crate::group) assignment: &'a Bytes,
 }
@@ -66,7 +66,7 @@ impl GroupCoordinator {
             turn.expect(id, member.session_timeout_ms);
         }
         if rebalance {
-            // Nobody waits yet, so this answers and writes nothing.
+            // No request is waiting yet, so this produces no response and no record.
             group.prepare_rebalance(&mut turn, "it has come from the consumer protocol");
         }
     }

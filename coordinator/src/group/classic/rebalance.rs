@@ -1,12 +1,12 @@
-//! From one generation to the next: members are called, waited for, and told who leads.
+//! The rebalance of a classic group: members are told to rejoin, awaited, and told the new generation's leader.
 //!
-//! - Waiting ends when all members and all who have asked for an id have joined, or after the longest of the members'
-//!   rebalance time-outs. Who has not joined by then is no member any more; static members stay until their
-//!   session ends.
-//! - A group that was empty waits for `group.initial.rebalance.delay.ms` in any case, so that the members of
-//!   an application that is being started find each other, and longer while more of them come. Where that is 0, it
-//!   waits a few milliseconds for those who have asked for an id.
-//! - Whoever has joined has to ask for its assignment within the rebalance time-out too.
+//! - The wait ends when all members and all clients with a pending member id have joined, or after the longest
+//!   rebalance timeout of the members. Members that have not joined by then are removed; static members stay until
+//!   their session expires.
+//! - A group that was empty always waits for `group.initial.rebalance.delay.ms`, and longer while more members arrive,
+//!   so that the members of a starting application join one generation. If the delay is 0, the group waits a few
+//!   milliseconds for clients with a pending member id.
+//! - A member that has joined must also send SyncGroup within the rebalance timeout.
 
 use std::{cmp::Reverse, collections::HashMap, sync::Arc};
 
@@ -19,21 +19,21 @@ use crate::group::{protocols, request::Response};
 
 const LOG: &str = "sordini::coordinator::group::classic::rebalance";
 
-/// How long static members are waited for at least, when none has come (ms). A client may give its time-out as 0, and
-/// what is due at once whenever it is due keeps the broker from everything else.
+/// The minimum wait for static members when none has rejoined (ms). A client may set its timeout to 0, and a timer that
+/// is always due again at once would keep the broker from all other work.
 const WAIT_AGAIN_MIN_MS: i32 = 1000;
 
-/// Whoever has been given an id comes back with it at once. A first generation without them is one in which nobody
-/// gets to read, and of a thousand members that start together several such would follow each other (ms).
+/// The wait for clients that were just given a member id, which rejoin at once (ms). A first generation without them
+/// would end before any member reads, and a thousand members that start together would cause several of those.
 const COMING_MS: i32 = 5;
 
 /// How the first members of an empty group wait for others.
 #[derive(Debug)]
 pub(super) struct InitialDelay {
-    /// What is being waited, and what may be waited after it (ms).
+    /// The current delay, and the total delay still allowed after it (ms).
     delay_ms: i32,
     remaining_ms: i32,
-    /// Somebody has joined while it was waited.
+    /// A member joined during the current delay.
     pub(super) has_grown: bool,
 }
 
@@ -108,7 +108,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Goes on with those who have joined.
+    /// Begins the next generation with the members that have joined.
     fn begin_generation(&mut self, turn: &mut Turn<'_>) {
         turn.cancel(Timer::Join);
         let late = self.members.iter();
@@ -181,7 +181,7 @@ impl ClassicGroup {
         }
     }
 
-    /// What this member is told of the generation; the leader is told of all members.
+    /// This member's JoinGroup response for the current generation. The leader's lists all members.
     pub(super) fn joined(&self, member_id: &Arc<str>) -> JoinGroupResponse {
         let text = |text: &Option<Arc<str>>| text.as_deref().map(|it| it.to_owned().into());
         let response = JoinGroupResponse::default()
@@ -209,7 +209,7 @@ impl ClassicGroup {
         self.pending_join.is_empty() && members.all(|member| member.joining.is_some())
     }
 
-    /// This generation gets no assignment: who waits for one is told so.
+    /// Abandons this generation's assignment: waiting SyncGroup requests fail with `code`.
     fn call_off(&mut self, turn: &mut Turn<'_>, code: ErrorCode) {
         for (id, member) in &mut self.members {
             member.assignment.clear();
@@ -220,7 +220,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Who has not asked for its assignment by now is no member any more.
+    /// Removes the members that have not sent SyncGroup in time.
     pub(super) fn syncing_is_due(&mut self, turn: &mut Turn<'_>) {
         if !matches!(self.state, State::CompletingRebalance | State::Stable) {
             return;
@@ -272,7 +272,7 @@ impl ClassicGroup {
         Some(member.client_id())
     }
 
-    /// Takes a member, or who has only been given an id, out of the group. What it waited for tells it so.
+    /// Removes a member or a pending member id. The member's waiting requests fail with UNKNOWN_MEMBER_ID.
     pub(super) fn remove(&mut self, turn: &mut Turn<'_>, member_id: &str) {
         if let Some(member) = self.members.remove(member_id) {
             if let Some(instance_id) = &member.instance_id {
@@ -293,8 +293,8 @@ impl ClassicGroup {
         self.pending_sync.remove(member_id);
     }
 
-    /// A record of this group could not be appended, and who was to be answered with it knows. An empty generation that
-    /// is not written is no loss: nobody is in it.
+    /// A record of this group could not be appended, and the requests that depended on it have already failed. An
+    /// unwritten empty generation is no loss, because it has no members.
     pub(super) fn not_written(
         &mut self,
         turn: &mut Turn<'_>,

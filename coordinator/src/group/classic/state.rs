@@ -1,10 +1,10 @@
-//! What a group of the classic protocol is doing.
+//! The states of a group of the classic protocol.
 //!
 //! ```text
 //!              a member joins                  all have joined, or time is up
 //!      Empty ----------------> PreparingRebalance ----------------> CompletingRebalance
 //!        ^                        |          ^                        |
-//!        +---- nobody is left ----+          |                        | the leader's assignment is written
+//!        +--- no member is left --+          |                        | the leader's assignment is written
 //!                                            |                        v
 //!                                            +--- members change --- Stable
 //! ```
@@ -13,13 +13,13 @@ use std::fmt;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
-    /// Nobody is in it; what it has committed is kept.
+    /// The group has no members. Its committed offsets are kept.
     Empty,
     /// Its members are called to join again.
     PreparingRebalance,
     /// A generation has begun, and its members wait for the leader's assignment.
     CompletingRebalance,
-    /// Everybody has an assignment.
+    /// Every member has an assignment.
     Stable,
 }
 

@@ -1,7 +1,7 @@
-//! What a member of protocol type `consumer` says of itself: of its metadata, the topics it reads.
+//! The subscribed topics in the metadata of a member of protocol type `consumer`.
 //!
-//! The broker has no part in this, and looks at it for one reason: the offsets of topics that are still read neither
-//! expire nor are deleted. Every version begins as the first did, with a version and the topics.
+//! The broker reads this metadata for one reason: offsets of subscribed topics must neither expire nor be deleted.
+//! Every version begins like the first, with a version and the topics.
 
 use std::collections::BTreeSet;
 
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_subscription_is_nothing() {
+    fn a_malformed_subscription_decodes_to_none() {
         for metadata in [
             &b""[..],
             b"\0",

@@ -76,7 +76,7 @@ impl ClassicGroup {
             return turn.respond(ticket, Response::Sync(response));
         }
         if let Some(earlier) = member.syncing.replace(ticket) {
-            // It has asked twice, and nobody can be waiting for this answer any more.
+            // The member sent a second request, so it no longer waits for the response to the first.
             turn.refuse(earlier, ErrorCode::RebalanceInProgress);
         }
         if is_leader {
@@ -102,8 +102,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The leader has brought the assignment. Who waits gets its part when it has been written; who is not in it gets
-    /// an empty one.
+    /// Handles the leader's assignment. Waiting members get their parts once it is written. A member that it omits gets
+    /// an empty part.
     fn assign(&mut self, turn: &mut Turn<'_>, sync: &SyncGroupRequest) {
         let given = sync.assignments.iter();
         let given: HashMap<&str, &Bytes> = given

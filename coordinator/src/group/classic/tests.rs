@@ -1,4 +1,4 @@
-//! A machine without its runtime, and clients of it: scripts for every rule, and clients at random.
+//! A test bench for classic groups: the state machine without its runtime, for scripted and random clients.
 
 mod random;
 mod scripts;
@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-/// What the runtime does around a machine, with a clock that stands still until it is told.
+/// Stands in for the runtime, with a clock that only the test advances.
 struct Bench {
     machine: GroupCoordinator,
     config: Config,
@@ -28,11 +28,11 @@ struct Bench {
     ids: u128,
     tickets: u64,
     waiting: HashSet<u64>,
-    /// What was appended, in the form in which it is written.
+    /// The appended records, encoded.
     log: Vec<(Bytes, Option<Bytes>)>,
     /// The next append fails with this.
     failure: Option<ErrorCode>,
-    /// What was answered to which ticket, and not looked at yet.
+    /// The responses that the test has not read yet, by ticket.
     answered: Vec<(u64, Outcome<GroupCoordinator>)>,
 }
 
@@ -150,7 +150,7 @@ impl Bench {
 
     fn give(&mut self, ticket: &Ticket, response: Outcome<GroupCoordinator>) {
         let number = ticket.number();
-        // Every ticket is answered once.
+        // Every ticket gets exactly one response.
         assert!(
             self.waiting.remove(&number),
             "{response:?} was not waited for"

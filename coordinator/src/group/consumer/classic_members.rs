@@ -1,11 +1,11 @@
-//! Members of the classic protocol in a group of the consumer protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup,
-//! answered as if there were a generation, which is the member's epoch.
+//! Members of the classic protocol in a group of the consumer protocol. Their JoinGroup, SyncGroup, Heartbeat and
+//! LeaveGroup responses present the member epoch as the generation.
 //!
-//! - JoinGroup is what a heartbeat is for the others: what the member says of itself stands in its subscription, and what
-//!   it has given back is what is no longer in there. It is answered at once.
-//! - Nobody leads, since the broker assigns; SyncGroup brings what the member has come to have.
-//! - Heartbeats call a member to join again when there is a step for it to take. Who then does not join, or has joined and
-//!   does not ask for its assignment, within its rebalance time-out, is removed.
+//! - JoinGroup plays the part of ConsumerGroupHeartbeat: the subscription carries the member's metadata, and a
+//!   partition that it no longer lists as owned has been revoked. The response is immediate.
+//! - There is no leader, because the broker assigns. SyncGroup returns the member's current assignment.
+//! - A Heartbeat response tells a member to rejoin when it has a reconciliation step to take. A member that does not
+//!   rejoin, or rejoins and sends no SyncGroup, within its rebalance timeout is removed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -106,8 +106,8 @@ impl GroupCoordinator {
         let step = group.step(group_id, &member_id, speaker, about, Some(&owned), env)?;
         let mut records = step.records;
 
-        // The last one of the consumer protocol may just have come back as a classic one. Nobody has gone, and
-        // everybody keeps what he has.
+        // The last member of the consumer protocol may just have returned as a classic one. No member has left, so
+        // every member keeps its partitions.
         let mut is_downgraded = false;
         if replaces_other_kind {
             let mut after = group.clone();
@@ -132,7 +132,7 @@ impl GroupCoordinator {
         let session_timeout_ms = join.session_timeout_ms;
         let rebalance_timeout_ms = join.rebalance_timeout_ms;
         if is_itself {
-            // It lives, whatever becomes of its words.
+            // The member is alive, even if its records cannot be written.
             self.set_timer(group_id, session.clone(), session_timeout_ms, env);
         }
         let group_id = Arc::clone(group_id);
@@ -143,7 +143,7 @@ impl GroupCoordinator {
                 return Vec::new();
             }
             machine.follow_step(&group_id, &follow, env);
-            // Its steps are watched by the time-outs for joining and for asking.
+            // The join and sync timeouts limit a classic member's steps.
             machine.cancel_timer(&group_id, rebalance_timer);
             machine.cancel_timer(&group_id, join_timer);
             machine.set_timer(&group_id, session, session_timeout_ms, env);
@@ -189,7 +189,7 @@ impl GroupCoordinator {
         {
             return Effects::respond(ticket, Err(ErrorCode::InconsistentGroupProtocol));
         }
-        // Who has something to give back first has joined again already.
+        // A member that must first revoke partitions has already rejoined.
         if member.current.epoch < target_epoch && member.current.state != State::Unrevoked {
             self.call_to_join(&group_id, &member_id, &member, env);
             return Effects::respond(ticket, Err(ErrorCode::RebalanceInProgress));
@@ -251,9 +251,9 @@ impl GroupCoordinator {
         Effects::respond(ticket, outcome)
     }
 
-    /// Has a classic member to join for the others' sake, so that it is computed who is to have what? Where there are
-    /// members of the consumer protocol one of their heartbeats does that. Apache Kafka calls nobody: where the group
-    /// may not become a classic one, what the last of them had is read by nobody there until somebody joins.
+    /// Must a classic member rejoin so that the target assignment is computed? If there are members of the consumer
+    /// protocol, one of their heartbeats computes it. Apache Kafka makes no member rejoin: in a group that may not be
+    /// downgraded, the partitions of the last such member stay unread there until a member joins.
     fn has_to_compute(&mut self, group_id: &Arc<str>, env: &Env<'_>) -> bool {
         let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) else {
             return false;
@@ -264,7 +264,7 @@ impl GroupCoordinator {
         if !group.has_looked_at(env.image) {
             let hashed = group.hash_after(&BTreeMap::new(), env.image);
             if hashed.hash == group.metadata_hash {
-                // Nothing of what this group reads has changed, and the next heartbeat need not look again.
+                // The group's subscribed topics have not changed, and the next heartbeat need not check again.
                 group.looked.hashed = Some(hashed);
             }
         }
@@ -293,8 +293,8 @@ impl GroupCoordinator {
                 }
                 _ => group.named(&group_id, &identity.member_id, instance_id),
             };
-            // The answer names the member as the request does: a client that has asked by instance id alone looks for an
-            // answer without a member id.
+            // The response names the member as the request does: a client that sent only an instance id looks for an
+            // entry without a member id.
             let mut response = MemberResponse::default()
                 .with_member_id(identity.member_id)
                 .with_group_instance_id(identity.group_instance_id);
@@ -351,7 +351,7 @@ impl GroupCoordinator {
         ))
     }
 
-    /// The member has been told to join, and has its rebalance time-out to do it: from the first time it is told.
+    /// Starts the rebalance timeout within which the member must rejoin. It runs from the first time the member is told.
     fn call_to_join(
         &mut self,
         group_id: &Arc<str>,
@@ -418,12 +418,12 @@ impl ConsumerGroup {
         }
     }
 
-    /// Is everybody's target that of the group's last epoch, and this of the topics as they are?
+    /// Is the target assignment that of the group's latest epoch, and is that epoch based on the current topics?
     fn is_computed(&self, image: &ClusterImage) -> bool {
         self.epoch <= self.target_epoch && self.has_looked_at(image)
     }
 
-    /// Has another still what this member waits for?
+    /// Does another member still own a partition that this member waits for?
     fn waits_for_others(&self, member_id: &str, member: &Member) -> bool {
         let Some(target) = self.targets.get(member_id) else {
             return false;
@@ -437,7 +437,7 @@ impl ConsumerGroup {
     }
 }
 
-/// What the member says of itself in its subscription.
+/// The member's metadata, taken from its subscription.
 fn about(
     before: &About,
     client: &Client,

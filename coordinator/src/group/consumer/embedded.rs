@@ -1,14 +1,14 @@
-//! What clients of the classic protocol send each other through the broker when they are consumers: subscriptions and
-//! assignments, Kafka's ConsumerProtocolSubscription and ConsumerProtocolAssignment.
+//! The embedded protocol of classic consumers: Kafka's ConsumerProtocolSubscription and ConsumerProtocolAssignment,
+//! which clients send each other through the broker.
 //!
-//! A later version begins as an earlier one does, so one that is not known is read as the newest that is.
+//! Each version extends the previous one, so an unknown version is read as the newest known one.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use protocol::request::ELEMENTS_MAX;
 
 const NEWEST: i16 = 3;
 
-/// What a member says of itself.
+/// A member's ConsumerProtocolSubscription.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Subscription {
     pub(super) version: i16,
@@ -42,7 +42,7 @@ impl Subscription {
     }
 }
 
-/// What the leader of a group assigned to a member.
+/// The ConsumerProtocolAssignment that the group's leader gave a member.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Assignment {
     pub(super) partitions: Vec<(String, Vec<i32>)>,
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_subscription_is_nothing() {
+    fn a_malformed_subscription_decodes_to_none() {
         for bytes in [
             &b""[..],
             b"xx",

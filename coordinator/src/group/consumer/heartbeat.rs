@@ -1,9 +1,9 @@
-//! ConsumerGroupHeartbeat at its group: what a member says of itself, and the step that it takes for it.
+//! ConsumerGroupHeartbeat at its group: updates the member's metadata and takes one reconciliation step.
 //!
-//! 1. Who is it? New, known by its epoch, or back with an instance id.
-//! 2. What does it read? Another subscription, another assignor or other topics are another epoch of the group.
-//! 3. Who is to have what? Computed anew if the epoch has gone on and the last time is long enough ago.
-//! 4. The member is led there as far as it can go now.
+//! 1. Identify the member: it is new, known by its epoch, or returning with an instance id.
+//! 2. Update its subscription. A changed subscription, assignor or topic bumps the group epoch.
+//! 3. Compute the target assignment if the epoch has advanced and the assignment interval has passed.
+//! 4. Move the member as far towards its target as is possible now.
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
@@ -39,30 +39,30 @@ use crate::{
     },
 };
 
-/// What stands for "as before" in a heartbeat.
+/// The value that means "unchanged" in a heartbeat.
 pub(super) const UNCHANGED: i32 = -1;
 
-/// What somebody who joins or speaks is found to be.
+/// The member that a join or a heartbeat comes from.
 pub(super) struct Speaker {
     pub(super) member: Member,
-    /// Nobody knew it.
+    /// The group did not know this member.
     pub(super) is_new: bool,
     /// Whose place it takes: a static member's of the same instance id.
     pub(super) replaces: Option<Arc<str>>,
 }
 
-/// What comes of a member's words, whichever protocol it speaks.
+/// The outcome of a member's request, in either protocol.
 pub(super) struct Step {
     pub(super) records: Vec<GroupRecord>,
     pub(super) current: Arc<Current>,
     pub(super) follow: Follow,
 }
 
-/// What follows from a step outside the log.
+/// The effects of a step on state outside the log.
 pub(super) struct Follow {
     /// There are expressions to resolve.
     resolve: bool,
-    /// The hash of what the group reads, if it was looked at.
+    /// The hash of the group's subscribed topics, if it was computed.
     hashed: Option<Arc<Hashed>>,
 }
 
@@ -154,7 +154,7 @@ impl GroupCoordinator {
 
         let session = Timer::Session(Arc::clone(&member_id));
         if is_itself {
-            // It lives, whatever becomes of its words.
+            // The member is alive, even if its records cannot be written.
             self.set_timer(&group_id, session.clone(), config.session_timeout_ms, env);
         }
         let upgrades = arrival.upgrades;
@@ -195,7 +195,7 @@ impl GroupCoordinator {
         Ok((response, effects))
     }
 
-    /// What follows from a step outside the log, once it is in it.
+    /// Applies a step's effects outside the log, once its records are in the log.
     pub(super) fn follow_step(&mut self, group_id: &Arc<str>, follow: &Follow, env: &Env<'_>) {
         if let Some(Group::Consumer(group)) = self.groups.get_mut(group_id)
             && follow.hashed.is_some()
@@ -207,7 +207,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// What the member has to give back, it has to give back in time. `watched` is what it is waited for already.
+    /// Sets the deadline by which the member must revoke partitions. `watched` is the state that already has a deadline.
     fn watch(
         &mut self,
         group_id: &Arc<str>,
@@ -233,7 +233,7 @@ impl GroupCoordinator {
 }
 
 impl ConsumerGroup {
-    /// Who speaks, and may it?
+    /// Identifies the sender of a heartbeat, or refuses it.
     fn speaker(
         &self,
         group_id: &str,
@@ -311,15 +311,15 @@ impl ConsumerGroup {
         })
     }
 
-    /// Is it long enough ago that it was computed who is to have what? What is in the log may be ahead of a clock that
-    /// was set back.
+    /// Has the assignment interval passed since the target assignment was computed? The timestamp in the log may be
+    /// ahead of a clock that was set back.
     pub(super) fn may_compute(&self, group_id: &str, env: &Env<'_>) -> bool {
         let interval_ms = i64::from(config(group_id, env).assignment_interval_ms);
         let since_ms = env.now - self.target_timestamp;
         since_ms < 0 || interval_ms <= since_ms
     }
 
-    /// Decides what comes of a member saying `about` of itself.
+    /// Decides the step of a member that sends the metadata `about`.
     pub(super) fn step(
         &self,
         group_id: &str,
@@ -459,7 +459,7 @@ impl Speaker {
         !self.is_new && self.replaces.is_none()
     }
 
-    /// What its rebalance time-out is about, if there may be one. Classic members have others.
+    /// The state that the member's rebalance timeout applies to, if it may have one. Classic members have other timers.
     pub(super) fn watched(&self) -> Option<Arc<Current>> {
         let is_watched = self.is_itself() && !self.member.is_classic();
         is_watched.then(|| Arc::clone(&self.member.current))
@@ -474,7 +474,7 @@ impl Speaker {
     }
 }
 
-/// What the member says of itself now; what it leaves out is as it was.
+/// The member's metadata after this request. Omitted fields keep their values.
 fn about(before: &About, client: &Client, request: &ConsumerGroupHeartbeatRequest) -> About {
     let or = |said: Option<&StrBytes>, before: &Option<Arc<str>>| match (said, before) {
         (Some(said), Some(before)) if **said == **before => Some(Arc::clone(before)),

@@ -1,4 +1,4 @@
-//! How members go: for good, for a while, or because they were waited for in vain.
+//! The removal of members: they leave for good, leave temporarily, or time out.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -63,7 +63,7 @@ impl GroupCoordinator {
         Ok((response, effects))
     }
 
-    /// What takes these members out of their group, which may become one of the classic protocol by it.
+    /// The effects that remove these members. The removal may downgrade the group to the classic protocol.
     pub(in crate::group) fn remove_members(
         &self,
         group_id: &Arc<str>,
@@ -119,7 +119,7 @@ impl ConsumerGroup {
         let epoch = self.epoch + 1;
         records.push(epoch_record(group_id, epoch, hash));
         if self.members.keys().all(|id| removed.contains(id)) {
-            // Nobody has anything, and nobody is to come and compute that.
+            // The target assignment is empty, and no member is left whose heartbeat would compute it.
             records.push(target_epoch_record(group_id, epoch, 0));
         }
         records

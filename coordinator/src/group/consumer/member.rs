@@ -1,7 +1,7 @@
 //! A member of a group of the consumer protocol, and its two records.
 //!
-//! What it says of itself ([`About`]) and what it has been given ([`Current`]) change apart from one another, and each is
-//! a record of its own.
+//! The member's metadata ([`About`]) and its current assignment ([`Current`]) change independently, and each has its
+//! own record.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -30,7 +30,7 @@ pub(in crate::group) struct Member {
     pub(in crate::group) current: Arc<Current>,
 }
 
-/// What a member says of itself.
+/// The metadata that a member sends.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::group) struct About {
     pub(in crate::group) instance_id: Option<Arc<str>>,
@@ -54,14 +54,14 @@ pub(in crate::group) struct Classic {
     pub(in crate::group) protocols: Box<[(Arc<str>, Bytes)]>,
 }
 
-/// What a member has been given, and how far it has come with it.
+/// A member's current assignment and reconciliation state.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::group) struct Current {
     pub(in crate::group) epoch: i32,
     pub(in crate::group) previous_epoch: i32,
     pub(in crate::group) state: State,
     pub(in crate::group) assigned: Owned,
-    /// What it has to give back, and has not said yet that it did.
+    /// The partitions that it must revoke and has not yet reported as revoked.
     pub(in crate::group) revoking: Owned,
 }
 
@@ -220,7 +220,7 @@ impl Current {
         let owned = |topics: Vec<AssignedPartitions>| {
             let mut owned = Owned::new();
             for topic in topics {
-                // Kafka has written epochs since 4.3. What was assigned before counts as assigned in this one.
+                // Kafka has written epochs since 4.3. A partition without one counts as assigned in the member's epoch.
                 let epochs = topic.assignment_epochs.unwrap_or_default();
                 let epochs = epochs.into_iter().chain(std::iter::repeat(epoch));
                 let partitions = topic.partitions.into_iter().zip(epochs);
@@ -238,8 +238,8 @@ impl Current {
         }
     }
 
-    /// The same for a static member that has gone for a while. What it had is kept for its instance id, with no
-    /// word of since when: a real broker forgets that too.
+    /// The state of a static member that has left temporarily. Its partitions are kept for its instance id without
+    /// their assignment epochs, which a real broker forgets too.
     pub(in crate::group) fn away(&self) -> Self {
         let mut current = Self {
             epoch: AWAY,
@@ -252,7 +252,7 @@ impl Current {
         current
     }
 
-    /// The same for who comes back with that instance id.
+    /// The state of the member that returns with that instance id.
     pub(in crate::group) fn returning(&self) -> Self {
         Self {
             epoch: 0,
@@ -262,7 +262,7 @@ impl Current {
     }
 }
 
-/// What goes with a member, in the order in which Kafka takes it back.
+/// The tombstones of a member, in the order in which Kafka writes them.
 pub(in crate::group) fn tombstones(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
     let key = || member_key(group_id, member_id);
     [

@@ -1,12 +1,11 @@
-//! Groups that pass from one protocol to the other.
+//! The migration of groups between the classic and the consumer protocol.
 //!
-//! - A group that is empty changes when somebody of the other protocol comes. Its offsets stay what they are.
-//! - A group of classic members becomes one of the consumer protocol when the first such member comes, and a classic
-//!   one again when the last of them goes: if `group.consumer.migration.policy` allows it, and all classic members
-//!   are consumers whose words can be read. Nobody has to stop for it. The generation goes on as the epoch, and
-//!   the epoch as the generation.
+//! - An empty group is converted when a member of the other protocol joins. Its offsets do not change.
+//! - A classic group is upgraded when the first member of the consumer protocol joins, and downgraded when the last one
+//!   leaves, if `group.consumer.migration.policy` allows it and all classic members are consumers whose metadata can be
+//!   decoded. No member has to stop. The generation continues as the epoch, and the epoch as the generation.
 //! - A classic group stays classic while an assignment has user data, as custom assignors write it. The conversion would lose them.
-//! - All of it is in the records: tombstones of the one kind, and in the same batch the records of the other.
+//! - A conversion is one batch: the tombstones of the old type and the records of the new one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,14 +38,14 @@ use crate::{
     },
 };
 
-/// The group that somebody comes to who speaks the consumer protocol.
+/// The group that a member of the consumer protocol finds.
 #[derive(Default)]
 pub(super) struct Arrival {
     /// As it is going to be, if it is not one of the consumer protocol yet.
     pub(super) group: Option<ConsumerGroup>,
-    /// What makes it so.
+    /// The records that convert the group.
     pub(super) records: Vec<GroupRecord>,
-    /// It has classic members, who may be waiting.
+    /// The group has classic members, which may have requests waiting.
     pub(super) upgrades: bool,
 }
 
@@ -89,8 +88,8 @@ impl GroupCoordinator {
         })
     }
 
-    /// The group has been a classic one and has classic members now, who are minded from here on. Those who waited in
-    /// the classic group join again.
+    /// Starts the sessions of the classic members of a group that has just been upgraded. Members that had a request
+    /// waiting in the classic group must rejoin.
     pub(super) fn upgraded(
         &mut self,
         group_id: &Arc<str>,
@@ -230,7 +229,7 @@ impl ConsumerGroup {
     }
 }
 
-/// The record of a classic group of these members, with what each has of its target.
+/// The record of a classic group of these members, each with the part of its target that it owns.
 fn downgrade<'a>(
     group_id: &str,
     generation: i32,
@@ -282,7 +281,7 @@ fn downgrade<'a>(
     }
 }
 
-/// What a classic member has, as it reads it.
+/// A classic member's assignment, encoded in the version of its subscription.
 pub(super) fn assignment(member: &Member, image: &ClusterImage) -> Bytes {
     let metadata = member.about.classic.as_ref();
     let metadata = metadata.and_then(|classic| classic.protocols.first());

@@ -1,4 +1,4 @@
-//! How a member comes from what it has to what it is to have (pure).
+//! Reconciliation: the steps from a member's current assignment to its target (pure).
 //!
 //! ```text
 //!                      has to give something back
@@ -10,9 +10,9 @@
 //!      +----------------------------------------------+
 //! ```
 //!
-//! - What it has to give back comes first, and holds it in its epoch until it says that it no longer has it.
-//! - Then it comes into the epoch of the target, and gets what is free of it; the rest as others give it back.
-//! - So nobody is given a partition that somebody else may still be reading.
+//! - The member revokes first, and stays in its epoch until it reports that it no longer owns those partitions.
+//! - It then moves to the target epoch and gets the free partitions of its target; the rest as others revoke them.
+//! - So no member is given a partition that another member may still be reading.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,16 +23,16 @@ use super::{
     member::{Current, Owned, State},
 };
 
-/// What a member is led to.
+/// The target of a member's reconciliation.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::group) struct Goal<'a> {
     pub(in crate::group) epoch: i32,
     pub(in crate::group) target: &'a Partitions,
-    /// The topics that it reads now. The target may be older than its newest subscription; what it no longer reads it
-    /// gives back at once.
+    /// The topics that it subscribes to now. The target may be older than its latest subscription; it revokes the
+    /// partitions of unsubscribed topics at once.
     pub(in crate::group) subscribed: &'a BTreeSet<Uuid>,
     pub(in crate::group) subscription_changed: bool,
-    /// What the member says that it has; `None` if it does not say.
+    /// The partitions that the member reports as owned; `None` if the request omits them.
     pub(in crate::group) owned: Option<&'a Partitions>,
 }
 
@@ -41,7 +41,7 @@ pub(in crate::group) struct Goal<'a> {
 pub(in crate::group) struct UnknownState;
 
 impl Current {
-    /// The next step, or `None` if there is none to take. `is_free` says whether nobody has a partition.
+    /// The next step, or `None` if there is none to take. `is_free` tells whether a partition has no owner.
     pub(in crate::group) fn reconcile(
         &self,
         goal: Goal<'_>,
@@ -55,8 +55,8 @@ impl Current {
             State::Unrevoked if may_own(goal.owned, &self.revoking) => {
                 goal.subscription_changed.then(|| self.unsubscribe(goal))
             }
-            // It has all that it is to have in the epoch after its own, if there is one: it may have given back what it
-            // does not read any more. The target may have gone on since.
+            // The member has its whole target of the epoch after its own, if there is one: it may only have revoked
+            // unsubscribed topics. The target may have advanced since.
             State::Unrevoked => {
                 let epoch = goal.epoch.min(self.epoch + 1);
                 Some(self.advance(goal, epoch, is_free))
@@ -125,7 +125,7 @@ impl Current {
         }
     }
 
-    /// Takes what the member no longer reads, and nothing else.
+    /// Revokes the partitions of unsubscribed topics, and nothing else.
     fn unsubscribe(&self, goal: Goal<'_>) -> Self {
         let mut assigned = self.assigned.clone();
         let mut revoking = self.revoking.clone();
@@ -157,7 +157,7 @@ impl Current {
     }
 }
 
-/// Has the member, by what it says, any of these still? If it does not say, it may.
+/// Does the member report any of these partitions as still owned? If it reports nothing, it may own them.
 fn may_own(owned: Option<&Partitions>, revoking: &Owned) -> bool {
     let Some(owned) = owned else { return true };
     owned.iter().any(|(topic, indexes)| {

@@ -1,4 +1,4 @@
-//! What members are refused for, in Kafka's words.
+//! The errors of ConsumerGroupHeartbeat, with Kafka's messages.
 
 use config::Groups;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
@@ -24,7 +24,7 @@ pub(super) fn refusal(code: ErrorCode, message: impl Into<String>) -> Refusal {
     }
 }
 
-/// What a request can be refused for that stands in it alone.
+/// The checks that need only the request, not the group.
 pub(super) fn validate(
     request: &ConsumerGroupHeartbeatRequest,
     version: i16,
@@ -85,8 +85,8 @@ pub(super) fn validate(
     Ok(())
 }
 
-/// An answer may have been lost: who says its former epoch, and has nothing but what is its own, goes on. Who joins
-/// again under its id does so too.
+/// A response may have been lost: a member that sends its previous epoch and owns only partitions assigned to it is
+/// accepted. So is a member that rejoins under its id.
 pub(super) fn check_epoch(
     current: &Current,
     epoch: i32,

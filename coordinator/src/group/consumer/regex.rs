@@ -2,10 +2,10 @@
 //!
 //! - The syntax is RE2's, and an expression has to match a topic's whole name. Matching takes time linear in the name,
 //!   whatever the expression, and one that would take much memory or time to compile is refused.
-//! - Every topic counts, internal ones too, as at a real broker: clients are the ones who leave those out.
-//! - What an expression matches is resolved ([`super::resolution`]) when a member brings one that the group has not, when there are other
-//!   topics, and every ten minutes. What has come of it is a record, and the group's epoch goes on if it is something
-//!   else than before.
+//! - Every topic counts, internal ones too, as at a real broker: it is the clients that leave those out.
+//! - An expression is resolved ([`super::resolution`]) when a member brings one that is new to the group, when the
+//!   topics change, and every ten minutes. The result is a record, and the group epoch advances if it differs from the
+//!   previous result.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -15,15 +15,15 @@ use protocol::records::group::{
 use regex::{Regex, RegexBuilder};
 use replication::cluster::ClusterImage;
 
-/// What a compiled expression may take, and what its cache may.
+/// The size limit of a compiled expression, and of its cache.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
 /// How deep brackets may be nested.
 const NESTING_MAX: u32 = 100;
 
-/// How many classes of characters, and characters that no topic's name has, an expression may be made of: with `(?i)`
-/// each may stand for a hundred thousand characters, which are looked up one by one and are not part of what counts as
-/// compiled. Ten thousand of them took seconds.
+/// How many character classes, and characters that no topic name has, an expression may contain. With `(?i)` each may
+/// stand for a hundred thousand characters, which are looked up one by one and do not count towards the compiled size.
+/// Ten thousand of them took seconds.
 const CLASSES_MAX: usize = 500;
 
 /// Longer expressions are refused unread.
@@ -40,12 +40,12 @@ pub(super) struct Resolved {
     pub(super) timestamp: i64,
 }
 
-/// Checks an expression, and says what is wrong with it.
+/// Checks an expression. The error describes its fault.
 pub(in crate::group) fn check(pattern: &str) -> Result<(), String> {
     if LENGTH_MAX < pattern.len() {
         return Err("expression too long".to_owned());
     }
-    // The pattern as it stands has to be one: what closes more brackets than it opens must not profit from ours.
+    // The pattern must be valid by itself: one that closes more brackets than it opens must not profit from ours.
     build(&unquoted(pattern))?;
     whole(pattern).map(|_| ())
 }
@@ -56,7 +56,7 @@ fn whole(pattern: &str) -> Result<Regex, String> {
     build(&format!("\\A(?:{pattern})\\z"))
 }
 
-/// `\w`, `\pL`, `\x{e4}` and the like, and what is no ASCII as it stands.
+/// Counts `\w`, `\pL`, `\x{e4}` and the like, and literal non-ASCII characters.
 fn class_count(pattern: &str) -> usize {
     let mut count = 0;
     let mut chars = pattern.chars();
@@ -70,7 +70,7 @@ fn class_count(pattern: &str) -> usize {
     count
 }
 
-/// What stands between `\Q` and `\E` means itself, in RE2 as in Java, whose clients quote names of topics like this.
+/// Text between `\Q` and `\E` is literal, in RE2 as in Java, whose clients quote topic names this way.
 fn unquoted(pattern: &str) -> String {
     let mut out = String::with_capacity(pattern.len());
     let mut rest = pattern;
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_of_re2_is_refused() {
+    fn an_expression_that_is_not_valid_re2_is_refused() {
         for (pattern, want) in [
             ("(", "unclosed group"),
             (")", "unopened group"),

@@ -1,11 +1,11 @@
-//! What members' expressions match, found out beside the coordinator: it takes milliseconds an expression, in which all
-//! groups of the partition would wait.
+//! The resolution of regular expressions to topics. It runs outside the coordinator, because each expression takes
+//! milliseconds, during which all groups of the partition would wait.
 //!
-//! 1. It is time: [`GroupCoordinator::resolve`] says which expressions are to be held against which topics.
-//! 2. A task does it, and tells the machine what has come of it.
-//! 3. [`GroupCoordinator::resolved`] writes down what is new, and the group's epoch goes on if it reads something else.
+//! 1. A timer fires: [`GroupCoordinator::resolve`] selects the expressions and the topics to match them against.
+//! 2. A task matches them and sends the result to the state machine.
+//! 3. [`GroupCoordinator::resolved`] writes the changes, and the group epoch advances if the subscribed topics differ.
 //!
-//! A task that is not heard of is begun again.
+//! A task that does not report back is started again.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -34,7 +34,7 @@ const TASK_MS: i32 = 60_000;
 pub(super) const AT_ONCE: usize = 8;
 const REST_MS: i32 = 50;
 
-/// What a coordinator says of records that do not fit a batch.
+/// The coordinator's error for records that do not fit in a batch.
 const TOO_LARGE: ErrorCode = ErrorCode::UnknownServerError;
 
 /// Expressions of a group, and the topics to hold them against.
@@ -48,7 +48,7 @@ pub struct ResolveExpressions {
     round: Round,
 }
 
-/// What has come of it.
+/// The result of a [`ResolveExpressions`] task.
 #[derive(Debug)]
 pub struct Resolution {
     group_id: Arc<str>,
@@ -56,7 +56,7 @@ pub struct Resolution {
     round: Round,
 }
 
-/// What is known of a group's expressions when these have been resolved.
+/// The progress over a group's expressions once this task has finished.
 #[derive(Debug)]
 struct Round {
     /// See [`super::Looked::pass`].
@@ -91,8 +91,8 @@ impl GroupCoordinator {
         let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
             return Effects::default();
         };
-        // New expressions are resolved by themselves: whoever changes his own all the time cannot have the broker resolve
-        // everybody else's as often. (A real broker lets them wait for the ten seconds to be over.)
+        // New expressions are resolved separately, so that a member that keeps changing its own cannot make the broker
+        // resolve all the others as often. (A real broker makes them wait until the ten seconds are over.)
         let mut patterns: Vec<&Arc<str>> = group.new_patterns(env.steady_now).collect();
         let mut pass = group.looked.pass.clone();
         let begun_in = pass.as_ref().map_or(env.image.offset, |(begun, _)| *begun);
@@ -129,7 +129,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Writes down what expressions match now, as far as it is something else than before.
+    /// Writes the resolved topics of the expressions whose result has changed.
     pub(in crate::group) fn resolved(
         &mut self,
         ticket: Ticket,
@@ -227,14 +227,14 @@ impl ConsumerGroup {
             && (self.new_patterns(env.steady_now).next().is_some() || self.are_regexes_old(env))
     }
 
-    /// Expressions of which it is not known what they match, but could be.
+    /// The unresolved expressions that may be resolved now.
     fn new_patterns(&self, now: i64) -> impl Iterator<Item = &Arc<str>> {
         let is_known = |pattern: &Arc<str>| self.regexes.contains_key(pattern);
         self.patterns()
             .filter(move |pattern| !is_known(pattern) && !self.is_too_large(pattern, now))
     }
 
-    /// What this expression matches is more than can be written down.
+    /// Postpones an expression that matches more topics than can be written.
     fn rest(&mut self, pattern: &Arc<str>, until: i64) {
         let mut resting = std::mem::take(&mut self.looked.regexes_too_large);
         resting.retain(|pattern, _| 0 < self.regex_subscribers(pattern));

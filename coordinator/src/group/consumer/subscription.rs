@@ -1,4 +1,4 @@
-//! What the topics are that members read: by name, by regular expression, and as ids of topics that exist.
+//! The topics that members subscribe to: by name, by regular expression, and as ids of existing topics.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,20 +11,20 @@ use uuid::Uuid;
 
 use super::{ConsumerGroup, member::About, regex::Resolved};
 
-/// Version of the layout of what is hashed.
+/// Version of the layout of the hash input.
 const TOPIC_HASH_VERSION: u8 = 0;
 
 type Regexes = BTreeMap<Arc<str>, Resolved>;
 
-/// The names of what a member with this subscription reads, as far as its expression has been resolved.
+/// The topic names of this subscription, including those that its expression has been resolved to.
 fn names<'a>(about: &'a About, regexes: &'a Regexes) -> impl Iterator<Item = &'a Arc<str>> {
     let resolved = regexes.get(&about.topic_regex);
     let matched = resolved.into_iter().flat_map(|resolved| &*resolved.topics);
     about.topic_names.iter().chain(matched)
 }
 
-/// What members of a group are subscribed to, and how many of them: whoever comes or goes is not to cost a look at all
-/// the others.
+/// The group's subscriptions with their member counts, so that a member can join or leave without a scan of all the
+/// others.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Subscriptions {
     topics: BTreeMap<Arc<str>, usize>,
@@ -90,7 +90,7 @@ impl ConsumerGroup {
         topics.map(|topic| topic.id).collect()
     }
 
-    /// The hash of all topics that the group reads when those in `changed` say this of themselves: `None` for who
+    /// The hash of the group's subscribed topics once the members in `changed` have this metadata; `None` for one that
     /// leaves.
     pub(super) fn hash(
         &self,
@@ -101,8 +101,8 @@ impl ConsumerGroup {
         hash(&self.read(changed, regexes), image)
     }
 
-    /// The same, with the expressions as they are. Of a large topic a hash is work: when many come one after the
-    /// other who read what the group reads already, it is the one that was computed last.
+    /// Like [`Self::hash`], with the current expressions. Hashing a large topic is expensive, so the last hash is
+    /// reused when many members join in a row with topics that the group already subscribes to.
     pub(super) fn hash_after(
         &self,
         changed: &BTreeMap<&str, Option<&About>>,
@@ -135,7 +135,7 @@ impl ConsumerGroup {
         changed: &BTreeMap<&str, Option<&'a About>>,
         regexes: &'a Regexes,
     ) -> BTreeSet<&'a Arc<str>> {
-        // How many of those who read something now do not then.
+        // How many current subscribers of each topic and expression change or leave.
         let mut gone: BTreeMap<&str, usize> = BTreeMap::new();
         let mut gone_patterns: BTreeMap<&str, usize> = BTreeMap::new();
         let known = changed.keys().filter_map(|id| self.members.get(*id));
@@ -170,7 +170,7 @@ impl ConsumerGroup {
     }
 
     pub(super) fn reads(&self, topic: &str) -> bool {
-        // What has not been resolved may match anything.
+        // An unresolved expression may match any topic.
         let matches = |pattern| {
             let resolved = self.regexes.get(pattern);
             resolved.is_none_or(|it| it.has(topic))
@@ -185,9 +185,9 @@ impl ConsumerGroup {
     }
 }
 
-/// What tells one state of these topics, in the order of their names, from another: another hash means another
-/// assignment. It is in records and nowhere else; the algorithm is Kafka's, so that neither of the two brokers
-/// assigns a group anew that the other has left.
+/// The metadata hash of these topics, in the order of their names: a different hash means a new assignment. It is used
+/// only in records. The algorithm is Kafka's, so that neither broker reassigns a group that it takes over from the
+/// other.
 pub(in crate::group) fn hash(topics: &BTreeSet<&Arc<str>>, image: &ClusterImage) -> i64 {
     let mut input = Vec::new();
     for topic in topics.iter().filter_map(|name| image.topic(name)) {

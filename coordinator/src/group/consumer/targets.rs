@@ -1,4 +1,4 @@
-//! Who is to have what: the target assignment, computed anew.
+//! The computation of the target assignment.
 
 use std::{
     borrow::Cow,
@@ -18,7 +18,7 @@ use crate::{
 
 static NOTHING: Partitions = Partitions::new();
 
-/// What a member is to have.
+/// One member's target assignment.
 pub(super) struct Target<'a> {
     pub(super) id: &'a str,
     before: Option<&'a Arc<Partitions>>,
@@ -48,7 +48,7 @@ impl Target<'_> {
     }
 }
 
-/// What members read, the same of many kept once.
+/// The members' subscribed topics. Equal sets are stored once.
 struct Topics {
     sets: Vec<BTreeSet<Uuid>>,
     /// Which of the sets is whose.
@@ -90,10 +90,10 @@ impl Topics {
 }
 
 impl ConsumerGroup {
-    /// What everybody is to have when this member says `about` of itself.
+    /// The target assignment of all members, given that this member sends the metadata `about`.
     ///
-    /// All members of a large group coming at once is one of these for each of them: what is as it was is looked at
-    /// once, and not copied.
+    /// This runs once for each member when a large group joins at once, so an unchanged target is read once and not
+    /// copied.
     pub(super) fn assign<'a>(
         &'a self,
         member_id: &'a Arc<str>,

@@ -1,7 +1,7 @@
-//! Scripts of what members say and are told, and what always holds whatever they do.
+//! Scripts of members' requests and responses, and invariants that hold for any sequence of requests.
 //!
-//! Every record goes through its bytes, and at the end of a script a coordinator that is loaded from all of them has to
-//! be the same. What a script expects has been seen at Apache Kafka 4.4.0, but for where a comment says otherwise.
+//! Every record is encoded and decoded, and after each script a coordinator loaded from the records must have the same
+//! state. The expected results were observed with Apache Kafka 4.4.0, unless a comment says otherwise.
 
 mod recorded;
 
@@ -58,21 +58,21 @@ struct World {
     machine: GroupCoordinator,
     log: Vec<GroupRecord>,
     now: i64,
-    /// How far the clock that is set is ahead of the one that nobody sets (ms).
+    /// How far the wall clock is ahead of the steady clock (ms).
     ahead_ms: i64,
     image: Arc<ClusterImage>,
     config: Config,
     next_ticket: u64,
     next_id: u128,
-    /// Answers that nobody has looked at.
+    /// The responses that the test has not read yet.
     responses: BTreeMap<u64, Result<Response, ErrorCode>>,
     /// The next append fails.
     fails: bool,
-    /// What expressions match cannot be appended.
+    /// Appends of resolved expressions fail.
     fails_to_resolve: bool,
     /// Nor can it when it is more topics than this.
     topics_max: usize,
-    /// A topic gets so many partitions after the next append, before what follows from it.
+    /// A topic gets this many partitions after the next append, before the append's follow-up runs.
     meanwhile: Option<(String, i32)>,
     /// Tasks wait in `tasks` until they are let go.
     holds_tasks: bool,
@@ -182,7 +182,7 @@ impl World {
         }
     }
 
-    /// Does what the machine wants done outside, and tells it.
+    /// Runs the machine's tasks and sends it the results.
     fn do_tasks(&mut self) {
         for task in std::mem::take(&mut self.tasks) {
             let ticket = self.send(Request::Resolved(task.run()));
@@ -192,7 +192,7 @@ impl World {
 
     fn give(&mut self, responses: Vec<(Ticket, Outcome<GroupCoordinator>)>) {
         for (ticket, response) in responses {
-            // Every ticket is answered once.
+            // Every ticket gets exactly one response.
             assert!(self.responses.insert(ticket.number(), response).is_none());
         }
     }
@@ -201,7 +201,7 @@ impl World {
         self.call_and_wait(request).expect("an answer")
     }
 
-    /// `None` if the answer is to come later.
+    /// `None` if the response is deferred.
     fn call_and_wait(&mut self, request: Request) -> Option<Result<Response, ErrorCode>> {
         let ticket = self.send(request);
         self.pass(0);
@@ -216,7 +216,7 @@ impl World {
         number
     }
 
-    /// Lets time pass, and what is due happen.
+    /// Advances time and fires the timers that become due.
     fn pass(&mut self, ms: i64) {
         let end = self.now + ms;
         loop {
@@ -230,7 +230,7 @@ impl World {
         self.now = end;
     }
 
-    /// A new leader: all that is known is what is in the log.
+    /// Simulates a new leader, which knows only the log.
     fn reload(&mut self) {
         self.machine = loaded(&self.log);
         let effects = self.with(|machine, env| machine.loaded(env));
@@ -312,7 +312,7 @@ impl World {
         shown.join(" ")
     }
 
-    /// State, epochs, and each member with its epoch and what it has; behind a minus what it has to give back.
+    /// State, epochs, and each member with its epoch and partitions; those to revoke follow a minus.
     fn show(&self) -> String {
         let group = match self.group() {
             None => return "none".to_owned(),
@@ -339,7 +339,7 @@ impl World {
         shown
     }
 
-    /// Nobody has what another has.
+    /// No partition has two owners.
     fn check_disjoint(&self) {
         let Some(group) = self.consumer_group() else {
             return;
@@ -432,7 +432,7 @@ fn check_with(properties: &[(&str, &str)], script: &str) {
     check_replayed(&world);
 }
 
-/// Who loads the log has the same, also when it has been compacted.
+/// A coordinator that loads the log has the same state, also after compaction.
 #[track_caller]
 fn check_replayed(world: &World) {
     check_loaded(world, &world.log);
@@ -569,7 +569,7 @@ fn commit(
     }))
 }
 
-/// Commits for good, where `commit` only asks whether it may.
+/// Really commits, whereas `commit` only checks that the commit is allowed.
 fn keep(world: &mut World, member_id: &str, epoch: &str, words: &[&str]) -> String {
     let topics = partitions(words.iter().copied()).into_iter();
     let topics = topics.map(|(topic, indexes)| {
@@ -737,7 +737,7 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
                 metadata.extend(topic.as_bytes());
             }
             metadata.extend([255; 4]);
-            // An assignment is written as what is owned, between a version and nothing.
+            // An assignment is encoded like the owned partitions, between a version and empty user data.
             let owned = partitions(owned.unwrap_or_default().into_iter());
             let owned = owned
                 .iter()
@@ -829,7 +829,7 @@ fn a_member_comes_and_goes() {
 }
 
 #[test]
-fn what_one_gives_back_the_other_gets() {
+fn a_partition_that_one_member_revokes_goes_to_the_other() {
     check(
         "topic T 3
          A join T = 2 [T0 T1 T2]
@@ -871,7 +871,7 @@ fn assignments_are_computed_once_in_an_interval() {
     );
 }
 
-/// It was an hour ahead, or the data are from a machine whose clock was. Nobody was assigned anything for an hour.
+/// The clock was an hour ahead, or the data came from a machine whose clock was. No member got an assignment for an hour.
 #[test]
 fn assignments_go_on_when_the_clock_is_set_back() {
     check(
@@ -893,7 +893,7 @@ fn assignments_go_on_when_the_clock_is_set_back() {
 }
 
 #[test]
-fn a_wrong_epoch_is_fenced_unless_the_answer_was_lost() {
+fn a_wrong_epoch_is_fenced_unless_the_response_was_lost() {
     check(
         "topic T 3
          A join T = 2 [T0 T1 T2]
@@ -913,7 +913,7 @@ fn a_wrong_epoch_is_fenced_unless_the_answer_was_lost() {
 }
 
 #[test]
-fn who_does_not_give_back_in_time_is_removed_and_who_is_silent_too() {
+fn a_member_that_does_not_revoke_or_heartbeat_in_time_is_removed() {
     check(
         "topic T 3
          A join T rt=2000 = 2 [T0 T1 T2]
@@ -948,7 +948,7 @@ fn sessions_begin_again_when_the_group_is_loaded_and_can_be_longer() {
 }
 
 #[test]
-fn members_commit_in_their_epoch_and_in_older_ones_what_they_have_had_since() {
+fn members_commit_in_their_epoch_and_in_older_ones_for_partitions_owned_since() {
     check(
         "topic T 3
          A join T
@@ -985,7 +985,7 @@ fn members_commit_in_their_epoch_and_in_older_ones_what_they_have_had_since() {
 }
 
 #[test]
-fn a_static_member_comes_back_to_what_it_had() {
+fn a_static_member_comes_back_to_its_partitions() {
     check(
         "topic T 3
          A join T inst=i = 2 [T0 T1 T2]
@@ -1037,7 +1037,7 @@ fn topics_come_grow_and_go() {
 }
 
 #[test]
-fn what_is_no_longer_read_is_taken_at_once() {
+fn unsubscribed_topics_are_revoked_at_once() {
     check(
         "topic T 2
          topic U 1
@@ -1054,7 +1054,7 @@ fn what_is_no_longer_read_is_taken_at_once() {
 }
 
 #[test]
-fn who_reads_nothing_needs_no_epoch() {
+fn a_member_without_topics_needs_no_new_epoch() {
     check(
         "A join regex= = 1 []
          group = Stable 1/1 A@1[]
@@ -1092,7 +1092,7 @@ fn expressions_are_resolved_and_kept_up_to_date() {
 }
 
 #[test]
-fn an_assignor_is_what_most_want() {
+fn the_assignor_that_most_members_prefer_is_used() {
     check(
         "topic T 2
          topic U 2
@@ -1108,7 +1108,7 @@ fn an_assignor_is_what_most_want() {
 }
 
 #[test]
-fn a_full_group_takes_nobody_more() {
+fn a_full_group_refuses_new_members() {
     check_with(
         &[("group.consumer.max.size", "1")],
         "topic T 1
@@ -1153,7 +1153,7 @@ fn a_classic_group_is_upgraded_and_downgraded_again() {
 }
 
 #[test]
-fn groups_that_cannot_be_upgraded_stay_what_they_are() {
+fn groups_that_cannot_be_upgraded_stay_classic() {
     let joins = |words: &str| {
         format!(
             "classic - join {words}
@@ -1175,7 +1175,7 @@ fn groups_that_cannot_be_upgraded_stay_what_they_are() {
 /// By the time of each commit, also when the group is empty: a real broker takes the time at which it became so for
 /// classic groups only.
 #[test]
-fn offsets_go_when_they_are_old_and_nobody_reads_their_topic() {
+fn old_offsets_of_unsubscribed_topics_expire() {
     let settings = [
         ("offsets.retention.minutes", "1"),
         ("offsets.retention.check.interval.ms", "1000"),
@@ -1216,11 +1216,11 @@ fn offsets_go_when_they_are_old_and_nobody_reads_their_topic() {
     }
 }
 
-/// The group may not become a classic one, and nobody is left whose heartbeats compute who is to have what. Apache Kafka
-/// 4.4.0 answers the classic members as if nothing were wrong then, and what the others had is read by nobody until
-/// somebody joins.
+/// The group may not be downgraded, and no member is left whose heartbeats compute the target assignment. Apache Kafka
+/// 4.4.0 then responds to the classic members as if nothing were wrong, and the partitions of the departed members stay
+/// unread until a member joins.
 #[test]
-fn classic_members_that_are_alone_are_called_to_what_the_others_had() {
+fn remaining_classic_members_rejoin_for_the_partitions_of_departed_members() {
     let script = "topic T 2
          B join T = 2 [T0 T1]
          wait 1000
@@ -1255,9 +1255,9 @@ fn classic_members_that_are_alone_are_called_to_what_the_others_had() {
     }
 }
 
-/// Heartbeats of the consumer protocol compute it then, and nobody else is called for that.
+/// Heartbeats of the consumer protocol compute the target then, and no classic member has to rejoin for that.
 #[test]
-fn classic_members_wait_for_others_to_compute_what_everybody_is_to_have() {
+fn classic_members_wait_for_others_to_compute_the_target_assignment() {
     check(
         "topic T 2
          B join T = 2 [T0 T1]
@@ -1350,10 +1350,10 @@ fn a_static_member_takes_its_place_in_the_other_protocol() {
     );
 }
 
-/// Everybody in the group is in the records that make it a classic one. When those could not be written all of them
-/// once counted as members to be removed, the living with the dead.
+/// The records of a downgrade name every member. When they could not be written, all members once counted as members to
+/// remove, the live ones too.
 #[test]
-fn who_lives_stays_when_a_downgrade_cannot_be_written() {
+fn live_members_stay_when_a_downgrade_cannot_be_written() {
     check(
         "topic T 2
          B join T = 2 [T0 T1]
@@ -1402,7 +1402,7 @@ fn a_member_that_could_not_leave_is_a_member_as_before() {
 
 /// A static member that is away has its session to come back in, also if it could not be replaced.
 #[test]
-fn who_could_not_be_replaced_keeps_its_place() {
+fn a_static_member_that_could_not_be_replaced_keeps_its_place() {
     check(
         "topic T 1
          A join T inst=i = 2 [T0]
@@ -1443,7 +1443,7 @@ fn the_deadlines_of_a_classic_group_end_with_it() {
 }
 
 #[test]
-fn who_is_called_again_in_another_life_of_the_group_has_all_the_time() {
+fn a_member_told_to_rejoin_again_after_a_migration_has_its_full_timeout() {
     check(
         "topic T 2
          B join T = 2 [T0 T1]
@@ -1470,8 +1470,8 @@ fn who_is_called_again_in_another_life_of_the_group_has_all_the_time() {
     );
 }
 
-/// A classic consumer that comes to an empty group of the consumer protocol finds it as it was when the change could
-/// not be written: what it has committed hangs on there being a group.
+/// If the conversion for a classic consumer cannot be written, the empty group of the consumer protocol stays as it
+/// was: its committed offsets depend on the group's existence.
 #[test]
 fn a_group_that_could_not_be_converted_is_still_there() {
     check(
@@ -1514,10 +1514,8 @@ fn an_expression_that_has_not_been_resolved_may_match_anything() {
     assert_eq!(run(&mut world, &["reads", "c"]), "true");
 }
 
-/// What expressions match was once taken for looked up when it could not be written down, and new topics waited for
-/// ten minutes. Looked up at each heartbeat it would be the broker that waits.
-/// Whoever may ask names as many topics as a request holds. Each was once looked for among all that the expressions of
-/// the group matched, which took half a minute here, and nobody else's requests were served meanwhile.
+/// An authorized client may name as many topics as a request holds. Each was once searched for among all topics that
+/// the group's expressions matched, which took half a minute here, and no other request was served meanwhile.
 #[test]
 fn offsets_are_deleted_in_no_time_however_much_expressions_match() {
     let mut world = World::new(&[]);
@@ -1557,6 +1555,8 @@ fn offsets_are_deleted_in_no_time_however_much_expressions_match() {
     assert!(took < Duration::from_secs(10), "{took:?}");
 }
 
+/// A resolution that could not be written once counted as done, and new topics waited for ten minutes. Resolving at
+/// every heartbeat instead would stall the broker.
 #[test]
 fn expressions_whose_topics_could_not_be_written_down_are_resolved_again() {
     check(
@@ -1577,8 +1577,8 @@ fn expressions_whose_topics_could_not_be_written_down_are_resolved_again() {
     );
 }
 
-/// The partition was in the metadata when the group noted that it had looked, and not when it had looked: it was
-/// nobody's until something else happened.
+/// The partition appeared after the group had checked the metadata, but before it recorded the check. It stayed
+/// unassigned until something else changed.
 #[test]
 fn a_partition_that_comes_while_a_heartbeat_is_written_is_seen_by_the_next() {
     check(
@@ -1591,10 +1591,10 @@ fn a_partition_that_comes_while_a_heartbeat_is_written_is_seen_by_the_next() {
     );
 }
 
-/// A hash of what was read before was written down for what is read now, and another topic began an epoch in which
-/// nothing was different.
+/// The hash of the previous subscription was written for the current one, and another topic then started an epoch in
+/// which nothing had changed.
 #[test]
-fn who_joins_after_another_reads_something_else_is_in_the_last_epoch_of_it() {
+fn a_join_after_a_subscription_change_causes_no_extra_epoch() {
     check(
         "topic ab 1
          topic T 2
@@ -1617,7 +1617,7 @@ fn who_joins_after_another_reads_something_else_is_in_the_last_epoch_of_it() {
     );
 }
 
-/// Nobody was told, and the same eight expressions were tried again and again.
+/// The failure was not reported, and the same eight expressions were retried for ever.
 #[test]
 fn an_expression_that_matches_too_much_does_not_keep_the_others_from_being_resolved() {
     check(
@@ -1702,11 +1702,11 @@ fn a_group_goes_on_while_its_expressions_are_resolved() {
     assert_eq!(run(&mut world, &["A", "join", "regex=a."]), "1 []");
     assert_eq!(beat(&mut world), "1");
     assert_eq!(run(&mut world, &["B", "join", "regex=b"]), "1 []");
-    // One task for a group at a time, whoever speaks.
+    // A group has one task at a time, whichever member sends a heartbeat.
     assert_eq!(world.tasks.len(), 1);
     world.do_tasks();
     assert_eq!(beat(&mut world), "2 [ab0]");
-    // What came meanwhile has its turn afterwards.
+    // An expression that arrived meanwhile is resolved next.
     world.pass(50);
     assert_eq!(world.tasks.len(), 1);
     // If its members have gone by then it is not written down.
@@ -1716,7 +1716,7 @@ fn a_group_goes_on_while_its_expressions_are_resolved() {
     assert_eq!(group.regexes.len(), 1, "{:?}", group.regexes);
     check_replayed(&world);
 
-    // A task that nobody hears of is begun again, and of two answers the one about newer topics holds.
+    // A task that does not report back is started again, and of two results the one for newer topics wins.
     world.set_topic("ac", 1);
     world.pass(10_000);
     beat(&mut world);
@@ -1731,7 +1731,7 @@ fn a_group_goes_on_while_its_expressions_are_resolved() {
     world.do_tasks();
     assert_eq!(topics(&world), "ab ac ad");
 
-    // The coordinator may be another one when the answer comes, and the group may be gone.
+    // The coordinator may have changed when the result arrives, and the group may be gone.
     world.set_topic("ae", 1);
     world.pass(10_000);
     beat(&mut world);
@@ -1751,9 +1751,9 @@ fn a_group_goes_on_while_its_expressions_are_resolved() {
     check_replayed(&world);
 }
 
-/// A static member that is away has its session to come back, whatever it has to give back.
+/// A static member that has left temporarily has its whole session to return, even with partitions to revoke.
 #[test]
-fn who_is_away_is_not_waited_for_to_give_back() {
+fn a_static_member_that_is_away_has_no_revocation_deadline() {
     check(
         "topic T 2
          A join T inst=i rt=2000 = 2 [T0 T1]
@@ -1771,10 +1771,10 @@ fn who_is_away_is_not_waited_for_to_give_back() {
     );
 }
 
-/// Who changes its mind twice before anything is computed for it gives back twice, and in the epoch that it is in: the
-/// one after it is no epoch yet that anything was computed for, and the member fell back from it.
+/// A member that changes its subscription twice before its target is computed revokes twice, in its current epoch: the
+/// next epoch has no target yet, and the member once fell back from it.
 #[test]
-fn nobody_is_ahead_of_what_has_been_computed() {
+fn no_member_is_ahead_of_the_target_epoch() {
     check(
         "topic T 2
          topic U 1
@@ -1789,7 +1789,7 @@ fn nobody_is_ahead_of_what_has_been_computed() {
     );
 }
 
-/// A consumer as it should be: it reads what it was last told to, and gives back before it says so.
+/// A well-behaved consumer: it reads its latest assignment, and revokes partitions before it reports that.
 #[derive(Debug, Default, Clone)]
 struct Consumer {
     epoch: i32,
@@ -1870,7 +1870,7 @@ fn beat(world: &mut World, consumers: &mut [Consumer], at: usize) {
     }
 }
 
-/// Nobody reads what somebody reads who may still be a member.
+/// No partition is read by two consumers that may still be members.
 fn check_readers(world: &World, consumers: &[Consumer]) {
     let group = world.consumer_group();
     let mut readers = BTreeSet::new();
@@ -1892,7 +1892,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn nobody_reads_what_another_reads_and_in_the_end_everything_is_read(
+    fn no_partition_has_two_readers_and_in_the_end_each_has_one(
         steps in proptest::collection::vec((0..19_u8, 0..6_usize), 1..150),
     ) {
         let mut world = World::new(&[]);
@@ -1914,7 +1914,7 @@ proptest! {
                 8 => world.pass(300),
                 9 => world.pass(1_100),
                 10 => world.pass(6_000),
-                // It dies: nobody reads for it from now on, and the broker does not know.
+                // The consumer crashes: it stops reading, and the broker does not know.
                 11 => consumers[at] = Consumer { subscription: at % 3, ..Consumer::default() },
                 12 if consumers[at].epoch > 0 => {
                     let leave = ConsumerGroupHeartbeatRequest::default()
@@ -1943,7 +1943,7 @@ proptest! {
             prop_assert!(epoch <= now, "the group's epoch only grows");
             epoch = now;
         }
-        // Those who live go on, those who do not are noticed.
+        // Live consumers continue, and the sessions of dead ones expire.
         for consumer in &mut consumers[..3] {
             consumer.is_alive = true;
         }

@@ -1,7 +1,7 @@
-//! Committing: OffsetCommit, and TxnOffsetCommit in a transaction.
+//! Offset commits: OffsetCommit, and TxnOffsetCommit in a transaction.
 //!
-//! - A request that is refused is refused as a whole; what is too much beside an offset is refused with its partition.
-//! - Whoever commits to a group that is not there, and does not claim to be a member, makes one.
+//! - A request is refused as a whole, except that oversized metadata fails only its partition.
+//! - A commit to a group that does not exist creates the group, unless the sender claims to be a member.
 
 use kafka_protocol::{
     messages::{
@@ -36,7 +36,7 @@ const DEFAULT_RETENTION: i64 = -1;
 /// The offset goes by the broker's rules.
 const NO_EXPIRY: i64 = -1;
 
-/// What a record's key and value take without their texts, in any version.
+/// The size of a record's key and value without their strings, in any version.
 const RECORD_BYTES_MIN: usize = 34;
 
 /// One offset to be committed, whichever request brought it.
@@ -49,12 +49,12 @@ struct New<'a> {
     metadata: Option<StrBytes>,
 }
 
-/// What of a request will be committed.
+/// The part of a request that will be committed.
 struct Accepted<'a, 'env> {
     group_id: StrBytes,
     expire_timestamp: i64,
     records: Vec<GroupRecord>,
-    /// What these take at least.
+    /// The minimum size of `records`.
     bytes: usize,
     env: &'a Env<'env>,
 }
@@ -132,7 +132,7 @@ impl GroupCoordinator {
         Effects::append(records, ticket, Response::Commit(response))
     }
 
-    /// What is committed here counts when the producer's transaction has been committed.
+    /// These offsets take effect when the producer's transaction commits.
     pub(in crate::group) fn commit_in_transaction(
         &mut self,
         ticket: Ticket,
@@ -226,8 +226,7 @@ impl GroupCoordinator {
     ) -> Result<(), ErrorCode> {
         match self.groups.get(group_id) {
             Some(group) => group.check_commit(committer),
-            // An administrator's tool, or a consumer that assigns itself what it reads. The group comes to be when
-            // the record is replayed.
+            // An admin tool, or a consumer that assigns its own partitions. Replaying the record creates the group.
             None if committer.epoch < 0 => Ok(()),
             None => Err(not_found),
         }
@@ -235,7 +234,7 @@ impl GroupCoordinator {
 }
 
 impl Accepted<'_, '_> {
-    /// The code to answer with: 0 if it will be committed.
+    /// Returns the partition's error code: 0 if the offset will be committed.
     fn add(&mut self, new: New<'_>) -> i16 {
         let metadata = new.metadata.unwrap_or_default();
         // Java counts a string in units of UTF-16, of which there are never more than bytes.

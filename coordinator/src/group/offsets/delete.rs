@@ -1,6 +1,6 @@
-//! Deleting on somebody's word: OffsetDelete takes offsets of a group, DeleteGroups groups with all they have.
+//! Deletion on request: OffsetDelete deletes offsets of a group, and DeleteGroups deletes groups with their offsets.
 //!
-//! - What is pending goes as well: its transaction may end as it likes.
+//! - Pending offsets are deleted too, however their transaction ends.
 //! - A group that has more offsets than can be deleted at once is deleted in parts, and itself with the last of them.
 //!   Apache Kafka cannot delete it.
 
@@ -32,7 +32,7 @@ use crate::{Env, Ticket};
 /// 1 MiB unless told otherwise.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// What a tombstone takes beside its group's id and its topic's name, at most.
+/// The maximum size of a tombstone without its group id and topic name.
 const TOMBSTONE_BYTES: usize = 40;
 
 impl GroupCoordinator {
@@ -83,8 +83,8 @@ impl GroupCoordinator {
         Effects::append(records, ticket, Response::DeleteOffsets(response))
     }
 
-    /// Every group is answered on its own. Those that are not answered are to be asked for again: there is something
-    /// left of them.
+    /// Each group gets its own result. A group without a result is not fully deleted, and the caller must request it
+    /// again.
     pub(in crate::group) fn delete(
         &mut self,
         ticket: Ticket,
@@ -117,13 +117,13 @@ impl GroupCoordinator {
         Effects::append(gone.records, ticket, Response::Delete(results))
     }
 
-    /// Adds what deletes the group, or the first of its offsets if that is too much. `false` if something is left.
+    /// Adds the tombstones of the group, or of its first offsets if not all fit. Returns `false` if any are left.
     fn delete_group(&self, group_id: &str, group: &Group, gone: &mut Tombstones) -> bool {
         // No more than are too many.
         let known = self.known_offsets(group_id, 1 + gone.bytes_max / TOMBSTONE_BYTES);
         let sizes = known.iter().map(|(topic, _)| size_of(group_id, topic));
         let size = gone.size + sizes.sum::<usize>();
-        // What fits by itself is not torn apart.
+        // A group that fits in a batch of its own is not split.
         if !gone.records.is_empty() && gone.bytes_max <= size {
             return false;
         }
@@ -196,7 +196,7 @@ impl Tombstones {
     }
 }
 
-/// What a tombstone takes at most.
+/// The maximum size of a tombstone.
 fn size_of(group_id: &str, topic: &str) -> usize {
     TOMBSTONE_BYTES + group_id.len() + topic.len()
 }

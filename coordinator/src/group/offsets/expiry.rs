@@ -1,9 +1,9 @@
-//! Deleting by time, and with the topic.
+//! The expiry of offsets, and their deletion with their topic.
 //!
-//! - An offset goes `offsets.retention.minutes` after its group became empty, or after it was committed where the group
-//!   has no members to become empty of. What living members read stays, and what a transaction is about to change.
-//! - A group that is left without members and offsets goes too.
-//! - What goes at once is bounded, so that it fits a batch; the rest follows in a moment.
+//! - An offset expires `offsets.retention.minutes` after its group became empty, or after its commit if the group has
+//!   no membership. Offsets stay if live members subscribe to their topic, or if a transaction is about to change them.
+//! - A group that is left without members and offsets is deleted too.
+//! - Each round deletes at most one batch; the rest follows shortly.
 
 use std::{collections::BTreeSet, mem, sync::Arc};
 
@@ -23,7 +23,7 @@ const BATCH_BYTES: usize = 256 << 10;
 /// When the rest follows. Not at once: a log that cannot be written to must not keep us busy.
 const REST_MS: i64 = 100;
 
-/// When what could not be written is tried again.
+/// The delay before a failed write is retried.
 const AGAIN_MS: i64 = 1000;
 
 impl GroupCoordinator {
@@ -92,7 +92,7 @@ impl GroupCoordinator {
             let known = committed
                 .into_iter()
                 .chain(self.offsets.pending_in(group_id));
-            // What counts may have something pending for the same partition.
+            // A partition may have both a committed and a pending offset.
             let mut keys = BTreeSet::new();
             for (topic, partitions) in known.flatten() {
                 let found = env.image.topic(topic).map(|topic| topic.id);
@@ -124,7 +124,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Tombstones of deleted topics are not written by anybody else: they are tried again.
+    /// Retries the tombstones of deleted topics, because nothing else would write them.
     pub(in crate::group) fn offsets_append_failed(
         &mut self,
         records: &[GroupRecord],
@@ -142,14 +142,14 @@ impl GroupCoordinator {
         }
     }
 
-    /// Is a topic gone since that somebody has read?
+    /// Has a topic with committed offsets been deleted between these images?
     fn lost_a_topic(&self, before: &ClusterImage, now: &ClusterImage) -> bool {
         now.topics_gone_since(before)
             .any(|topic| self.offsets.topics.contains(&topic.name))
     }
 }
 
-/// One group, when it is looked for what has expired.
+/// The search for expired offsets in one group.
 struct Expiry<'a> {
     coordinator: &'a GroupCoordinator,
     group_id: &'a str,
@@ -159,7 +159,7 @@ struct Expiry<'a> {
 }
 
 impl Expiry<'_> {
-    /// Adds what has expired. Is the group without offsets then?
+    /// Adds the tombstones of expired offsets. Returns whether the group then has no offsets.
     fn collect(&self, gone: &mut Tombstones) -> bool {
         let offsets = &self.coordinator.offsets;
         let has_open_transactions = offsets.open.contains_key(self.group_id);

@@ -1,7 +1,7 @@
-//! Reading what is committed: OffsetFetch, one group at a time.
+//! OffsetFetch, one group at a time.
 //!
-//! - A group that is not there, and a partition for which nothing is committed, are no errors: the offset is -1.
-//! - Who asks for stable offsets is not told one that a transaction is about to change.
+//! - An unknown group and a partition without a committed offset are not errors: the offset is -1.
+//! - A request for stable offsets gets no offset that a transaction is about to change.
 
 use kafka_protocol::{
     messages::{
@@ -34,14 +34,14 @@ impl GroupCoordinator {
         env: &mut Env<'_>,
     ) -> Effects {
         let FetchOffsets {
-            group: asked,
+            group: requested,
             require_stable,
         } = fetch;
-        let known = match self.groups.get::<str>(&asked.group_id) {
+        let known = match self.groups.get::<str>(&requested.group_id) {
             None => None,
             Some(group) => {
-                match group.check_fetch(asked.member_id.as_deref(), asked.member_epoch) {
-                    Ok(()) => self.offsets.committed.group(&asked.group_id),
+                match group.check_fetch(requested.member_id.as_deref(), requested.member_epoch) {
+                    Ok(()) => self.offsets.committed.group(&requested.group_id),
                     Err(ErrorCode::GroupIdNotFound) => None,
                     Err(code) => return Effects::respond(ticket, Err(code)),
                 }
@@ -49,19 +49,19 @@ impl GroupCoordinator {
         };
         let view = View {
             coordinator: self,
-            group_id: &asked.group_id,
+            group_id: &requested.group_id,
             require_stable,
         };
-        let topics = match (&asked.topics, known) {
+        let topics = match (&requested.topics, known) {
             (Some(topics), known) => topics
                 .iter()
-                .map(|topic| view.asked(topic, known))
+                .map(|topic| view.requested(topic, known))
                 .collect(),
             (None, Some(known)) => view.all(known, env),
             (None, None) => Vec::new(),
         };
         let response = OffsetFetchResponseGroup::default()
-            .with_group_id(asked.group_id)
+            .with_group_id(requested.group_id)
             .with_topics(topics);
         Effects::respond(ticket, Ok(Response::FetchOffsets(response)))
     }
@@ -75,8 +75,8 @@ struct View<'a> {
 }
 
 impl View<'_> {
-    /// What was asked for, in that order.
-    fn asked(
+    /// The requested partitions, in the request's order.
+    fn requested(
         &self,
         topic: &OffsetFetchRequestTopics,
         known: Option<&Topics>,
@@ -93,7 +93,7 @@ impl View<'_> {
             .with_partitions(partitions.collect())
     }
 
-    /// Everything there is, but for what is left from topics that are gone.
+    /// All offsets of the group, except those left over from deleted topics.
     fn all(&self, known: &Topics, env: &Env<'_>) -> Vec<OffsetFetchResponseTopics> {
         let mut topics = Vec::with_capacity(known.len());
         for (name, partitions) in known {

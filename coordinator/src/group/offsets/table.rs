@@ -19,7 +19,7 @@ const NO_EXPIRY: i64 = -1;
 pub(crate) struct Committed {
     pub(crate) offset: i64,
     pub(super) commit_timestamp: i64,
-    /// Where in the log this is: the later of two holds, in whatever order their transactions end.
+    /// The position of the record in the log. The later of two wins, in whichever order their transactions end.
     pub(super) record_offset: i64,
     beside: Option<Box<Beside>>,
     /// Nil if the record did not say.
@@ -29,7 +29,7 @@ pub(crate) struct Committed {
     pub(crate) partition: i32,
 }
 
-/// What most clients leave empty.
+/// The fields that most clients leave empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Beside {
     metadata: Box<str>,
@@ -161,7 +161,7 @@ pub(super) fn find(partitions: &[Committed], partition: i32) -> Option<&Committe
 #[derive(Debug, Default)]
 pub(super) struct Names {
     all: HashSet<Arc<str>>,
-    /// What was asked for last: a commit is of many partitions of few topics.
+    /// The name that was looked up last: a commit has many partitions of few topics.
     last: Option<Arc<str>>,
 }
 
@@ -186,7 +186,7 @@ impl Names {
         self.all.contains(name)
     }
 
-    /// Forgets those that nobody else has.
+    /// Drops the names that have no other reference.
     pub(super) fn drop_unused(&mut self) {
         self.last = None;
         self.all.retain(|name| Arc::strong_count(name) > 1);
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_stay_in_order_and_what_is_empty_goes() {
+    fn partitions_stay_in_order_and_empty_entries_are_removed() {
         let mut table = Table::default();
         let (group, topic) = (Arc::from("g"), Arc::from("t"));
         for partition in [2, 0, 1, 2] {

@@ -1,9 +1,9 @@
-//! Scripts of what is committed, read, deleted and forgotten.
+//! Scripts that commit, fetch, delete and expire offsets.
 //!
-//! A line is `command = response | what was written`. An offset is `topic-partition=offset`, with `:metadata` if it has
-//! some; a tombstone is `topic-partition=gone`. Answers are what Apache Kafka 4.4.0 gave, but where a comment says
-//! otherwise. Every record goes through its bytes, and at the end of a script a machine that is loaded from all of
-//! them has to hold the same offsets.
+//! A line is `command = response | records written`. An offset is `topic-partition=offset`, with `:metadata` if it has
+//! any; a tombstone is `topic-partition=gone`. The responses are those of Apache Kafka 4.4.0, unless a comment says
+//! otherwise. Every record is encoded and decoded, and after each script a machine loaded from the records must hold
+//! the same offsets.
 
 mod recorded;
 mod rules;
@@ -43,7 +43,7 @@ use crate::{
     },
 };
 
-/// What the log holds: a record, or the marker that ends a transaction.
+/// An entry of the log: a record, or the marker that ends a transaction.
 #[derive(Clone)]
 enum Entry {
     Record(Bytes, Option<Bytes>, Option<Producer>),
@@ -57,11 +57,11 @@ struct World {
     image: Arc<ClusterImage>,
     now: i64,
     log: Vec<Entry>,
-    /// What was written since it was last looked at.
+    /// The records written since the test last read this.
     written: String,
     /// The next append fails.
     fails: bool,
-    /// What can be appended at once.
+    /// The size limit of one append.
     records_bytes_max: usize,
     member_id: String,
     generation: i32,
@@ -143,7 +143,7 @@ impl World {
         response.expect("an answer")
     }
 
-    /// Appends and replays; what is answered, if anything.
+    /// Appends and replays, and returns the response if there is one.
     fn carry_out(
         &mut self,
         effects: Effects<GroupCoordinator>,
@@ -316,10 +316,11 @@ impl World {
                 self.machine.end_transaction(producer, commit);
                 String::new()
             }
-            ("fetch", [group_id, asked @ ..]) => {
-                let require_stable = asked.contains(&"stable");
+            ("fetch", [group_id, requested @ ..]) => {
+                let require_stable = requested.contains(&"stable");
                 let mut topics: Vec<OffsetFetchRequestTopics> = Vec::new();
-                for (topic, partition) in asked.iter().filter_map(|word| word.rsplit_once('-')) {
+                for (topic, partition) in requested.iter().filter_map(|word| word.rsplit_once('-'))
+                {
                     let topic_id = self.image.topic(topic).map(|topic| topic.id);
                     topics.push(
                         OffsetFetchRequestTopics::default()
@@ -337,8 +338,8 @@ impl World {
                     require_stable,
                 })))
             }
-            ("delete-offsets", [group_id, asked @ ..]) => {
-                let topics = asked.iter().map(|word| {
+            ("delete-offsets", [group_id, requested @ ..]) => {
+                let topics = requested.iter().map(|word| {
                     let (topic, index) = word.rsplit_once('-').expect("topic-partition");
                     let index = index.parse().expect("an index");
                     OffsetDeleteRequestTopic::default()
@@ -516,7 +517,7 @@ fn note(written: &mut String, record: &GroupRecord) {
             write!(written, "{group}:{topic}-{index}={offset} ")
         }
         GroupRecord::GroupMetadata { key, value: None } => write!(written, "{}=gone ", key.group),
-        // What a classic group writes is told by its own scripts.
+        // The scripts of classic groups check their records.
         _ => Ok(()),
     };
     done.expect("a string takes it all");

@@ -1,4 +1,4 @@
-//! ShareGroupHeartbeat at its group: a member joins, lives and leaves, and is told what to fetch.
+//! ShareGroupHeartbeat at its group: a member joins, stays alive, leaves, and receives its assignment.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -122,7 +122,7 @@ impl GroupCoordinator {
         }
         let session = Timer::Session(Arc::clone(&member_id));
         if known.is_some() {
-            // It lives, whatever becomes of its words.
+            // The member is alive, even if its records cannot be written.
             self.set_timer(&group_id, session.clone(), config.session_timeout_ms, env);
         }
         let initializes = !step.tasks.is_empty();
@@ -149,7 +149,7 @@ impl GroupCoordinator {
     }
 }
 
-/// What comes of a member's words.
+/// The outcome of a member's heartbeat.
 struct Step {
     records: Vec<GroupRecord>,
     member: Member,
@@ -175,7 +175,7 @@ impl ShareGroup {
         }
         let (mut epoch, mut target_epoch) = (self.epoch, self.target_epoch);
         let mut target = self.targets.get(member_id).cloned().unwrap_or_default();
-        // What all members read is looked at only if something has changed.
+        // The subscriptions of all members are scanned only if something has changed.
         let looks = is_other || self.settled_in != Some(env.image.offset);
         let mut abouts: BTreeMap<&Arc<str>, &About> = BTreeMap::new();
         if looks {
@@ -191,7 +191,7 @@ impl ShareGroup {
             }
         }
 
-        // What is in the log may be ahead of a clock that was set back.
+        // The timestamp in the log may be ahead of a clock that was set back.
         let since_ms = env.now - self.target_timestamp;
         let rests = (0..i64::from(assignment_interval_ms)).contains(&since_ms);
         // A member does not wait for its first partitions: its next heartbeat may be seconds away. Until they are initialized it
@@ -236,7 +236,7 @@ impl ShareGroup {
         subscribed.any(|topic| self.states.initialized.contains_key(&topic))
     }
 
-    /// Does the share coordinator have states of partitions that nobody was assigned yet?
+    /// Does the share coordinator have states of partitions that are not assigned yet?
     fn has_new_states(&self, abouts: &BTreeMap<&Arc<str>, &About>, image: &ClusterImage) -> bool {
         if self.target_epoch < self.epoch {
             return false;
@@ -248,7 +248,7 @@ impl ShareGroup {
         self.readable(abouts, image) != assigned
     }
 
-    /// What can be assigned: partitions of topics that members read and that the share coordinator has states of.
+    /// The assignable partitions: those of subscribed topics whose state the share coordinator has.
     fn readable(&self, abouts: &BTreeMap<&Arc<str>, &About>, image: &ClusterImage) -> Partitions {
         let read = topics(abouts.values().copied(), image);
         let mut readable = self.states.initialized.clone();
@@ -279,7 +279,7 @@ impl ShareGroup {
         abouts.keys().copied().zip(assigned).collect()
     }
 
-    /// What takes a member out of the group.
+    /// The records that remove a member from the group.
     pub(in crate::group) fn removal(
         &self,
         group_id: &str,
@@ -292,7 +292,7 @@ impl ShareGroup {
         let epoch = self.epoch + 1;
         records.push(epoch_record(group_id, epoch, hash));
         if self.members.len() == 1 {
-            // Nobody has anything, and nobody is to come and compute that.
+            // The target assignment is empty, and no member is left whose heartbeat would compute it.
             records.push(target_epoch_record(group_id, epoch, 0));
         }
         records
@@ -376,7 +376,7 @@ fn unknown_member(group_id: &str, member_id: &str) -> Refusal {
     Refusal(ErrorCode::UnknownMemberId, message)
 }
 
-/// What the member is known for, with what it says now.
+/// The member's known metadata, updated from this request.
 fn about(known: Option<&Member>, client: &Client, request: &ShareGroupHeartbeatRequest) -> About {
     let mut about = known.map_or_else(About::default, |known| known.about.clone());
     about.client_id = client.id.to_string();

@@ -1,5 +1,5 @@
-//! What the share coordinator is to do for a group: begin the state of partitions that the group reads anew, and forget it when the
-//! group is deleted.
+//! A group's work for the share coordinator: initializing the state of newly subscribed partitions, and deleting it
+//! with the group.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +19,7 @@ use crate::{
 #[derive(Debug, Clone, PartialEq)]
 pub struct InitializeStates {
     pub group_id: Arc<str>,
-    /// Of the group: whoever leads a partition with the state of an earlier one can no longer write.
+    /// The group epoch. A partition leader with the state of an earlier epoch can no longer write.
     pub epoch: i32,
     /// With the offset that each topic's partitions begin at; -1 if the group's configuration says it.
     pub topics: Vec<(Uuid, BTreeSet<i32>, i64)>,
@@ -32,7 +32,7 @@ pub struct Initialized {
     pub partitions: BTreeMap<Uuid, BTreeSet<i32>>,
 }
 
-/// Asks which states a group has. There are none if there is no such group.
+/// A query for a group's states. There are none if the group does not exist.
 #[derive(Debug, Clone)]
 pub struct StatesOf(pub Arc<str>);
 
@@ -46,7 +46,7 @@ pub struct KnownStates {
     pub initialized: BTreeMap<Uuid, BTreeSet<i32>>,
 }
 
-/// Somebody has changed the states of a group without members. The group is there from now on.
+/// A client has changed the states of a group without members. The group exists from now on.
 #[derive(Debug, Clone)]
 pub struct StatesChanged {
     pub group_id: Arc<str>,
@@ -84,7 +84,7 @@ impl ShareGroup {
             if new.is_empty() {
                 continue;
             }
-            // What is added to a topic that the group reads already is read from its beginning.
+            // Partitions added to an already subscribed topic are read from their beginning.
             let start = match self.states.initialized.contains_key(&topic_id) {
                 true => 0,
                 false => -1,
@@ -122,7 +122,7 @@ impl States {
 }
 
 impl GroupCoordinator {
-    /// Asks again if the share coordinator does not answer.
+    /// Schedules a retry in case the share coordinator does not respond.
     pub(super) fn wait_for_states(&mut self, group_id: &Arc<str>, env: &Env<'_>) {
         let retry_ms = env.config.share.initialize_retry_interval_ms;
         self.set_timer(group_id, Timer::States, retry_ms, env);

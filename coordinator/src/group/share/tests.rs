@@ -1,5 +1,5 @@
-//! What members of a share group say and are told. Every record goes through its bytes, and at the end a coordinator that is loaded
-//! from all of them has to be the same.
+//! Tests of the requests and responses of a share group. Every record is encoded and decoded, and at the end a
+//! coordinator loaded from the records must have the same state.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -41,7 +41,7 @@ struct World {
     now: i64,
     image: ClusterImage,
     config: Config,
-    /// The share coordinator does not answer.
+    /// The share coordinator does not respond.
     is_deaf: bool,
 }
 
@@ -142,7 +142,7 @@ impl World {
         }
     }
 
-    /// `a 0 t,u` joins, `a 3` lives, `a -1` leaves. The answer is the member's epoch and what it has, or what was wrong.
+    /// `a 0 t,u` joins, `a 3` heartbeats, `a -1` leaves. Returns the member's epoch and assignment, or the error.
     fn say(&mut self, words: &str) -> String {
         let mut words = words.split(' ');
         let mut next = || words.next();
@@ -192,7 +192,7 @@ impl World {
 }
 
 impl Drop for World {
-    /// Whoever leads next knows the same.
+    /// Checks that the next leader loads the same state.
     fn drop(&mut self) {
         if std::thread::panicking() {
             return;
@@ -256,7 +256,7 @@ fn members_that_join_before_their_topic_exists_get_it_in_one_epoch() {
 }
 
 #[test]
-fn who_only_lives_costs_no_look_at_the_others() {
+fn an_unchanged_heartbeat_does_not_scan_the_other_members() {
     let mut world = World::new();
     world.topic("t", 1);
     world.say("a 0 t");
@@ -320,7 +320,7 @@ fn a_member_that_falls_silent_is_removed() {
 }
 
 #[test]
-fn what_contradicts_the_group_is_refused() {
+fn a_request_that_contradicts_the_group_is_refused() {
     let mut world = World::new();
     world.topic("t", 1);
     for (words, refusal) in [
@@ -347,7 +347,7 @@ fn what_contradicts_the_group_is_refused() {
 }
 
 #[test]
-fn the_share_coordinator_is_asked_again_if_it_does_not_answer() {
+fn a_request_is_retried_if_the_share_coordinator_does_not_respond() {
     const RETRY: &str = "group.share.initialize.retry.interval.ms";
     for (settings, retry_ms) in [
         (&[][..], 30_000),

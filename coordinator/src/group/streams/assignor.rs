@@ -1,7 +1,7 @@
-//! Who is to have which tasks (pure): Apache Kafka's `sticky` assignor.
+//! The task assignor of streams groups (pure): Apache Kafka's `sticky` assignor.
 //!
-//! - State on disk is worth more than evenness of its own: an active task stays with its member while that has no more than its share.
-//!   Else it goes to a member with a copy of its state, and only then to the process with the least to do.
+//! - State on disk counts for more than balance: an active task stays with its member while that member is within its
+//!   share. Otherwise it goes to a member with a copy of its state, and only then to the least loaded process.
 //! - A standby goes to another process than its task. It stays where state of the task is.
 
 use std::{
@@ -15,12 +15,12 @@ use super::{
     topology::Subtopology,
 };
 
-/// What the assignor goes by of one member.
+/// The assignor's input for one member.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Candidate<'a> {
     /// Threads of one process share its state on disk.
     pub(super) process_id: &'a str,
-    /// What it was to have before.
+    /// The member's previous target.
     pub(super) before: &'a Roles,
     /// How far the copies of state are that it has.
     pub(super) positions: &'a Positions,
@@ -28,7 +28,7 @@ pub(super) struct Candidate<'a> {
 
 type Task<'a> = (&'a Arc<str>, i32);
 
-/// What each of `members` gets, in their order.
+/// The tasks of each of `members`, in their order.
 pub(super) fn assign(
     members: &[Candidate<'_>],
     subtopologies: &BTreeMap<Arc<str>, Subtopology>,
@@ -101,7 +101,7 @@ pub(super) fn assign(
     work.given
 }
 
-/// Who had what.
+/// The previous holders of each task.
 struct Before<'a> {
     owners: HashMap<(&'a str, i32), usize>,
     /// Members with state of a task, the best first.
@@ -126,7 +126,7 @@ impl<'a> Before<'a> {
                 let place = (false, position(id, index), member);
                 ranked.entry((&**id, index)).or_default().push(place);
             }
-            // Who was restarted has a new id and was given nothing yet, but its state is still on its disk.
+            // A restarted member has a new id and no tasks yet, but its state is still on its disk.
             for (id, positions) in it.positions {
                 for (index, offset) in positions {
                     let is_known = |tasks| has(tasks, id, *index);
@@ -174,7 +174,7 @@ impl Share {
     }
 }
 
-/// What has been given so far.
+/// The assignment built so far.
 struct Work<'a> {
     given: Vec<Roles>,
     /// Tasks by member.
@@ -182,7 +182,7 @@ struct Work<'a> {
     /// Each member's process.
     process_of: Vec<usize>,
     processes: Vec<Process>,
-    /// Processes by what they have to do.
+    /// Processes ordered by load.
     by_load: BTreeSet<(u64, usize)>,
     tasks: HashSet<(usize, &'a str, i32)>,
 }
@@ -315,7 +315,7 @@ mod tests {
         }
     }
 
-    /// Members by process, each with what it had. Returns what each gets.
+    /// Assigns to members given by process, each with its previous tasks. Returns the tasks of each.
     fn again(
         processes: &[&str],
         before: &[Roles],
@@ -340,7 +340,7 @@ mod tests {
         let lists: Vec<String> = first.iter().map(shown).collect();
         assert_eq!(lists, ["a_0 s_1", "s_0 s_3", "a_1 s_2"].map(str::to_owned));
         assert_eq!(again(&["p", "p", "q"], &first, &[], "a=2 s=4", 0), first);
-        // Who comes takes no more than its share from the others.
+        // A new member takes no more than its share from the others.
         let more = again(&["p", "p", "q", "r"], &first, &[], "a=2 s=4", 0);
         let lists: Vec<String> = more.iter().map(shown).collect();
         assert_eq!(
@@ -358,7 +358,7 @@ mod tests {
                 (2, 1)
             );
         }
-        // `p` is gone: who had its standby has it now.
+        // `p` is gone: the holder of each standby now has the active task.
         let alone = again(&["q"], &first[1..], &[], "s=2 a=2", 1);
         assert_eq!(shown(&alone[0]), "a_0 a_1 s_0 s_1");
     }

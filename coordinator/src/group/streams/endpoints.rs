@@ -1,4 +1,4 @@
-//! Where an application can be asked for its state (pure): members tell each other who has which part of it.
+//! The endpoints for queries of an application's state (pure): members learn which member has which part of it.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::{
 };
 
 impl StreamsGroup {
-    /// Where to ask for which part of the application's state.
+    /// The endpoint to query for each part of the application's state.
     pub(super) fn endpoints(
         &self,
         speaker: &Speaker,

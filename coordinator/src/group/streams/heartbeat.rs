@@ -1,9 +1,9 @@
-//! StreamsGroupHeartbeat at its group: what a member says of itself, and the step that it takes for it.
+//! StreamsGroupHeartbeat at its group: updates the member's metadata and takes one reconciliation step.
 //!
-//! 1. Who is it? New, known by its epoch, or back with an instance id.
-//! 2. What does the application do, and are its topics there? The first member's topology is the group's.
-//! 3. Who is to have which tasks? Computed anew if the epoch has gone on; an empty group waits for more members first.
-//! 4. The member is led there as far as it can go now.
+//! 1. Identify the member: it is new, known by its epoch, or returning with an instance id.
+//! 2. Check the topology and its topics. The first member's topology becomes the group's.
+//! 3. Compute the target assignment if the epoch has advanced. An empty group first waits for more members.
+//! 4. Move the member as far towards its target as is possible now.
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
@@ -47,7 +47,7 @@ const MISSING_TAGS: i16 = 1;
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
 const RACK_TAGS: &str = "rack.aware.assignment.tags";
 
-/// What a member is answered.
+/// The response to a member's heartbeat.
 #[derive(Debug, PartialEq)]
 pub struct Heartbeat {
     pub response: StreamsGroupHeartbeatResponse,
@@ -55,11 +55,11 @@ pub struct Heartbeat {
     pub missing: Vec<NewTopic>,
 }
 
-/// Who speaks.
+/// The member that a heartbeat comes from.
 pub(super) struct Speaker {
     pub(super) id: Arc<str>,
     before: Member,
-    /// Nobody knew it.
+    /// The group did not know this member.
     is_new: bool,
     /// Whose place it takes: a static member's of the same instance id.
     pub(super) replaces: Option<Arc<str>>,
@@ -125,7 +125,7 @@ impl GroupCoordinator {
             {
                 group.shut_down(&id);
             }
-            // Who goes for a while has to be back before its session is over, and that is all.
+            // A member that leaves temporarily only has to return before its session expires.
             machine.cancel_timer(&group_id, Timer::Rebalance(id));
             Vec::new()
         };
@@ -183,7 +183,7 @@ impl GroupCoordinator {
         let session = Timer::Session(Arc::clone(&id));
         let session_timeout_ms = config.session_timeout_ms;
         if !is_new {
-            // It lives, whatever becomes of its words.
+            // The member is alive, even if its records cannot be written.
             self.set_timer(&group_id, session.clone(), session_timeout_ms, env);
         }
         let (follow, was_revoking) = (step.follow, speaker.before.current.revoking.clone());
@@ -231,7 +231,7 @@ impl GroupCoordinator {
     }
 }
 
-/// What a group goes by in one step.
+/// The context of one step.
 struct Turn<'a, 'e> {
     group_id: &'a str,
     config: &'a StreamsGroupConfig,
@@ -240,19 +240,19 @@ struct Turn<'a, 'e> {
     env: &'a Env<'e>,
 }
 
-/// What comes of a member's words.
+/// The outcome of a member's heartbeat.
 struct Step {
     records: Vec<GroupRecord>,
     heartbeat: Heartbeat,
     follow: Follow,
 }
 
-/// What the group knows then beside its log.
+/// The effects of a step on state outside the log.
 struct Follow {
     layout: Arc<Layout>,
     offsets: Option<Positions>,
     end_offsets: Option<Positions>,
-    /// Of what members with an address have.
+    /// The epoch of the tasks of members that have an endpoint.
     endpoint_epoch: i32,
     shuts_down: bool,
 }
@@ -275,7 +275,7 @@ impl Follow {
 }
 
 impl StreamsGroup {
-    /// Who speaks, and may it?
+    /// Identifies the sender of a heartbeat, or refuses it.
     fn speaker(
         &self,
         group_id: &str,
@@ -452,8 +452,9 @@ impl StreamsGroup {
         let has_missed_tasks = request.member_epoch == before.current.previous_epoch
             && owned.is_some_and(|owned| !owned.covers(&current.assigned));
         let is_given_others = joins || has_other_tasks || has_missed_tasks;
-        let is_elsewhere = before.about.user_endpoint != about.user_endpoint;
-        let are_others_to_know = is_elsewhere || has_other_tasks && about.user_endpoint.is_some();
+        let has_new_endpoint = before.about.user_endpoint != about.user_endpoint;
+        let are_others_to_know =
+            has_new_endpoint || has_other_tasks && about.user_endpoint.is_some();
         let endpoint_epoch = self.known.endpoint_epoch + i32::from(are_others_to_know);
         let tasks = |tasks: &Tasks| is_given_others.then(|| ids(tasks));
         let status = status.into_iter().map(|(status, detail)| streams::Status {
@@ -513,18 +514,18 @@ impl StreamsGroup {
         }
     }
 
-    /// What keeps the next assignment from being computed now.
+    /// The reason why the next assignment cannot be computed yet, if there is one.
     fn why_later(&self, turn: &Turn<'_, '_>) -> Option<&'static str> {
         if turn.waits {
             return Some("initial rebalance delay");
         }
         let since_ms = turn.env.now - self.target_timestamp;
-        // What is in the log may be ahead of a clock that was set back.
+        // The timestamp in the log may be ahead of a clock that was set back.
         let rests = 0 <= since_ms && since_ms < i64::from(turn.config.assignment_interval_ms);
         rests.then_some("assignment interval")
     }
 
-    /// Who is to have which tasks: all members, and the one that speaks.
+    /// The target assignment of all members, including the sender of the heartbeat.
     fn assign<'a>(
         &'a self,
         speaker: Option<(&'a Speaker, &'a StreamsGroupMemberMetadataValue)>,
@@ -587,8 +588,8 @@ impl StreamsGroup {
         others.all(|other| {
             let other = self.members.get(other);
             other.is_none_or(|other| {
-                let is_elsewhere = other.about.process_id != process_id;
-                is_elsewhere && (intent == Intent::Copy || !other.current.processes(id, index))
+                let is_other_process = other.about.process_id != process_id;
+                is_other_process && (intent == Intent::Copy || !other.current.processes(id, index))
             })
         })
     }

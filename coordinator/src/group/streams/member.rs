@@ -1,4 +1,4 @@
-//! A member of a streams group: what it says of itself, which is kept as its record has it, and what it has been given.
+//! A member of a streams group: its metadata, kept in the form of its record, and its current assignment.
 
 use std::{collections::BTreeMap, iter, sync::Arc};
 
@@ -26,14 +26,14 @@ pub(super) struct Member {
     pub(super) current: Arc<Current>,
 }
 
-/// What a member has been given, and how far it has come with it.
+/// A member's current assignment and reconciliation state.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Current {
     pub(super) epoch: i32,
     pub(super) previous_epoch: i32,
     pub(super) state: MemberState,
     pub(super) assigned: Roles,
-    /// What it has to give back, and has not said yet that it did.
+    /// The tasks that it must revoke and has not yet reported as revoked.
     pub(super) revoking: Roles,
     /// In which epoch it was given each active task.
     pub(super) epochs: BTreeMap<Arc<str>, BTreeMap<i32, i32>>,
@@ -132,8 +132,8 @@ impl Current {
         }
     }
 
-    /// The same for a static member that goes for a while. It has nothing to give back any more, and what it had is kept for its
-    /// instance id, with no word of since when.
+    /// The state of a static member that leaves temporarily. It has nothing left to revoke, and its tasks are kept for
+    /// its instance id without their assignment epochs.
     pub(super) fn away(&self) -> Self {
         let mut current = Self {
             epoch: AWAY,
@@ -153,7 +153,7 @@ impl Current {
         self.state == MemberState::Unrevoked && self.epoch != AWAY
     }
 
-    /// The same for who comes back with its instance id.
+    /// The state of the member that returns with that instance id.
     pub(super) fn returning(&self) -> Self {
         Self {
             epoch: 0,
@@ -163,7 +163,7 @@ impl Current {
     }
 }
 
-/// What the member says of itself now; what it leaves out is as it was.
+/// The member's metadata after this request. Omitted fields keep their values.
 pub(super) fn about(
     before: &StreamsGroupMemberMetadataValue,
     client: &Client,

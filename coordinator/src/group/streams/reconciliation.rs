@@ -1,5 +1,5 @@
-//! How a member comes from the tasks it has to those it is to have (pure). The way is that of members of the consumer protocol:
-//! it gives back first, and then gets what is free, heartbeat by heartbeat.
+//! Reconciliation: the steps from a member's current tasks to its target (pure). As in the consumer protocol, the
+//! member revokes first and then gets the free tasks, heartbeat by heartbeat.
 //!
 //! - One member processes a task at a time.
 //! - One process has a task once: its threads share a directory, and a copy beside the original would be the same files.
@@ -14,7 +14,7 @@ use super::{
     tasks::{Roles, Tasks, add, has, of, remove},
 };
 
-/// What a member wants to do with a task that another one may have.
+/// The role that a member wants in a task that another member may hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Intent {
     Process,
@@ -26,8 +26,8 @@ pub(super) enum Intent {
 pub(super) struct UnknownState;
 
 impl Current {
-    /// The next step, or `None` if there is none to take. `owned` is what the member says that it has; `None` if it does not say.
-    /// `is_free` says whether no other member stands in the way.
+    /// The next step, or `None` if there is none to take. `owned` holds the tasks that the member reports, if it
+    /// reports any. `is_free` tells whether no other member blocks the task.
     pub(super) fn reconcile(
         &self,
         epoch: i32,
@@ -100,7 +100,7 @@ impl Current {
             }
         }
         if !revoking.is_empty() && owned.is_none_or(|owned| owned.overlaps(&revoking)) {
-            // Of what is new it has only copies of what it processed.
+            // Its only new standbys for now are tasks that it had as active.
             let had = &self.assigned;
             assigned.standby = split(&assigned.standby, |id, index| {
                 has(&had.standby, id, index) || has(&revoking.active, id, index)
@@ -155,7 +155,7 @@ impl Current {
     }
 }
 
-/// What stays of `tasks`, and what goes.
+/// Splits `tasks` into those that stay and those that go.
 fn split(tasks: &Tasks, stays: impl Fn(&str, i32) -> bool) -> (Tasks, Tasks) {
     let mut parts = (Tasks::new(), Tasks::new());
     for (id, index) in of(tasks) {

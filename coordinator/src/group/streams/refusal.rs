@@ -1,4 +1,4 @@
-//! What members of streams groups are refused for, in Kafka's words.
+//! The errors of StreamsGroupHeartbeat, with Kafka's messages.
 
 use std::{cmp::Ordering, collections::BTreeSet};
 
@@ -21,7 +21,7 @@ fn invalid(message: impl Into<String>) -> Refusal {
     Refusal(ErrorCode::InvalidRequest, message.into())
 }
 
-/// What a request can be refused for that stands in it alone.
+/// The checks that need only the request, not the group.
 pub(super) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
     let subtopologies = request.topology.iter().flat_map(|it| &it.subtopologies);
     let mut expressions = subtopologies.flat_map(|it| &it.source_topic_regex);
@@ -133,8 +133,8 @@ fn check_offsets(offsets: &[TaskOffset]) -> Result<(), Refusal> {
     })
 }
 
-/// An answer may have been lost: who says its former epoch, and has nothing but what is its own, goes on. Who joins again under
-/// its id does so too.
+/// A response may have been lost: a member that sends its previous epoch and owns only tasks assigned to it is
+/// accepted. So is a member that rejoins under its id.
 pub(super) fn check_epoch(
     current: &Current,
     epoch: i32,

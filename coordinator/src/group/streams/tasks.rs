@@ -76,7 +76,7 @@ impl Roles {
     }
 }
 
-/// Who has which task, in whichever role, or is still to give it back.
+/// The members that hold each task in any role, or still have to revoke it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Holders(BTreeMap<Arc<str>, BTreeMap<i32, BTreeSet<Arc<str>>>>);
 
@@ -145,7 +145,7 @@ pub(super) fn remove(tasks: &mut Tasks, subtopology: &str, index: i32) {
     }
 }
 
-/// As requests and answers have them.
+/// Tasks in the form of requests and responses.
 pub(super) fn ids(tasks: &Tasks) -> Vec<TaskIds> {
     let ids = tasks.iter().map(|(id, partitions)| TaskIds {
         subtopology_id: id.to_string().into(),
@@ -164,7 +164,7 @@ pub(super) fn records(tasks: &Tasks) -> Vec<group::TaskIds> {
     ids.collect()
 }
 
-/// What a member says of its copies, as far as there are such tasks.
+/// The positions that a member reports for its copies of state, for tasks that exist.
 pub(super) fn positions(said: &[TaskOffset], is_task: impl Fn(&str, i32) -> bool) -> Positions {
     let mut positions = Positions::new();
     for said in said {

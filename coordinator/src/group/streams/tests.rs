@@ -1,5 +1,5 @@
-//! What members of a streams group say and are told. Every record goes through its bytes, and at the end a coordinator that is
-//! loaded from all of them has to be the same.
+//! Tests of the requests and responses of a streams group. Every record is encoded and decoded, and at the end a
+//! coordinator loaded from the records must have the same state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,7 +46,7 @@ struct World {
     now: i64,
     image: ClusterImage,
     config: Config,
-    /// What the application does: it counts what `lines` says.
+    /// The application's topology: it counts the contents of `lines`.
     topology: StreamsGroupTopologyValue,
 }
 
@@ -76,7 +76,7 @@ impl World {
         }
     }
 
-    /// Everybody may begin at once.
+    /// A world without assignment delays.
     fn hasty() -> Self {
         let mut world = Self::new(&[
             ("group.streams.initial.rebalance.delay.ms", "0"),
@@ -178,8 +178,8 @@ impl World {
         }
     }
 
-    /// `a 0` joins, `a 3` lives, `a 3 0,1` lives with these tasks, `a -1` leaves. The answer is the member's epoch, its tasks if they
-    /// have changed, and how the application is; or the code.
+    /// `a 0` joins, `a 3` heartbeats, `a 3 0,1` heartbeats with these tasks, `a -1` leaves. Returns the member's epoch,
+    /// its tasks if they have changed, and the application's status; or the error code.
     fn say(&mut self, words: &str) -> String {
         shown(&self.said(words))
     }
@@ -297,7 +297,7 @@ fn members_come_and_go_and_tasks_follow_them() {
 }
 
 #[test]
-fn who_waits_for_tasks_asks_again_soon() {
+fn a_member_that_waits_for_tasks_gets_a_short_heartbeat_interval() {
     const USUAL_MS: i32 = 5000;
     let mut world = World::hasty();
     for (words, interval_ms) in [
@@ -327,7 +327,7 @@ fn a_group_waits_for_its_first_members() {
 }
 
 #[test]
-fn topics_that_are_missing_are_named_and_nobody_has_tasks_before_they_are_there() {
+fn missing_topics_are_named_and_no_task_is_assigned_until_they_exist() {
     let mut world = World::hasty();
     world.image = ClusterImage::empty("cluster");
     assert_eq!(world.say("a 0"), "2 [] status 1");
@@ -344,7 +344,7 @@ fn topics_that_are_missing_are_named_and_nobody_has_tasks_before_they_are_there(
 }
 
 #[test]
-fn who_falls_silent_or_keeps_its_tasks_is_removed() {
+fn a_member_that_falls_silent_or_keeps_its_tasks_is_removed() {
     let mut world = World::hasty();
     world.say("a 0");
     world.say("b 0");
@@ -364,7 +364,7 @@ fn who_falls_silent_or_keeps_its_tasks_is_removed() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_and_changes_nothing() {
+fn an_invalid_request_is_refused_and_changes_nothing() {
     let mut world = World::hasty();
     assert_eq!(world.say("a 5"), "error 69");
     world.say("a 0");
@@ -415,7 +415,7 @@ fn a_static_member_comes_back_to_its_tasks() {
 }
 
 #[test]
-fn who_is_away_has_its_whole_session_to_come_back() {
+fn a_static_member_that_is_away_has_its_whole_session_to_come_back() {
     let mut world = World::hasty();
     let mut join = named(world.join("a"), "one");
     join.rebalance_timeout_ms = 1000;
@@ -430,7 +430,7 @@ fn who_is_away_has_its_whole_session_to_come_back() {
 }
 
 #[test]
-fn who_comes_back_gets_what_it_was_to_have() {
+fn a_static_member_that_comes_back_gets_its_target() {
     let mut world = World::hasty();
     world.say("a 0");
     let join = named(world.join("b"), "one");
@@ -447,7 +447,7 @@ fn who_comes_back_gets_what_it_was_to_have() {
 }
 
 #[test]
-fn who_has_not_heard_an_answer_is_told_again() {
+fn a_member_that_lost_a_response_gets_its_tasks_again() {
     let mut world = World::hasty();
     world.say("a 0");
     world.say("b 0");
@@ -548,7 +548,7 @@ fn a_copy_becomes_the_task_at_once_and_a_task_a_copy() {
 }
 
 #[test]
-fn members_may_commit_what_they_have_read_after_a_move() {
+fn members_may_commit_for_their_tasks_after_the_coordinator_moves() {
     let mut world = World::hasty();
     world.say("a 0");
     world.say("b 0");
@@ -606,7 +606,7 @@ fn an_application_comes_from_the_classic_protocol_and_goes_back() {
         let (client, body) = (client(4), join.clone());
         Request::Join(Sent { client, body })
     };
-    // Version 4 gives out an id first: nobody is in the group yet.
+    // Version 4 issues a member id first, so the group has no members yet.
     world.call(classic());
     assert!(matches!(world.machine.groups[GROUP], Group::Classic(_)));
     assert_eq!(world.say("a 0"), "2 [0 1 2 3]");
@@ -635,7 +635,7 @@ fn one_member_can_stop_them_all() {
 }
 
 #[test]
-fn who_leaves_can_stop_the_others() {
+fn a_member_that_leaves_can_shut_down_the_others() {
     let mut world = World::hasty();
     world.say("a 0");
     world.say("b 0");
@@ -673,7 +673,7 @@ fn members_hear_where_others_are() {
 }
 
 #[test]
-fn groups_are_described_and_deleted_when_nobody_is_in_them() {
+fn groups_are_described_and_can_be_deleted_when_empty() {
     let mut world = World::hasty();
     world.say("a 0");
     let ids = || vec![Arc::from(GROUP), Arc::from("nobody")];
@@ -713,7 +713,7 @@ struct Thread {
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// The answer may be lost.
+    /// The response may be lost.
     Heartbeat(usize, bool),
     Leave(usize),
     /// It ends without a word, and starts again.
@@ -780,7 +780,7 @@ impl Thread {
     }
 }
 
-/// Nobody processes what another one does, and no process has a task twice. Who has been removed and has not heard of it is not
+/// No task is active in two members, and no process has a task twice. A removed member that does not know it yet is not
 /// counted.
 fn check_threads(world: &World, threads: &[Thread]) {
     let Some(Group::Streams(group)) = world.machine.groups.get(GROUP) else {
@@ -805,8 +805,8 @@ fn check_threads(world: &World, threads: &[Thread]) {
 }
 
 proptest! {
-    /// Threads come, go, crash and do not hear answers, and the coordinator moves. Each task is processed by one of them at a
-    /// time, and in the end by one.
+    /// Threads join, leave, crash and lose responses, and the coordinator moves. Each task is active in at most one
+    /// thread at a time, and in exactly one at the end.
     #[test]
     fn every_task_has_one_owner(steps in prop::collection::vec(step(), 1..60), standbys in 0..2_usize) {
         let standbys_text = standbys.to_string();
@@ -844,7 +844,7 @@ proptest! {
             }
             check_threads(&world, &threads);
         }
-        // Whoever crashed is forgotten, and the others find their places.
+        // The sessions of crashed threads expire, and the others converge.
         for _ in 0..12 {
             world.pass(15_000);
             for (who, thread) in threads.iter_mut().enumerate() {

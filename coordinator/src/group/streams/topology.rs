@@ -1,4 +1,4 @@
-//! What a topology makes of the topics that there are (pure): how many tasks, and which internal topics are missing.
+//! The layout of a topology on the existing topics (pure): the task counts, and the missing internal topics.
 //!
 //! - A subtopology has as many tasks as its largest source has partitions.
 //! - A *repartition* topic passes records from one subtopology to another. Without a number of its own it gets as many partitions as
@@ -6,7 +6,7 @@
 //! - A *changelog* has a partition for each task. Tasks restore their state from it.
 //! - Topics that are joined (a copartition group) must have equally many partitions. Repartition topics among them follow the others.
 //!
-//! Internal topics that are missing are created by the broker that a member asks: see `api::streams_group_heartbeat`.
+//! The broker that receives the heartbeat creates missing internal topics: see `sordini::api::streams_group_heartbeat`.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::{super::consumer::hash, listed};
 
-/// How many partitions all subtopologies may read together. This bounds the tasks, of which a small request could ask for millions.
+/// How many partitions all subtopologies may read together. Otherwise a small request could create millions of tasks.
 const PARTITIONS_MAX: i64 = 100_000;
 
 /// Why an application cannot run, as members are told it (`StreamsGroupHeartbeatResponse.Status`).
@@ -52,7 +52,7 @@ pub(super) struct Layout {
 pub(super) struct Subtopology {
     pub(super) task_count: i32,
     pub(super) is_stateful: bool,
-    /// What it reads, with the number of partitions.
+    /// Its source topics, with their partition counts.
     pub(super) sources: Vec<(String, i32)>,
 }
 
@@ -66,7 +66,7 @@ pub(super) struct Problem {
 
 type Subtopologies = BTreeMap<Arc<str>, Subtopology>;
 
-/// What these subtopologies read, of whichever kind.
+/// The source topics of these subtopologies, both external and repartition topics.
 pub(super) fn sources<'a>(
     subtopologies: impl IntoIterator<Item = &'a group::Subtopology>,
 ) -> impl Iterator<Item = &'a str> {
@@ -100,7 +100,7 @@ impl Layout {
             Ok(subtopologies) => (subtopologies, None),
             Err(problem) => (BTreeMap::new(), Some(problem)),
         };
-        // Members may commit what they have read whatever is missing now.
+        // Members may commit offsets of topics that they have read, even if other topics are missing now.
         let readers = topology.subtopologies.iter().flat_map(|subtopology| {
             let id: Arc<str> = Arc::from(&*subtopology.subtopology_id);
             let topics = sources([subtopology]).filter_map(|name| image.topic(name));
@@ -238,8 +238,8 @@ fn arrange(
     })
 }
 
-/// Gives repartition topics without a number the largest of what flows into them: numbers go downstream, the largest first, and
-/// each subtopology passes on the first that reaches it.
+/// Gives each repartition topic without a partition count the largest count upstream of it. Counts flow downstream, the
+/// largest first, and each subtopology passes on the first that reaches it.
 fn flow<'a>(subtopologies: &'a [group::Subtopology], counts: &mut HashMap<&'a str, i32>) {
     let mut readers: HashMap<&str, Vec<usize>> = HashMap::new();
     for (at, subtopology) in subtopologies.iter().enumerate() {
@@ -337,8 +337,8 @@ mod tests {
         }
     }
 
-    /// `0: in r*4 > s / c` reads `in` and the repartition topic `r` of 4 partitions, writes to `s`, and keeps `c`. What it reads is
-    /// joined if there is a `+` behind the number.
+    /// `0: in r*4 > s / c` reads `in` and the repartition topic `r` of 4 partitions, writes to `s`, and keeps `c`. Its
+    /// sources are copartitioned if a `+` follows the number.
     fn parse(text: &str) -> Vec<group::Subtopology> {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let subtopologies = lines.map(|line| {
@@ -379,7 +379,7 @@ mod tests {
         subtopologies.collect()
     }
 
-    /// `there` is `name=count ...`. What comes out is `id=tasks ...`, or what is wrong and `name=count ...` to create.
+    /// `there` is `name=count ...`. The result is `id=tasks ...`, or the problem and `name=count ...` to create.
     #[track_caller]
     fn check(topology: &str, there: &str, want: &str) {
         let there: HashMap<&str, i32> = there
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn repartition_topics_follow_what_flows_into_them_and_changelogs_the_tasks() {
+    fn repartition_topics_follow_their_upstream_topics_and_changelogs_the_tasks() {
         let words = "0: lines > r
                      1: r* / counts";
         check(words, "lines=3", "MissingInternalTopics counts=3 r=3");

@@ -1,9 +1,9 @@
-//! Clients that come, go, die, wait and are restarted at random.
+//! Random tests: clients join, leave, crash, wait and restart.
 //!
 //! - In no generation does a partition have two owners.
-//! - When nothing has happened for a while, all that live are in one generation and every partition has an owner.
+//! - After a quiet period, all live clients are in one generation and every partition has an owner.
 //! - All of it holds across a change of the coordinator, and when records cannot be written.
-//! - Another coordinator knows of a stable group what this one does, but for what is not in records.
+//! - Another coordinator loads the same state of a stable group, except for state that is not in records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,10 +48,10 @@ struct Consumer {
     metadata: u8,
     member_id: String,
     generation: i32,
-    /// What it owns in this generation, once it has been told.
+    /// Its partitions in this generation, once it has received its assignment.
     owned: Option<BTreeSet<u8>>,
     waits_for: Option<u64>,
-    /// It has been told to join again, or what it asked was refused in a way that calls for it.
+    /// It was told to rejoin, or a request failed with an error that requires a rejoin.
     must_join: bool,
     next_heartbeat: i64,
 }
@@ -59,7 +59,7 @@ struct Consumer {
 struct World {
     bench: Bench,
     consumers: Vec<Consumer>,
-    /// Who owned what, by generation. A static member that comes back is the owner that it was.
+    /// The owner of each partition, by generation. A static member that returns counts as the same owner.
     owners: BTreeMap<(i32, u8), usize>,
 }
 
@@ -132,7 +132,7 @@ impl World {
         };
     }
 
-    /// In small steps, so that those who live send their heartbeats.
+    /// Advances time in small steps, so that live clients send their heartbeats.
     fn wait(&mut self, ms: i64) {
         for _ in 0..ms / 500 {
             self.bench.wait(500);
@@ -140,7 +140,7 @@ impl World {
         }
     }
 
-    /// Everybody does what there is to do now.
+    /// Lets every client act until nothing is left to do.
     fn settle(&mut self) {
         loop {
             let answered = std::mem::take(&mut self.bench.answered);

@@ -1,4 +1,4 @@
-//! What Apache Kafka 4.4.0 does, as scripts.
+//! Scripts of the behaviour of Apache Kafka 4.4.0.
 //!
 //! A line is `command = responses | group afterwards`. Clients have a letter, which is their client id; they
 //! remember the member id and the generation they were told last. Ids end in the number of the id, `a-1`. A record
@@ -32,8 +32,8 @@ struct Known {
 struct Script {
     bench: Bench,
     clients: BTreeMap<String, Known>,
-    /// Who waits with which ticket.
-    asked: BTreeMap<u64, String>,
+    /// The client that waits on each ticket.
+    waiting: BTreeMap<u64, String>,
     written: usize,
 }
 
@@ -49,7 +49,7 @@ fn check_with(settings: &[(&str, &str)], script: &str) {
     let mut run = Script {
         bench: Bench::new(&all),
         clients: BTreeMap::new(),
-        asked: BTreeMap::new(),
+        waiting: BTreeMap::new(),
         written: 0,
     };
     for line in script
@@ -182,17 +182,18 @@ impl Script {
                 return;
             }
             "reload" => {
-                self.asked.clear();
+                self.waiting.clear();
                 return self.bench.reload();
             }
             _ => panic!("unknown command: {command}"),
         };
-        // Before it is asked: the answer may come at once.
-        self.asked.insert(self.bench.tickets + 1, client.to_owned());
+        // Registered before the call, because the response may come at once.
+        self.waiting
+            .insert(self.bench.tickets + 1, client.to_owned());
         self.bench.call(request);
     }
 
-    /// What has been written and answered since this was last asked.
+    /// The records and responses since the last call.
     fn news(&mut self) -> String {
         let mut news: Vec<String> = self.bench.log[self.written..]
             .iter()
@@ -201,7 +202,7 @@ impl Script {
         self.written = self.bench.log.len();
         let mut responses: Vec<String> = Vec::new();
         for (ticket, response) in std::mem::take(&mut self.bench.answered) {
-            let client = self.asked.remove(&ticket).expect("a client");
+            let client = self.waiting.remove(&ticket).expect("a client");
             let shown = shown(&response);
             if let Ok(Response::Join(joined)) = &response
                 && !joined.member_id.is_empty()
@@ -354,7 +355,7 @@ fn a_second_member_brings_a_rebalance_about() {
 }
 
 #[test]
-fn before_version_4_no_id_is_needed_and_in_version_0_one_time_out_is_for_all() {
+fn before_version_4_no_id_is_needed_and_version_0_has_only_one_timeout() {
     check(
         "join a v=0 session=8000 = wrote 0 - | PreparingRebalance 0 a-1*+
          wait 0           = a: 1 range of a-1 [a-1=m] | CompletingRebalance 1 range a-1*
@@ -364,7 +365,7 @@ fn before_version_4_no_id_is_needed_and_in_version_0_one_time_out_is_for_all() {
 }
 
 #[test]
-fn a_session_time_out_must_be_within_bounds() {
+fn a_session_timeout_must_be_within_bounds() {
     check_with(
         &[
             ("group.min.session.timeout.ms", "6000"),
@@ -377,7 +378,7 @@ fn a_session_time_out_must_be_within_bounds() {
 }
 
 #[test]
-fn who_was_given_an_id_has_its_session_to_come_with_it() {
+fn a_pending_member_has_its_session_timeout_to_join() {
     check(
         "join a session=7000 = wrote 0 -; a: MemberIdRequired a-1 | Empty 0 (a-1)
          wait 6999        =  | Empty 0 (a-1)
@@ -403,7 +404,7 @@ fn a_group_waits_for_those_that_were_given_an_id() {
 }
 
 #[test]
-fn who_was_given_an_id_and_does_not_come_holds_nobody_up_for_ever() {
+fn a_pending_member_that_never_joins_does_not_block_the_rebalance_for_ever() {
     check(
         "join a v=3       = wrote 0 - | PreparingRebalance 0 a-1*+
          wait 0           = a: 1 range of a-1 [a-1=m] | CompletingRebalance 1 range a-1*
@@ -430,10 +431,10 @@ fn an_empty_group_waits_for_more_members_while_they_come() {
     );
 }
 
-/// Here Apache Kafka is not followed, which begins at once: whoever starts many members together would see a
-/// generation for each few of them.
+/// This differs from Apache Kafka, which begins at once: an application that starts many members together would see a
+/// generation for every few of them.
 #[test]
-fn an_empty_group_waits_a_moment_for_those_who_have_asked_for_an_id() {
+fn an_empty_group_waits_a_moment_for_pending_members() {
     check(
         "join a           = wrote 0 -; a: MemberIdRequired a-1 | Empty 0 (a-1)
          join b           = b: MemberIdRequired b-2 | Empty 0 (a-1) (b-2)
@@ -457,7 +458,7 @@ fn an_empty_group_waits_no_longer_than_a_member_would() {
 }
 
 #[test]
-fn who_does_not_join_within_the_longest_rebalance_time_out_is_no_member_any_more() {
+fn a_member_that_does_not_join_within_the_longest_rebalance_timeout_is_removed() {
     check(
         "join a v=3 session=100000 rebalance=20000 = wrote 0 - | PreparingRebalance 0 a-1*+
          join b v=3 session=100000 rebalance=30000 =  | PreparingRebalance 0 a-1*+ b-2+
@@ -473,7 +474,7 @@ fn who_does_not_join_within_the_longest_rebalance_time_out_is_no_member_any_more
 }
 
 #[test]
-fn who_does_not_ask_for_its_assignment_in_time_is_no_member_any_more() {
+fn a_member_that_does_not_sync_in_time_is_removed() {
     check(
         "join a v=3 session=100000 rebalance=20000 = wrote 0 - | PreparingRebalance 0 a-1*+
          join b v=3 session=100000 rebalance=20000 =  | PreparingRebalance 0 a-1*+ b-2+
@@ -504,9 +505,9 @@ fn a_session_that_ends_calls_the_others() {
     );
 }
 
-/// Who waits to join or to sync sends no heartbeats, and its session does not end.
+/// A member that waits in JoinGroup or SyncGroup sends no heartbeats, and its session does not expire.
 #[test]
-fn who_waits_is_alive() {
+fn a_member_with_a_waiting_request_is_alive() {
     check(
         "join a v=3 session=6000 = wrote 0 - | PreparingRebalance 0 a-1*+
          join b v=3 session=100000 =  | PreparingRebalance 0 a-1*+ b-2+
@@ -556,7 +557,7 @@ fn the_protocol_is_voted_for() {
 }
 
 #[test]
-fn the_leader_and_who_has_news_bring_a_rebalance_about_and_others_are_told_again() {
+fn a_rejoin_starts_a_rebalance_only_for_the_leader_or_changed_metadata() {
     check(
         "join a v=3       = wrote 0 - | PreparingRebalance 0 a-1*+
          join b v=3       =  | PreparingRebalance 0 a-1*+ b-2+
@@ -712,7 +713,7 @@ fn members_leave_together_and_by_instance() {
 /// A member that leaves while it waits to join is told that it is none; the group goes on without it when its
 /// first members were waited for anyway.
 #[test]
-fn who_leaves_while_it_waits_to_join_is_answered() {
+fn a_member_that_leaves_while_its_join_waits_gets_a_response() {
     check_with(
         &[("group.initial.rebalance.delay.ms", "3000")],
         "join a v=3       = wrote 0 - | PreparingRebalance 0 a-1*+
@@ -721,10 +722,10 @@ fn who_leaves_while_it_waits_to_join_is_answered() {
     );
 }
 
-/// A log that has not been compacted yet has a record of each generation. Members were once loaded with what they had
-/// said in the oldest, and the offsets of topics that they had come to read since were theirs to lose.
+/// An uncompacted log has a record of each generation. Members were once loaded with their metadata from the oldest,
+/// and could lose the offsets of topics that they had subscribed to since.
 #[test]
-fn members_are_loaded_with_what_they_said_last() {
+fn members_are_loaded_with_their_latest_metadata() {
     check(
         "join a v=3 p=range:s,sticky:s session=10000 = wrote 0 - | PreparingRebalance 0 a-1*+
          wait 0           = a: 1 range of a-1 [a-1=s] | CompletingRebalance 1 range a-1*
@@ -741,7 +742,7 @@ fn members_are_loaded_with_what_they_said_last() {
 }
 
 #[test]
-fn an_unknown_group_is_answered_as_an_unknown_member() {
+fn an_unknown_group_is_reported_as_an_unknown_member() {
     check(
         "join a id=a-1    = a: UnknownMemberId | none
          sync a id=a-1    = a: UnknownMemberId | none
@@ -762,7 +763,7 @@ fn an_id_that_was_given_out_is_not_for_a_static_member() {
 }
 
 #[test]
-fn asking_again_answers_the_request_before() {
+fn a_repeated_request_completes_the_earlier_one() {
     check(
         "join a v=3       = wrote 0 - | PreparingRebalance 0 a-1*+
          join b v=3       =  | PreparingRebalance 0 a-1*+ b-2+
@@ -803,7 +804,7 @@ fn a_new_group_that_cannot_be_written_has_never_been() {
 }
 
 #[test]
-fn an_assignment_that_cannot_be_written_makes_everybody_join_again() {
+fn an_assignment_that_cannot_be_written_makes_all_members_rejoin() {
     check(
         "join a v=3       = wrote 0 - | PreparingRebalance 0 a-1*+
          join b v=3       =  | PreparingRebalance 0 a-1*+ b-2+
@@ -884,7 +885,7 @@ fn a_group_that_is_loaded_with_too_many_members_loses_the_last_to_come() {
 }
 
 #[test]
-fn what_is_asked_of_a_group_for_its_offsets() {
+fn a_group_checks_operations_on_its_offsets() {
     use crate::group::{Committer, Group, RetentionBase};
     let mut bench = Bench::new(&[("group.initial.rebalance.delay.ms", "0")]);
     let commit = |bench: &Bench, member_id: &str, epoch: i32, transactional: bool| {

@@ -1,5 +1,5 @@
-//! A real broker's `__consumer_offsets`: what Apache Kafka 4.4.0 wrote of groups of the consumer protocol is understood,
-//! written again the same, and is what is decided here for the same requests.
+//! Tests against the `__consumer_offsets` that Apache Kafka 4.4.0 wrote for groups of the consumer protocol. The
+//! records decode, encode to the same bytes, and equal those that this coordinator writes for the same requests.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
@@ -111,7 +111,7 @@ const EXPRESSION: &str = "
     0006000378696801001a0000020e0004000378696801001a0000040e000300037869680100
 ";
 
-/// A static member that goes for a while, and who comes back in its place.
+/// A static member that leaves temporarily, and the member that returns in its place.
 const STATIC: &str = "
     0000000000000000000000c80000000002a3f6f25d000000000004000001a1feaf5a73000001a1feaf5a73ffffffffffffff
     ffffff00000000000000056400000012000500027365000141460000026900046369640b2f3132372e302e302e3102047431
@@ -223,7 +223,7 @@ fn we_write_the_same_bytes() {
                 assert_eq!(encoded, (key, record.value));
             }
             let header = theirs.header();
-            // A real broker's batch can hold what was written within a few milliseconds.
+            // A real broker's batch can hold records written within a few milliseconds.
             if header.base_timestamp == header.max_timestamp {
                 let ours = batch_of::<GroupCoordinator>(
                     &records(&theirs),
@@ -291,7 +291,7 @@ fn we_decide_the_same() {
     );
 }
 
-/// Has our coordinator do what `steps` say, each at its time, and compares all that it wrote with `log`.
+/// Runs `steps` on our coordinator, each at its time, and compares all records that it wrote with `log`.
 #[track_caller]
 fn check(group: &str, log: &str, steps: &str) {
     let mut world = World::new(&[]);

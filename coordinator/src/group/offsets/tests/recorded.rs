@@ -1,4 +1,4 @@
-//! A real broker's `__consumer_offsets`: what Apache Kafka 4.4.0 wrote is understood, and written again the same.
+//! Tests against the `__consumer_offsets` of Apache Kafka 4.4.0: its records decode, and encode to the same bytes.
 
 use bytes::Bytes;
 use protocol::{batch::Batch, compression::Compression};
@@ -40,7 +40,7 @@ const BY_ID: &str = "
     ffff00000000000000022200000016000100000001740000000001001400000208000200000100
 ";
 
-/// A commit of OffsetCommit version 2 with a retention of its own, and what was written when that was over.
+/// A commit of OffsetCommit version 2 with its own retention, and the records written when it expired.
 const EXPIRED: &str = "
     00000000000000000000006200000000025096c6d3000000000000000001a1feae048e000001a1feae048effffffffffffff
     ffffff0000000000000001600000001a000100026772000174000000003a00010000000000000001000178000001a1feae04
@@ -113,7 +113,7 @@ const TRANSACTIONS: &str = "
 ";
 
 #[test]
-fn what_a_real_broker_wrote_is_loaded() {
+fn the_log_of_a_real_broker_is_loaded() {
     assert_eq!(loaded(DELETED), "");
     assert_eq!(
         loaded(BY_ID),
@@ -145,7 +145,7 @@ fn transactions_of_a_real_broker_count_when_they_have_been_committed() {
 #[test]
 fn we_write_the_same_bytes() {
     for log in [DELETED, BY_ID, EXPIRED, CLASSIC, TRANSACTIONS] {
-        // Who ends a transaction writes its marker.
+        // The transaction coordinator writes the markers, not this one.
         let batches = batches(log).into_iter();
         for theirs in batches.filter(|batch| !batch.header().is_control()) {
             let records = theirs.records(1 << 20).expect("records");

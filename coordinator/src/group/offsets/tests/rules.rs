@@ -1,4 +1,4 @@
-//! The rules, one script each.
+//! The rules for offsets, one script each.
 
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest};
 use protocol::{messages::TxnOffsetCommitRequest, records::group::GroupRecord};
@@ -15,7 +15,7 @@ const MINUTE: [(&str, &str); 2] = [
 ];
 
 #[test]
-fn whoever_commits_without_a_group_makes_one() {
+fn a_commit_without_a_group_creates_one() {
     check(
         "groups                      =
          fetch g                     = none
@@ -55,7 +55,7 @@ fn a_generation_needs_its_group() {
 }
 
 #[test]
-fn what_stands_beside_an_offset_is_bounded_in_units_of_utf16() {
+fn offset_metadata_is_bounded_in_units_of_utf16() {
     check(
         "commit g t-0=1:x*4096           = ok | g:t-0=1
          commit g t-0=2:x*4097 t-1=2     = t-0:OffsetMetadataTooLarge | g:t-1=2
@@ -102,7 +102,7 @@ fn no_more_is_built_of_a_commit_than_can_be_appended() {
 }
 
 #[test]
-fn members_commit_in_their_generation_and_nobody_else_does() {
+fn only_members_commit_and_only_in_their_generation() {
     check(
         "join g t                        = ok
          commit g t-0=1 as=m gen=0       = ok | g:t-0=1
@@ -115,9 +115,9 @@ fn members_commit_in_their_generation_and_nobody_else_does() {
     );
 }
 
-/// Apache Kafka writes a tombstone for each; nobody sees the difference but the log.
+/// Apache Kafka writes a tombstone for each. The difference shows only in the log.
 #[test]
-fn what_is_deleted_twice_in_a_request_is_written_down_once() {
+fn an_offset_deleted_twice_in_a_request_gets_one_tombstone() {
     check(
         "commit g t-0=1 t-1=1           = ok | g:t-0=1 g:t-1=1
          delete-offsets g t-0 t-1 t-0 t-2 t-2 = ok | g:t-0=gone g:t-1=gone
@@ -126,7 +126,7 @@ fn what_is_deleted_twice_in_a_request_is_written_down_once() {
 }
 
 #[test]
-fn offsets_of_what_members_read_cannot_be_deleted() {
+fn offsets_of_subscribed_topics_cannot_be_deleted() {
     check(
         "delete-offsets g t-0            = GroupIdNotFound
          join g t                        = ok
@@ -156,7 +156,7 @@ fn a_group_is_deleted_with_all_that_it_has_committed() {
 }
 
 #[test]
-fn what_could_not_be_written_has_changed_nothing() {
+fn a_failed_write_changes_nothing() {
     check(
         "commit g t-0=1  = ok | g:t-0=1
          append-fails    =
@@ -201,7 +201,7 @@ fn a_transaction_may_make_a_group_and_is_its_only_trace() {
 }
 
 #[test]
-fn of_two_commits_the_later_in_the_log_holds_whatever_ends_when() {
+fn of_two_commits_the_later_in_the_log_wins_in_any_order_of_markers() {
     check(
         "txn 7 g t-0=5   = ok | g:t-0=5
          txn 8 g t-0=6   = ok | g:t-0=6
@@ -215,7 +215,7 @@ fn of_two_commits_the_later_in_the_log_holds_whatever_ends_when() {
 }
 
 #[test]
-fn what_is_deleted_does_not_come_back_with_a_transaction() {
+fn a_deleted_offset_does_not_come_back_with_a_transaction() {
     check(
         "txn 7 g t-0=5 t-1=6   = ok | g:t-0=5 g:t-1=6
          delete-offsets g t-0  = ok | g:t-0=gone
@@ -259,7 +259,7 @@ fn offsets_of_a_group_go_by_the_time_at_which_it_became_empty() {
 }
 
 #[test]
-fn what_members_read_stays_and_what_they_read_no_longer_goes() {
+fn offsets_of_subscribed_topics_stay_and_the_others_expire() {
     check_with(
         &MINUTE,
         "join g t                        = ok
@@ -286,7 +286,7 @@ fn an_offset_with_a_retention_of_its_own_goes_by_that() {
 }
 
 #[test]
-fn what_a_transaction_is_about_to_change_does_not_expire() {
+fn an_offset_with_a_pending_commit_does_not_expire() {
     check_with(
         &MINUTE,
         "commit g t-0=1 t-1=1 = ok | g:t-0=1 g:t-1=1
@@ -336,7 +336,7 @@ fn offsets_of_a_deleted_topic_are_dropped_again_when_that_could_not_be_written()
     );
 }
 
-/// Deleted and created again while this partition was led elsewhere, or nobody looked.
+/// The topic was deleted and recreated while another broker led this partition, or between two checks.
 #[test]
 fn offsets_of_another_topic_of_the_same_name_are_not_shown_and_go_when_loaded() {
     check(
@@ -353,7 +353,7 @@ fn offsets_of_another_topic_of_the_same_name_are_not_shown_and_go_when_loaded() 
 
 /// More than fits a batch goes in several.
 #[test]
-fn what_goes_at_once_is_bounded() {
+fn one_round_of_expiry_is_bounded() {
     let mut script = String::new();
     // A name of 255 bytes fills a batch with 900 tombstones.
     let id = "i".repeat(255);
@@ -370,7 +370,7 @@ fn what_goes_at_once_is_bounded() {
     world.wait(60_000);
     let first = world.written.split_whitespace().count();
     assert!((500..2000).contains(&first), "{first}");
-    // Who has been looked at is not looked at again for the rest.
+    // The later rounds do not check a group again.
     assert_eq!(world.machine.offsets.expiring.len(), 1000 - first / 2);
     world.wait(1_000);
     assert_eq!(world.written.split_whitespace().count(), 2000);
