@@ -1,6 +1,11 @@
 //! The lifecycle state of a broker: ready, stopping or failed.
 
-use std::{fmt, sync::atomic::Ordering::Relaxed};
+use std::{
+    fmt,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
+
+use tokio::task::JoinHandle;
 
 use super::Broker;
 
@@ -63,6 +68,23 @@ impl Broker {
             // An error means that the broker is gone, which is as good a reason.
             let _ = stopping.wait_for(|stopping| *stopping).await;
         }
+    }
+
+    /// Returns the result of `work`, or drops it and returns `None` when the broker begins to stop.
+    pub(crate) async fn until_stop<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            done = work => Some(done),
+            () = self.stopping() => None,
+        }
+    }
+
+    /// Spawns a task that is dropped, wherever it waits, when the broker begins to stop.
+    pub(crate) fn spawn<F>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F) -> JoinHandle<()>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (broker, task) = (Arc::clone(self), task(Arc::clone(self)));
+        tokio::spawn(async move { broker.until_stop(task).await.unwrap_or_default() })
     }
 
     /// The broker cannot go on.

@@ -4,9 +4,12 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use network::clock;
-use replication::partition::Partition;
+use replication::{cluster::ClusterImage, partition::Partition};
 use storage::{directory::Directory, error::Error, log::Postponed};
-use tokio::{sync::Notify, task::JoinHandle};
+use tokio::{
+    sync::{Notify, watch::Receiver},
+    task::JoinHandle,
+};
 use tracing::{error, warn};
 
 use crate::broker::{Broker, cleaner, isr};
@@ -35,95 +38,14 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
     // Signals a pending update for the controller. One permit is stored, to retry an update that failed above.
     let to_tell = Arc::new(Notify::new());
     to_tell.notify_one();
-    let follow = {
-        let (broker, to_tell) = (Arc::clone(broker), Arc::clone(&to_tell));
-        async move {
-            let stopping = broker.stopping();
-            tokio::pin!(stopping);
-            loop {
-                tokio::select! {
-                    changed = images.changed() => if changed.is_err() { return },
-                    () = &mut stopping => return,
-                }
-                let image = Arc::clone(&images.borrow_and_update());
-                let mut is_newer = false;
-                let mut applying = pin!(blocking(&broker, move |broker| broker.apply(&image)));
-                while tokio::select! {
-                    () = &mut applying => false,
-                    Ok(()) = images.changed() => true,
-                } {
-                    let image = Arc::clone(&images.borrow_and_update());
-                    // Alone, this broker leads all it has.
-                    if 1 < image.brokers.len() {
-                        blocking(&broker, move |it| {
-                            it.partitions().switch(&image, clock::now())
-                        })
-                        .await;
-                    }
-                    is_newer = true;
-                }
-                if is_newer {
-                    images.mark_changed();
-                }
-                to_tell.notify_one();
-            }
-        }
-    };
-    let tell = {
-        let (broker, to_tell) = (Arc::clone(broker), Arc::clone(&to_tell));
-        async move {
-            tokio::select! {
-                () = tell(&broker, &to_tell) => (),
-                () = broker.stopping() => (),
-            }
-        }
-    };
-    let watch_directories = {
-        let broker = Arc::clone(broker);
-        async move {
-            let stopping = broker.stopping();
-            tokio::pin!(stopping);
-            loop {
-                tokio::select! {
-                    () = broker.partitions().attention() => (),
-                    () = &mut stopping => return,
-                }
-                blocking(&broker, |broker| broker.partitions().take_offline()).await;
-                broker.tell_directories().await;
-                to_tell.notify_one();
-            }
-        }
-    };
-    let keep_time = {
-        let broker = Arc::clone(broker);
-        async move {
-            tokio::select! {
-                () = broker.groups().keep_time() => (),
-                () = broker.transactions().runtime().keep_time() => (),
-                () = broker.shares().coordinator().keep_time() => (),
-                () = broker.shares().keep_time(&broker) => (),
-                () = broker.stopping() => (),
-            }
-        }
-    };
-    let call_controller = {
-        let broker = Arc::clone(broker);
-        async move {
-            tokio::select! {
-                () = isr::keep(&broker) => (),
-                () = broker.supply_producer_ids() => (),
-                () = broker.stopping() => (),
-            }
-        }
-    };
     let config = broker.config();
     vec![
-        tokio::spawn(follow),
-        tokio::spawn(tell),
-        tokio::spawn(keep_time),
-        tokio::spawn(call_controller),
+        tokio::spawn(follow(Arc::clone(broker), images, Arc::clone(&to_tell))),
+        broker.spawn(|broker| tell(broker, Arc::clone(&to_tell))),
+        broker.spawn(keep_time),
+        broker.spawn(call_controller),
         tokio::spawn(cleaner::run(Arc::clone(broker))),
-        tokio::spawn(watch_directories),
+        tokio::spawn(watch_directories(Arc::clone(broker), to_tell)),
         every(broker, TICK, |broker| {
             flush_what_is_due(broker);
             remove_deleted(broker);
@@ -156,15 +78,68 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
     ]
 }
 
+/// Applies each new image. A stop waits for the image that is being applied.
+async fn follow(
+    broker: Arc<Broker>,
+    mut images: Receiver<Arc<ClusterImage>>,
+    to_tell: Arc<Notify>,
+) {
+    while let Some(Ok(())) = broker.until_stop(images.changed()).await {
+        let image = Arc::clone(&images.borrow_and_update());
+        let mut is_newer = false;
+        let mut applying = pin!(blocking(&broker, move |broker| broker.apply(&image)));
+        while tokio::select! {
+            () = &mut applying => false,
+            Ok(()) = images.changed() => true,
+        } {
+            let image = Arc::clone(&images.borrow_and_update());
+            // Alone, this broker leads all it has.
+            if 1 < image.brokers.len() {
+                let switch = move |it: &Broker| it.partitions().switch(&image, clock::now());
+                blocking(&broker, switch).await;
+            }
+            is_newer = true;
+        }
+        if is_newer {
+            images.mark_changed();
+        }
+        to_tell.notify_one();
+    }
+}
+
 /// Tells the controller where replicas are and which directories take no new ones. That can take long while there is no controller,
 /// and the broker keeps following the cluster image meanwhile.
-async fn tell(broker: &Broker, to_tell: &Notify) {
+async fn tell(broker: Arc<Broker>, to_tell: Arc<Notify>) {
     loop {
         to_tell.notified().await;
         while !broker.tell_places().await || !broker.tell_endpoints().await {
             tokio::time::sleep(TICK).await;
         }
         broker.tell_cordoned().await;
+    }
+}
+
+async fn keep_time(broker: Arc<Broker>) {
+    tokio::select! {
+        () = broker.groups().keep_time() => (),
+        () = broker.transactions().runtime().keep_time() => (),
+        () = broker.shares().coordinator().keep_time() => (),
+        () = broker.shares().keep_time(&broker) => (),
+    }
+}
+
+async fn call_controller(broker: Arc<Broker>) {
+    tokio::select! {
+        () = isr::keep(&broker) => (),
+        () = broker.supply_producer_ids() => (),
+    }
+}
+
+async fn watch_directories(broker: Arc<Broker>, to_tell: Arc<Notify>) {
+    while let Some(()) = broker.until_stop(broker.partitions().attention()).await {
+        blocking(&broker, |broker| broker.partitions().take_offline()).await;
+        broker.tell_directories().await;
+        to_tell.notify_one();
     }
 }
 
@@ -180,13 +155,8 @@ async fn blocking(broker: &Arc<Broker>, work: impl FnOnce(&Broker) + Send + 'sta
 fn every(broker: &Arc<Broker>, period: Duration, work: fn(&Broker)) -> JoinHandle<()> {
     let broker = Arc::clone(broker);
     tokio::spawn(async move {
-        let stopping = broker.stopping();
-        tokio::pin!(stopping);
-        loop {
-            tokio::select! {
-                () = tokio::time::sleep(period) => blocking(&broker, work).await,
-                () = &mut stopping => return,
-            }
+        while let Some(()) = broker.until_stop(tokio::time::sleep(period)).await {
+            blocking(&broker, work).await;
         }
     })
 }

@@ -35,10 +35,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Tells the partitions, and then the coordinator that they have been told. Ends when the broker stops.
 pub(crate) async fn write(broker: Arc<Broker>, job: Job<TransactionCoordinator>) {
-    tokio::select! {
-        () = tell_all(&broker, &job) => (),
-        () = broker.stopping() => (),
-    }
+    broker.until_stop(tell_all(&broker, &job)).await;
 }
 
 async fn tell_all(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>) {

@@ -47,8 +47,5 @@ pub(crate) async fn resolve(broker: Arc<Broker>, index: i32, task: ResolveExpres
             let _ = broker.groups().call_groups(index, resolution).await;
         }
     };
-    tokio::select! {
-        () = resolve_and_tell => (),
-        () = broker.stopping() => (),
-    }
+    broker.until_stop(resolve_and_tell).await;
 }

@@ -308,10 +308,7 @@ pub(crate) async fn initialize(broker: Arc<Broker>, job: Job<GroupCoordinator>) 
             let _ = broker.groups().call_groups(index, initialized).await;
         }
     };
-    tokio::select! {
-        () = begin_and_tell => (),
-        () = broker.stopping() => (),
-    }
+    broker.until_stop(begin_and_tell).await;
 }
 
 /// Deletes the share coordinator's states of a group that is about to be deleted. `index` is the group's partition of

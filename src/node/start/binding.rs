@@ -73,15 +73,9 @@ pub(super) fn serve_added(
     mut added: UnboundedReceiver<Listener>,
 ) -> JoinHandle<()> {
     broker.listeners().begin_serving();
-    let broker = Arc::clone(broker);
-    tokio::spawn(async move {
-        let stopping = broker.stopping();
-        tokio::pin!(stopping);
-        loop {
-            tokio::select! {
-                Some(listener) = added.recv() => drop(serve(&broker, vec![listener])),
-                () = &mut stopping => return,
-            }
+    broker.spawn(|broker| async move {
+        while let Some(listener) = added.recv().await {
+            serve(&broker, vec![listener]);
         }
     })
 }
