@@ -28,7 +28,7 @@ use std::{
     collections::BTreeMap,
     net::IpAddr,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
     },
     time::Instant,
@@ -78,7 +78,7 @@ pub(crate) use self::{
 use crate::{
     controller::warnings,
     metrics::Metrics,
-    process::log_throttle::LogThrottle,
+    process::{lock, log_throttle::LogThrottle},
     request::{Context, quotas::Quotas},
 };
 
@@ -117,9 +117,9 @@ pub struct Broker {
     transactions: Transactions,
     shares: Shares,
     /// Throttles messages about failed automatic topic creation and about faults of local partitions.
-    log_throttle: Mutex<LogThrottle>,
+    log_throttle: LogThrottle,
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
-    clients_faults: Mutex<LogThrottle>,
+    clients_faults: LogThrottle,
     refusals: Mutex<Refusals>,
     metrics: Arc<Metrics>,
     cleaner: Cleaner,
@@ -222,8 +222,8 @@ impl Broker {
         &self.isr_updates
     }
 
-    pub(crate) fn leader_throttle(&self) -> &Mutex<Throttle> {
-        &self.leader_throttle
+    pub(crate) fn leader_throttle(&self) -> MutexGuard<'_, Throttle> {
+        lock(&self.leader_throttle)
     }
 
     /// What clients may use of this broker.
@@ -231,8 +231,8 @@ impl Broker {
         &self.quotas
     }
 
-    pub(crate) fn fetch_sessions(&self) -> &Mutex<FetchSessions> {
-        &self.fetch_sessions
+    pub(crate) fn fetch_sessions(&self) -> MutexGuard<'_, FetchSessions> {
+        lock(&self.fetch_sessions)
     }
 
     pub(crate) fn certificates(&self) -> &Certificates {
@@ -259,10 +259,7 @@ impl Broker {
     /// who coordinates what is in them.
     pub(crate) fn apply(&self, image: &Arc<ClusterImage>) {
         let overrides = Overrides::of(image, self.node_id);
-        let mut applied = self
-            .overrides
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut applied = lock(&self.overrides);
         if *applied != overrides {
             let (config, ignored) = self.fixed_config.following(&overrides.all, &overrides.own);
             for one in ignored {
@@ -514,20 +511,13 @@ impl Broker {
 
     /// Whether to log why a client's connection was closed: not each time, if it reconnects as often as it is closed.
     pub(crate) fn should_log(&self, client: IpAddr, reason: &str) -> bool {
-        let mut faults = self
-            .clients_faults
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        faults.should_log(&format!("{client}: {reason}"), clock::steady_now())
+        self.clients_faults
+            .should_log(&format!("{client}: {reason}"))
     }
 
     /// Whether to tell of a fault of this broker, which a client may meet again and again.
     pub(crate) fn is_new_fault(&self, fault: &str) -> bool {
-        let mut log_throttle = self
-            .log_throttle
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        log_throttle.should_log(fault, clock::steady_now())
+        self.log_throttle.should_log(fault)
     }
 }
 

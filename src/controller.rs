@@ -14,7 +14,7 @@ mod probe;
 pub(crate) mod warnings;
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
@@ -33,7 +33,10 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use self::{firewalls::Searches, observers::Observers, probe::Connection};
-use crate::{process::log_throttle::LogThrottle, request::Error};
+use crate::{
+    process::{lock, log_throttle::LogThrottle},
+    request::Error,
+};
 
 /// Between tries to learn whether a process has ended.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
@@ -54,7 +57,7 @@ pub(crate) struct ActiveController {
     searches: Mutex<Searches>,
     observers: Mutex<Observers>,
     /// Why brokers were refused. They come again soon.
-    log_throttle: Mutex<LogThrottle>,
+    log_throttle: LogThrottle,
 }
 
 /// What a broker is told about itself.
@@ -86,7 +89,7 @@ impl ActiveController {
             sessions: Mutex::new(Sessions::new(timeout_ms)),
             searches: Mutex::default(),
             observers: Mutex::default(),
-            log_throttle: Mutex::default(),
+            log_throttle: LogThrottle::default(),
         }
     }
 
@@ -100,9 +103,7 @@ impl ActiveController {
     }
 
     pub(crate) fn observers(&self) -> MutexGuard<'_, Observers> {
-        self.observers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.observers)
     }
 
     /// Registers a broker and returns its epoch.
@@ -173,9 +174,7 @@ impl ActiveController {
     }
 
     fn complain(&self, message: String) {
-        let log_throttle = self.log_throttle.lock();
-        let mut log_throttle = log_throttle.unwrap_or_else(PoisonError::into_inner);
-        if log_throttle.should_log(&message, clock::steady_now()) {
+        if self.log_throttle.should_log(&message) {
             warn!("{message}");
         }
     }
@@ -308,7 +307,7 @@ impl ActiveController {
                 () = self.look_after_all() => (),
                 changed = active.wait_for(|now| *now != Some(epoch)) => if changed.is_err() { return },
             }
-            let mut sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut sessions = lock(&self.sessions);
             sessions.step_down(epoch);
         }
     }
@@ -426,7 +425,7 @@ impl ActiveController {
 
     /// Those of the epoch in which this controller is active.
     fn sessions(&self) -> Result<MutexGuard<'_, Sessions>, replication::error::Error> {
-        let mut sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sessions = lock(&self.sessions);
         // Read under the lock, so that sessions do not begin again after this controller has stepped down.
         let epoch = *self.controller.active().borrow();
         let epoch = epoch.ok_or(replication::error::Error::NotController { leader: None })?;

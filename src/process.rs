@@ -6,3 +6,10 @@ pub(crate) mod log_throttle;
 pub mod logging;
 pub mod resident;
 pub mod workers;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Locks a mutex whose data is valid after every statement. A panic ends one connection, and must not spread by poisoning.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -196,7 +196,6 @@ pub(super) fn listeners_of(advertised: &str) -> String {
 mod tests {
     use super::*;
 
-    /// The expected values are those of `kafka.docker.KafkaDockerWrapper` of Kafka 4.4.0, except for `KAFKA_CFG_`.
     #[test]
     fn lines_are_continued_as_in_a_properties_file() {
         for (written, meant) in [
@@ -208,6 +207,7 @@ mod tests {
         }
     }
 
+    /// The expected values are those of `kafka.docker.KafkaDockerWrapper` of Kafka 4.4.0, except for `KAFKA_CFG_`.
     #[test]
     fn variables_map_as_in_the_images() {
         for (variable, want) in [

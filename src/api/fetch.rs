@@ -28,7 +28,7 @@ mod reading;
 mod throttled;
 
 use std::{
-    sync::{Arc, PoisonError, atomic::Ordering::Relaxed},
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -272,10 +272,7 @@ fn plan(
         wanted: wanted.collect(),
         forgotten: forgotten.collect(),
     };
-    let mut sessions = broker
-        .fetch_sessions()
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let mut sessions = broker.fetch_sessions();
     sessions.plan(request, ctx.now, random_session_id)
 }
 
@@ -356,8 +353,7 @@ impl Waiting {
             one.is_listening = false;
             return;
         }
-        let sessions = self.broker.fetch_sessions();
-        let mut sessions = sessions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sessions = self.broker.fetch_sessions();
         let changed = sessions.changed(&self.plan);
         drop(sessions);
         let known = self.reads.len();
@@ -535,8 +531,7 @@ impl Waiting {
         let session_id = match self.plan.incremental {
             true => self.plan.session_id,
             false => {
-                let sessions = self.broker.fetch_sessions();
-                let mut sessions = sessions.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut sessions = self.broker.fetch_sessions();
                 sessions.end(&self.plan);
                 0
             }
@@ -558,8 +553,7 @@ impl Waiting {
         if self.plan.session_id == 0 {
             return vec![true; self.reads.len()];
         }
-        let sessions = self.broker.fetch_sessions();
-        let mut sessions = sessions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sessions = self.broker.fetch_sessions();
         let told = self.reads.iter();
         told.map(|one| sessions.tell(&self.plan, &one.look, one.told(&self.limits)))
             .collect()

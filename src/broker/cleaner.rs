@@ -11,7 +11,7 @@ use std::{
     fmt,
     panic::{self, AssertUnwindSafe},
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     thread,
     time::{Duration, Instant},
 };
@@ -29,6 +29,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::Broker;
+use crate::process::lock;
 
 const LOG: &str = "sordini::cleaner";
 
@@ -199,7 +200,7 @@ impl Drop for Ends<'_> {
 
 impl Cleaner {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// The dirtiest log that is due.
@@ -354,7 +355,7 @@ impl Cleaner {
             }
             let rate = broker.config().log_cleaner_io_max_bytes_per_second.max(1.0);
             let wait = {
-                let mut owed = self.owed.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut owed = lock(&self.owed);
                 owed.add(std::mem::take(&mut bytes), rate)
             };
             // Too short to be worth a turn of the scheduler: the next call pays for both.

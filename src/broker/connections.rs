@@ -4,11 +4,13 @@ use std::{
     collections::{BTreeMap, HashMap},
     io,
     net::{IpAddr, ToSocketAddrs},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use arc_swap::ArcSwap;
 use tokio::{sync::Notify, task::AbortHandle};
+
+use crate::process::lock;
 
 /// Limits on connections that hold for one address each, instead of `max.connections.per.ip`.
 #[derive(Debug, Default)]
@@ -93,7 +95,7 @@ impl Connections {
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.permits().taken
+        lock(&self.permits).taken
     }
 
     /// Returns when no connection is left.
@@ -112,7 +114,7 @@ impl Connections {
         ip: IpAddr,
         limits: Limits,
     ) -> Option<ConnectionPermit> {
-        let mut permits = self.permits();
+        let mut permits = lock(&self.permits);
         let from_ip = permits.by_ip.get(&ip).copied().unwrap_or(0);
         if limits.all.min(self.max) <= permits.taken || limits.from_one_ip <= from_ip {
             return None;
@@ -131,35 +133,31 @@ impl Connections {
 
     /// Registers the `task` that serves the connection, which may have ended by now.
     pub(crate) fn remember(&self, id: u64, listener: Arc<str>, task: AbortHandle) {
-        if let Some(known) = self.permits().tasks.get_mut(&id) {
+        if let Some(known) = lock(&self.permits).tasks.get_mut(&id) {
             *known = Some((listener, task));
         }
     }
 
     /// Aborts every connection, even one that is waiting.
     pub(crate) fn cut_off(&self) {
-        for (_, task) in self.permits().tasks.values().flatten() {
+        for (_, task) in lock(&self.permits).tasks.values().flatten() {
             task.abort();
         }
     }
 
     /// The same, for the connections of one listener.
     pub(crate) fn cut_off_those_of(&self, listener: &str) {
-        for (own, task) in self.permits().tasks.values().flatten() {
+        for (own, task) in lock(&self.permits).tasks.values().flatten() {
             if **own == *listener {
                 task.abort();
             }
         }
     }
-
-    fn permits(&self) -> MutexGuard<'_, Permits> {
-        self.permits.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut permits = self.connections.permits();
+        let mut permits = lock(&self.connections.permits);
         permits.taken -= 1;
         permits.tasks.remove(&self.id);
         if permits.taken == 0 {

@@ -9,13 +9,14 @@
 
 use std::{
     collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
 use replication::cluster::{self, ClusterImage};
 
 use super::Broker;
+use crate::process::lock;
 
 /// An election takes less, even if the active controller has ended too.
 const ELECTION_MAX: Duration = Duration::from_millis(500);
@@ -30,20 +31,16 @@ impl Departures {
         let served = |id: &i32| before.brokers.get(id).is_some_and(|it| !it.fenced);
         for (id, broker) in &after.brokers {
             if !broker.fenced {
-                self.lock().remove(id);
+                lock(&self.0).remove(id);
             } else if served(id) && !broker.in_controlled_shutdown {
-                self.lock().insert(*id, now);
+                lock(&self.0).insert(*id, now);
             }
         }
     }
 
     fn is_within(&self, time: Duration, id: i32, now: Instant) -> bool {
-        let fenced = self.lock().get(&id).copied();
+        let fenced = lock(&self.0).get(&id).copied();
         fenced.is_some_and(|fenced| now.saturating_duration_since(fenced) < time)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<i32, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,7 +7,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -26,6 +26,7 @@ use tracing::{debug, error, info, warn};
 use uuid::Uuid;
 
 use super::Broker;
+use crate::process::lock;
 
 const LOG: &str = "sordini::in_sync";
 
@@ -52,14 +53,14 @@ impl IsrUpdates {
     /// Queues the partition's new proposal.
     pub(crate) fn wanted_by(&self, partition: &Arc<Partition>) {
         let name = partition.name();
-        let mut wanting = self.wanting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wanting = lock(&self.wanting);
         wanting.insert((name.topic_id, name.index), Arc::clone(partition));
         drop(wanting);
         self.news.notify_one();
     }
 
     fn take(&self) -> Wanting {
-        let mut wanting = self.wanting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wanting = lock(&self.wanting);
         let first = std::iter::from_fn(|| wanting.pop_first());
         let taken = first.take(PARTITIONS_MAX).collect();
         if !wanting.is_empty() {

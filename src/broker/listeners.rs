@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     net::SocketAddr,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -19,6 +19,7 @@ use tracing::{error, info};
 
 use super::certificates::Certificates;
 use crate::{
+    process::lock,
     request::Role,
     server::{Listener, Port},
 };
@@ -69,12 +70,12 @@ impl Listeners {
     }
 
     pub(crate) fn address(&self, name: &str) -> Option<SocketAddr> {
-        Some(self.open().get(name)?.address)
+        Some(lock(&self.open).get(name)?.address)
     }
 
     /// Becomes true when the listener is to be closed. Whoever holds it has its address. `None`: it is closed already.
     pub(crate) fn is_over(&self, name: &str) -> Option<watch::Receiver<bool>> {
-        Some(self.open().get(name)?.is_over.subscribe())
+        Some(lock(&self.open).get(name)?.is_over.subscribe())
     }
 
     /// What clients are told of these listeners, with the ports that were really bound.
@@ -108,7 +109,7 @@ impl Listeners {
         let all = || config.listeners.iter().chain(&config.controller_listeners);
         let is_removed = |name: &&String| all().all(|it| it.name != **name);
         let removed: Vec<(String, Open)> = {
-            let mut open = self.open();
+            let mut open = lock(&self.open);
             let names: Vec<String> = open.keys().filter(is_removed).cloned().collect();
             names
                 .iter()
@@ -136,8 +137,8 @@ impl Listeners {
             match Handle::current().block_on(Listener::bind(listener, Role::Broker, tls, config)) {
                 Ok(bound) => {
                     let open = Open::at(bound.address());
-                    self.open().insert(listener.name.clone(), open);
-                    match &mut *self.reserved() {
+                    lock(&self.open).insert(listener.name.clone(), open);
+                    match &mut *lock(&self.reserved) {
                         Some(reserved) => reserved.push(bound),
                         None => self.listen(bound),
                     }
@@ -150,7 +151,7 @@ impl Listeners {
 
     /// The broker serves: the ports of added listeners are opened, now and as soon as they are added.
     pub(crate) fn begin_serving(&self) {
-        for listener in self.reserved().take().into_iter().flatten() {
+        for listener in lock(&self.reserved).take().into_iter().flatten() {
             self.listen(listener);
         }
     }
@@ -165,13 +166,5 @@ impl Listeners {
             }
             Err(err) => error!(listener = name, %err, "the listener cannot be opened"),
         }
-    }
-
-    fn reserved(&self) -> MutexGuard<'_, Option<Vec<Listener<Port>>>> {
-        self.reserved.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn open(&self) -> MutexGuard<'_, BTreeMap<String, Open>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

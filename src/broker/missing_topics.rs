@@ -1,8 +1,7 @@
 //! Topics that are created because somebody asks for them.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use network::clock;
 use protocol::topic_name;
 use replication::{
     controller::topics::NewTopic,
@@ -73,14 +72,7 @@ impl Broker {
 
     /// Says why a topic cannot be created that a client waits for. The client only sees that the topic is not there.
     fn complain(&self, name: &str, refusal: &Refusal) {
-        let mut log_throttle = self
-            .log_throttle
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        let should_log =
-            log_throttle.should_log(&format!("{name}: {refusal}"), clock::steady_now());
-        drop(log_throttle);
-        if !should_log {
+        if !self.is_new_fault(&format!("{name}: {refusal}")) {
             return;
         }
         let why = warnings::of_factor(&self.config(), &self.image(), name)

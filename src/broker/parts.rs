@@ -33,7 +33,7 @@ use super::{
     producer_ids::ProducerIds,
     share,
 };
-use crate::{metrics::Metrics, request::quotas::Quotas};
+use crate::{metrics::Metrics, process::log_throttle::LogThrottle, request::quotas::Quotas};
 
 /// Partitions that all fetch sessions together may remember. A partition costs about 200 bytes.
 const SESSION_PARTITIONS_MAX: usize = 1_000_000;
@@ -143,8 +143,8 @@ impl Broker {
             transactions: Transactions::new(transactions, contact),
             shares: share::Shares::new(share_coordinators, sessions_max, SESSION_PARTITIONS_MAX),
             producer_ids: ProducerIds::default(),
-            log_throttle: Mutex::default(),
-            clients_faults: Mutex::default(),
+            log_throttle: LogThrottle::default(),
+            clients_faults: LogThrottle::default(),
             refusals: Mutex::default(),
             metrics,
             cleaner: Cleaner::default(),

@@ -2,17 +2,15 @@
 //!
 //! A request has a connection for itself, so that none waits for another.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Mutex, time::Duration};
 
 use kafka_protocol::protocol::Request;
 use network::{
     peer::{Error, Peer, key},
     stream::{Caller, Security},
 };
+
+use crate::process::lock;
 
 /// Connections to one address that are kept while nobody needs them.
 const IDLE_MAX: usize = 4;
@@ -51,7 +49,7 @@ impl Peers {
     /// A connection to `host:port`. Whoever has had an answer by it gives it back.
     pub(crate) async fn take(&self, address: &str, patience: Duration) -> Result<Peer, Error> {
         let kept = {
-            let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut idle = lock(&self.idle);
             // Nodes that have gone leave nothing behind.
             idle.retain(|_, peers| {
                 peers.retain_mut(|peer| !peer.has_ended());
@@ -66,7 +64,7 @@ impl Peers {
     }
 
     pub(crate) fn keep(&self, peer: Peer) {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = lock(&self.idle);
         let peers = idle.entry(peer.address().to_owned()).or_default();
         if peers.len() < IDLE_MAX {
             peers.push(peer);

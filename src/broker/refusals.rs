@@ -2,16 +2,13 @@
 //!
 //! The first batch of its kind is told of at once, with the reason. Those after it are counted, and told of once a minute.
 
-use std::{
-    collections::BTreeMap,
-    sync::{MutexGuard, PoisonError},
-};
+use std::collections::BTreeMap;
 
 use protocol::error::ErrorCode;
 use tracing::{error, warn};
 
 use super::Broker;
-use crate::request::Error;
+use crate::{process::lock, request::Error};
 
 /// How many kinds are told apart in a minute: clients and topics may be made up.
 const KINDS_MAX: usize = 50;
@@ -72,7 +69,7 @@ impl Broker {
             return;
         }
         let client_id = cut(client_id.unwrap_or_default());
-        let is_first = self.refusals().is_first(Kind {
+        let is_first = lock(&self.refusals).is_first(Kind {
             topic: topic.to_owned(),
             client_id: client_id.to_owned(),
             code: err.code().code(),
@@ -85,13 +82,9 @@ impl Broker {
         }
     }
 
-    fn refusals(&self) -> MutexGuard<'_, Refusals> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Tells how many more there were. To be called once a minute.
     pub(crate) fn count_refusals(&self) {
-        let (kinds, others) = self.refusals().take();
+        let (kinds, others) = lock(&self.refusals).take();
         for (kind, count) in kinds {
             let Kind {
                 topic,

@@ -26,7 +26,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     net::SocketAddr,
     slice,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::AtomicUsize},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, atomic::AtomicUsize},
     time::Duration,
 };
 
@@ -59,7 +59,7 @@ use self::{
     stats::{Counts, Stats},
 };
 use super::{Broker, coordinators::runtime::Runtime};
-use crate::request::Error;
+use crate::{process::lock, request::Error};
 
 const LOG: &str = "sordini::share";
 
@@ -617,11 +617,6 @@ fn key(group_id: &Arc<str>, place: Place) -> Key {
         topic_id: place.topic_id,
         partition: place.index,
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // The guarded data is valid after every statement.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -24,6 +24,7 @@ use super::{
     ActiveController, addresses,
     probe::{self, Connection},
 };
+use crate::process::lock;
 
 /// The first pause between tries. A broker listens a moment after it was unfenced.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
@@ -42,7 +43,7 @@ pub(super) struct Search {
 impl ActiveController {
     /// An address at which this process of the broker has accepted a connection of this controller.
     pub(super) fn accepted_address(&self, broker: &Broker) -> Option<String> {
-        let searches = self.searches();
+        let searches = lock(&self.searches);
         let search = searches.get(&broker.id).filter(|it| it.is_of(broker))?;
         search.accepted.get().map(SocketAddr::to_string)
     }
@@ -62,7 +63,7 @@ impl ActiveController {
     }
 
     fn update_searches(&self, image: &ClusterImage, tasks: &mut JoinSet<()>) {
-        let mut searches = self.searches();
+        let mut searches = lock(&self.searches);
         searches.retain(|id, search| {
             let broker = image.brokers.get(id).filter(|it| search.is_of(it));
             if let Some(task) = search.task.take_if(|_| broker.is_none_or(|it| it.fenced)) {
@@ -92,10 +93,6 @@ impl ActiveController {
                 }
             });
         }
-    }
-
-    fn searches(&self) -> MutexGuard<'_, Searches> {
-        self.searches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -14,7 +14,7 @@ mod workers;
 
 use std::{
     collections::HashSet,
-    sync::{Arc, PoisonError, atomic::Ordering::Relaxed},
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
 
 use network::clock;
@@ -91,10 +91,7 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     transactions::scrape(broker, to);
     quotas::scrape(broker, to);
 
-    let sessions = broker
-        .fetch_sessions()
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let sessions = broker.fetch_sessions();
     to.gauge(&list::FETCH_SESSION_COUNT, &[], sessions.len() as f64);
     to.gauge(
         &list::FETCH_SESSION_PARTITION_COUNT,

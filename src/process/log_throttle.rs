@@ -1,7 +1,11 @@
-//! A throttle for log messages about refusals that show nowhere else (pure). It limits repeats and the number of distinct messages,
+//! A throttle for log messages about refusals that show nowhere else. It limits repeats and the number of distinct messages,
 //! because a refused client retries ten times a second and may request anything.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Mutex};
+
+use network::clock;
+
+use super::lock;
 
 /// The interval after which a message may be repeated, to remind an operator who has not fixed its cause.
 const AGAIN_MS: i64 = 600_000;
@@ -10,19 +14,27 @@ const AGAIN_MS: i64 = 600_000;
 const COUNT_MAX: usize = 100;
 
 #[derive(Debug, Default)]
-pub(crate) struct LogThrottle {
+pub(crate) struct LogThrottle(Mutex<Interval>);
+
+#[derive(Debug, Default)]
+struct Interval {
     since_ms: i64,
-    made: BTreeSet<String>,
+    logged: BTreeSet<String>,
 }
 
 impl LogThrottle {
-    /// Whether to log this message. `now_ms` is from a monotonic clock.
-    pub(crate) fn should_log(&mut self, message: &str, now_ms: i64) -> bool {
-        if AGAIN_MS <= now_ms - self.since_ms {
-            self.since_ms = now_ms;
-            self.made.clear();
+    /// Returns true for each distinct message at most once in ten minutes.
+    pub(crate) fn should_log(&self, message: &str) -> bool {
+        self.should_log_at(message, clock::steady_now())
+    }
+
+    fn should_log_at(&self, message: &str, now_ms: i64) -> bool {
+        let Interval { since_ms, logged } = &mut *lock(&self.0);
+        if AGAIN_MS <= now_ms - *since_ms {
+            *since_ms = now_ms;
+            logged.clear();
         }
-        self.made.len() < COUNT_MAX && self.made.insert(message.to_owned())
+        logged.len() < COUNT_MAX && logged.insert(message.to_owned())
     }
 }
 
@@ -33,7 +45,7 @@ mod tests {
     /// Two topics that are requested in turn must not be logged each time.
     #[test]
     fn each_message_is_logged_once_in_ten_minutes() {
-        let mut log_throttle = LogThrottle::default();
+        let throttle = LogThrottle::default();
         for (message, now_ms, should_log) in [
             ("a", 0, true),
             ("b", 100, true),
@@ -42,7 +54,7 @@ mod tests {
             ("a", 600_000, true),
         ] {
             assert_eq!(
-                log_throttle.should_log(message, now_ms),
+                throttle.should_log_at(message, now_ms),
                 should_log,
                 "{now_ms}"
             );
@@ -51,8 +63,8 @@ mod tests {
 
     #[test]
     fn a_client_that_makes_up_names_does_not_fill_the_log() {
-        let mut log_throttle = LogThrottle::default();
-        let made = (0..10_000).filter(|name| log_throttle.should_log(&name.to_string(), 0));
+        let throttle = LogThrottle::default();
+        let made = (0..10_000).filter(|name| throttle.should_log_at(&name.to_string(), 0));
         assert_eq!(made.count(), COUNT_MAX);
     }
 }

@@ -14,7 +14,7 @@ mod modules;
 use std::{
     fmt,
     io::{self, IsTerminal},
-    sync::{LazyLock, Mutex, MutexGuard, PoisonError},
+    sync::{LazyLock, Mutex, MutexGuard},
 };
 
 use security::escape::Escaping;
@@ -28,6 +28,8 @@ use tracing_subscriber::{
 };
 
 use levels::Levels;
+
+use super::lock;
 
 const LOG: &str = "sordini::logging";
 
@@ -55,7 +57,7 @@ impl Log {
 }
 
 fn log() -> MutexGuard<'static, Log> {
-    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&CURRENT)
 }
 
 /// Starts logging; once, before anything logs.

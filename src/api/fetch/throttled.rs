@@ -4,8 +4,6 @@
 //! A partition above the rate is answered without records. A follower in sync is never held back, because producers wait for
 //! it. What it takes counts all the same.
 
-use std::sync::PoisonError;
-
 use network::clock;
 use replication::{cluster::ResourceKind, partition::Partition, replica::sender::Follower};
 
@@ -31,8 +29,7 @@ pub(super) fn sent(broker: &Broker, partition: &Partition, size: usize) {
 
 /// Returns whether the rate is above the limit.
 fn record(broker: &Broker, size: usize, limit: u64) -> bool {
-    let throttle = broker.leader_throttle();
-    let mut throttle = throttle.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut throttle = broker.leader_throttle();
     throttle
         .record(size as u64, limit, clock::steady_now())
         .is_some()

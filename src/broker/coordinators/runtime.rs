@@ -13,7 +13,7 @@ use std::{
     fmt,
     panic::{self, AssertUnwindSafe},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicI64, Ordering},
     },
     time::{Duration, Instant},
@@ -37,7 +37,10 @@ use tokio::sync::{Notify, oneshot};
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use crate::{process::log_throttle::LogThrottle, request::Error as ApiError};
+use crate::{
+    process::{lock, log_throttle::LogThrottle},
+    request::Error as ApiError,
+};
 
 const LOG: &str = "sordini::coordinator::runtime";
 
@@ -73,7 +76,7 @@ pub(crate) struct Runtime<M: Machine> {
     wake_at: AtomicI64,
     /// `wake_at` has come closer.
     sooner: Notify,
-    log_throttle: Mutex<LogThrottle>,
+    log_throttle: LogThrottle,
 }
 
 /// A task that a machine has requested, to be run outside of it.
@@ -160,7 +163,7 @@ impl<M: Machine> Runtime<M> {
             shards: ArcSwap::default(),
             wake_at: AtomicI64::new(NEVER),
             sooner: Notify::new(),
-            log_throttle: Mutex::default(),
+            log_throttle: LogThrottle::default(),
         }
     }
 
@@ -508,7 +511,7 @@ impl<M: Machine> Runtime<M> {
                     partition = %name, %err, "cannot append a coordinator's records"
                 );
             // A late producer is not worth a warning. Other failures, such as too small an ISR, are throttled.
-            } else if producer.is_none() && self.should_log(&format!("{name} {err}")) {
+            } else if producer.is_none() && self.log_throttle.should_log(&format!("{name} {err}")) {
                 warn!(
                     target: LOG,
                     partition = %name, %err, "cannot append a coordinator's records"
@@ -536,7 +539,10 @@ impl<M: Machine> Runtime<M> {
         let first = records.first().map(|it| format!("{it:?}"));
         let first = first.iter().flat_map(|it| it.chars());
         let first: String = first.take(RECORD_SHOWN_MAX).collect();
-        if self.should_log(&format!("{partition} {first}")) {
+        if self
+            .log_throttle
+            .should_log(&format!("{partition} {first}"))
+        {
             let (record_count, max) = (records.len(), shard.partition.max_message_bytes());
             error!(
                 target: LOG,
@@ -544,13 +550,6 @@ impl<M: Machine> Runtime<M> {
                 "cannot append a coordinator's records: their batch is larger than max.message.bytes",
             );
         }
-    }
-
-    /// Throttles a message that many requests may cause.
-    fn should_log(&self, message: &str) -> bool {
-        let log_throttle = self.log_throttle.lock();
-        let mut log_throttle = log_throttle.unwrap_or_else(PoisonError::into_inner);
-        log_throttle.should_log(message, clock::steady_now())
     }
 
     /// Sees to it that the machine is woken in time.
@@ -578,7 +577,7 @@ impl<M: Machine> Runtime<M> {
 impl<M: Machine> Shard<M> {
     fn lock(&self) -> MutexGuard<'_, State<M>> {
         // A panic in a machine is caught before it comes here, and one while loading leaves the state as it was.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -28,7 +28,9 @@ pub(crate) struct QuotaUsage {
 
 impl fmt::Debug for QuotaUsage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bill").field("size", &self.size).finish()
+        f.debug_struct("QuotaUsage")
+            .field("size", &self.size)
+            .finish()
     }
 }
 

@@ -167,7 +167,7 @@ impl World {
             TOPIC,
             host,
             move || Counter {
-                go: held.lock().unwrap_or_else(PoisonError::into_inner).take(),
+                go: lock(&held).take(),
                 count: 0,
             },
             |job: Job<Counter>| match job.task {},
