@@ -11,10 +11,10 @@ use kafka_protocol::{
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
         offset_fetch_request::OffsetFetchRequestGroup,
     },
-    protocol::{Decodable, Request, StrBytes},
+    protocol::{Request, StrBytes},
 };
 use network::peer;
-use protocol::error::ErrorCode;
+use protocol::{codec, error::ErrorCode};
 
 use crate::{Client, Error, Partition, Refusal, refused, topic_name};
 
@@ -413,12 +413,24 @@ pub fn decode_assignment(bytes: bytes::Bytes) -> Assignment {
     };
     bytes::Buf::advance(&mut rest, 2);
     // A later version only adds fields at the end.
-    match ConsumerProtocolAssignment::decode(&mut rest, version.clamp(0, 3)) {
+    match codec::decode::<ConsumerProtocolAssignment>(rest, version.clamp(0, 3)) {
         Ok(assignment) => assignment
             .assigned_partitions
             .into_iter()
             .map(|topic| (topic.topic.to_string(), topic.partitions))
             .collect(),
         Err(_) => Assignment::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Any member of a group can write the bytes of an assignment.
+    #[test]
+    fn an_assignment_that_claims_two_billion_topics_is_empty() {
+        let bytes = bytes::Bytes::from_static(b"\0\0\x7f\xff\xff\xff");
+        assert!(decode_assignment(bytes).is_empty());
     }
 }

@@ -17,7 +17,7 @@ use kafka_protocol::{
     protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
 };
 use protocol::{
-    ApiKey,
+    ApiKey, codec,
     error::ErrorCode,
     frame::{Inbox, TooLarge, USUAL_SIZE},
     versions,
@@ -116,9 +116,7 @@ impl Peer {
                 i16::from_be_bytes(*code) == ErrorCode::UnsupportedVersion.code()
             });
             let answered = if refused { 0 } else { version };
-            let response: ApiVersionsResponse = self.decode(body, ApiKey::ApiVersions, |b| {
-                Decodable::decode(b, answered)
-            })?;
+            let response: ApiVersionsResponse = self.decode(body, ApiKey::ApiVersions, answered)?;
             if !refused || version == 0 {
                 return Ok(response);
             }
@@ -185,7 +183,7 @@ impl Peer {
         self.send(version, request, timeout).await?;
         let body = self.receive::<R>(version, timeout).await?;
         let known = versions::in_codec(key::<R>(), version);
-        self.decode(body, key::<R>(), |body| R::Response::decode(body, known))
+        self.decode(body, key::<R>(), known)
     }
 
     /// The same for a version that only `protocol::messages` knows: the body is written already, and comes back unread.
@@ -311,13 +309,9 @@ impl Peer {
         }
     }
 
-    fn decode<T, E: fmt::Display>(
-        &self,
-        mut body: Bytes,
-        request: ApiKey,
-        decode: impl FnOnce(&mut Bytes) -> Result<T, E>,
-    ) -> Result<T, Error> {
-        decode(&mut body).map_err(|err| self.not_kafka(format!("{request:?} response: {err}")))
+    fn decode<T: Decodable>(&self, body: Bytes, request: ApiKey, version: i16) -> Result<T, Error> {
+        codec::decode(body, version)
+            .map_err(|err| self.not_kafka(format!("{request:?} response: {err}")))
     }
 
     fn broken(&self, source: io::Error) -> Error {
@@ -468,6 +462,14 @@ mod tests {
         assert!(said.to_string().contains("answered as number 9"), "{said}");
         let said = error_after(b"", REQUEST_TIMEOUT).await;
         assert!(matches!(said, Error::Closed { .. }), "{said}");
+    }
+
+    #[tokio::test]
+    async fn a_response_that_claims_a_huge_array_is_an_error() {
+        // ApiVersions: no error, and 4 billion keys.
+        let frame = b"\0\0\0\x0b\0\0\0\x01\0\0\xff\xff\xff\xff\x0f";
+        let error = error_after(frame, REQUEST_TIMEOUT).await.to_string();
+        assert!(error.contains("requested 4294967295"), "{error}");
     }
 
     #[tokio::test]

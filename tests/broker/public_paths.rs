@@ -145,6 +145,7 @@ paths! {
     security::token { Key from_text to_text }
     protocol { ApiKey }
     protocol::batch { Batch BatchError Builder HEADER_SIZE Header TimestampType sequence_after }
+    protocol::codec { decode }
     protocol::compression { Compression DecompressError Reader compress decompress transcode }
     protocol::error { DecodeError ErrorCode sentence }
     protocol::fetch { AbortedTransaction EpochEndOffset FetchResponse FetchableTopicResponse LeaderIdAndEpoch NodeEndpoint
@@ -308,6 +309,7 @@ members! {
     replication::stream::Stream {} [accept anticipate certificates close connect has_ended readable send shutdown socket]
 }
 
+#[cfg(feature = "jemalloc")]
 use sordini::MALLOC_CONF;
 
 /// Generic functions, which only a call can name, and the methods of a type that has no public path.

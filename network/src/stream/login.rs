@@ -10,7 +10,7 @@ use kafka_protocol::{
     messages::{RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest},
     protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
 };
-use protocol::{error::ErrorCode, frame::Inbox};
+use protocol::{codec, error::ErrorCode, frame::Inbox};
 use security::sasl::client::{Login, Step};
 use tokio::io::AsyncReadExt;
 
@@ -140,7 +140,7 @@ impl Conversation<'_> {
             }
         };
         ResponseHeader::decode(&mut response, R::Response::header_version(version))
-            .and_then(|_| R::Response::decode(&mut response, version))
-            .map_err(|err| malformed(&err))
+            .map_err(|err| malformed(&err))?;
+        codec::decode(response, version).map_err(|err| malformed(&err))
     }
 }

@@ -8,16 +8,13 @@ use coordinator::{
     Producer,
     transaction::{request::Response, state::Partitions},
 };
-use kafka_protocol::{
-    messages::{
-        AddPartitionsToTxnRequest, ProducerId, TopicName, TransactionalId, WriteTxnMarkersResponse,
-        add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
-    },
-    protocol::Decodable,
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, ProducerId, TopicName, TransactionalId, WriteTxnMarkersResponse,
+    add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
 };
 use network::peer;
 use protocol::{
-    ApiKey,
+    ApiKey, codec,
     error::ErrorCode,
     messages::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest},
     versions,
@@ -99,12 +96,12 @@ async fn send_marker(
         broker.peers().keep(peer);
         Ok::<_, peer::Error>(Some((response, version)))
     };
-    let (mut response, version) = sent
+    let (response, version) = sent
         .await
         .map_err(|_| ErrorCode::NetworkException)?
         .ok_or(ErrorCode::UnknownServerError)?;
     let known = versions::in_codec(ApiKey::WriteTxnMarkers, version);
-    let decoded = WriteTxnMarkersResponse::decode(&mut response, known);
+    let decoded = codec::decode(response, known);
     decoded.map_err(|_| ErrorCode::UnknownServerError)
 }
 

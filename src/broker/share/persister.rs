@@ -24,11 +24,11 @@ use kafka_protocol::{
         delete_share_group_state_request, initialize_share_group_state_request,
         read_share_group_state_request, read_share_group_state_summary_request,
     },
-    protocol::{Decodable, Encodable, StrBytes},
+    protocol::{Encodable, StrBytes},
 };
 use network::peer;
 use protocol::{
-    ApiKey,
+    ApiKey, codec,
     error::ErrorCode,
     records::share::StateBatch,
     share::{
@@ -188,10 +188,10 @@ async fn call_remote(
                     REQUEST_TIMEOUT,
                 )
                 .await;
-            let mut response = response.map_err(network)?;
+            let response = response.map_err(network)?;
             peers.keep(peer);
             let known = versions::in_codec(ApiKey::WriteShareGroupState, version);
-            let response = WriteShareGroupStateResponse::decode(&mut response, known);
+            let response = codec::decode::<WriteShareGroupStateResponse>(response, known);
             let response = response.map_err(|_| ErrorCode::UnknownServerError)?;
             let mut results = response.results.iter().flat_map(|topic| &topic.partitions);
             done(results.next().map(|it| it.error_code))

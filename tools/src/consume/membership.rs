@@ -17,9 +17,9 @@ use kafka_protocol::{
         consumer_protocol_assignment::TopicPartition, join_group_request::JoinGroupRequestProtocol,
         leave_group_request::MemberIdentity, sync_group_request::SyncGroupRequestAssignment,
     },
-    protocol::{Decodable, Encodable, StrBytes},
+    protocol::{Encodable, StrBytes},
 };
-use protocol::error::ErrorCode;
+use protocol::{codec, error::ErrorCode};
 use tokio::time::Instant;
 
 use super::assignor::{self, Member};
@@ -304,7 +304,7 @@ fn subscribed(mut bytes: Bytes) -> Vec<String> {
     };
     bytes::Buf::advance(&mut bytes, 2);
     // A later version only adds fields at the end.
-    let subscription = ConsumerProtocolSubscription::decode(&mut bytes, version.clamp(0, 3));
+    let subscription = codec::decode::<ConsumerProtocolSubscription>(bytes, version.clamp(0, 3));
     let topics = subscription
         .map(|subscription| subscription.topics)
         .unwrap_or_default();

@@ -1,0 +1,109 @@
+//! Decoding by the codec (`kafka-protocol`) of bytes that no schema has checked: responses, and the consumer protocol.
+//!
+//! The codec reserves memory for as many elements as an array claims, before it reads any. Five bytes can claim hundreds of
+//! gigabytes, and a failed allocation aborts the process. So the codec reads through a buffer that never gives it a count
+//! above [`Guarded::count_max`]. Requests have the stricter check of `shape.rs` instead.
+
+use std::ops::Range;
+
+use bytes::{Buf, Bytes, TryGetError};
+use kafka_protocol::protocol::{Decodable, buf::ByteBuf};
+
+use crate::{error::DecodeError, varint};
+
+/// Numbers up to this one pass as they are, such as ports and tags. As a false count it reserves a few megabytes at most.
+const HARMLESS_MAX: usize = 1 << 16;
+
+/// Decodes a message from the start of `bytes`, and ignores the bytes after it. Strings and records in the result are views into
+/// `bytes`.
+///
+/// No array reserves more elements than there are bytes left, or than 65,536.
+///
+/// # Errors
+/// If the bytes are no such message, or the codec lacks the version.
+pub fn decode<T: Decodable>(bytes: Bytes, version: i16) -> Result<T, DecodeError> {
+    let pass = |clamps| {
+        let mut guarded = Guarded {
+            rest: bytes.clone(),
+            clamps,
+            has_clamped: false,
+        };
+        match T::decode(&mut guarded, version) {
+            Ok(message) => Ok((message, guarded.has_clamped)),
+            Err(err) => Err(DecodeError::new(err.to_string())),
+        }
+    };
+    let (message, has_clamped) = pass(true)?;
+    if !has_clamped {
+        return Ok(message);
+    }
+    // A clamped count still exceeds the bytes left, so it would have failed the first pass. The clamped numbers were
+    // values, such as session ids, and the second pass reads them unchanged.
+    drop(message);
+    pass(false).map(|(message, _)| message)
+}
+
+struct Guarded {
+    rest: Bytes,
+    /// Whether an INT32 above [`Guarded::count_max`] is read as that maximum.
+    clamps: bool,
+    has_clamped: bool,
+}
+
+impl Guarded {
+    /// More than any true count or size, because an element takes at least a byte.
+    fn count_max(&self) -> usize {
+        (self.rest.len() + 1).max(HARMLESS_MAX)
+    }
+}
+
+impl Buf for Guarded {
+    fn remaining(&self) -> usize {
+        self.rest.len()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        &self.rest
+    }
+
+    fn advance(&mut self, size: usize) {
+        self.rest.advance(size);
+    }
+
+    /// Before flexible versions a count is an INT32, which this buffer cannot tell from a value.
+    fn try_get_i32(&mut self) -> Result<i32, TryGetError> {
+        let number = self.rest.try_get_i32()?;
+        let max = i32::try_from(self.count_max()).unwrap_or(i32::MAX);
+        if self.clamps && max < number {
+            self.has_clamped = true;
+            return Ok(max);
+        }
+        Ok(number)
+    }
+
+    /// The codec reads only booleans and varints by this method. A varint is a count, a size or a tag, never a value.
+    fn try_get_u8(&mut self) -> Result<u8, TryGetError> {
+        if self.rest.first().is_some_and(|byte| 0x80 <= *byte) {
+            let mut ahead = self.rest.iter().copied();
+            let claimed = varint::unsigned(|| ahead.next().ok_or(varint::Malformed));
+            let requested = claimed.map_or(usize::MAX, |claimed| claimed as usize);
+            if self.count_max() < requested {
+                return Err(TryGetError {
+                    requested,
+                    available: self.rest.len(),
+                });
+            }
+        }
+        self.rest.try_get_u8()
+    }
+}
+
+impl ByteBuf for Guarded {
+    fn peek_bytes(&mut self, range: Range<usize>) -> Bytes {
+        self.rest.slice(range)
+    }
+
+    fn get_bytes(&mut self, size: usize) -> Bytes {
+        self.rest.split_to(size)
+    }
+}
