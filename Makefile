@@ -31,6 +31,8 @@ kerberos: ## Test logins by Kerberos, with a key distribution center of the test
 lint: prerequisites ## Check formatting, clippy and licences
 	cargo fmt --all --check
 	cargo clippy --release --locked --workspace --all-targets -- -D warnings
+	@# Without jemalloc. With a test among the targets, the dependencies are those that are checked already.
+	cargo clippy --release --locked --workspace --lib --test tidy --no-default-features -- -D warnings
 	@if command -v cargo-deny >/dev/null; then cargo deny check; \
 	else echo "cargo-deny is not installed (cargo install cargo-deny). make test checks the licences too."; fi
 

@@ -1,4 +1,29 @@
 //! A broker that speaks Apache Kafka's wire protocol. `ARCHITECTURE.md` is the map.
+//!
+//! A program can run a broker in its own process, on a multi-threaded Tokio runtime:
+//!
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let dir = tempfile::tempdir()?;
+//! let config = sordini::Config::single_node(&[
+//!     ("log.dirs", &dir.path().to_string_lossy()),
+//!     ("listeners", "PLAINTEXT://127.0.0.1:0"),
+//!     ("sordini.metrics.listener", ""),
+//! ])?;
+//! let broker = sordini::start(config).await?;
+//!
+//! // A Kafka client takes this address as `bootstrap.servers`.
+//! let address = broker.address("PLAINTEXT").ok_or("no such listener")?;
+//! std::net::TcpStream::connect(address)?;
+//!
+//! broker.stop().await;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! The default feature `jemalloc` sets the global allocator. With `default-features = false` the program keeps its own.
+//! `docs/embedding.md` lists what the broker shares with its host process.
 
 mod api;
 mod broker;
@@ -42,12 +67,12 @@ pub mod config {
     };
 }
 
-/// An array count that a frame claims becomes a reservation in the codec. jemalloc makes of it address
-/// space that is never touched, where the system's allocator would end the process.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Few arenas: a broker has as many threads as it may have waits for the disk, and each arena keeps
 /// pages that an idle broker would rather give back.
+#[cfg(feature = "jemalloc")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 pub static MALLOC_CONF: &[u8; 47] = b"narenas:2,dirty_decay_ms:5000,tcache_max:16384\0";

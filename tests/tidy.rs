@@ -245,7 +245,9 @@ fn only_the_edges_touch_sockets_and_files() {
     let sockets = ["TcpStream", "TcpListener", "UdpSocket"];
     for path in all_sources() {
         let (text, name) = (code(&path), name(&path));
-        let may_connect = name.starts_with("src/server/")
+        // The example at the head of `lib.rs` connects to its broker.
+        let may_connect = name == "src/lib.rs"
+            || name.starts_with("src/server/")
             || name == "src/http.rs"
             || name.starts_with("network/src/peer")
             || name.starts_with("network/src/stream");

@@ -16,6 +16,7 @@ mod consumer_groups;
 mod controller;
 mod directories;
 mod dump_log;
+mod embedding;
 mod failover;
 mod followers;
 mod groups;
