@@ -412,6 +412,9 @@ fn whatever_is_deleted_is_said() {
         assert!(count > 0, "{wanted:?} in {lines:?}");
         count
     };
+    // While a process has one subscriber, `tracing` asks only the thread that first reaches an event whether it is enabled,
+    // and caches the result. Another test would disable events for this one. With two subscribers it asks both.
+    let _second = tracing::Dispatch::new(Lines::default());
     let _here = tracing::subscriber::set_default(Arc::clone(&lines));
     {
         let directory = directory(dir.path());
