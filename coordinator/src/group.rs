@@ -2,7 +2,7 @@
 //!
 //! - [`classic`], [`consumer`], [`share`] and [`streams`] are the group types, each with its own state machine.
 //!   [`offsets`] holds the committed offsets of every type. Each adds its part of `impl GroupCoordinator`.
-//! - [`members`] is shared by all types but the classic one.
+//! - [`members`] and [`refusal`] are shared by all types but the classic one.
 //! - This file holds the map of groups and the deadlines, and routes requests, records and deadlines to their group.
 
 mod assignor;
@@ -12,6 +12,7 @@ mod members;
 mod offsets;
 mod protocols;
 mod record;
+mod refusal;
 pub mod request;
 pub mod share;
 pub mod stats;

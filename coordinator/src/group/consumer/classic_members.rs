@@ -26,13 +26,13 @@ use super::{
     heartbeat::{Speaker, new_member_id, same_or_new},
     member::{About, Classic, Member, State, sorted},
     migration::{assignment, by_id},
-    refusal::{Refusal, check_instance, refusal, unknown_instance, unknown_member},
 };
 use crate::{
     Env, Then, Ticket,
     group::{
         Effects, Group, GroupCoordinator,
         protocols::{self, CONSUMER, MEMBER_ID_REQUIRED},
+        refusal::{Refusal, check_instance, find_member, refusal, unknown_instance},
         request::{Client, Response, Sent},
     },
 };
@@ -374,14 +374,8 @@ impl ConsumerGroup {
         member_id: &str,
         instance_id: Option<&str>,
     ) -> Result<&Arc<str>, Refusal> {
-        if let Some(instance_id) = instance_id {
-            let owner = self.static_members.get(instance_id);
-            let owner = owner.ok_or_else(|| unknown_instance(instance_id))?;
-            check_instance(owner, member_id, instance_id)?;
-        }
-        let known = self.members.get_key_value(member_id);
-        let known = known.ok_or_else(|| unknown_member(group_id, member_id))?;
-        Ok(known.0)
+        let (members, instances) = (&self.members, &self.static_members);
+        Ok(find_member(members, instances, group_id, member_id, instance_id)?.0)
     }
 
     /// Is this a consumer, and has it a protocol that all the classic members have?

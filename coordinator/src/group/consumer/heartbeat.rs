@@ -22,10 +22,7 @@ use super::{
     ConsumerGroup, Timer, config, epoch_record,
     member::{self, AWAY, About, Current, Member, Owned, State, sorted},
     reconciliation::{Goal, UnknownState},
-    refusal::{
-        Refusal, check_epoch, check_instance, not_found, refusal, unknown_instance, unknown_member,
-        validate,
-    },
+    refusal::{check_epoch, validate},
     regex,
     subscription::Hashed,
     target_epoch_record, target_record,
@@ -33,8 +30,12 @@ use super::{
 use crate::{
     Env, Then, Ticket,
     group::{
-        Effects, Group, GroupCoordinator,
+        Effects, Group, GroupCoordinator, Kind,
         assignor::Partitions,
+        refusal::{
+            Refusal, check_instance, is_full, not_found, refusal, unknown_instance, unknown_member,
+            unreleased,
+        },
         request::{Client, ConsumerHeartbeat, Response, Sent},
     },
 };
@@ -115,7 +116,7 @@ impl GroupCoordinator {
         let arrival = self.arrive(&group_id, joins, env)?;
         let group = match (&arrival.group, self.groups.get(&group_id)) {
             (Some(group), _) | (None, Some(Group::Consumer(group))) => group,
-            _ => return Err(not_found(&group_id)),
+            _ => return Err(not_found("Group", &group_id)),
         };
 
         let owned = request.topic_partitions.as_ref().map(|topics| {
@@ -262,13 +263,7 @@ impl ConsumerGroup {
             None => Err(unknown_instance(instance_id)),
             Some((id, member)) if epoch == 0 => {
                 if !member.is_classic() && member.current.epoch != AWAY {
-                    return Err(refusal(
-                        ErrorCode::UnreleasedInstanceId,
-                        format!(
-                            "Static member {member_id} with instance id {instance_id} cannot join the group because \
-                             the instance id is owned by {id} member."
-                        ),
-                    ));
+                    return Err(unreleased(member_id, instance_id, id));
                 }
                 Ok(Speaker::replacing(id, member))
             }
@@ -282,12 +277,7 @@ impl ConsumerGroup {
 
     pub(super) fn check_size(&self, member_id: &str, max_size: usize) -> Result<(), Refusal> {
         if max_size <= self.members.len() && !self.members.contains_key(member_id) {
-            return Err(refusal(
-                ErrorCode::GroupMaxSizeReached,
-                format!(
-                    "The consumer group has reached its maximum capacity of {max_size} members."
-                ),
-            ));
+            return Err(is_full(Kind::Consumer, max_size));
         }
         Ok(())
     }

@@ -11,14 +11,14 @@ use protocol::records::group::GroupRecord;
 use super::{
     ConsumerGroup, Timer, epoch_record,
     member::{self, AWAY},
-    refusal::{
-        Refusal, check_instance, not_a_consumer_group, not_found, unknown_instance, unknown_member,
-    },
     regex, target_epoch_record,
 };
 use crate::{
     Env, Then,
-    group::{Effects, Group, GroupCoordinator},
+    group::{
+        Effects, Group, GroupCoordinator, Kind,
+        refusal::{Refusal, find_member, not_found, not_of_kind},
+    },
 };
 
 impl GroupCoordinator {
@@ -30,17 +30,13 @@ impl GroupCoordinator {
     ) -> Result<(ConsumerGroupHeartbeatResponse, Effects), Refusal> {
         let (group_id, group) = match self.groups.get_key_value(&*request.group_id.0) {
             Some((id, Group::Consumer(group))) => (Arc::clone(id), group),
-            Some(_) => return Err(not_a_consumer_group(&request.group_id)),
-            None => return Err(not_found(&request.group_id)),
+            Some(_) => return Err(not_of_kind(Kind::Consumer, &request.group_id)),
+            None => return Err(not_found("Group", &request.group_id)),
         };
         let member_id = &*request.member_id;
-        if let Some(instance_id) = request.instance_id.as_deref() {
-            let owner = group.static_members.get(instance_id);
-            let owner = owner.ok_or_else(|| unknown_instance(instance_id))?;
-            check_instance(owner, member_id, instance_id)?;
-        }
-        let known = group.members.get_key_value(member_id);
-        let (id, member) = known.ok_or_else(|| unknown_member(&group_id, member_id))?;
+        let instance_id = request.instance_id.as_deref();
+        let (members, instances) = (&group.members, &group.static_members);
+        let (id, member) = find_member(members, instances, &group_id, member_id, instance_id)?;
         let response = ConsumerGroupHeartbeatResponse::default()
             .with_member_id(Some(request.member_id.clone()))
             .with_member_epoch(request.member_epoch);

@@ -25,16 +25,16 @@ use super::{
     embedded::{Assignment, Subscription, encode_assignment},
     epoch_record,
     member::{About, Classic, Current, Member, Owned, State, sorted},
-    refusal::{Refusal, no_consumer_group, not_a_consumer_group, refusal},
     target_epoch_record, target_record,
 };
 use crate::{
     Env, Outcome, Ticket,
     group::{
-        Group, GroupCoordinator,
+        Group, GroupCoordinator, Kind,
         assignor::Partitions,
         classic::ClassicGroup,
         protocols::{self, CONSUMER},
+        refusal::{Refusal, not_found, not_of_kind, refusal},
     },
 };
 
@@ -64,11 +64,11 @@ impl GroupCoordinator {
                     ..Arrival::default()
                 });
             }
-            None => return Err(no_consumer_group(group_id)),
+            None => return Err(not_found("Consumer group", group_id)),
             Some(Group::Share(_) | Group::Streams(_)) => {
-                return Err(not_a_consumer_group(group_id));
+                return Err(not_of_kind(Kind::Consumer, group_id));
             }
-            Some(Group::Classic(_)) if !joins => return Err(not_a_consumer_group(group_id)),
+            Some(Group::Classic(_)) if !joins => return Err(not_of_kind(Kind::Consumer, group_id)),
             Some(Group::Classic(group)) => group,
         };
         let mut append = group.tombstones(group_id);

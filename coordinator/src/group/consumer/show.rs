@@ -6,18 +6,15 @@ use kafka_protocol::messages::{
     GroupId,
     consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
 };
-use protocol::error::ErrorCode;
 use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
-use super::{
-    ConsumerGroup,
-    refusal::{not_a_consumer_group, not_found},
-};
+use super::ConsumerGroup;
 use crate::{
     Env, Ticket,
     group::{
-        Effects, Group, GroupCoordinator,
+        Effects, Group, GroupCoordinator, Kind,
+        refusal::{not_found, not_of_kind},
         request::{DescribeConsumerGroups, Response},
     },
 };
@@ -36,12 +33,12 @@ impl GroupCoordinator {
         let described = groups.0.iter().map(|group_id| {
             let refusal = match self.groups.get(group_id) {
                 Some(Group::Consumer(group)) => return group.described(group_id, env),
-                Some(_) => not_a_consumer_group(group_id),
-                None => not_found(group_id),
+                Some(_) => not_of_kind(Kind::Consumer, group_id),
+                None => not_found("Group", group_id),
             };
             DescribedGroup::default()
                 .with_group_id(GroupId((**group_id).to_owned().into()))
-                .with_error_code(ErrorCode::GroupIdNotFound.code())
+                .with_error_code(refusal.code.code())
                 .with_error_message(Some(refusal.message.into()))
         });
         let described = described.collect();

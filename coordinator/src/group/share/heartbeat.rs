@@ -20,9 +20,13 @@ use super::{
 use crate::{
     Env, Then, Ticket,
     group::{
-        Effects, Group, GroupCoordinator, Task,
+        Effects, Group, GroupCoordinator, Kind, Task,
         assignor::{Partitions, Subscriber, simple},
         consumer::hash,
+        refusal::{
+            Refusal, check_not_blank, invalid, is_full, not_found, not_of_kind, refusal,
+            unknown_member,
+        },
         request::{Client, Response, Sent},
     },
 };
@@ -30,10 +34,6 @@ use crate::{
 /// The epochs of a heartbeat that joins, and of one that leaves.
 const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
-
-/// Why a request is refused, as the response says it.
-#[derive(Debug, PartialEq)]
-struct Refusal(ErrorCode, String);
 
 impl GroupCoordinator {
     pub(in crate::group) fn share_heartbeat(
@@ -47,7 +47,7 @@ impl GroupCoordinator {
             LEAVES => self.share_leave(&body, env),
             _ => self.share_step(&client, &body, env),
         });
-        let (response, mut effects) = outcome.unwrap_or_else(|Refusal(code, message)| {
+        let (response, mut effects) = outcome.unwrap_or_else(|Refusal { code, message }| {
             let response = ShareGroupHeartbeatResponse::default()
                 .with_error_code(code.code())
                 .with_error_message(Some(message.into()));
@@ -67,7 +67,7 @@ impl GroupCoordinator {
         let group_id = &*request.group_id.0;
         let group = match self.groups.get(group_id) {
             Some(Group::Share(group)) => group,
-            Some(_) => return Err(not_a_share_group(group_id)),
+            Some(_) => return Err(not_of_kind(Kind::Share, group_id)),
             None => return Err(not_found("Group", group_id)),
         };
         let member_id = &*request.member_id;
@@ -95,7 +95,7 @@ impl GroupCoordinator {
         let (group_id, group) = match self.groups.get_key_value(&*request.group_id.0) {
             Some((id, Group::Share(group))) => (Arc::clone(id), group),
             None if joins => (Arc::from(&*request.group_id.0), &new),
-            Some(_) => return Err(not_a_share_group(&request.group_id)),
+            Some(_) => return Err(not_of_kind(Kind::Share, &request.group_id)),
             None => return Err(not_found("Share group", &request.group_id)),
         };
         let member_id: Arc<str> = Arc::from(&*request.member_id);
@@ -300,20 +300,18 @@ impl ShareGroup {
 }
 
 fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
-    let invalid = |message: &str| Err(Refusal(ErrorCode::InvalidRequest, message.to_owned()));
-    let is_blank = |text: &str| text.trim().is_empty();
-    if is_blank(&request.group_id) {
-        return invalid("GroupId can't be empty.");
-    }
-    if request.rack_id.as_deref().is_some_and(is_blank) {
-        return invalid("RackId can't be empty.");
-    }
+    check_not_blank(&[
+        ("GroupId", Some(&request.group_id)),
+        ("RackId", request.rack_id.as_deref()),
+    ])?;
     let names = request.subscribed_topic_names.as_ref();
     if request.member_epoch == JOINS && names.is_none_or(Vec::is_empty) {
-        return invalid("SubscribedTopicNames must be set in first request.");
+        return Err(invalid(
+            "SubscribedTopicNames must be set in first request.",
+        ));
     }
     if request.member_epoch < LEAVES {
-        return invalid("MemberEpoch is invalid.");
+        return Err(invalid("MemberEpoch is invalid."));
     }
     Ok(())
 }
@@ -327,11 +325,7 @@ fn check_member(
 ) -> Result<(), Refusal> {
     let Some(member) = group.members.get(member_id) else {
         if env.config.share.max_size <= group.members.len() {
-            let message = format!(
-                "The share group has reached its maximum capacity of {} members.",
-                env.config.share.max_size
-            );
-            return Err(Refusal(ErrorCode::GroupMaxSizeReached, message));
+            return Err(is_full(Kind::Share, env.config.share.max_size));
         }
         return match epoch {
             JOINS => Ok(()),
@@ -357,23 +351,7 @@ fn check_member(
          The member must abandon all its partitions and rejoin.",
         member.epoch
     );
-    Err(Refusal(ErrorCode::FencedMemberEpoch, message))
-}
-
-/// Apache Kafka names the type of the group in `subject`, except to a member that leaves.
-fn not_found(subject: &str, group_id: &str) -> Refusal {
-    let message = format!("{subject} {group_id} not found.");
-    Refusal(ErrorCode::GroupIdNotFound, message)
-}
-
-fn not_a_share_group(group_id: &str) -> Refusal {
-    let message = format!("Group {group_id} is not a share group.");
-    Refusal(ErrorCode::GroupIdNotFound, message)
-}
-
-fn unknown_member(group_id: &str, member_id: &str) -> Refusal {
-    let message = format!("Member {member_id} is not a member of group {group_id}.");
-    Refusal(ErrorCode::UnknownMemberId, message)
+    Err(refusal(ErrorCode::FencedMemberEpoch, message))
 }
 
 /// The member's known metadata, updated from this request.

@@ -6,14 +6,14 @@ use kafka_protocol::messages::{
     GroupId, TopicName,
     share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
 };
-use protocol::error::ErrorCode;
 
 use super::ShareGroup;
 use crate::{
     Env, Ticket,
     group::{
-        Effects, Group, GroupCoordinator,
+        Effects, Group, GroupCoordinator, Kind,
         assignor::Partitions,
+        refusal::{not_found, not_of_kind},
         request::{DescribeShareGroups, Response},
     },
 };
@@ -29,15 +29,15 @@ impl GroupCoordinator {
         env: &mut Env<'_>,
     ) -> Effects {
         let described = groups.0.iter().map(|group_id| {
-            let message = match self.groups.get(group_id) {
+            let refusal = match self.groups.get(group_id) {
                 Some(Group::Share(group)) => return group.described(group_id, env),
-                Some(_) => format!("Group {group_id} is not a share group."),
-                None => format!("Group {group_id} not found."),
+                Some(_) => not_of_kind(Kind::Share, group_id),
+                None => not_found("Group", group_id),
             };
             DescribedGroup::default()
                 .with_group_id(GroupId((**group_id).to_owned().into()))
-                .with_error_code(ErrorCode::GroupIdNotFound.code())
-                .with_error_message(Some(message.into()))
+                .with_error_code(refusal.code.code())
+                .with_error_message(Some(refusal.message.into()))
         });
         let described = described.collect();
         Effects::respond(ticket, Ok(Response::ShareDescribe(described)))

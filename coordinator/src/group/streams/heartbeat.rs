@@ -23,11 +23,7 @@ use super::{
     member::{AWAY, LEFT, Member, about, about_record, assigns_anew},
     member_tombstones, metadata_record,
     reconciliation::{Intent, UnknownState},
-    refusal::{
-        Refusal, check_epoch, check_instance, is_full, no_streams_group, not_a_streams_group,
-        not_found, other_topology, unknown_instance, unknown_member, unknown_state, unknown_task,
-        unreleased, validate,
-    },
+    refusal::{check_epoch, other_topology, unknown_state, unknown_task, validate},
     target_epoch_record, target_record,
     tasks::{Positions, Roles, Tasks, ids, of, positions},
     topology::{Layout, Status},
@@ -35,7 +31,11 @@ use super::{
 use crate::{
     Env, Then, Ticket,
     group::{
-        Effects, Group, GroupCoordinator,
+        Effects, Group, GroupCoordinator, Kind,
+        refusal::{
+            Refusal, check_instance, find_member, is_full, not_found, not_of_kind,
+            unknown_instance, unknown_member, unreleased,
+        },
         request::{Client, Response, Sent},
     },
 };
@@ -77,7 +77,7 @@ impl GroupCoordinator {
             LEFT | AWAY => self.streams_leave(&body),
             _ => self.streams_step(&client, &body, env),
         });
-        let (heartbeat, mut effects) = outcome.unwrap_or_else(|Refusal(code, message)| {
+        let (heartbeat, mut effects) = outcome.unwrap_or_else(|Refusal { code, message }| {
             let response = StreamsGroupHeartbeatResponse {
                 error_code: code.code(),
                 error_message: Some(message.into()),
@@ -97,17 +97,13 @@ impl GroupCoordinator {
     ) -> Result<(Heartbeat, Effects), Refusal> {
         let (group_id, group) = match self.groups.get_key_value(&*request.group_id) {
             Some((id, Group::Streams(group))) => (Arc::clone(id), group),
-            Some(_) => return Err(not_a_streams_group(&request.group_id)),
-            None => return Err(not_found(&request.group_id)),
+            Some(_) => return Err(not_of_kind(Kind::Streams, &request.group_id)),
+            None => return Err(not_found("Group", &request.group_id)),
         };
         let member_id = &*request.member_id;
-        if let Some(instance_id) = request.instance_id.as_deref() {
-            let owner = group.static_members.get(instance_id);
-            let owner = owner.ok_or_else(|| unknown_instance(instance_id))?;
-            check_instance(owner, member_id, instance_id)?;
-        }
-        let known = group.members.get_key_value(member_id);
-        let (id, member) = known.ok_or_else(|| unknown_member(&group_id, member_id))?;
+        let instance_id = request.instance_id.as_deref();
+        let (members, instances) = (&group.members, &group.static_members);
+        let (id, member) = find_member(members, instances, &group_id, member_id, instance_id)?;
         let response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.clone(),
             member_epoch: request.member_epoch,
@@ -154,8 +150,8 @@ impl GroupCoordinator {
                 (Arc::clone(id), &new)
             }
             None if joins => (Arc::from(&*request.group_id), &new),
-            Some(_) => return Err(not_a_streams_group(&request.group_id)),
-            None => return Err(no_streams_group(&request.group_id)),
+            Some(_) => return Err(not_of_kind(Kind::Streams, &request.group_id)),
+            None => return Err(not_found("Streams group", &request.group_id)),
         };
         let owned = request.active_tasks.as_ref().map(|active| {
             let standby = request.standby_tasks.as_deref().unwrap_or_default();
@@ -296,7 +292,7 @@ impl StreamsGroup {
         let instance_id = request.instance_id.as_deref();
         let owner = instance_id.and_then(|id| self.static_members.get(id));
         if known.is_none() && owner.is_none() && epoch == 0 && max_size <= self.members.len() {
-            return Err(is_full(max_size));
+            return Err(is_full(Kind::Streams, max_size));
         }
         let Some(instance_id) = instance_id else {
             return match known {

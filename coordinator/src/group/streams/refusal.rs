@@ -1,6 +1,6 @@
 //! The errors of StreamsGroupHeartbeat, with Kafka's messages.
 
-use std::{cmp::Ordering, collections::BTreeSet};
+use std::collections::BTreeSet;
 
 use protocol::{
     error::ErrorCode,
@@ -12,14 +12,10 @@ use super::{
     member::{AWAY, Current},
     tasks::Roles,
 };
-
-/// Why a request is refused, as the response says it.
-#[derive(Debug, PartialEq)]
-pub(super) struct Refusal(pub(super) ErrorCode, pub(super) String);
-
-fn invalid(message: impl Into<String>) -> Refusal {
-    Refusal(ErrorCode::InvalidRequest, message.into())
-}
+use crate::group::{
+    Kind,
+    refusal::{Refusal, check_not_blank, compare_epochs, invalid, refusal},
+};
 
 /// The checks that need only the request, not the group.
 pub(super) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
@@ -30,17 +26,12 @@ pub(super) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Ref
             "Regular expressions for source topics are not supported yet.",
         ));
     }
-    let is_blank = |text: Option<&str>| text.is_some_and(|text| text.trim().is_empty());
-    for (text, name) in [
-        (Some(&*request.member_id), "MemberId"),
-        (Some(&*request.group_id), "GroupId"),
-        (request.instance_id.as_deref(), "InstanceId"),
-        (request.rack_id.as_deref(), "RackId"),
-    ] {
-        if is_blank(text) {
-            return Err(invalid(format!("{name} can't be empty.")));
-        }
-    }
+    check_not_blank(&[
+        ("MemberId", Some(&request.member_id)),
+        ("GroupId", Some(&request.group_id)),
+        ("InstanceId", request.instance_id.as_deref()),
+        ("RackId", request.rack_id.as_deref()),
+    ])?;
     let tasks = [
         ("ActiveTasks", &request.active_tasks),
         ("StandbyTasks", &request.standby_tasks),
@@ -88,7 +79,7 @@ pub(super) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Ref
 }
 
 fn check_topology(topology: &StreamsGroupTopologyValue) -> Result<(), Refusal> {
-    let wrong = |message: String| Err(Refusal(ErrorCode::StreamsInvalidTopology, message));
+    let wrong = |message: String| Err(refusal(ErrorCode::StreamsInvalidTopology, message));
     let mut ids = BTreeSet::new();
     for subtopology in &topology.subtopologies {
         let id = &subtopology.subtopology_id;
@@ -140,78 +131,12 @@ pub(super) fn check_epoch(
     epoch: i32,
     owned: Option<&Roles>,
 ) -> Result<(), Refusal> {
-    let known = current.epoch;
-    let is_retry = epoch == current.previous_epoch
-        && owned.is_some_and(|owned| current.assigned.covers(owned));
-    let differs = match epoch.cmp(&known) {
-        _ if epoch == 0 => return Ok(()),
-        Ordering::Equal => return Ok(()),
-        Ordering::Less if is_retry => return Ok(()),
-        Ordering::Less => "smaller",
-        Ordering::Greater => "greater",
-    };
-    Err(Refusal(
-        ErrorCode::FencedMemberEpoch,
-        format!(
-            "The streams group member has a {differs} member epoch ({epoch}) than the one known by the group coordinator \
-             ({known}). The member must abandon all its partitions and rejoin."
-        ),
-    ))
-}
-
-/// The instance id has to be this member's.
-pub(super) fn check_instance(
-    owner: &str,
-    member_id: &str,
-    instance_id: &str,
-) -> Result<(), Refusal> {
-    if owner == member_id {
+    if epoch == 0 {
         return Ok(());
     }
-    let message = format!(
-        "Static member {member_id} with instance id {instance_id} was fenced by member {owner}."
-    );
-    Err(Refusal(ErrorCode::FencedInstanceId, message))
-}
-
-pub(super) fn unreleased(member_id: &str, instance_id: &str, owner: &str) -> Refusal {
-    let message = format!(
-        "Static member {member_id} with instance id {instance_id} cannot join the group because the instance id is owned by \
-         {owner} member."
-    );
-    Refusal(ErrorCode::UnreleasedInstanceId, message)
-}
-
-pub(super) fn unknown_instance(instance_id: &str) -> Refusal {
-    let message = format!("Instance id {instance_id} is unknown.");
-    Refusal(ErrorCode::UnknownMemberId, message)
-}
-
-pub(super) fn unknown_member(group_id: &str, member_id: &str) -> Refusal {
-    let message = format!("Member {member_id} is not a member of group {group_id}.");
-    Refusal(ErrorCode::UnknownMemberId, message)
-}
-
-pub(super) fn not_found(group_id: &str) -> Refusal {
-    let message = format!("Group {group_id} not found.");
-    Refusal(ErrorCode::GroupIdNotFound, message)
-}
-
-/// Apache Kafka's words for a heartbeat that neither joins nor leaves.
-pub(super) fn no_streams_group(group_id: &str) -> Refusal {
-    let message = format!("Streams group {group_id} not found.");
-    Refusal(ErrorCode::GroupIdNotFound, message)
-}
-
-pub(super) fn not_a_streams_group(group_id: &str) -> Refusal {
-    let message = format!("Group {group_id} is not a streams group.");
-    Refusal(ErrorCode::GroupIdNotFound, message)
-}
-
-pub(super) fn is_full(max_size: usize) -> Refusal {
-    let message =
-        format!("The streams group has reached its maximum capacity of {max_size} members.");
-    Refusal(ErrorCode::GroupMaxSizeReached, message)
+    let is_retry = epoch == current.previous_epoch
+        && owned.is_some_and(|owned| current.assigned.covers(owned));
+    compare_epochs(Kind::Streams, epoch, current.epoch, is_retry)
 }
 
 pub(super) fn other_topology() -> Refusal {
@@ -230,5 +155,5 @@ pub(super) fn unknown_task(subtopology: &str, index: i32, task_count: Option<i32
 
 pub(super) fn unknown_state() -> Refusal {
     let message = "The streams group member is in a unknown state. The member must abandon all its tasks and rejoin.";
-    Refusal(ErrorCode::FencedMemberEpoch, message.to_owned())
+    refusal(ErrorCode::FencedMemberEpoch, message)
 }

@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use protocol::{
-    error::ErrorCode,
     records::group::{StreamsGroupTopologyValue, TopicInfo},
     streams::{self, Assignment, DescribedGroup, TaskOffset},
 };
@@ -11,13 +10,13 @@ use replication::cluster::ClusterImage;
 
 use super::{
     StreamsGroup,
-    refusal::{Refusal, not_a_streams_group, not_found},
     tasks::{Positions, Roles, ids},
 };
 use crate::{
     Env, Ticket,
     group::{
-        Effects, Group, GroupCoordinator,
+        Effects, Group, GroupCoordinator, Kind,
+        refusal::{not_found, not_of_kind},
         request::{DescribeStreamsGroups, Response},
     },
 };
@@ -33,15 +32,15 @@ impl GroupCoordinator {
         env: &Env<'_>,
     ) -> Effects {
         let described = groups.0.iter().map(|group_id| {
-            let Refusal(_, message) = match self.groups.get(group_id) {
+            let refusal = match self.groups.get(group_id) {
                 Some(Group::Streams(group)) => return group.described(group_id, env.image),
-                Some(_) => not_a_streams_group(group_id),
-                None => not_found(group_id),
+                Some(_) => not_of_kind(Kind::Streams, group_id),
+                None => not_found("Group", group_id),
             };
             DescribedGroup {
                 group_id: group_id.to_string().into(),
-                error_code: ErrorCode::GroupIdNotFound.code(),
-                error_message: Some(message.into()),
+                error_code: refusal.code.code(),
+                error_message: Some(refusal.message.into()),
                 ..DescribedGroup::default()
             }
         });

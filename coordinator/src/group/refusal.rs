@@ -1,0 +1,122 @@
+//! The refusals that consumer, share and streams groups have in common, in Kafka's words.
+
+use std::{borrow::Borrow, cmp::Ordering, collections::BTreeMap, sync::Arc};
+
+use protocol::error::ErrorCode;
+
+use super::Kind;
+
+/// Why a request is refused, as the response says it.
+#[derive(Debug, PartialEq)]
+pub(super) struct Refusal {
+    pub(super) code: ErrorCode,
+    pub(super) message: String,
+}
+
+pub(super) fn refusal(code: ErrorCode, message: impl Into<String>) -> Refusal {
+    let message = message.into();
+    Refusal { code, message }
+}
+
+pub(super) fn invalid(message: impl Into<String>) -> Refusal {
+    refusal(ErrorCode::InvalidRequest, message)
+}
+
+/// Fails for the first field that is present and blank. Each comes with its name in the protocol.
+pub(super) fn check_not_blank(fields: &[(&str, Option<&str>)]) -> Result<(), Refusal> {
+    for (name, text) in fields {
+        if text.is_some_and(|text| text.trim().is_empty()) {
+            return Err(invalid(format!("{name} can't be empty.")));
+        }
+    }
+    Ok(())
+}
+
+/// Fences a member whose `epoch` is not the `known` one, unless it is smaller and the request is a retry.
+pub(super) fn compare_epochs(
+    kind: Kind,
+    epoch: i32,
+    known: i32,
+    is_retry: bool,
+) -> Result<(), Refusal> {
+    let differs = match epoch.cmp(&known) {
+        Ordering::Equal => return Ok(()),
+        Ordering::Less if is_retry => return Ok(()),
+        Ordering::Less => "smaller",
+        Ordering::Greater => "greater",
+    };
+    let message = format!(
+        "The {} group member has a {differs} member epoch ({epoch}) than the one known by the group coordinator \
+         ({known}). The member must abandon all its partitions and rejoin.",
+        kind.name()
+    );
+    Err(refusal(ErrorCode::FencedMemberEpoch, message))
+}
+
+/// The member of this id. If an instance id is given, it must be that member's.
+pub(super) fn find_member<'a, M>(
+    members: &'a BTreeMap<Arc<str>, M>,
+    static_members: &BTreeMap<impl Borrow<str> + Ord, Arc<str>>,
+    group_id: &str,
+    member_id: &str,
+    instance_id: Option<&str>,
+) -> Result<(&'a Arc<str>, &'a M), Refusal> {
+    if let Some(instance_id) = instance_id {
+        let owner = static_members.get(instance_id);
+        let owner = owner.ok_or_else(|| unknown_instance(instance_id))?;
+        check_instance(owner, member_id, instance_id)?;
+    }
+    let known = members.get_key_value(member_id);
+    known.ok_or_else(|| unknown_member(group_id, member_id))
+}
+
+/// The instance id has to be this member's.
+pub(super) fn check_instance(
+    owner: &str,
+    member_id: &str,
+    instance_id: &str,
+) -> Result<(), Refusal> {
+    if owner == member_id {
+        return Ok(());
+    }
+    let message = format!(
+        "Static member {member_id} with instance id {instance_id} was fenced by member {owner}."
+    );
+    Err(refusal(ErrorCode::FencedInstanceId, message))
+}
+
+pub(super) fn unreleased(member_id: &str, instance_id: &str, owner: &str) -> Refusal {
+    let message = format!(
+        "Static member {member_id} with instance id {instance_id} cannot join the group because the instance id is owned by \
+         {owner} member."
+    );
+    refusal(ErrorCode::UnreleasedInstanceId, message)
+}
+
+pub(super) fn unknown_instance(instance_id: &str) -> Refusal {
+    let message = format!("Instance id {instance_id} is unknown.");
+    refusal(ErrorCode::UnknownMemberId, message)
+}
+
+pub(super) fn unknown_member(group_id: &str, member_id: &str) -> Refusal {
+    let message = format!("Member {member_id} is not a member of group {group_id}.");
+    refusal(ErrorCode::UnknownMemberId, message)
+}
+
+/// Apache Kafka names the type of the group in `subject` only for a heartbeat that neither joins nor leaves.
+pub(super) fn not_found(subject: &str, group_id: &str) -> Refusal {
+    let message = format!("{subject} {group_id} not found.");
+    refusal(ErrorCode::GroupIdNotFound, message)
+}
+
+pub(super) fn not_of_kind(kind: Kind, group_id: &str) -> Refusal {
+    let message = format!("Group {group_id} is not a {} group.", kind.name());
+    refusal(ErrorCode::GroupIdNotFound, message)
+}
+
+pub(super) fn is_full(kind: Kind, max_size: usize) -> Refusal {
+    let kind = kind.name();
+    let message =
+        format!("The {kind} group has reached its maximum capacity of {max_size} members.");
+    refusal(ErrorCode::GroupMaxSizeReached, message)
+}
