@@ -103,16 +103,6 @@ impl<M: Machine> Then<M> {
         Self(Box::new(follow))
     }
 
-    /// Like [`Self::new`], but `follow` runs only if the append succeeded.
-    pub(crate) fn if_written(
-        follow: impl FnOnce(&mut M, &mut Env<'_>) -> Vec<(Ticket, Outcome<M>)> + 'static,
-    ) -> Self {
-        Self::new(|machine, written, env| match written {
-            Ok(()) => follow(machine, env),
-            Err(_) => Vec::new(),
-        })
-    }
-
     pub fn run(
         self,
         machine: &mut M,
@@ -159,6 +149,29 @@ impl<M: Machine> Effects<M> {
             append: records,
             responses: vec![(ticket, Ok(response))],
             ..Self::default()
+        }
+    }
+
+    /// Only these records.
+    pub(crate) fn write(records: Vec<M::Record>) -> Self {
+        Self {
+            append: records,
+            ..Self::default()
+        }
+    }
+
+    /// These records, and `follow` if they could be appended. It returns responses that are sent immediately.
+    pub(crate) fn write_then(
+        records: Vec<M::Record>,
+        follow: impl FnOnce(&mut M, &mut Env<'_>) -> Vec<(Ticket, Outcome<M>)> + 'static,
+    ) -> Self {
+        let then = Then::new(|machine, written, env| match written {
+            Ok(()) => follow(machine, env),
+            Err(_) => Vec::new(),
+        });
+        Self {
+            then: Some(then),
+            ..Self::write(records)
         }
     }
 }

@@ -222,10 +222,7 @@ impl ShareCoordinator {
         if append.len() == AT_ONCE {
             self.timers.set(Timer::DropDeletedTopics, env.steady_now);
         }
-        Effects {
-            append,
-            ..Effects::default()
-        }
+        Effects::write(append)
     }
 }
 

@@ -35,7 +35,7 @@ use self::{
     request::{ListFilter, Request, Response},
     state::{Next, Partitions, State, Status, Transaction},
 };
-use crate::{Env, Machine, Origin, Outcome, Producer, Then, Ticket, timers::Timers};
+use crate::{Env, Machine, Origin, Outcome, Producer, Ticket, timers::Timers};
 
 const LOG: &str = "sordini::coordinator::transaction";
 
@@ -231,10 +231,8 @@ impl Machine for TransactionCoordinator {
                         Vec::new()
                     };
                     Effects {
-                        append,
                         tasks,
-                        then: Some(Then::if_written(then)),
-                        ..Effects::default()
+                        ..Effects::write_then(append, then)
                     }
                 }
                 _ => Effects::default(),
@@ -470,10 +468,7 @@ impl TransactionCoordinator {
             _ => config.remove_expired_interval_ms,
         };
         self.timers.set(Timer::Forget, env.steady_now + again);
-        Effects {
-            append,
-            ..Effects::default()
-        }
+        Effects::write(append)
     }
 
     /// The status of each transactional id.

@@ -228,13 +228,9 @@ impl GroupCoordinator {
             reason,
             "a member is removed"
         );
-        let records = |append| Effects {
-            append,
-            ..Effects::default()
-        };
         let removal = match group {
-            Group::Share(group) => records(group.removal(group_id, member_id, env)),
-            Group::Streams(group) => records(group.removal(group_id, member_id)),
+            Group::Share(group) => Effects::write(group.removal(group_id, member_id, env)),
+            Group::Streams(group) => Effects::write(group.removal(group_id, member_id)),
             _ => self.remove_members(group_id, &[Arc::clone(member_id)], env),
         };
         // It has no deadlines any more when it is written down that it has gone. Until then this one comes again.

@@ -28,7 +28,7 @@ use super::{
     migration::{assignment, by_id},
 };
 use crate::{
-    Env, Then, Ticket,
+    Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator,
         protocols::{self, CONSUMER, MEMBER_ID_REQUIRED},
@@ -150,12 +150,7 @@ impl GroupCoordinator {
             machine.set_timer(&group_id, sync_timer, rebalance_timeout_ms, env);
             Vec::new()
         };
-        let effects = Effects {
-            append: records,
-            then: Some(Then::if_written(then)),
-            ..Effects::default()
-        };
-        Ok((response, effects))
+        Ok((response, Effects::write_then(records, then)))
     }
 
     pub(in crate::group) fn sync_consumer_group(

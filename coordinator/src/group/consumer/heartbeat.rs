@@ -5,7 +5,7 @@
 //! 3. Compute the target assignment if the epoch has advanced and the assignment interval has passed.
 //! 4. Move the member as far towards its target as is possible now.
 
-use std::{collections::BTreeMap, mem, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use kafka_protocol::{
     messages::{
@@ -28,7 +28,7 @@ use super::{
     target_epoch_record, target_record,
 };
 use crate::{
-    Env, Then, Ticket,
+    Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator, Kind,
         assignor::Partitions,
@@ -159,15 +159,8 @@ impl GroupCoordinator {
             self.set_timer(&group_id, session.clone(), config.session_timeout_ms, env);
         }
         let upgrades = arrival.upgrades;
-        let Step {
-            mut records,
-            follow,
-            ..
-        } = step;
-        if !arrival.records.is_empty() {
-            let step = mem::replace(&mut records, arrival.records);
-            records.extend(step);
-        }
+        let (mut records, follow) = (arrival.records, step.follow);
+        records.extend(step.records);
         let then = move |machine: &mut Self, env: &mut Env<'_>| {
             let responses = if upgrades {
                 machine.upgraded(&group_id, env)
@@ -188,12 +181,7 @@ impl GroupCoordinator {
             }
             responses
         };
-        let effects = Effects {
-            append: records,
-            then: Some(Then::if_written(then)),
-            ..Effects::default()
-        };
-        Ok((response, effects))
+        Ok((response, Effects::write_then(records, then)))
     }
 
     /// Applies a step's effects outside the log, once its records are in the log.

@@ -14,7 +14,7 @@ use super::{
     regex, target_epoch_record,
 };
 use crate::{
-    Env, Then,
+    Env,
     group::{
         Effects, Group, GroupCoordinator, Kind,
         refusal::{Refusal, find_member, not_found, not_of_kind},
@@ -51,12 +51,7 @@ impl GroupCoordinator {
             machine.cancel_timer(&group_id, Timer::Rebalance(id));
             Vec::new()
         };
-        let effects = Effects {
-            append,
-            then: Some(Then::if_written(then)),
-            ..Effects::default()
-        };
-        Ok((response, effects))
+        Ok((response, Effects::write_then(append, then)))
     }
 
     /// The effects that remove these members. The removal may downgrade the group to the classic protocol.
@@ -71,21 +66,14 @@ impl GroupCoordinator {
         };
         let removed: BTreeSet<&Arc<str>> = member_ids.iter().collect();
         let Some(append) = group.downgraded_without(group_id, &removed, env) else {
-            return Effects {
-                append: group.removal(group_id, &removed, env),
-                ..Effects::default()
-            };
+            return Effects::write(group.removal(group_id, &removed, env));
         };
         let group_id = Arc::clone(group_id);
         let then = move |machine: &mut Self, env: &mut Env<'_>| {
             machine.classic_adopted(&group_id, true, env);
             Vec::new()
         };
-        Effects {
-            append,
-            then: Some(Then::if_written(then)),
-            ..Effects::default()
-        }
+        Effects::write_then(append, then)
     }
 }
 

@@ -66,10 +66,7 @@ impl GroupCoordinator {
         self.offsets.expiring = rest;
         let at = env.steady_now.saturating_add(next);
         self.timers.set(Timer::ExpireOffsets, at);
-        Effects {
-            append: gone.records,
-            ..Effects::default()
-        }
+        Effects::write(gone.records)
     }
 
     /// Offsets of topics that are no more, or that are others now though they have the same name.
@@ -118,10 +115,7 @@ impl GroupCoordinator {
             self.timers.set(Timer::DropDeletedTopics, at);
         }
         self.stats.offset_deletions.add(gone.offset_count);
-        Effects {
-            append: gone.records,
-            ..Effects::default()
-        }
+        Effects::write(gone.records)
     }
 
     /// Retries the tombstones of deleted topics, because nothing else would write them.

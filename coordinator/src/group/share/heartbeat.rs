@@ -18,7 +18,7 @@ use super::{
     target_record,
 };
 use crate::{
-    Env, Then, Ticket,
+    Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator, Kind, Task,
         assignor::{Partitions, Subscriber, simple},
@@ -77,10 +77,7 @@ impl GroupCoordinator {
         let response = ShareGroupHeartbeatResponse::default()
             .with_member_id(Some(request.member_id.clone()))
             .with_member_epoch(LEAVES);
-        let effects = Effects {
-            append: group.removal(group_id, member_id, env),
-            ..Effects::default()
-        };
+        let effects = Effects::write(group.removal(group_id, member_id, env));
         Ok((response, effects))
     }
 
@@ -140,10 +137,8 @@ impl GroupCoordinator {
             Vec::new()
         };
         let effects = Effects {
-            append: step.records,
-            then: Some(Then::if_written(then)),
             tasks: step.tasks,
-            ..Effects::default()
+            ..Effects::write_then(step.records, then)
         };
         Ok((response, effects))
     }

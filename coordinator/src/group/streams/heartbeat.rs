@@ -29,7 +29,7 @@ use super::{
     topology::{Layout, Status},
 };
 use crate::{
-    Env, Then, Ticket,
+    Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator, Kind,
         refusal::{
@@ -125,11 +125,7 @@ impl GroupCoordinator {
             machine.cancel_timer(&group_id, Timer::Rebalance(id));
             Vec::new()
         };
-        let effects = Effects {
-            append,
-            then: Some(Then::if_written(then)),
-            ..Effects::default()
-        };
+        let effects = Effects::write_then(append, then);
         Ok((Heartbeat::without_topics(response), effects))
     }
 
@@ -170,10 +166,6 @@ impl GroupCoordinator {
         };
         let step = group.step(&turn, &speaker, client, request, owned.as_ref())?;
         records.extend(step.records);
-        let effects = Effects {
-            append: records,
-            ..Effects::default()
-        };
 
         let Speaker { id, is_new, .. } = speaker;
         let session = Timer::Session(Arc::clone(&id));
@@ -205,11 +197,7 @@ impl GroupCoordinator {
             }
             Vec::new()
         };
-        let effects = Effects {
-            then: Some(Then::if_written(then)),
-            ..effects
-        };
-        Ok((step.heartbeat, effects))
+        Ok((step.heartbeat, Effects::write_then(records, then)))
     }
 }
 
@@ -220,10 +208,7 @@ impl GroupCoordinator {
             Some(Group::Streams(group)) => group.first_targets(group_id, env),
             _ => Vec::new(),
         };
-        Effects {
-            append,
-            ..Effects::default()
-        }
+        Effects::write(append)
     }
 }
 
