@@ -243,6 +243,35 @@ pub(crate) struct Committer<'a> {
     pub(crate) partitions: &'a dyn Fn(Visit<'_>),
 }
 
+impl Committer<'_> {
+    /// Whether a consumer or streams group accepts this commit without looking for a member.
+    fn needs_no_member(&self, group_is_empty: bool) -> bool {
+        let is_nobody =
+            self.epoch == -1 && self.member_id.is_empty() && self.group_instance_id.is_none();
+        // A non-member may commit while the group is empty. A producer that says nothing of its consumer is fenced by its
+        // epoch, and by nothing else.
+        (self.epoch < 0 && group_is_empty) || (self.transactional && is_nobody)
+    }
+
+    /// Whether this is an OffsetCommit from before version 9, the first that knows of member epochs.
+    fn predates_member_epochs(&self) -> bool {
+        !self.transactional && self.version < 9
+    }
+
+    /// Whether the commit is in `member_epoch`, or in an older epoch since which the member has owned every partition in it.
+    /// `since` returns the epoch in which the member was given a partition.
+    fn is_current(&self, member_epoch: i32, since: impl Fn(Uuid, i32) -> Option<i32>) -> bool {
+        if !(0..member_epoch).contains(&self.epoch) {
+            return self.epoch == member_epoch;
+        }
+        let mut has_had_all = true;
+        (self.partitions)(&mut |topic, index| {
+            has_had_all &= since(topic, index).is_some_and(|since| since <= self.epoch);
+        });
+        has_had_all
+    }
+}
+
 /// When the retention of a group's offsets begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RetentionBase {

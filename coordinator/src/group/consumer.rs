@@ -49,7 +49,7 @@ pub(super) use self::{
     subscription::hash,
 };
 use self::{
-    member::{About, Current, Member, Owned},
+    member::{About, Current, Member},
     regex::Resolved,
     subscription::{Hashed, Subscriptions},
 };
@@ -59,9 +59,6 @@ use super::{
     members::{Awaited, Timer, group_key, member_key, overrides, partitions_of, target_of},
 };
 use crate::Env;
-
-/// The first version of OffsetCommit that knows of member epochs.
-const COMMIT_WITH_EPOCH: i16 = 9;
 
 #[derive(Debug, Clone)]
 pub struct ConsumerGroup {
@@ -134,38 +131,21 @@ impl Default for ConsumerGroup {
 impl ConsumerGroup {
     /// Members may commit in their epoch, and in an older one for partitions that they have owned since (KIP-1251).
     pub(super) fn check_commit(&self, commit: &Committer<'_>) -> Result<(), ErrorCode> {
-        // A non-member may commit while the group is empty.
-        if commit.epoch < 0 && self.members.is_empty() {
-            return Ok(());
-        }
-        // A producer that says nothing of its consumer is fenced by its epoch, and by nothing else.
-        let is_nobody =
-            commit.epoch == -1 && commit.member_id.is_empty() && commit.group_instance_id.is_none();
-        if commit.transactional && is_nobody {
+        if commit.needs_no_member(self.is_empty()) {
             return Ok(());
         }
         let member = self.members.get(commit.member_id);
         let member = member.ok_or(ErrorCode::UnknownMemberId)?;
-        if !commit.transactional && !member.is_classic() && commit.version < COMMIT_WITH_EPOCH {
+        if !member.is_classic() && commit.predates_member_epochs() {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        if commit.epoch == member.current.epoch {
-            return Ok(());
-        }
-        let mut has_had_all = (0..member.current.epoch).contains(&commit.epoch);
-        if has_had_all {
-            let since = |owned: &Owned, topic, index| {
-                let since = owned.get(&topic).and_then(|owned| owned.get(&index));
-                since.is_some_and(|since| *since <= commit.epoch)
-            };
-            (commit.partitions)(&mut |topic, index| {
-                let Current {
-                    assigned, revoking, ..
-                } = &*member.current;
-                has_had_all &= since(assigned, topic, index) || since(revoking, topic, index);
-            });
-        }
-        if has_had_all {
+        let current = &member.current;
+        let since = |topic, index| {
+            let owned = [&current.assigned, &current.revoking].into_iter();
+            let epochs = owned.filter_map(|owned| owned.get(&topic)?.get(&index));
+            epochs.min().copied()
+        };
+        if commit.is_current(current.epoch, since) {
             Ok(())
         } else {
             Err(stale(member))

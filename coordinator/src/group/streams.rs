@@ -55,9 +55,6 @@ use super::{
 };
 use crate::Env;
 
-/// The first version of OffsetCommit that knows of member epochs.
-const COMMIT_WITH_EPOCH: i16 = 9;
-
 /// The status of a member whose application waits for topics that the broker creates.
 pub const MISSING_INTERNAL_TOPICS: i8 = topology::Status::MissingInternalTopics as i8;
 
@@ -125,34 +122,17 @@ impl Default for StreamsGroup {
 impl StreamsGroup {
     /// Members may commit in their epoch, and in an older one for the tasks that they have had since (KAFKA-19779).
     pub(super) fn check_commit(&self, commit: &Committer<'_>) -> Result<(), ErrorCode> {
-        // A non-member may commit while the group is empty.
-        if commit.epoch < 0 && self.members.is_empty() {
-            return Ok(());
-        }
-        let is_nobody =
-            commit.epoch == -1 && commit.member_id.is_empty() && commit.group_instance_id.is_none();
-        if commit.transactional && is_nobody {
+        if commit.needs_no_member(self.is_empty()) {
             return Ok(());
         }
         let member = self.members.get(commit.member_id);
         let member = member.ok_or(ErrorCode::UnknownMemberId)?;
-        if !commit.transactional && commit.version < COMMIT_WITH_EPOCH {
+        if commit.predates_member_epochs() {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        let current = &member.current;
-        if commit.epoch == current.epoch {
-            return Ok(());
-        }
-        let mut has_had_all = (0..current.epoch).contains(&commit.epoch);
-        if has_had_all {
-            let layout = self.known.layout.as_ref();
-            (commit.partitions)(&mut |topic, index| {
-                let subtopology = layout.and_then(|layout| layout.reader_of(topic));
-                let since = subtopology.and_then(|id| current.since(id, index));
-                has_had_all &= since.is_some_and(|since| since <= commit.epoch);
-            });
-        }
-        match has_had_all {
+        let (current, layout) = (&member.current, self.known.layout.as_ref());
+        let since = |topic, index| current.since(layout?.reader_of(topic)?, index);
+        match commit.is_current(current.epoch, since) {
             true => Ok(()),
             false => Err(ErrorCode::StaleMemberEpoch),
         }
