@@ -83,11 +83,7 @@ impl GroupCoordinator {
             version: client.version,
             partitions: &partitions,
         };
-        let not_found = match client.version {
-            GROUP_ID_NOT_FOUND.. => ErrorCode::GroupIdNotFound,
-            _ => ErrorCode::IllegalGeneration,
-        };
-        if let Err(code) = self.check_commit(&group_id, &committer, not_found) {
+        if let Err(code) = self.check_commit(&group_id, &committer) {
             return Effects::respond(ticket, Err(code));
         }
         if let Some(Group::Classic(_)) = self.groups.get(&*group_id) {
@@ -156,20 +152,7 @@ impl GroupCoordinator {
             version: client.version,
             partitions: &partitions,
         };
-        let since = GROUP_ID_NOT_FOUND_IN_TRANSACTION;
-        let not_found = if client.version >= since {
-            ErrorCode::GroupIdNotFound
-        } else {
-            ErrorCode::IllegalGeneration
-        };
-        if let Err(code) = self.check_commit(&group_id, &committer, not_found) {
-            let code = match code {
-                // The versions before know generations only.
-                ErrorCode::StaleMemberEpoch if client.version < since => {
-                    ErrorCode::IllegalGeneration
-                }
-                code => code,
-            };
+        if let Err(code) = self.check_commit(&group_id, &committer) {
             return Effects::respond(ticket, Err(code));
         }
 
@@ -218,17 +201,23 @@ impl GroupCoordinator {
         }
     }
 
-    fn check_commit(
-        &self,
-        group_id: &str,
-        committer: &Committer<'_>,
-        not_found: ErrorCode,
-    ) -> Result<(), ErrorCode> {
+    fn check_commit(&self, group_id: &str, committer: &Committer<'_>) -> Result<(), ErrorCode> {
+        let is_old = match committer.transactional {
+            true => committer.version < GROUP_ID_NOT_FOUND_IN_TRANSACTION,
+            false => committer.version < GROUP_ID_NOT_FOUND,
+        };
         match self.groups.get(group_id) {
-            Some(group) => group.check_commit(committer),
+            Some(group) => group.check_commit(committer).map_err(|code| match code {
+                // Those versions of TxnOffsetCommit know generations only.
+                ErrorCode::StaleMemberEpoch if is_old && committer.transactional => {
+                    ErrorCode::IllegalGeneration
+                }
+                code => code,
+            }),
             // An admin tool, or a consumer that assigns its own partitions. Replaying the record creates the group.
             None if committer.epoch < 0 => Ok(()),
-            None => Err(not_found),
+            None if is_old => Err(ErrorCode::IllegalGeneration),
+            None => Err(ErrorCode::GroupIdNotFound),
         }
     }
 }
