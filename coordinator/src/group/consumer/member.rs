@@ -55,7 +55,7 @@ pub(in crate::group) struct Classic {
 }
 
 /// A member's current assignment and reconciliation state.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(in crate::group) struct Current {
     pub(in crate::group) epoch: i32,
     pub(in crate::group) previous_epoch: i32,
@@ -65,9 +65,10 @@ pub(in crate::group) struct Current {
     pub(in crate::group) revoking: Owned,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::group) enum State {
     /// It has all that it is to have in its epoch.
+    #[default]
     Stable = 0,
     /// It has to give back partitions before it comes into the next epoch.
     Unrevoked = 1,
@@ -102,18 +103,6 @@ impl Default for About {
             rebalance_timeout_ms: -1,
             assignor: None,
             classic: None,
-        }
-    }
-}
-
-impl Default for Current {
-    fn default() -> Self {
-        Self {
-            epoch: 0,
-            previous_epoch: 0,
-            state: State::Stable,
-            assigned: Owned::new(),
-            revoking: Owned::new(),
         }
     }
 }

@@ -27,7 +27,7 @@ pub(super) struct Member {
 }
 
 /// A member's current assignment and reconciliation state.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Current {
     pub(super) epoch: i32,
     pub(super) previous_epoch: i32,
@@ -37,19 +37,6 @@ pub(super) struct Current {
     pub(super) revoking: Roles,
     /// In which epoch it was given each active task.
     pub(super) epochs: BTreeMap<Arc<str>, BTreeMap<i32, i32>>,
-}
-
-impl Default for Current {
-    fn default() -> Self {
-        Self {
-            epoch: 0,
-            previous_epoch: 0,
-            state: MemberState::Stable,
-            assigned: Roles::default(),
-            revoking: Roles::default(),
-            epochs: BTreeMap::new(),
-        }
-    }
 }
 
 pub(super) fn about_record(
