@@ -8,6 +8,7 @@
 mod assignor;
 mod classic;
 mod consumer;
+mod embedded;
 mod members;
 mod offsets;
 mod protocols;

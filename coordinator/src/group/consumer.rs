@@ -17,7 +17,6 @@
 //! assignment, [`reconciliation`] steps from one assignment to the next, and [`resolution`] resolves regular expressions.
 
 mod classic_members;
-mod embedded;
 mod heartbeat;
 mod leave;
 mod member;

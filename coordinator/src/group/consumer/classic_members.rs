@@ -22,7 +22,6 @@ use replication::cluster::ClusterImage;
 
 use super::{
     ConsumerGroup, Timer,
-    embedded::Subscription,
     heartbeat::{Speaker, new_member_id, same_or_new},
     member::{About, Classic, Member, State, sorted},
     migration::{assignment, by_id},
@@ -31,6 +30,7 @@ use crate::{
     Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator,
+        embedded::Subscription,
         protocols::{self, CONSUMER, MEMBER_ID_REQUIRED},
         refusal::{Refusal, check_instance, find_member, refusal, unknown_instance},
         request::{Client, Response, Sent},

@@ -21,9 +21,7 @@ use protocol::{
 use replication::cluster::ClusterImage;
 
 use super::{
-    ConsumerGroup, Timer,
-    embedded::{Assignment, Subscription, encode_assignment},
-    epoch_record,
+    ConsumerGroup, Timer, epoch_record,
     member::{About, Classic, Current, Member, Owned, State, sorted},
     target_epoch_record, target_record,
 };
@@ -33,6 +31,7 @@ use crate::{
         Group, GroupCoordinator, Kind,
         assignor::Partitions,
         classic::ClassicGroup,
+        embedded::{Assignment, Subscription, encode_assignment},
         protocols::{self, CONSUMER},
         refusal::{Refusal, not_found, not_of_kind, refusal},
     },

@@ -40,13 +40,13 @@ use uuid::Uuid;
 
 use super::{
     ConsumerGroup, ResolveExpressions,
-    embedded::{self, encode_assignment},
     member::{Owned, State},
 };
 use crate::{
     Env, Machine, Origin, Outcome, Ticket,
     group::{
         Committer, Effects, Group, GroupCoordinator, Task, compacted,
+        embedded::{self, encode_assignment},
         request::{Client, ConsumerHeartbeat, Request, Response, Sent},
     },
 };
