@@ -4,7 +4,7 @@
 //!   the leader has sent the assignment, and a group is loaded from that record.
 //! - Pending joins and session deadlines exist only in this broker's memory. After a leader change or a restart the
 //!   last written generation applies, and members that have gone since are removed when their sessions expire.
-//! - Member metadata and assignments are opaque to the broker. Only [`subscription`] reads any of it.
+//! - Member metadata and assignments are opaque to the broker. Only [`super::embedded`] reads any of it.
 //!
 //! The requests are [`join`], [`sync`] (with heartbeats) and [`leave`]. They build on [`member`], [`state`] and
 //! [`rebalance`]. [`show`] lists and describes groups.
@@ -16,7 +16,6 @@ mod migration;
 mod rebalance;
 mod show;
 mod state;
-mod subscription;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -313,7 +312,8 @@ impl ClassicGroup {
                 .protocol
                 .as_deref()
                 .and_then(|name| member.metadata(name));
-            let Some(()) = metadata.and_then(|it| subscription::add_topics(it, &mut topics)) else {
+            let Some(()) = metadata.and_then(|it| super::embedded::add_topics(it, &mut topics))
+            else {
                 return;
             };
         }

@@ -3,6 +3,8 @@
 //!
 //! Each version extends the previous one, so an unknown version is read as the newest known one.
 
+use std::collections::BTreeSet;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use protocol::request::ELEMENTS_MAX;
 
@@ -40,6 +42,15 @@ impl Subscription {
         }
         Some(subscription)
     }
+}
+
+/// Adds the topics of a subscription to `topics`, and reads nothing after them. `None` if the bytes are malformed.
+///
+/// A classic group needs them for one reason: offsets of subscribed topics must neither expire nor be deleted.
+pub(super) fn add_topics(mut bytes: &[u8], topics: &mut BTreeSet<Box<str>>) -> Option<()> {
+    version(&mut bytes)?;
+    array(&mut bytes, |rest| Some(topics.insert(text(rest)??.into())))?;
+    Some(())
 }
 
 /// The ConsumerProtocolAssignment that the group's leader gave a member.
@@ -190,5 +201,45 @@ mod tests {
             [("t".to_owned(), vec![0, 2]), ("u".to_owned(), vec![1])]
         );
         assert_eq!(Assignment::decode(b""), Some(Assignment::default()));
+    }
+
+    fn topics(metadata: &[u8]) -> Option<Vec<Box<str>>> {
+        let mut topics = BTreeSet::new();
+        add_topics(metadata, &mut topics)?;
+        Some(topics.into_iter().collect())
+    }
+
+    #[test]
+    fn topics_stand_first_in_every_version() {
+        let two = Some(vec!["a".into(), "bc".into()]);
+        assert_eq!(
+            topics(b"\0\0\0\0\0\x02\0\x01a\0\x02bc\xff\xff\xff\xff"),
+            two
+        );
+        assert_eq!(topics(b"\0\x03\0\0\0\x02\0\x02bc\0\x01a and more"), two);
+        assert_eq!(topics(b"\0\x01\0\0\0\0"), Some(vec![]));
+    }
+
+    #[test]
+    fn no_more_topics_are_added_than_a_request_has_elements() {
+        let count = u32::try_from(ELEMENTS_MAX + 1).unwrap().to_be_bytes();
+        let metadata = [&[0, 0], &count[..], &vec![0; 2 * (ELEMENTS_MAX + 1)]].concat();
+        assert_eq!(add_topics(&metadata, &mut BTreeSet::new()), None);
+    }
+
+    #[test]
+    fn malformed_metadata_has_no_topics() {
+        for metadata in [
+            &b""[..],
+            b"\0",
+            b"\xff\xff\0\0\0\0",
+            b"\0\0\xff\xff\xff\xff",
+            b"\0\0\x7f\xff\xff\xff\0\x01a",
+            b"\0\0\0\0\0\x01\0\x09short",
+            b"\0\0\0\0\0\x01\0\x01\xff",
+            b"\0\0\0\0\0\x01\xff\xff",
+        ] {
+            assert_eq!(topics(metadata), None, "{metadata:?}");
+        }
     }
 }
