@@ -35,68 +35,20 @@ pub(super) const PER_LISTENER: [&str; 10] = [
     "ssl.truststore.type",
 ];
 
-/// A group's key, and the broker's keys that bound it from below and from above.
-const GROUP_BOUNDS: [(&str, &str, &str); 12] = [
-    (
-        "consumer.assignment.interval.ms",
-        "group.consumer.min.assignment.interval.ms",
-        "group.consumer.max.assignment.interval.ms",
-    ),
-    (
-        "consumer.heartbeat.interval.ms",
-        "group.consumer.min.heartbeat.interval.ms",
-        "group.consumer.max.heartbeat.interval.ms",
-    ),
-    (
-        "consumer.session.timeout.ms",
-        "group.consumer.min.session.timeout.ms",
-        "group.consumer.max.session.timeout.ms",
-    ),
-    (
-        "share.assignment.interval.ms",
-        "group.share.min.assignment.interval.ms",
-        "group.share.max.assignment.interval.ms",
-    ),
-    (
-        "share.delivery.count.limit",
-        "group.share.min.delivery.count.limit",
-        "group.share.max.delivery.count.limit",
-    ),
-    (
-        "share.heartbeat.interval.ms",
-        "group.share.min.heartbeat.interval.ms",
-        "group.share.max.heartbeat.interval.ms",
-    ),
-    (
-        "share.partition.max.record.locks",
-        "group.share.min.partition.max.record.locks",
-        "group.share.max.partition.max.record.locks",
-    ),
-    (
-        "share.record.lock.duration.ms",
-        "group.share.min.record.lock.duration.ms",
-        "group.share.max.record.lock.duration.ms",
-    ),
-    (
-        "share.session.timeout.ms",
-        "group.share.min.session.timeout.ms",
-        "group.share.max.session.timeout.ms",
-    ),
-    (
-        "streams.assignment.interval.ms",
-        "group.streams.min.assignment.interval.ms",
-        "group.streams.max.assignment.interval.ms",
-    ),
-    (
-        "streams.heartbeat.interval.ms",
-        "group.streams.min.heartbeat.interval.ms",
-        "group.streams.max.heartbeat.interval.ms",
-    ),
-    (
-        "streams.session.timeout.ms",
-        "group.streams.min.session.timeout.ms",
-        "group.streams.max.session.timeout.ms",
-    ),
+/// The group keys `TYPE.REST` that the broker bounds by `group.TYPE.min.REST` and `group.TYPE.max.REST`.
+const BOUNDED_GROUP_KEYS: [&str; 12] = [
+    "consumer.assignment.interval.ms",
+    "consumer.heartbeat.interval.ms",
+    "consumer.session.timeout.ms",
+    "share.assignment.interval.ms",
+    "share.delivery.count.limit",
+    "share.heartbeat.interval.ms",
+    "share.partition.max.record.locks",
+    "share.record.lock.duration.ms",
+    "share.session.timeout.ms",
+    "streams.assignment.interval.ms",
+    "streams.heartbeat.interval.ms",
+    "streams.session.timeout.ms",
 ];
 
 /// The sizes of Kafka's thread pools.
@@ -192,11 +144,12 @@ impl Config {
             }
         }
         parse_all(table::GROUP, proposed)?;
-        for (name, min, max) in GROUP_BOUNDS {
+        for name in BOUNDED_GROUP_KEYS {
             let Some(value) = number(proposed, name) else {
                 continue;
             };
-            let (min, max) = (self.limit(min), self.limit(max));
+            let bound = |infix| self.limit(&format!("group.{}", name.replacen('.', infix, 1)));
+            let (min, max) = (bound(".min."), bound(".max."));
             if !(min..=max).contains(&value) {
                 return invalid(format!(
                     "{name} must be in the range {min} to {max} inclusive."
