@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use protocol::compression::Compression;
 
-use crate::{Config, key::Value, settings::Reader, table, topic};
+use crate::{Config, settings::Reader, table};
 
 /// The broker's keys for groups and their offsets. A field is named after its key, dots as underscores; times are
 /// in milliseconds.
@@ -117,27 +117,13 @@ pub(super) fn consumer_keys() -> impl Iterator<Item = &'static str> {
 }
 
 impl Config {
-    /// A group's value of this key, or the default for groups without one.
-    pub(super) fn group_value(
-        &self,
-        overrides: &BTreeMap<String, String>,
-        name: &str,
-    ) -> Option<Value> {
-        let key = table::find(table::GROUP, name)?;
-        let own = overrides.get(name).and_then(|text| key.parse(text).ok());
-        own.or_else(|| key.parse(&topic::inherited(&self.settings, key)?).ok())
-    }
-
     /// The effective settings of a group with these overrides. A value that cannot be parsed counts as unset.
     pub fn consumer_group(&self, overrides: &BTreeMap<String, String>) -> ConsumerGroupConfig {
-        let millis = |name| match self.group_value(overrides, name) {
-            Some(Value::Integer(number)) => i32::try_from(number).unwrap_or(i32::MAX),
-            _ => 0,
-        };
+        let group = self.resolve(table::GROUP, overrides);
         ConsumerGroupConfig {
-            assignment_interval_ms: millis("consumer.assignment.interval.ms"),
-            heartbeat_interval_ms: millis("consumer.heartbeat.interval.ms"),
-            session_timeout_ms: millis("consumer.session.timeout.ms"),
+            assignment_interval_ms: group.int("consumer.assignment.interval.ms"),
+            heartbeat_interval_ms: group.int("consumer.heartbeat.interval.ms"),
+            session_timeout_ms: group.int("consumer.session.timeout.ms"),
         }
     }
 }

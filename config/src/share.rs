@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{Config, duration_ms, key::Value, settings::Reader, table};
+use crate::{Config, duration_ms, settings::Reader, table};
 
 /// The broker's keys for share groups and their state. A field is named after the end of its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,32 +93,21 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
 impl Config {
     /// The effective settings of a share group with these overrides. A value that cannot be parsed counts as unset.
     pub fn share_group(&self, overrides: &BTreeMap<String, String>) -> ShareGroupConfig {
-        let value = |name| self.group_value(overrides, name);
-        let number = |name| match value(name) {
-            Some(Value::Integer(number)) => number,
-            _ => 0,
-        };
-        let millis = |name| i32::try_from(number(name)).unwrap_or(i32::MAX);
-        let text = |name| match value(name) {
-            Some(Value::Text(text)) => text,
-            _ => String::new(),
-        };
+        let group = self.resolve(table::GROUP, overrides);
         ShareGroupConfig {
-            assignment_interval_ms: millis("share.assignment.interval.ms"),
-            auto_offset_reset: OffsetReset::parse(&text("share.auto.offset.reset")),
-            copies_dead_letters: value("errors.deadletterqueue.copy.record.enable")
-                == Some(Value::Boolean(true)),
-            dead_letter_topic: Some(text("errors.deadletterqueue.topic.name"))
+            assignment_interval_ms: group.int("share.assignment.interval.ms"),
+            auto_offset_reset: OffsetReset::parse(&group.text("share.auto.offset.reset")),
+            copies_dead_letters: group.boolean("errors.deadletterqueue.copy.record.enable"),
+            dead_letter_topic: Some(group.text("errors.deadletterqueue.topic.name"))
                 .filter(|name| !name.is_empty()),
-            delivery_count_limit: i16::try_from(number("share.delivery.count.limit"))
+            delivery_count_limit: i16::try_from(group.long("share.delivery.count.limit"))
                 .unwrap_or(i16::MAX),
-            heartbeat_interval_ms: millis("share.heartbeat.interval.ms"),
-            is_read_committed: text("share.isolation.level") == "read_committed",
-            partition_max_record_locks: number("share.partition.max.record.locks"),
-            record_lock_duration_ms: millis("share.record.lock.duration.ms"),
-            renew_acknowledge_enable: value("share.renew.acknowledge.enable")
-                == Some(Value::Boolean(true)),
-            session_timeout_ms: millis("share.session.timeout.ms"),
+            heartbeat_interval_ms: group.int("share.heartbeat.interval.ms"),
+            is_read_committed: group.text("share.isolation.level") == "read_committed",
+            partition_max_record_locks: group.long("share.partition.max.record.locks"),
+            record_lock_duration_ms: group.int("share.record.lock.duration.ms"),
+            renew_acknowledge_enable: group.boolean("share.renew.acknowledge.enable"),
+            session_timeout_ms: group.int("share.session.timeout.ms"),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Config, key::Value, settings::Reader, table};
+use crate::{Config, settings::Reader, table};
 
 /// The broker's keys for streams groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,25 +58,17 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
 impl Config {
     /// The effective settings of a streams group with these overrides. A value that cannot be parsed counts as unset.
     pub fn streams_group(&self, overrides: &BTreeMap<String, String>) -> StreamsGroupConfig {
-        let long = |name| match self.group_value(overrides, name) {
-            Some(Value::Integer(number)) => number,
-            _ => 0,
-        };
-        let number = |name| i32::try_from(long(name)).unwrap_or(i32::MAX);
-        let tags = self.group_value(overrides, "streams.rack.aware.assignment.tags");
+        let group = self.resolve(table::GROUP, overrides);
         StreamsGroupConfig {
-            acceptable_recovery_lag: long("streams.acceptable.recovery.lag"),
-            assignment_interval_ms: number("streams.assignment.interval.ms"),
-            heartbeat_interval_ms: number("streams.heartbeat.interval.ms"),
-            initial_rebalance_delay_ms: number("streams.initial.rebalance.delay.ms"),
-            num_standby_replicas: usize::try_from(number("streams.num.standby.replicas"))
+            acceptable_recovery_lag: group.long("streams.acceptable.recovery.lag"),
+            assignment_interval_ms: group.int("streams.assignment.interval.ms"),
+            heartbeat_interval_ms: group.int("streams.heartbeat.interval.ms"),
+            initial_rebalance_delay_ms: group.int("streams.initial.rebalance.delay.ms"),
+            num_standby_replicas: usize::try_from(group.int("streams.num.standby.replicas"))
                 .unwrap_or(0),
-            rack_aware_assignment_tags: match tags {
-                Some(Value::List(tags)) => tags,
-                _ => Vec::new(),
-            },
-            session_timeout_ms: number("streams.session.timeout.ms"),
-            task_offset_interval_ms: number("streams.task.offset.interval.ms"),
+            rack_aware_assignment_tags: group.list("streams.rack.aware.assignment.tags"),
+            session_timeout_ms: group.int("streams.session.timeout.ms"),
+            task_offset_interval_ms: group.int("streams.task.offset.interval.ms"),
         }
     }
 }

@@ -41,10 +41,7 @@ impl Config {
     /// The effective settings of a topic with these overrides. An override that cannot be parsed counts as unset: it was checked
     /// when it was set, so only a newer version could have accepted it.
     pub fn topic(&self, overrides: &BTreeMap<String, String>) -> TopicConfig {
-        let topic = Topic {
-            settings: &self.settings,
-            overrides,
-        };
+        let topic = self.resolve(table::TOPIC, overrides);
         let policy = topic.list("cleanup.policy");
         let has = |name: &str| policy.iter().any(|item| item == name);
         TopicConfig {
@@ -82,16 +79,30 @@ impl Config {
             unclean_leader_election_enable: topic.boolean("unclean.leader.election.enable"),
         }
     }
+
+    pub(super) fn resolve<'a>(
+        &'a self,
+        keys: &'static [Key],
+        overrides: &'a BTreeMap<String, String>,
+    ) -> Resolved<'a> {
+        Resolved {
+            keys,
+            settings: &self.settings,
+            overrides,
+        }
+    }
 }
 
-struct Topic<'a> {
+/// The values of one topic or group: its overrides, then the broker's values, then the defaults.
+pub(super) struct Resolved<'a> {
+    keys: &'static [Key],
     settings: &'a Settings,
     overrides: &'a BTreeMap<String, String>,
 }
 
-impl Topic<'_> {
+impl Resolved<'_> {
     fn value(&self, name: &str) -> Option<Value> {
-        let key = table::find(table::TOPIC, name)?;
+        let key = table::find(self.keys, name)?;
         let own = self
             .overrides
             .get(name)
@@ -99,14 +110,19 @@ impl Topic<'_> {
         own.or_else(|| key.parse(&inherited(self.settings, key)?).ok())
     }
 
-    fn long(&self, name: &str) -> i64 {
+    pub(super) fn long(&self, name: &str) -> i64 {
         match self.value(name) {
             Some(Value::Integer(number)) => number,
             _ => 0,
         }
     }
 
-    fn size<T: TryFrom<i64> + Default>(&self, name: &str) -> T {
+    /// Saturates.
+    pub(super) fn int(&self, name: &str) -> i32 {
+        i32::try_from(self.long(name)).unwrap_or(i32::MAX)
+    }
+
+    pub(super) fn size<T: TryFrom<i64> + Default>(&self, name: &str) -> T {
         T::try_from(self.long(name)).unwrap_or_default()
     }
 
@@ -126,17 +142,17 @@ impl Topic<'_> {
         }
     }
 
-    fn boolean(&self, name: &str) -> bool {
+    pub(super) fn boolean(&self, name: &str) -> bool {
         matches!(self.value(name), Some(Value::Boolean(true)))
     }
 
-    fn text(&self, name: &str) -> String {
+    pub(super) fn text(&self, name: &str) -> String {
         self.value(name)
             .map(|value| value.to_string())
             .unwrap_or_default()
     }
 
-    fn list(&self, name: &str) -> Vec<String> {
+    pub(super) fn list(&self, name: &str) -> Vec<String> {
         match self.value(name) {
             Some(Value::List(items)) => items,
             _ => Vec::new(),
