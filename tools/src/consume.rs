@@ -30,7 +30,7 @@ pub(super) use printer::Printer;
 use protocol::error::ErrorCode;
 use tokio::time::Instant;
 
-use crate::{Connection, Failure, console::Console, required, topic_filter::TopicFilter};
+use crate::{Connection, Failure, console::Console, topic_filter::TopicFilter};
 
 /// How long a fetch waits for records: also how soon an interrupt is noticed.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
@@ -131,10 +131,7 @@ struct Reading {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
+    let servers = options.connection.servers()?;
     check(&options)?;
     let mut settings = options.connection.settings("sordini-consume")?;
     let reading = reading(&options, &mut settings)?;
@@ -144,10 +141,6 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         Some(pattern) => Some(TopicFilter::new(pattern, true)?),
         None => None,
     };
-    let servers = required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
     let client = crate::connect(servers, settings, console).await?;
     let from_beginning = options.from_beginning || reading.reset.as_deref() == Some("earliest");
     let mut session = Session {

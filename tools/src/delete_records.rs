@@ -23,10 +23,7 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
+    options.connection.servers()?;
     let file = required(options.offset_json_file.as_ref(), "offset-json-file")?;
     let text = text_file::read(file).map_err(|err| {
         Failure::Refused(format!("Unable to read file {}: {err}", file.display()))

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use protocol::error::ErrorCode;
 
-use crate::{Connection, Failure, console::Console, required};
+use crate::{Connection, Failure, console::Console};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -36,10 +36,7 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
+    options.connection.servers()?;
     if options.topic_partitions.is_some()
         && (options.topic.is_some() || options.partitions.is_some())
     {

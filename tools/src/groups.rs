@@ -12,7 +12,7 @@ pub(super) mod time;
 use clap::Args;
 use client::Client;
 
-use crate::{Connection, Failure, console::Console, not_together, required, topic_filter};
+use crate::{Connection, Failure, console::Console, not_together, topic_filter};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -105,10 +105,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             Err(other) => return Err(other),
         });
     }
-    required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
+    options.connection.servers()?;
     check(&options, console)?;
     if options.list {
         return list::run(&options, &mut connect(&options, console).await?, console).await;
@@ -136,15 +133,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 }
 
 async fn connect(options: &Options, console: &mut Console) -> Result<Client, Failure> {
-    let servers = required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
-    let mut settings = options.connection.settings("sordini-groups")?;
-    if let Some(ms) = options.timeout {
-        settings.api_timeout = std::time::Duration::from_millis(ms);
-    }
-    crate::connect(servers, settings, console).await
+    let connection = &options.connection;
+    connection
+        .open_within(options.timeout, "sordini-groups", console)
+        .await
 }
 
 /// Refuses options that conflict, in Kafka's words.

@@ -12,7 +12,7 @@ use network::text_file;
 use protocol::error::ErrorCode;
 use serde_json::Value;
 
-use crate::{Connection, Failure, console::Console, required};
+use crate::{Connection, Failure, console::Console};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -37,10 +37,7 @@ pub struct Options {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let refuse = |text: &str| Err(Failure::Refused(text.to_owned()));
-    required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
+    options.connection.servers()?;
     let kind = match options
         .election_type
         .as_deref()

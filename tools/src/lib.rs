@@ -34,7 +34,7 @@ mod topic_filter;
 mod topics;
 mod transactions;
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Args, Subcommand};
 use client::{Client, Settings};
@@ -305,8 +305,26 @@ fn conclude(
 impl Connection {
     /// Connects as the tool `client_id`. Says so if it has to wait.
     async fn open(&self, client_id: &str, console: &mut Console) -> Result<Client, Failure> {
-        let servers = required(self.bootstrap_server.as_deref(), "bootstrap-server")?;
-        connect(servers, self.settings(client_id)?, console).await
+        self.open_within(None, client_id, console).await
+    }
+
+    /// Like [`Self::open`]. `timeout_ms` replaces `default.api.timeout.ms`.
+    async fn open_within(
+        &self,
+        timeout_ms: Option<u64>,
+        client_id: &str,
+        console: &mut Console,
+    ) -> Result<Client, Failure> {
+        let servers = self.servers()?;
+        let mut settings = self.settings(client_id)?;
+        if let Some(ms) = timeout_ms {
+            settings.api_timeout = Duration::from_millis(ms);
+        }
+        connect(servers, settings, console).await
+    }
+
+    fn servers(&self) -> Result<&str, Failure> {
+        required(self.bootstrap_server.as_deref(), "bootstrap-server")
     }
 
     fn settings(&self, client_id: &str) -> Result<Settings, Failure> {

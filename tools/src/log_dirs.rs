@@ -38,10 +38,7 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
+    options.connection.servers()?;
     required(options.describe.then_some(&()), "describe")?;
     let mut client = options.connection.open("sordini-log-dirs", console).await?;
     let brokers = chosen(&options.brokers, &mut client).await?;

@@ -116,10 +116,7 @@ struct Sending {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
+    let servers = options.connection.servers()?;
     let topic = required(options.topic.as_deref(), "topic")?.to_owned();
     if let Some(class) = options.line_reader.as_deref()
         && !class.ends_with("LineMessageReader")
@@ -131,10 +128,6 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let format = format(&options)?;
     let mut settings = options.connection.settings("sordini-produce")?;
     let sending = sending(&options, &mut settings)?;
-    let servers = required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
     let client = crate::connect(servers, settings, console).await?;
     let mut writer = Writer::new(client, topic, sending.clone());
 

@@ -72,10 +72,7 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let servers = required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
+    let servers = options.connection.servers()?;
     let topic = required(options.topic.as_deref(), "topic")?;
     let printer = Printer::new(&options.formatting)?;
     let settings = options.connection.settings("sordini-share-consume")?;

@@ -9,7 +9,7 @@ use client::Client;
 use crate::{
     Connection, Failure,
     console::Console,
-    kinds_of_groups, required,
+    kinds_of_groups,
     table::{self, fixed, growing},
 };
 
@@ -98,15 +98,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             "One of the following options is required: --group, --all-groups.".to_owned(),
         ));
     }
-    let servers = required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
-    let mut settings = options.connection.settings("sordini-share-groups")?;
-    if let Some(ms) = options.timeout {
-        settings.api_timeout = std::time::Duration::from_millis(ms);
-    }
-    let client = &mut crate::connect(servers, settings, console).await?;
+    let client = &mut options
+        .connection
+        .open_within(options.timeout, "sordini-share-groups", console)
+        .await?;
     if options.list {
         kinds_of_groups::list(KIND, options.state.as_deref(), client, console).await
     } else if options.describe {

@@ -8,9 +8,7 @@ use clap::Args;
 use client::Client;
 use protocol::error::ErrorCode;
 
-use crate::{
-    Connection, Failure, console::Console, groups::reset::Goals, kinds_of_groups, required,
-};
+use crate::{Connection, Failure, console::Console, groups::reset::Goals, kinds_of_groups};
 
 /// As the broker calls the type of these groups.
 const KIND: &str = "streams";
@@ -98,15 +96,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     if options.reset_offsets {
         reset::check(&options)?;
     }
-    let servers = required(
-        options.connection.bootstrap_server.as_deref(),
-        "bootstrap-server",
-    )?;
-    let mut settings = options.connection.settings("sordini-streams-groups")?;
-    if let Some(ms) = options.timeout {
-        settings.api_timeout = std::time::Duration::from_millis(ms);
-    }
-    let client = &mut crate::connect(servers, settings, console).await?;
+    let client = &mut options
+        .connection
+        .open_within(options.timeout, "sordini-streams-groups", console)
+        .await?;
     if options.list {
         kinds_of_groups::list(KIND, options.state.as_deref(), client, console).await
     } else if options.reset_offsets {
