@@ -8,7 +8,7 @@ use crate::{
     EitherConnection, Failure, api_versions,
     console::Console,
     not_together,
-    table::{self, fixed, growing},
+    table::{fixed, growing},
 };
 
 #[derive(Debug, Args)]
@@ -125,10 +125,7 @@ async fn list_endpoints(
         fixed("STATE", 10),
         fixed("ENDPOINT_TYPE", 15),
     ];
-    for line in table::lines(&columns, &rows) {
-        console.line(&line)?;
-    }
-    Ok(())
+    console.table(&columns, &rows)
 }
 
 async fn list_controllers(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
@@ -151,8 +148,5 @@ async fn list_controllers(client: &mut Client, console: &mut Console) -> Result<
         fixed("RACK", 10),
         fixed("ENDPOINT_TYPE", 15),
     ];
-    for line in table::lines(&columns, &rows) {
-        console.line(&line)?;
-    }
-    Ok(())
+    console.table(&columns, &rows)
 }

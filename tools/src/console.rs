@@ -9,7 +9,10 @@ use std::io::{self, BufWriter, Stderr, Stdout, Write};
 
 use security::escape::Escaped;
 
-use crate::Failure;
+use crate::{
+    Failure,
+    table::{self, Column},
+};
 
 /// Standard output behind a buffer, and standard error.
 ///
@@ -37,6 +40,16 @@ impl Console {
     pub(super) fn paragraph(&mut self, text: &str) -> Result<(), Failure> {
         self.line("")?;
         self.line(text)
+    }
+
+    /// Prints rows under their headings, as [`table::lines`] lays them out.
+    pub(super) fn table(
+        &mut self,
+        columns: &[Column],
+        rows: &[Vec<String>],
+    ) -> Result<(), Failure> {
+        let lines = table::lines(columns, rows);
+        lines.iter().try_for_each(|line| self.line(line))
     }
 
     /// Prints a line that is laid out with tabs.

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
 use crate::{
     Failure,
     console::Console,
-    table::{self, fixed, growing},
+    table::{fixed, growing},
 };
 
 /// Lists the groups of a type. With `state`, the value of `--state`, it shows their states too, and only groups in the states
@@ -30,10 +30,7 @@ pub(super) async fn list(
     let rows = groups.iter();
     let rows = rows.map(|group| vec![group.group_id.to_string(), group.group_state.to_string()]);
     let columns = [growing("GROUP", 15), fixed("STATE", 0)];
-    for line in table::lines(&columns, &rows.collect::<Vec<_>>()) {
-        console.line(&line)?;
-    }
-    Ok(())
+    console.table(&columns, &rows.collect::<Vec<_>>())
 }
 
 /// The groups that a command is about: those named, or `all` of the type.

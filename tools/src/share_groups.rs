@@ -183,12 +183,5 @@ fn print(
     console: &mut Console,
 ) -> Result<(), Failure> {
     console.line("")?;
-    for line in table::lines(columns, rows) {
-        console.line(&line)?;
-    }
-    Ok(())
-}
-
-fn or_dash(number: Option<impl ToString>) -> String {
-    number.map_or("-".to_owned(), |number| number.to_string())
+    console.table(columns, rows)
 }

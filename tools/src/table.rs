@@ -13,6 +13,14 @@ pub(super) struct Column {
     grows: bool,
 }
 
+/// Columns, and the rows under them.
+pub(super) type Table = (Vec<Column>, Vec<Vec<String>>);
+
+/// The cell for a value that may be unknown.
+pub(super) fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or("-".to_owned(), |value| value.to_string())
+}
+
 /// A column that long cells run out of.
 pub(super) const fn fixed(heading: &'static str, width: usize) -> Column {
     Column {

@@ -12,7 +12,7 @@ use crate::{
     Failure,
     console::Console,
     kinds_of_groups,
-    table::{self, fixed, growing},
+    table::{fixed, growing},
 };
 
 /// Deletes whole groups, each for itself: one that cannot be deleted does not save the others.
@@ -130,8 +130,5 @@ pub(super) async fn offsets(
         fixed("STATUS", 15),
     ];
     console.line("")?;
-    for line in table::lines(&columns, &rows) {
-        console.line(&line)?;
-    }
-    Ok(())
+    console.table(&columns, &rows)
 }

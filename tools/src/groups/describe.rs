@@ -11,7 +11,7 @@ use super::{Options, chosen};
 use crate::{
     Failure,
     console::Console,
-    table::{self, Column, fixed, growing},
+    table::{Table, fixed, growing, or_dash},
 };
 
 /// The time that means the end of a log.
@@ -43,9 +43,7 @@ pub(super) async fn run(
             continue;
         }
         console.line("")?;
-        for line in table::lines(&columns, &rows) {
-            console.line(&line)?;
-        }
+        console.table(&columns, &rows)?;
     }
     Ok(())
 }
@@ -65,8 +63,6 @@ fn tell_state(group: &Group, console: &mut Console) -> Result<(), Failure> {
     }
     Ok(())
 }
-
-type Table = (Vec<Column>, Vec<Vec<String>>);
 
 async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Table, Failure> {
     let committed = client.committed(&group.id).await?;
@@ -218,10 +214,7 @@ async fn state(group: &Group, verbose: bool, client: &mut Client) -> Result<Tabl
         fixed("ASSIGNMENT-STRATEGY", 20),
         fixed("STATE", 20),
     ];
-    let assignor = match group.assignor.is_empty() {
-        true => "-".to_owned(),
-        false => group.assignor.clone(),
-    };
+    let assignor = or_dash(Some(&group.assignor).filter(|name| !name.is_empty()));
     let mut row = vec![
         group.id.clone(),
         format!("{address}  ({})", group.coordinator),
@@ -244,11 +237,10 @@ async fn state(group: &Group, verbose: bool, client: &mut Client) -> Result<Tabl
 }
 
 fn member_cells(member: Option<&Member>) -> [String; 3] {
-    let of = |text: Option<&String>| text.map_or("-".to_owned(), String::clone);
     [
-        of(member.map(|member| &member.id)),
-        of(member.map(|member| &member.host)),
-        of(member.map(|member| &member.client_id)),
+        or_dash(member.map(|member| &member.id)),
+        or_dash(member.map(|member| &member.host)),
+        or_dash(member.map(|member| &member.client_id)),
     ]
 }
 
@@ -277,8 +269,4 @@ fn shown(assignment: &Assignment) -> String {
         true => "-".to_owned(),
         false => assignment.iter().map(topic).collect::<Vec<_>>().join(";"),
     }
-}
-
-fn or_dash(number: Option<impl ToString>) -> String {
-    number.map_or("-".to_owned(), |number| number.to_string())
 }

@@ -7,7 +7,7 @@ use super::Options;
 use crate::{
     Failure,
     console::Console,
-    table::{self, fixed, growing},
+    table::{fixed, growing},
 };
 
 /// The states a consumer group can be in, as Kafka's tool names them when it refuses others.
@@ -57,10 +57,7 @@ pub(super) async fn run(
         row
     };
     let rows: Vec<Vec<String>> = groups.iter().map(row).collect();
-    for line in table::lines(&columns, &rows) {
-        console.line(&line)?;
-    }
-    Ok(())
+    console.table(&columns, &rows)
 }
 
 /// Share and streams groups have tools of their own; a group without members may have no protocol.

@@ -16,7 +16,7 @@ use crate::{
     Failure,
     console::Console,
     not_together,
-    table::{self, fixed, growing},
+    table::{fixed, growing},
 };
 
 const LATEST: i64 = -1;
@@ -248,10 +248,7 @@ fn show(planned: &BTreeMap<String, Offsets>, console: &mut Console) -> Result<()
         fixed("NEW-OFFSET", 0),
     ];
     console.line("")?;
-    for line in table::lines(&columns, &rows) {
-        console.line(&line)?;
-    }
-    Ok(())
+    console.table(&columns, &rows)
 }
 
 /// Lines that `--from-file` reads: with the group in front if there may be several.

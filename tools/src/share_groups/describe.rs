@@ -3,11 +3,11 @@
 use client::{Client, Error, Refusal};
 use kafka_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
 
-use super::{Options, chosen, or_dash, print};
+use super::{Options, chosen, print};
 use crate::{
     Failure,
     console::Console,
-    table::{fixed, growing},
+    table::{fixed, growing, or_dash},
 };
 
 pub(super) async fn run(

@@ -9,13 +9,11 @@ use super::Options;
 use crate::{
     Failure,
     console::Console,
-    table::{self, Column, fixed, growing},
+    table::{Table, fixed, growing, or_dash},
 };
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-
-type Table = (Vec<Column>, Vec<Vec<String>>);
 
 pub(super) async fn run(
     id: &str,
@@ -42,10 +40,7 @@ pub(super) async fn run(
     } else {
         offsets(id, &group, options.verbose, client).await?
     };
-    for line in table::lines(&columns, &rows) {
-        console.line(&line)?;
-    }
-    Ok(())
+    console.table(&columns, &rows)
 }
 
 async fn offsets(
@@ -209,8 +204,4 @@ fn shown(assignment: &Assignment) -> String {
     tasks("ACTIVE", &assignment.active_tasks)
         + &tasks("STANDBY", &assignment.standby_tasks)
         + &tasks("WARMUP", &assignment.warmup_tasks)
-}
-
-fn or_dash(number: Option<impl ToString>) -> String {
-    number.map_or("-".to_owned(), |number| number.to_string())
 }

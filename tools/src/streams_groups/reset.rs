@@ -12,7 +12,7 @@ use crate::{
         reset::{self, Offsets, Plan},
         scope::Scope,
     },
-    table::{self, fixed},
+    table::fixed,
     topics,
 };
 
@@ -121,8 +121,5 @@ pub(super) async fn run(
         fixed("NEW-OFFSET", 0),
     ];
     console.line("")?;
-    for line in table::lines(&columns, &rows.collect::<Vec<_>>()) {
-        console.line(&line)?;
-    }
-    Ok(())
+    console.table(&columns, &rows.collect::<Vec<_>>())
 }
