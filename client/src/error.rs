@@ -70,9 +70,23 @@ impl Error {
             _ => self.to_string(),
         }
     }
+
+    /// Puts the exception's name into a broker's message, as Kafka's tools do when they describe a group.
+    pub fn naming_exception(self) -> Self {
+        match self {
+            Self::Refused(refusal) => Refusal::new(refusal.code, refusal.with_exception()).into(),
+            other => other,
+        }
+    }
 }
 
 impl Refusal {
+    /// An error that the client finds by itself, under the code that a broker would use.
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        let message = Some(message.into());
+        Self { code, message }
+    }
+
     /// `org.apache.kafka.common.errors.GroupNotEmptyException: The group is not empty.`
     pub fn with_exception(&self) -> String {
         format!(

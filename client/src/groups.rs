@@ -349,10 +349,8 @@ fn is_another_kind(refusal: &Refusal) -> bool {
 }
 
 pub(super) fn no_response() -> Refusal {
-    Refusal {
-        code: ErrorCode::UnknownServerError,
-        message: Some("The coordinator's answer does not mention the group.".to_owned()),
-    }
+    let message = "The coordinator's answer does not mention the group.";
+    Refusal::new(ErrorCode::UnknownServerError, message)
 }
 
 fn consumer_group(

@@ -160,10 +160,8 @@ impl Fetcher {
             self.begin_at(partition, listed?.offset);
         }
         self.away = leaderless.keys().next().map(|(topic, index)| {
-            Error::Refused(Refusal {
-                code: ErrorCode::LeaderNotAvailable,
-                message: Some(format!("{topic}-{index} has no leader")),
-            })
+            let message = format!("{topic}-{index} has no leader");
+            Refusal::new(ErrorCode::LeaderNotAvailable, message).into()
         });
         Ok(())
     }
@@ -365,12 +363,7 @@ fn is_abort(batch: &Batch) -> bool {
     })
 }
 
-fn corrupt(partition: &Partition, err: &dyn std::fmt::Display) -> Error {
-    Error::Refused(Refusal {
-        code: ErrorCode::CorruptMessage,
-        message: Some(format!(
-            "cannot read the records of {}-{}: {err}",
-            partition.0, partition.1
-        )),
-    })
+fn corrupt((topic, index): &Partition, err: &dyn std::fmt::Display) -> Error {
+    let message = format!("cannot read the records of {topic}-{index}: {err}");
+    Refusal::new(ErrorCode::CorruptMessage, message).into()
 }

@@ -328,10 +328,8 @@ fn embedded(message: &impl Encodable) -> Result<Bytes, Error> {
     let mut bytes = BytesMut::new();
     bytes.put_i16(EMBEDDED);
     message.encode(&mut bytes, EMBEDDED).map_err(|err| {
-        Error::Refused(Refusal {
-            code: ErrorCode::InvalidRequest,
-            message: Some(format!("cannot encode the subscription: {err}")),
-        })
+        let message = format!("cannot encode the subscription: {err}");
+        Refusal::new(ErrorCode::InvalidRequest, message)
     })?;
     Ok(bytes.freeze())
 }

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use client::{Assignment, Client, Error, Group, Member, Partition, Refusal};
+use client::{Assignment, Client, Error, Group, Member, Partition};
 
 use super::{Options, chosen};
 use crate::{
@@ -23,14 +23,10 @@ pub(super) async fn run(
     console: &mut Console,
 ) -> Result<(), Failure> {
     for id in chosen(options, client).await? {
-        let group = client.describe_group(&id).await.map_err(|err| match err {
-            // Kafka's tool names the exception here.
-            Error::Refused(refusal) => Error::Refused(Refusal {
-                code: refusal.code,
-                message: Some(refusal.with_exception()),
-            }),
-            other => other,
-        })?;
+        let group = client
+            .describe_group(&id)
+            .await
+            .map_err(Error::naming_exception)?;
         tell_state(&group, console)?;
         let (columns, rows) = if options.members {
             members(&group, options.verbose)

@@ -73,10 +73,8 @@ pub(super) async fn replicas(
     match missing.first() {
         None => Ok(assignment),
         Some(topic) => {
-            let refusal = Refusal {
-                code: ErrorCode::UnknownTopicOrPartition,
-                message: Some(format!("Topic {topic} not found.")),
-            };
+            let message = format!("Topic {topic} not found.");
+            let refusal = Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
             Err(Failure::Refused(refusal.with_exception()))
         }
     }

@@ -1,6 +1,6 @@
 //! `--describe`: how far a share group has come, its members, or its state.
 
-use client::{Client, Error, Refusal};
+use client::{Client, Error};
 use kafka_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
 
 use super::{Options, chosen, print};
@@ -17,14 +17,7 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     for id in chosen(options, client).await? {
         let group = client.describe_share_group(&id).await;
-        let group = group.map_err(|err| match err {
-            // Kafka's tool names the exception here.
-            Error::Refused(refusal) => Error::Refused(Refusal {
-                code: refusal.code,
-                message: Some(refusal.with_exception()),
-            }),
-            other => other,
-        })?;
+        let group = group.map_err(Error::naming_exception)?;
         if options.members {
             members(&group, options.verbose, console)?;
         } else if options.state.is_some() {

@@ -22,14 +22,7 @@ pub(super) async fn run(
     console: &mut Console,
 ) -> Result<(), Failure> {
     let group = client.describe_streams_group(id).await;
-    let group = group.map_err(|err| match err {
-        // Kafka's tool names the exception here.
-        Error::Refused(refusal) => Error::Refused(Refusal {
-            code: refusal.code,
-            message: Some(refusal.with_exception()),
-        }),
-        other => other,
-    })?;
+    let group = group.map_err(Error::naming_exception)?;
     if group.members.is_empty() {
         console.error_paragraph(&format!("Streams group '{id}' has no active members."));
     }
