@@ -20,7 +20,7 @@ use security::{
     principal::Principal,
 };
 
-use crate::{EitherConnection, Failure, console::Console};
+use crate::{EitherConnection, Failure, console::Console, one_action};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -113,9 +113,7 @@ type Lists = BTreeMap<Resource, BTreeSet<Entry>>;
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let actions = [options.list, options.add, options.remove];
-    if actions.iter().filter(|it| **it).count() != 1 {
-        return usage("Command must include exactly one action: --list, --add, --remove. ");
-    }
+    one_action(&actions, "--list, --add, --remove. ")?;
     options.check()?;
     let lists = options.lists()?;
     let mut client = options.connection.open("sordini-acls", console).await?;

@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 use protocol::topic_name;
 
 use self::names::EntityNames;
-use crate::{EitherConnection, Failure, console::Console};
+use crate::{EitherConnection, Failure, console::Console, one_action};
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -199,11 +199,7 @@ struct Entity {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    if options.describe == options.alter {
-        return Err(Failure::Usage(
-            "Command must include exactly one action: --describe, --alter".to_owned(),
-        ));
-    }
+    one_action(&[options.describe, options.alter], "--describe, --alter")?;
     let target = match quotas::subject(&options)? {
         Some(subject) => Target::Quotas(subject),
         None => Target::Configs(entity(&options)?),

@@ -14,7 +14,7 @@ use kafka_protocol::{
 
 use security::token::{from_text, to_text};
 
-use crate::{Connection, Failure, console::Console, required};
+use crate::{Connection, Failure, console::Console, one_action, required};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -59,12 +59,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         options.expire,
         options.describe,
     ];
-    if actions.iter().filter(|is_asked| **is_asked).count() != 1 {
-        return Err(Failure::Usage(
-            "Command must include exactly one action: --create, --renew, --expire or --describe"
-                .to_owned(),
-        ));
-    }
+    one_action(&actions, "--create, --renew, --expire or --describe")?;
     if options.create {
         create(&options, console).await
     } else if options.renew {

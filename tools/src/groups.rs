@@ -12,7 +12,7 @@ pub(super) mod time;
 use clap::Args;
 use client::Client;
 
-use crate::{Connection, Failure, console::Console, not_together, topic_filter};
+use crate::{Connection, Failure, console::Console, not_together, one_action, topic_filter};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -88,13 +88,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         options.delete_offsets,
         options.validate_regex.is_some(),
     ];
-    if actions.iter().filter(|&&chosen| chosen).count() != 1 {
-        return Err(Failure::Usage(
-            "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets, \
-             --validate-regex"
-                .to_owned(),
-        ));
-    }
+    let names = "--list, --describe, --delete, --reset-offsets, --delete-offsets, --validate-regex";
+    one_action(&actions, names)?;
     if let Some(regex) = &options.validate_regex {
         return console.line(&match topic_filter::TopicFilter::new(regex, false) {
             Ok(_) => format!("The regular expression `{regex}` is valid."),

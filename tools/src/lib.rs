@@ -383,3 +383,12 @@ fn not_together(first: (&str, bool), second: (&str, bool)) -> Result<(), Failure
         ))),
     }
 }
+
+/// Refuses a command line that has not exactly one of `actions`. `names` lists them in the words of Kafka's tool.
+fn one_action(actions: &[bool], names: &str) -> Result<(), Failure> {
+    if actions.iter().filter(|&&given| given).count() == 1 {
+        return Ok(());
+    }
+    let text = format!("Command must include exactly one action: {names}");
+    Err(Failure::Usage(text))
+}

@@ -9,7 +9,7 @@ use client::Client;
 use crate::{
     Connection, Failure,
     console::Console,
-    kinds_of_groups,
+    kinds_of_groups, one_action,
     table::{self, fixed, growing},
 };
 
@@ -87,12 +87,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         options.reset_offsets,
         options.delete_offsets,
     ];
-    if actions.iter().filter(|&&chosen| chosen).count() != 1 {
-        return Err(Failure::Usage(
-            "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets."
-                .to_owned(),
-        ));
-    }
+    let names = "--list, --describe, --delete, --reset-offsets, --delete-offsets.";
+    one_action(&actions, names)?;
     if !options.list && options.group.is_empty() && !options.all_groups {
         return Err(Failure::Usage(
             "One of the following options is required: --group, --all-groups.".to_owned(),

@@ -8,7 +8,9 @@ use clap::Args;
 use client::Client;
 use protocol::error::ErrorCode;
 
-use crate::{Connection, Failure, console::Console, groups::reset::Goals, kinds_of_groups};
+use crate::{
+    Connection, Failure, console::Console, groups::reset::Goals, kinds_of_groups, one_action,
+};
 
 /// As the broker calls the type of these groups.
 const KIND: &str = "streams";
@@ -82,12 +84,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         options.delete,
         options.reset_offsets,
     ];
-    if actions.iter().filter(|&&chosen| chosen).count() != 1 {
-        return Err(Failure::Usage(
-            "Command must include exactly one action: --list, --describe, --delete, --reset-offsets."
-                .to_owned(),
-        ));
-    }
+    let names = "--list, --describe, --delete, --reset-offsets.";
+    one_action(&actions, names)?;
     if !options.list && options.group.is_empty() && !options.all_groups {
         return Err(Failure::Usage(
             "One of the following options is required: --group, --all-groups.".to_owned(),

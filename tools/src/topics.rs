@@ -15,7 +15,8 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 
 use crate::{
-    Connection, Failure, console::Console, not_together, required, topic_filter::TopicFilter,
+    Connection, Failure, console::Console, not_together, one_action, required,
+    topic_filter::TopicFilter,
 };
 
 #[derive(Debug, Args)]
@@ -100,12 +101,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         options.alter,
         options.delete,
     ];
-    if actions.iter().filter(|&&chosen| chosen).count() != 1 {
-        return Err(Failure::Usage(
-            "Command must include exactly one action: --list, --describe, --create, --alter or --delete"
-                .to_owned(),
-        ));
-    }
+    let names = "--list, --describe, --create, --alter or --delete";
+    one_action(&actions, names)?;
     check(&options, console)?;
     let mut client = options.connection.open("sordini-topics", console).await?;
     if options.create {
