@@ -34,7 +34,7 @@ use protocol::error::ErrorCode;
 pub use error::{Error, Refusal};
 pub use groups::{Assignment, Committed, Committer, Group, Member, decode_assignment};
 pub use settings::{Settings, literal_properties, resolved_properties};
-pub use topics::{Listed, Partition, leaderless, unknown_partition};
+pub use topics::{EARLIEST, LATEST, Listed, Partition, leaderless, unknown_partition};
 pub use transactions::Abort;
 
 /// The backoff between two attempts after a transient error.

@@ -13,6 +13,10 @@ use crate::{Client, Error, Refusal, refused, topic_name};
 /// The newest ListOffsets that is filled in here.
 const LIST_OFFSETS: i16 = 10;
 
+/// The timestamps that mean the end and the start of a log.
+pub const LATEST: i64 = -1;
+pub const EARLIEST: i64 = -2;
+
 /// A topic's name and a partition's index.
 pub type Partition = (String, i32);
 

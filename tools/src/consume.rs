@@ -21,7 +21,9 @@ use std::{
 };
 
 use clap::Args;
-use client::{Committed, Partition, Settings, refused, resolved_properties, topic_name};
+use client::{
+    Committed, EARLIEST, LATEST, Partition, Settings, refused, resolved_properties, topic_name,
+};
 pub(super) use fetcher::{Fetched, records_of};
 use fetcher::{Fetcher, Isolation};
 use kafka_protocol::messages::{MetadataRequest, metadata_request::MetadataRequestTopic};
@@ -40,9 +42,6 @@ const REFRESH: Duration = Duration::from_secs(30);
 
 /// The backoff before a retry after a broker could not be reached.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 #[derive(Debug, Args)]
 pub struct Options {

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use client::{Assignment, Client, Error, Group, Member, Partition};
+use client::{Assignment, Client, Error, Group, LATEST, Member, Partition};
 
 use super::{Options, chosen};
 use crate::{
@@ -13,9 +13,6 @@ use crate::{
     console::Console,
     table::{Table, fixed, growing, or_dash},
 };
-
-/// The time that means the end of a log.
-const LATEST: i64 = -1;
 
 pub(super) async fn run(
     options: &Options,

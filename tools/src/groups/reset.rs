@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
-use client::{Client, Committed, Committer, Error, Partition};
+use client::{Client, Committed, Committer, EARLIEST, Error, LATEST, Partition};
 use network::clock;
 use protocol::error::ErrorCode;
 
@@ -18,9 +18,6 @@ use crate::{
     not_together,
     table::{fixed, growing},
 };
-
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 /// Where offsets are to be moved.
 #[derive(Debug, Args)]
@@ -162,12 +159,9 @@ pub(super) async fn run(
         }
         planned.insert(group, offsets);
     }
+    let single = options.group.len() == 1 && !options.all_groups;
     match options.export {
-        true => export(
-            &planned,
-            options.group.len() == 1 && !options.all_groups,
-            console,
-        ),
+        true => export(&planned, single, console),
         false => show(&planned, console),
     }
 }
@@ -227,20 +221,19 @@ pub(crate) async fn commit(
     Ok(())
 }
 
+/// A row for each partition: group, topic, index and new offset.
+pub(crate) fn rows(planned: &BTreeMap<String, Offsets>) -> Vec<Vec<String>> {
+    let mut rows = Vec::new();
+    for (group, offsets) in planned {
+        for ((topic, index), offset) in offsets {
+            let (index, offset) = (index.to_string(), offset.to_string());
+            rows.push(vec![group.clone(), topic.clone(), index, offset]);
+        }
+    }
+    rows
+}
+
 fn show(planned: &BTreeMap<String, Offsets>, console: &mut Console) -> Result<(), Failure> {
-    let rows: Vec<Vec<String>> = planned
-        .iter()
-        .flat_map(|(group, offsets)| {
-            offsets.iter().map(move |((topic, index), offset)| {
-                vec![
-                    group.clone(),
-                    topic.clone(),
-                    index.to_string(),
-                    offset.to_string(),
-                ]
-            })
-        })
-        .collect();
     let columns = [
         growing("GROUP", 15),
         growing("TOPIC", 15),
@@ -248,7 +241,7 @@ fn show(planned: &BTreeMap<String, Offsets>, console: &mut Console) -> Result<()
         fixed("NEW-OFFSET", 0),
     ];
     console.line("")?;
-    console.table(&columns, &rows)
+    console.table(&columns, &rows(planned))
 }
 
 /// Lines that `--from-file` reads: with the group in front if there may be several.
@@ -292,12 +285,7 @@ async fn new_offsets(
             }
         }
     }
-    let at = |time: i64| {
-        partitions
-            .iter()
-            .map(|partition| (partition.clone(), time))
-            .collect()
-    };
+    let at = |time| all_at(&partitions, time);
     match &plan.goal {
         Goal::Earliest => listed(&at(EARLIEST), client).await,
         Goal::Latest => listed(&at(LATEST), client).await,
@@ -328,8 +316,19 @@ async fn new_offsets(
     }
 }
 
+/// The same timestamp or offset for each partition.
+pub(crate) fn all_at<'a>(partitions: impl IntoIterator<Item = &'a Partition>, at: i64) -> Offsets {
+    partitions.into_iter().map(|it| (it.clone(), at)).collect()
+}
+
+/// The partitions in which no record is as new as the timestamp that was looked up, each with [`LATEST`].
+pub(crate) fn not_found(offsets: &Offsets) -> Offsets {
+    let none = offsets.iter().filter(|(_, offset)| **offset < 0);
+    all_at(none.map(|(partition, _)| partition), LATEST)
+}
+
 /// Offsets by time or by a time with a meaning.
-async fn listed(wanted: &Offsets, client: &mut Client) -> Result<Offsets, Failure> {
+pub(crate) async fn listed(wanted: &Offsets, client: &mut Client) -> Result<Offsets, Failure> {
     let responses = client.list_offsets(wanted).await?;
     let offset = |(partition, listed): (Partition, Result<client::Listed, _>)| {
         Ok((partition, listed.map_err(Error::Refused)?.offset))
@@ -343,11 +342,7 @@ async fn by_time(
     console: &mut Console,
 ) -> Result<Offsets, Failure> {
     let mut offsets = listed(wanted, client).await?;
-    let none: Offsets = offsets
-        .iter()
-        .filter(|(_, offset)| **offset < 0)
-        .map(|(partition, _)| (partition.clone(), LATEST))
-        .collect();
+    let none = not_found(&offsets);
     for (topic, index) in none.keys() {
         console.paragraph(&format!(
             "Warn: Partition {index} from topic {topic} is empty. Falling back to latest known offset."
@@ -363,14 +358,8 @@ async fn clamp(
     client: &mut Client,
     console: &mut Console,
 ) -> Result<Offsets, Failure> {
-    let at = |time: i64| {
-        wanted
-            .keys()
-            .map(|partition| (partition.clone(), time))
-            .collect()
-    };
-    let starts = listed(&at(EARLIEST), client).await?;
-    let ends = listed(&at(LATEST), client).await?;
+    let starts = listed(&all_at(wanted.keys(), EARLIEST), client).await?;
+    let ends = listed(&all_at(wanted.keys(), LATEST), client).await?;
     let mut offsets = Offsets::new();
     for (partition, &offset) in wanted {
         let (Some(&start), Some(&end)) = (starts.get(partition), ends.get(partition)) else {

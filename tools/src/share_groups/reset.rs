@@ -2,20 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use client::{Client, Error, Partition};
+use client::{Client, EARLIEST, Error, LATEST, Partition};
 use protocol::error::ErrorCode;
 
 use super::{Options, print};
 use crate::{
     Failure,
     console::Console,
-    groups::time,
+    groups::{reset, time},
     not_together,
     table::{fixed, growing},
 };
-
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 pub(super) async fn run(
     options: &Options,
@@ -53,31 +50,20 @@ pub(super) async fn run(
             wanted.insert((topic.clone(), index), timestamp);
         }
     }
-    let mut offsets = BTreeMap::new();
-    for (partition, listed) in client.list_offsets(&wanted).await? {
-        offsets.insert(partition, listed.map_err(Error::Refused)?.offset);
-    }
+    let mut offsets = reset::listed(&wanted, client).await?;
     // Nothing is as new as that: the group goes on at the end.
-    let none = offsets.iter().filter(|(_, offset)| **offset < 0);
-    let none: BTreeMap<Partition, i64> = none
-        .map(|(partition, _)| (partition.clone(), LATEST))
-        .collect();
-    for (partition, listed) in client.list_offsets(&none).await? {
-        offsets.insert(partition, listed.map_err(Error::Refused)?.offset);
-    }
+    offsets.extend(reset::listed(&reset::not_found(&offsets), client).await?);
     if options.execute {
         client.move_share_group(group, &offsets).await?;
     }
-    let rows = offsets.into_iter().map(|((topic, index), offset)| {
-        vec![group.clone(), topic, index.to_string(), offset.to_string()]
-    });
+    let rows = reset::rows(&BTreeMap::from([(group.clone(), offsets)]));
     let columns = [
         growing("GROUP", 15),
         growing("TOPIC", 15),
         growing("PARTITION", 10),
         fixed("NEW-OFFSET", 0),
     ];
-    print(&columns, &rows.collect::<Vec<_>>(), console)
+    print(&columns, &rows, console)
 }
 
 /// The time of the record to go on at, or one with a meaning.

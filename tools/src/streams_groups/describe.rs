@@ -2,18 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Client, Error, Listed, Partition, Refusal};
+use client::{Client, EARLIEST, Error, LATEST, Listed, Partition, Refusal};
 use protocol::streams::{Assignment, DescribedGroup, TaskIds};
 
 use super::Options;
 use crate::{
     Failure,
     console::Console,
+    groups::reset::all_at,
     table::{Table, fixed, growing, or_dash},
 };
-
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 pub(super) async fn run(
     id: &str,
@@ -55,10 +53,7 @@ async fn offsets(
         let indexes = client.partitions(&topic).await?;
         partitions.extend(indexes.into_iter().map(|index| (topic.clone(), index)));
     }
-    let at = |time: i64| -> BTreeMap<Partition, i64> {
-        let partitions = partitions.iter();
-        partitions.map(|it| (it.clone(), time)).collect()
-    };
+    let at = |time| all_at(&partitions, time);
     let starts = client.list_offsets(&at(EARLIEST)).await?;
     let ends = client.list_offsets(&at(LATEST)).await?;
 

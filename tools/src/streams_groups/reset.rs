@@ -103,17 +103,6 @@ pub(super) async fn run(
         let single = options.group.len() == 1 && !options.all_groups;
         return reset::export(&planned, single, console);
     }
-    let rows = planned.iter().flat_map(|(id, offsets)| {
-        let rows = offsets.iter();
-        rows.map(move |((topic, index), offset)| {
-            vec![
-                id.clone(),
-                topic.clone(),
-                index.to_string(),
-                offset.to_string(),
-            ]
-        })
-    });
     let columns = [
         fixed("GROUP", 30),
         fixed("TOPIC", 30),
@@ -121,5 +110,5 @@ pub(super) async fn run(
         fixed("NEW-OFFSET", 0),
     ];
     console.line("")?;
-    console.table(&columns, &rows.collect::<Vec<_>>())
+    console.table(&columns, &reset::rows(&planned))
 }
