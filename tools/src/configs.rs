@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 use protocol::topic_name;
 
 use self::names::EntityNames;
-use crate::{EitherConnection, Failure, console::Console, one_action};
+use crate::{EitherConnection, Failure, console::Console, joined, one_action, words};
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -342,9 +342,7 @@ fn added(options: &Options) -> Result<Vec<(String, String)>, Failure> {
 
 /// The keys that `--alter` is to set back.
 fn deleted(options: &Options) -> Vec<&str> {
-    let keys = options.delete_config.iter();
-    let keys = keys.flat_map(|keys| keys.split(',')).map(str::trim);
-    keys.filter(|key| !key.is_empty()).collect()
+    words(options.delete_config.as_deref().unwrap_or_default()).collect()
 }
 
 /// The keys that `--alter` sets or resets.
@@ -551,15 +549,13 @@ fn line(config: &DescribeConfigsResourceResult, of: Option<i8>) -> String {
     let synonyms = config.synonyms.iter();
     let synonyms =
         synonyms.filter(|synonym| of != Some(DYNAMIC_DEFAULT_BROKER) || Some(synonym.source) == of);
-    let synonyms: Vec<String> = synonyms
-        .map(|synonym| synonym_text(synonym, config.is_sensitive))
-        .collect();
+    let synonyms = synonyms.map(|synonym| synonym_text(synonym, config.is_sensitive));
     format!(
         "  {}={} sensitive={} synonyms={{{}}}",
         &*config.name,
         shown(config.value.as_deref()),
         config.is_sensitive,
-        synonyms.join(", ")
+        joined(synonyms, ", ")
     )
 }
 

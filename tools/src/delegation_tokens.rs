@@ -14,7 +14,7 @@ use kafka_protocol::{
 
 use security::token::{from_text, to_text};
 
-use crate::{Connection, Failure, console::Console, one_action, required};
+use crate::{Connection, Failure, console::Console, joined, one_action, required};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -190,7 +190,6 @@ async fn describe(options: &Options, console: &mut Console) -> Result<(), Failur
         .map(|token| {
             let renewers = token.renewers.iter();
             let renewers = renewers.map(|it| principal(&it.principal_type, &it.principal_name));
-            let renewers: Vec<String> = renewers.collect();
             [
                 token.token_id.to_string(),
                 to_text(&token.hmac),
@@ -199,7 +198,7 @@ async fn describe(options: &Options, console: &mut Console) -> Result<(), Failur
                     &token.token_requester_principal_type,
                     &token.token_requester_principal_name,
                 ),
-                format!("[{}]", renewers.join(", ")),
+                format!("[{}]", joined(renewers, ", ")),
                 date(token.issue_timestamp),
                 date(token.expiry_timestamp),
                 date(token.max_timestamp),

@@ -7,6 +7,7 @@ use crate::{
     Failure,
     console::Console,
     table::{fixed, growing},
+    words,
 };
 
 /// Lists the groups of a type. With `state`, the value of `--state`, it shows their states too, and only groups in the states
@@ -17,8 +18,7 @@ pub(super) async fn list(
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let wanted = state.unwrap_or_default().split(',');
-    let wanted = wanted.map(str::trim).filter(|state| !state.is_empty());
+    let wanted = words(state.unwrap_or_default());
     let wanted: Vec<String> = wanted.map(str::to_owned).collect();
     let groups = client.list_groups(&wanted, &[kind.to_owned()]).await?;
     if state.is_none() {

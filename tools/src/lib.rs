@@ -392,3 +392,16 @@ fn one_action(actions: &[bool], names: &str) -> Result<(), Failure> {
     let text = format!("Command must include exactly one action: {names}");
     Err(Failure::Usage(text))
 }
+
+/// The items with `separator` between them.
+fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    items.join(separator)
+}
+
+/// The trimmed words of a list with commas, without the empty ones.
+fn words(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',')
+        .map(str::trim)
+        .filter(|word| !word.is_empty())
+}

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use serde_json::json;
 
-use crate::{Connection, Failure, console::Console, required};
+use crate::{Connection, Failure, console::Console, joined, required, words};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -59,10 +59,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             dirs.join(",")
         ));
     }
-    let asked: Vec<String> = brokers.iter().map(i32::to_string).collect();
     console.line(&format!(
         "Received log directory information from brokers {}",
-        asked.join(",")
+        joined(brokers, ",")
     ))?;
     console.line(&format!(
         "{{\"brokers\":[{}],\"version\":1}}",
@@ -103,20 +102,12 @@ async fn chosen(list: &str, client: &mut Client) -> Result<Vec<i32>, Failure> {
             Failure::Refused(format!("'{word}' in --broker-list is not a broker's id"))
         })?);
     }
-    let joined = |brokers: &[i32]| {
-        let brokers: Vec<String> = brokers.iter().map(i32::to_string).collect();
-        brokers.join(",")
-    };
-    let missing: Vec<i32> = chosen
-        .iter()
-        .copied()
-        .filter(|id| !there.contains(id))
-        .collect();
+    let missing: Vec<&i32> = chosen.iter().filter(|id| !there.contains(id)).collect();
     if !missing.is_empty() {
         return Err(Failure::Refused(format!(
             "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
-            joined(&missing),
-            joined(&there)
+            joined(missing, ","),
+            joined(there, ",")
         )));
     }
     Ok(if chosen.is_empty() { there } else { chosen })
@@ -136,10 +127,4 @@ async fn named(
             .with_partitions(partitions.map(|(_, index)| *index).collect())
     };
     Ok(names.into_iter().map(topic).collect())
-}
-
-fn words(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',')
-        .map(str::trim)
-        .filter(|word| !word.is_empty())
 }

@@ -11,7 +11,7 @@ use network::clock;
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
-use crate::{EitherConnection, Failure, console::Console, table};
+use crate::{EitherConnection, Failure, console::Console, joined, table};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -78,16 +78,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         return Ok(());
     }
     let lag = lag(&quorum);
-    let voters: Vec<String> = quorum
-        .current_voters
-        .iter()
-        .map(|voter| voter_text(voter, &nodes))
-        .collect();
-    let observers: Vec<String> = quorum
-        .observers
-        .iter()
-        .map(|observer| voter_text(observer, &[]))
-        .collect();
+    let list = |replicas: &[ReplicaState], nodes: &[Node]| {
+        let texts = replicas.iter().map(|replica| voter_text(replica, nodes));
+        format!("[{}]", joined(texts, ", "))
+    };
     for (name, value) in [
         (
             "ClusterId:",
@@ -98,8 +92,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         ("HighWatermark:", quorum.high_watermark.to_string()),
         ("MaxFollowerLag:", lag.0.to_string()),
         ("MaxFollowerLagTimeMs:", lag.1.to_string()),
-        ("CurrentVoters:", format!("[{}]", voters.join(", "))),
-        ("CurrentObservers:", format!("[{}]", observers.join(", "))),
+        ("CurrentVoters:", list(&quorum.current_voters, &nodes)),
+        ("CurrentObservers:", list(&quorum.observers, &[])),
     ] {
         console.line(&format!("{name:<23} {value}"))?;
     }

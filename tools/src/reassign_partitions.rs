@@ -18,10 +18,10 @@ use network::text_file;
 use protocol::error::ErrorCode;
 
 use self::{
-    cluster::{Home, Underway},
+    cluster::Home,
     plan::{Plan, Replica},
 };
-use crate::{EitherConnection, Failure, console::Console, required};
+use crate::{EitherConnection, Failure, console::Console, joined, required};
 
 /// Between two attempts to move a replica to a directory of a broker that does not have it yet.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -303,7 +303,7 @@ async fn execute(
     console.line(&format!(
         "Successfully started partition reassignment{} for {}",
         plural(targets.len()),
-        names(targets.keys())
+        joined(targets.keys().map(name), ",")
     ))?;
     move_to_directories(plan.directories, options.timeout(), client, console).await
 }
@@ -330,8 +330,8 @@ async fn verify(
             () if there == target => format!("Reassignment of partition {name} is completed."),
             () => format!(
                 "There is no active reassignment of partition {name}, but replica set is {} rather than {}.",
-                joined(there),
-                joined(target)
+                joined(there, ","),
+                joined(target, ",")
             ),
         })?;
     }
@@ -400,7 +400,7 @@ async fn cancel(
         console.line(&format!(
             "Successfully cancelled partition reassignment{} for: {}",
             plural(active.len()),
-            names(active)
+            joined(active.into_iter().map(name), ",")
         ))?;
     }
     // A replica that is sent where it is stays there.
@@ -423,25 +423,17 @@ async fn list(client: &mut Client, console: &mut Console) -> Result<(), Failure>
         return console.line("No partition reassignments found.");
     }
     console.line("Current partition reassignments:")?;
-    for (
-        partition,
-        Underway {
-            replicas,
-            adding,
-            removing,
-        },
-    ) in &underway
-    {
+    for (partition, moving) in &underway {
         let part = |word: &str, ids: &[i32]| match ids {
             [] => String::new(),
-            _ => format!(" {word}: {}.", joined(ids)),
+            _ => format!(" {word}: {}.", joined(ids, ",")),
         };
         console.line(&format!(
             "{}: replicas: {}.{}{}",
             name(partition),
-            joined(replicas),
-            part("adding", adding),
-            part("removing", removing)
+            joined(&moving.replicas, ","),
+            part("adding", &moving.adding),
+            part("removing", &moving.removing)
         ))?;
     }
     Ok(())
@@ -478,13 +470,12 @@ async fn move_to_directories(
         }
         if deadline <= tokio::time::Instant::now() {
             let replicas = waiting.keys();
-            let replicas: Vec<String> = replicas
-                .map(|(topic, index, broker)| format!("{topic}-{index}-{broker}"))
-                .collect();
+            let replicas =
+                replicas.map(|(topic, index, broker)| format!("{topic}-{index}-{broker}"));
             console.line(&format!(
                 "Timed out before log directory move{} could be started for: {}",
-                plural(replicas.len()),
-                replicas.join(",")
+                plural(waiting.len()),
+                joined(replicas, ",")
             ))?;
             return Err(Failure::Said(1));
         }
@@ -500,19 +491,17 @@ async fn take_limits_off(
 ) -> Result<(), Failure> {
     let mut brokers: BTreeSet<i32> = client.brokers().await?.into_keys().collect();
     brokers.extend(plan.partitions.iter().flat_map(|(_, replicas)| replicas));
-    let ids: Vec<i32> = brokers.iter().copied().collect();
     console.line(&format!(
         "Clearing broker-level throttles on broker{} {}",
-        plural(ids.len()),
-        joined(&ids)
+        plural(brokers.len()),
+        joined(&brokers, ",")
     ))?;
     cluster::clear_brokers(&brokers, client).await?;
     let topics = plan.topics();
-    let all: Vec<&str> = topics.iter().map(String::as_str).collect();
     console.line(&format!(
         "Clearing topic-level throttles on topic{} {}",
-        plural(all.len()),
-        all.join(",")
+        plural(topics.len()),
+        joined(&topics, ",")
     ))?;
     cluster::clear_topics(&topics, client).await
 }
@@ -527,16 +516,6 @@ fn say(refusals: &BTreeMap<Partition, Refusal>, console: &mut Console) -> Result
 
 fn name((topic, index): &Partition) -> String {
     format!("{topic}-{index}")
-}
-
-fn names<'a>(partitions: impl IntoIterator<Item = &'a Partition>) -> String {
-    let names: Vec<String> = partitions.into_iter().map(name).collect();
-    names.join(",")
-}
-
-fn joined(ids: &[i32]) -> String {
-    let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
-    ids.join(",")
 }
 
 fn plural(count: usize) -> &'static str {

@@ -1,7 +1,7 @@
 //! Patterns that select partitions: `topic:1`, `topic:0-3` (3 left out), `topic:5-`, `topic:-3`, `:2`.
 
 use super::Options;
-use crate::{Failure, topic_filter::TopicFilter};
+use crate::{Failure, topic_filter::TopicFilter, words};
 
 /// One of these must match.
 #[derive(Debug)]
@@ -31,10 +31,7 @@ impl Patterns {
             .transpose()?;
         let ranges = match &options.partitions {
             None => vec![ALL],
-            Some(list) => list
-                .split(',')
-                .map(str::trim)
-                .filter(|index| !index.is_empty())
+            Some(list) => words(list)
                 .map(|index| {
                     let first = number(index, list)?;
                     Ok((first, first.saturating_add(1)))

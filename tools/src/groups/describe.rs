@@ -11,6 +11,7 @@ use super::{Options, chosen};
 use crate::{
     Failure,
     console::Console,
+    joined,
     table::{Table, fixed, growing, or_dash},
 };
 
@@ -255,11 +256,10 @@ fn shown(assignment: &Assignment) -> String {
     let topic = |(topic, indexes): (&String, &Vec<i32>)| {
         let mut indexes = indexes.clone();
         indexes.sort_unstable();
-        let indexes: Vec<String> = indexes.iter().map(i32::to_string).collect();
-        format!("{topic}:{}", indexes.join(","))
+        format!("{topic}:{}", joined(indexes, ","))
     };
     match assignment.is_empty() {
         true => "-".to_owned(),
-        false => assignment.iter().map(topic).collect::<Vec<_>>().join(";"),
+        false => joined(assignment.iter().map(topic), ";"),
     }
 }

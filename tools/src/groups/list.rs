@@ -8,6 +8,7 @@ use crate::{
     Failure,
     console::Console,
     table::{fixed, growing},
+    words,
 };
 
 /// The states a consumer group can be in, as Kafka's tool names them when it refuses others.
@@ -69,11 +70,7 @@ pub(super) fn is_consumer_group(group: &ListedGroup) -> bool {
 /// The names in a list after `--state` or `--type`, in whatever case they are written.
 fn wanted(list: Option<&str>, known: &[&str], what: &str) -> Result<Vec<String>, Failure> {
     let list = list.unwrap_or_default();
-    let words = list
-        .split(',')
-        .map(str::trim)
-        .filter(|word| !word.is_empty());
-    words
+    words(list)
         .map(|word| {
             let name = known.iter().find(|name| name.eq_ignore_ascii_case(word));
             name.map(|name| (*name).to_owned()).ok_or_else(|| {

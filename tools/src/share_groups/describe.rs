@@ -7,6 +7,7 @@ use super::{Options, chosen, print};
 use crate::{
     Failure,
     console::Console,
+    joined,
     table::{fixed, growing, or_dash},
 };
 
@@ -89,11 +90,10 @@ fn members(group: &DescribedGroup, verbose: bool, console: &mut Console) -> Resu
         if verbose {
             row.push(member.member_epoch.to_string());
         }
-        let topics = topics.iter().map(|topic| {
-            let indexes: Vec<String> = topic.partitions.iter().map(i32::to_string).collect();
-            format!("{}:{}", *topic.topic_name, indexes.join(","))
-        });
-        let assignment = topics.collect::<Vec<_>>().join(";");
+        let topics = topics
+            .iter()
+            .map(|it| format!("{}:{}", *it.topic_name, joined(&it.partitions, ",")));
+        let assignment = joined(topics, ";");
         row.push(or_dash(Some(assignment).filter(|it| !it.is_empty())));
         row
     };

@@ -10,6 +10,7 @@ use crate::{
     Failure,
     console::Console,
     groups::reset::all_at,
+    joined,
     table::{Table, fixed, growing, or_dash},
 };
 
@@ -179,11 +180,14 @@ async fn state(
 /// `ACTIVE: 0:[0,1]; STANDBY: 1:[2]; `
 fn shown(assignment: &Assignment) -> String {
     let tasks = |role: &str, tasks: &[TaskIds]| {
-        let tasks = tasks.iter().map(|ids| {
-            let indexes: Vec<String> = ids.partitions.iter().map(i32::to_string).collect();
-            format!("{}:[{}]; ", ids.subtopology_id, indexes.join(","))
-        });
-        let tasks: String = tasks.collect();
+        let task = |ids: &TaskIds| {
+            format!(
+                "{}:[{}]; ",
+                ids.subtopology_id,
+                joined(&ids.partitions, ",")
+            )
+        };
+        let tasks: String = tasks.iter().map(task).collect();
         match tasks.is_empty() {
             true => tasks,
             false => format!("{role}: {tasks}"),

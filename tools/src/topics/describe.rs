@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 use storage::properties::{decode_uuid, encode_uuid};
 
 use super::{Options, matching};
-use crate::{Failure, console::Console};
+use crate::{Failure, console::Console, joined};
 
 /// A topic as a resource that has configurations.
 const TOPIC_RESOURCE: i8 = 2;
@@ -115,15 +115,12 @@ fn topic_line(topic: &Topic, name: &str, set: &Configs, moves: &Moves) -> String
         let moving = moves.get(&(name.to_owned(), partition.partition_index));
         partition.replica_nodes.len() - moving.map_or(0, |(adding, _)| adding.len())
     });
-    let configs: Vec<String> = set
-        .iter()
-        .map(|(key, value)| format!("{key}={value}"))
-        .collect();
+    let configs = set.iter().map(|(key, value)| format!("{key}={value}"));
     format!(
         "Topic: {name}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {factor}\tConfigs: {}",
         encode_uuid(topic.topic_id),
         topic.partitions.len(),
-        configs.join(",")
+        joined(configs, ",")
     )
 }
 
@@ -162,8 +159,7 @@ fn partition_line(
 }
 
 fn ids(brokers: &[BrokerId]) -> String {
-    let ids: Vec<String> = brokers.iter().map(|broker| broker.0.to_string()).collect();
-    ids.join(",")
+    joined(brokers.iter().map(|broker| broker.0), ",")
 }
 
 async fn by_id(id: &str, options: &Options, client: &mut Client) -> Result<Vec<String>, Failure> {
