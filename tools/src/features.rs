@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use client::refused;
+use client::{Client, refused};
 use kafka_protocol::messages::{
     ApiVersionsResponse, UpdateFeaturesRequest, update_features_request::FeatureUpdateKey,
 };
@@ -74,44 +74,31 @@ struct Levels {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let connection = &options.connection;
-    match options.action {
+    let downgrade = |is_unsafe| match is_unsafe {
+        true => UNSAFE_DOWNGRADE,
+        false => SAFE_DOWNGRADE,
+    };
+    let (verb, kind, dry_run, levels) = match options.action {
         Action::Describe => {
             let mut client = connection.open("sordini-features", console).await?;
-            describe(client.versions().await?, console)
+            return describe(client.versions().await?, console);
         }
-        Action::Upgrade { levels } => {
-            let change = Change::new("upgrade", UPGRADE, levels.dry_run);
-            change
-                .run(&parse(&levels.feature)?, connection, console)
-                .await
-        }
+        Action::Upgrade { levels } => ("upgrade", UPGRADE, levels.dry_run, parse(&levels.feature)?),
         Action::Downgrade { levels, is_unsafe } => {
-            let kind = if is_unsafe {
-                UNSAFE_DOWNGRADE
-            } else {
-                SAFE_DOWNGRADE
-            };
-            let change = Change::new("downgrade", kind, levels.dry_run);
-            change
-                .run(&parse(&levels.feature)?, connection, console)
-                .await
+            let parsed = parse(&levels.feature)?;
+            ("downgrade", downgrade(is_unsafe), levels.dry_run, parsed)
         }
         Action::Disable {
             feature,
             is_unsafe,
             dry_run,
         } => {
-            let kind = if is_unsafe {
-                UNSAFE_DOWNGRADE
-            } else {
-                SAFE_DOWNGRADE
-            };
-            let levels: Vec<(String, i16)> = feature.into_iter().map(|name| (name, 0)).collect();
-            Change::new("disable", kind, dry_run)
-                .run(&levels, connection, console)
-                .await
+            let levels = feature.into_iter().map(|name| (name, 0)).collect();
+            ("disable", downgrade(is_unsafe), dry_run, levels)
         }
-    }
+    };
+    let mut client = connection.open("sordini-features", console).await?;
+    update(verb, kind, dry_run, &levels, &mut client, console).await
 }
 
 fn describe(versions: &ApiVersionsResponse, console: &mut Console) -> Result<(), Failure> {
@@ -176,69 +163,50 @@ pub(super) fn parse(features: &[String]) -> Result<Vec<(String, i16)>, Failure> 
         .collect()
 }
 
-/// A change of levels, and how it is spoken of.
-struct Change {
-    verb: &'static str,
+/// Brokers apply all updates or none, so the error of one is reported for each.
+async fn update(
+    verb: &str,
     kind: i8,
     dry_run: bool,
-}
-
-impl Change {
-    fn new(verb: &'static str, kind: i8, dry_run: bool) -> Change {
-        Change {
-            verb,
-            kind,
-            dry_run,
-        }
+    levels: &[(String, i16)],
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let update = |(name, level): &(String, i16)| {
+        FeatureUpdateKey::default()
+            .with_feature(name.clone().into())
+            .with_max_version_level(*level)
+            .with_upgrade_type(kind)
+    };
+    let request = UpdateFeaturesRequest::default()
+        .with_feature_updates(levels.iter().map(update).collect())
+        .with_timeout_ms(client.timeout_ms())
+        .with_validate_only(dry_run);
+    client.version::<UpdateFeaturesRequest>(2).await?;
+    let response = client.any(2, &request).await?;
+    let refusal = refused(response.error_code, response.error_message.as_ref()).err();
+    let past = format!("{verb}d");
+    let mut failures = 0;
+    for (name, level) in levels {
+        let to = match verb {
+            "disable" => String::new(),
+            _ => format!(" to {level}"),
+        };
+        console.line(&match (&refusal, dry_run) {
+            (None, true) => format!("{name} can be {past}{to}."),
+            (None, false) => format!("{name} was {past}{to}."),
+            (Some(refusal), dry_run) => {
+                failures += 1;
+                let could = if dry_run { "Can not" } else { "Could not" };
+                format!("{could} {verb} {name}{to}. {refusal}")
+            }
+        })?;
     }
-
-    /// Brokers apply all updates or none, so the error of one is reported for each.
-    async fn run(
-        &self,
-        levels: &[(String, i16)],
-        connection: &EitherConnection,
-        console: &mut Console,
-    ) -> Result<(), Failure> {
-        let mut client = connection.open("sordini-features", console).await?;
-        let update = |(name, level): &(String, i16)| {
-            FeatureUpdateKey::default()
-                .with_feature(name.clone().into())
-                .with_max_version_level(*level)
-                .with_upgrade_type(self.kind)
-        };
-        let request = UpdateFeaturesRequest::default()
-            .with_feature_updates(levels.iter().map(update).collect())
-            .with_timeout_ms(client.timeout_ms())
-            .with_validate_only(self.dry_run);
-        client.version::<UpdateFeaturesRequest>(2).await?;
-        let response = client.any(2, &request).await?;
-        let refusal = refused(response.error_code, response.error_message.as_ref()).err();
-        let past = match self.verb {
-            "disable" => "disabled".to_owned(),
-            verb => format!("{verb}d"),
-        };
-        let mut failures = 0;
-        for (name, level) in levels {
-            let to = match self.verb {
-                "disable" => String::new(),
-                _ => format!(" to {level}"),
-            };
-            console.line(&match (&refusal, self.dry_run) {
-                (None, true) => format!("{name} can be {past}{to}."),
-                (None, false) => format!("{name} was {past}{to}."),
-                (Some(refusal), dry_run) => {
-                    failures += 1;
-                    let could = if dry_run { "Can not" } else { "Could not" };
-                    format!("{could} {} {name}{to}. {refusal}", self.verb)
-                }
-            })?;
-        }
-        match failures {
-            0 => Ok(()),
-            _ => Err(Failure::Refused(format!(
-                "{failures} out of {} operation(s) failed.",
-                levels.len()
-            ))),
-        }
+    match failures {
+        0 => Ok(()),
+        _ => Err(Failure::Refused(format!(
+            "{failures} out of {} operation(s) failed.",
+            levels.len()
+        ))),
     }
 }
