@@ -8,10 +8,9 @@ use kafka_protocol::messages::{
     DeleteRecordsRequest,
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
 };
-use network::text_file;
 use serde_json::Value;
 
-use crate::{Connection, Failure, console::Console, required};
+use crate::{Connection, Failure, console::Console, json_file, required};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -25,10 +24,7 @@ pub struct Options {
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     options.connection.servers()?;
     let file = required(options.offset_json_file.as_ref(), "offset-json-file")?;
-    let text = text_file::read(file).map_err(|err| {
-        Failure::Refused(format!("Unable to read file {}: {err}", file.display()))
-    })?;
-    let wanted = parse(&text).map_err(Failure::Refused)?;
+    let wanted = parse(&json_file::read(file)?).map_err(Failure::Refused)?;
     let mut client = options
         .connection
         .open("sordini-delete-records", console)
@@ -90,25 +86,14 @@ async fn delete(
 }
 
 fn parse(text: &str) -> Result<BTreeMap<Partition, i64>, String> {
-    let json: Value = serde_json::from_str(text)
-        .map_err(|err| format!("The input string is not a valid JSON: {err}"))?;
-    let version = json.get("version").map_or(Some(1), Value::as_i64);
-    if version != Some(1) {
-        return Err(format!(
-            "Not supported version field value {}",
-            json["version"]
-        ));
-    }
+    let json = json_file::versioned(text)?;
     let list = json.get("partitions").and_then(Value::as_array);
     let list = list.ok_or("Missing partitions field")?;
     let mut wanted = BTreeMap::new();
     for entry in list {
-        let parsed = || {
-            let topic = entry.get("topic")?.as_str()?.to_owned();
-            let index = i32::try_from(entry.get("partition")?.as_i64()?).ok()?;
-            Some(((topic, index), entry.get("offset")?.as_i64()?))
-        };
-        let (partition, offset) = parsed()
+        let offset = entry.get("offset").and_then(Value::as_i64);
+        let (partition, offset) = json_file::partition(entry)
+            .zip(offset)
             .ok_or_else(|| format!("topic, partition and offset are expected, not {entry}"))?;
         if wanted.insert(partition.clone(), offset).is_some() {
             return Err(format!(

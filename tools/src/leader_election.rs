@@ -12,7 +12,7 @@ use network::text_file;
 use protocol::error::ErrorCode;
 use serde_json::Value;
 
-use crate::{Connection, Failure, console::Console};
+use crate::{Connection, Failure, console::Console, json_file};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -152,16 +152,9 @@ fn read(file: &Path) -> Result<Vec<(String, i32)>, Failure> {
     let list = json.get("partitions").and_then(Value::as_array);
     let list = list
         .ok_or_else(|| wrong("Replica election data is missing \"partitions\" field".to_owned()))?;
-    let entry = |entry: &Value| {
-        let topic = entry.get("topic")?.as_str()?.to_owned();
-        Some((
-            topic,
-            i32::try_from(entry.get("partition")?.as_i64()?).ok()?,
-        ))
-    };
     list.iter()
         .map(|value| {
-            entry(value)
+            json_file::partition(value)
                 .ok_or_else(|| wrong(format!("topic and partition are expected, not {value}")))
         })
         .collect()

@@ -19,6 +19,7 @@ mod dump_log;
 mod features;
 mod get_offsets;
 mod groups;
+mod json_file;
 mod kinds_of_groups;
 mod leader_election;
 mod log_dirs;

@@ -8,20 +8,19 @@ mod plan;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
+    path::PathBuf,
     time::Duration,
 };
 
 use clap::Args;
 use client::{Client, Partition, Refusal};
-use network::text_file;
 use protocol::error::ErrorCode;
 
 use self::{
     cluster::Home,
     plan::{Plan, Replica},
 };
-use crate::{EitherConnection, Failure, console::Console, joined, required};
+use crate::{EitherConnection, Failure, console::Console, joined, json_file::read, required};
 
 /// Between two attempts to move a replica to a directory of a broker that does not have it yet.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -200,11 +199,6 @@ impl Options {
     fn timeout(&self) -> Duration {
         Duration::from_millis(self.timeout.unwrap_or(10_000))
     }
-}
-
-fn read(file: &Path) -> Result<String, Failure> {
-    text_file::read(file)
-        .map_err(|err| Failure::Refused(format!("Unable to read file {}: {err}", file.display())))
 }
 
 async fn generate(

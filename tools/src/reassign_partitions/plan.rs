@@ -7,6 +7,7 @@ use replication::controller::placement;
 use serde_json::{Value, json};
 
 use super::cluster::{Home, Underway};
+use crate::json_file::versioned;
 
 /// Instead of a directory: the broker chooses.
 const ANY: &str = "any";
@@ -244,16 +245,6 @@ pub(super) fn throttled(replicas: impl Iterator<Item = (i32, i32)>) -> String {
         .map(|(index, broker)| format!("{index}:{broker}"))
         .collect();
     names.into_iter().collect::<Vec<_>>().join(",")
-}
-
-fn versioned(text: &str) -> Result<Value, String> {
-    let json: Value = serde_json::from_str(text)
-        .map_err(|err| format!("The input string is not a valid JSON: {err}"))?;
-    match json.get("version") {
-        None => Ok(json),
-        Some(version) if version.as_i64() == Some(1) => Ok(json),
-        Some(version) => Err(format!("Not supported version field value {version}")),
-    }
 }
 
 /// The entries of a list that may be missing.
