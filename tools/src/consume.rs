@@ -21,9 +21,7 @@ use std::{
 };
 
 use clap::Args;
-use client::{
-    Committed, EARLIEST, LATEST, Partition, Settings, refused, resolved_properties, topic_name,
-};
+use client::{Committed, EARLIEST, LATEST, Partition, Settings, refused, topic_name};
 pub(super) use fetcher::{Fetched, records_of};
 use fetcher::{Fetcher, Isolation};
 use kafka_protocol::messages::{MetadataRequest, metadata_request::MetadataRequestTopic};
@@ -208,17 +206,8 @@ fn start_offset(options: &Options) -> Result<Option<i64>, Failure> {
 }
 
 fn reading(options: &Options, settings: &mut Settings) -> Result<Reading, Failure> {
-    let mut properties = Vec::new();
-    for file in [&options.consumer_config, &options.connection.command_config]
-        .into_iter()
-        .flatten()
-    {
-        properties.extend(resolved_properties(file)?);
-    }
-    for property in &options.command_property {
-        let (key, value) = property.split_once('=').unwrap_or((property, ""));
-        properties.push((key.to_owned(), value.to_owned()));
-    }
+    let (file, pairs) = (options.consumer_config.as_ref(), &options.command_property);
+    let properties = options.connection.properties(file, pairs)?;
     let mut reading = Reading::default();
     for (key, value) in properties {
         match key.as_str() {

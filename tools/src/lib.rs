@@ -328,6 +328,23 @@ impl Connection {
         required(self.bootstrap_server.as_deref(), "bootstrap-server")
     }
 
+    /// The client properties in the order in which they apply: from `file`, from `--command-config`, then the `key=value` pairs.
+    fn properties(
+        &self,
+        file: Option<&PathBuf>,
+        pairs: &[String],
+    ) -> Result<Vec<(String, String)>, Failure> {
+        let mut properties = Vec::new();
+        for file in file.into_iter().chain(&self.command_config) {
+            properties.extend(client::resolved_properties(file)?);
+        }
+        for pair in pairs {
+            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+            properties.push((key.to_owned(), value.to_owned()));
+        }
+        Ok(properties)
+    }
+
     fn settings(&self, client_id: &str) -> Result<Settings, Failure> {
         let mut settings = Settings::new(client_id);
         if let Some(file) = &self.command_config {

@@ -16,7 +16,7 @@ use std::{
 };
 
 use clap::Args;
-use client::{Settings, literal_properties, resolved_properties};
+use client::{Settings, literal_properties};
 use input::Input;
 use lines::Format;
 use protocol::compression::Compression;
@@ -248,17 +248,8 @@ fn sending(options: &Options, settings: &mut Settings) -> Result<Sending, Failur
         max_block: Duration::from_millis(options.max_block_ms),
         delivery_timeout: DELIVERY_TIMEOUT,
     };
-    let mut properties = Vec::new();
-    for file in [&options.producer_config, &options.connection.command_config]
-        .into_iter()
-        .flatten()
-    {
-        properties.extend(resolved_properties(file)?);
-    }
-    for property in &options.command_property {
-        let (key, value) = property.split_once('=').unwrap_or((property, ""));
-        properties.push((key.to_owned(), value.to_owned()));
-    }
+    let (file, pairs) = (options.producer_config.as_ref(), &options.command_property);
+    let properties = options.connection.properties(file, pairs)?;
     // The options have names of their own for some properties; they count for less, as with Kafka's tool.
     let ms = |value: Option<u64>| value.map(|ms| ms.to_string());
     let named = [
