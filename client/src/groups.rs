@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use bytes::{Buf, Bytes};
 use kafka_protocol::{
     messages::{
         ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest,
@@ -11,7 +12,7 @@ use kafka_protocol::{
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
         offset_fetch_request::OffsetFetchRequestGroup,
     },
-    protocol::{Request, StrBytes},
+    protocol::{Decodable, Request, StrBytes},
 };
 use network::peer;
 use protocol::{codec, error::ErrorCode};
@@ -404,21 +405,19 @@ fn classic_group(group: describe_groups_response::DescribedGroup, coordinator: i
 
 /// Decodes the assignment of a classic group's member, as its leader wrote it: a version, then the partitions. Empty if the
 /// group's members are not consumers.
-pub fn decode_assignment(bytes: bytes::Bytes) -> Assignment {
-    let mut rest = bytes;
-    let Some(version) = rest.first_chunk::<2>().map(|v| i16::from_be_bytes(*v)) else {
-        return Assignment::new();
-    };
-    bytes::Buf::advance(&mut rest, 2);
+pub fn decode_assignment(bytes: Bytes) -> Assignment {
+    let assignment: ConsumerProtocolAssignment = decode_embedded(bytes).unwrap_or_default();
+    let topics = assignment.assigned_partitions.into_iter();
+    topics
+        .map(|topic| (topic.topic.to_string(), topic.partitions))
+        .collect()
+}
+
+/// Decodes a message of the consumer protocol after its version. `None` if it is malformed.
+pub fn decode_embedded<M: Decodable>(mut bytes: Bytes) -> Option<M> {
+    let version = bytes.try_get_i16().ok()?;
     // A later version only adds fields at the end.
-    match codec::decode::<ConsumerProtocolAssignment>(rest, version.clamp(0, 3)) {
-        Ok(assignment) => assignment
-            .assigned_partitions
-            .into_iter()
-            .map(|topic| (topic.topic.to_string(), topic.partitions))
-            .collect(),
-        Err(_) => Assignment::new(),
-    }
+    codec::decode(bytes, version.clamp(0, 3)).ok()
 }
 
 #[cfg(test)]
@@ -428,7 +427,7 @@ mod tests {
     /// Any member of a group can write the bytes of an assignment.
     #[test]
     fn an_assignment_that_claims_two_billion_topics_is_empty() {
-        let bytes = bytes::Bytes::from_static(b"\0\0\x7f\xff\xff\xff");
+        let bytes = Bytes::from_static(b"\0\0\x7f\xff\xff\xff");
         assert!(decode_assignment(bytes).is_empty());
     }
 }

@@ -32,7 +32,9 @@ use network::{peer, peer::Peer, stream::Caller};
 use protocol::error::ErrorCode;
 
 pub use error::{Error, Refusal};
-pub use groups::{Assignment, Committed, Committer, Group, Member, decode_assignment};
+pub use groups::{
+    Assignment, Committed, Committer, Group, Member, decode_assignment, decode_embedded,
+};
 pub use settings::{Settings, literal_properties, resolved_properties};
 pub use topics::{EARLIEST, LATEST, Listed, Partition, leaderless, unknown_partition};
 pub use transactions::Abort;

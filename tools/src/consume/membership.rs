@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::{BufMut, Bytes, BytesMut};
 use client::{
     Assignment, Client, Committed, Committer, Error, Partition, Refusal, decode_assignment,
-    refused, topic_name,
+    decode_embedded, refused, topic_name,
 };
 use kafka_protocol::{
     messages::{
@@ -19,7 +19,7 @@ use kafka_protocol::{
     },
     protocol::{Encodable, StrBytes},
 };
-use protocol::{codec, error::ErrorCode};
+use protocol::error::ErrorCode;
 use tokio::time::Instant;
 
 use super::assignor::{self, Member};
@@ -295,20 +295,13 @@ async fn assign(
 }
 
 /// The topics in a member's subscription; none if it cannot be read, and then it gets none.
-fn subscribed(mut bytes: Bytes) -> Vec<String> {
-    let Some(version) = bytes
-        .first_chunk::<2>()
-        .map(|version| i16::from_be_bytes(*version))
-    else {
-        return Vec::new();
-    };
-    bytes::Buf::advance(&mut bytes, 2);
-    // A later version only adds fields at the end.
-    let subscription = codec::decode::<ConsumerProtocolSubscription>(bytes, version.clamp(0, 3));
-    let topics = subscription
-        .map(|subscription| subscription.topics)
-        .unwrap_or_default();
-    topics.into_iter().map(|topic| topic.to_string()).collect()
+fn subscribed(bytes: Bytes) -> Vec<String> {
+    let subscription: ConsumerProtocolSubscription = decode_embedded(bytes).unwrap_or_default();
+    subscription
+        .topics
+        .iter()
+        .map(|topic| topic.to_string())
+        .collect()
 }
 
 fn encoded(assignment: &Assignment) -> Result<Bytes, Error> {
