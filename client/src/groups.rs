@@ -17,7 +17,7 @@ use kafka_protocol::{
 use network::peer;
 use protocol::{codec, error::ErrorCode};
 
-use crate::{Client, Error, Partition, Refusal, refused, topic_name};
+use crate::{Client, Error, Partition, Refusal, by_topic, refused};
 
 /// A group as its coordinator describes it, of either protocol.
 #[derive(Debug)]
@@ -311,25 +311,24 @@ impl Client {
         committer: &Committer,
         offsets: &BTreeMap<Partition, Committed>,
     ) -> Result<(), Error> {
-        let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-        for ((topic, index), at) in offsets {
+        let partitions = offsets.iter().map(|((topic, index), at)| {
             let partition = OffsetCommitRequestPartition::default()
                 .with_partition_index(*index)
                 .with_committed_offset(at.offset)
                 .with_committed_leader_epoch(at.leader_epoch)
                 .with_committed_metadata(Some(StrBytes::from_static_str("")));
-            topics.entry(topic).or_default().push(partition);
-        }
-        let topic = |(name, partitions): (&str, Vec<OffsetCommitRequestPartition>)| {
+            (topic, partition)
+        });
+        let topics = by_topic(partitions, |name, partitions| {
             OffsetCommitRequestTopic::default()
-                .with_name(topic_name(name))
+                .with_name(name)
                 .with_partitions(partitions)
-        };
+        });
         let request = OffsetCommitRequest::default()
             .with_group_id(GroupId(id.to_owned().into()))
             .with_generation_id_or_member_epoch(committer.generation)
             .with_member_id(committer.member_id.clone().into())
-            .with_topics(topics.into_iter().map(topic).collect());
+            .with_topics(topics);
         let first_code = |response: &<OffsetCommitRequest as Request>::Response| {
             let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             partitions

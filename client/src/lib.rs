@@ -36,7 +36,7 @@ pub use groups::{
     Assignment, Committed, Committer, Group, Member, decode_assignment, decode_embedded,
 };
 pub use settings::{Settings, literal_properties, resolved_properties};
-pub use topics::{EARLIEST, LATEST, Listed, Partition, leaderless, unknown_partition};
+pub use topics::{EARLIEST, LATEST, Listed, Partition, by_topic, leaderless, unknown_partition};
 pub use transactions::Abort;
 
 /// The backoff between two attempts after a transient error.

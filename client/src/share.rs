@@ -18,7 +18,9 @@ use kafka_protocol::{
 };
 use protocol::{ApiKey, share::DescribeShareGroupOffsetsResponse};
 
-use crate::{Client, Error, Partition, Refusal, groups::no_response, refused, topic_name};
+use crate::{
+    Client, Error, Partition, Refusal, by_topic, groups::no_response, refused, topic_name,
+};
 
 /// A share group's progress in a partition. Unknown values are `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,23 +89,17 @@ impl Client {
         id: &str,
         offsets: &BTreeMap<Partition, i64>,
     ) -> Result<(), Error> {
-        let mut topics: Vec<AlterShareGroupOffsetsRequestTopic> = Vec::new();
-        for ((topic, index), offset) in offsets {
+        let partitions = offsets.iter().map(|((topic, index), offset)| {
             let partition = AlterShareGroupOffsetsRequestPartition::default()
                 .with_partition_index(*index)
                 .with_start_offset(*offset);
-            match topics
-                .last_mut()
-                .filter(|last| *last.topic_name.0 == **topic)
-            {
-                Some(last) => last.partitions.push(partition),
-                None => topics.push(
-                    AlterShareGroupOffsetsRequestTopic::default()
-                        .with_topic_name(topic_name(topic))
-                        .with_partitions(vec![partition]),
-                ),
-            }
-        }
+            (topic, partition)
+        });
+        let topics = by_topic(partitions, |name, partitions| {
+            AlterShareGroupOffsetsRequestTopic::default()
+                .with_topic_name(name)
+                .with_partitions(partitions)
+        });
         let request = AlterShareGroupOffsetsRequest::default()
             .with_group_id(group_id(id))
             .with_topics(topics);

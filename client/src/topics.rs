@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{
-    ListOffsetsRequest,
+    ListOffsetsRequest, TopicName,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
 use protocol::error::ErrorCode;
@@ -53,14 +53,22 @@ impl Client {
         Ok(leaders)
     }
 
+    /// Like [`Self::leaders`], for the topics of these sorted partitions.
+    pub async fn leaders_of(
+        &mut self,
+        partitions: impl Iterator<Item = &Partition>,
+    ) -> Result<BTreeMap<Partition, i32>, Error> {
+        let mut topics: Vec<&str> = partitions.map(|(topic, _)| topic.as_str()).collect();
+        topics.dedup();
+        self.leaders(&topics).await
+    }
+
     /// Takes the partitions that have no leader now out of `wanted`, and returns them. [`Self::list_offsets`] would wait for those.
     pub async fn take_leaderless(
         &mut self,
         wanted: &mut BTreeMap<Partition, i64>,
     ) -> Result<BTreeMap<Partition, i64>, Error> {
-        let mut topics: Vec<&str> = wanted.keys().map(|(topic, _)| topic.as_str()).collect();
-        topics.dedup();
-        let leaders = self.leaders(&topics).await?;
+        let leaders = self.leaders_of(wanted.keys()).await?;
         let (without, with) = std::mem::take(wanted)
             .into_iter()
             .partition(|(partition, _)| leaders.get(partition) == Some(&-1));
@@ -76,9 +84,7 @@ impl Client {
         let mut responses: BTreeMap<Partition, Result<Listed, Refusal>> = BTreeMap::new();
         let mut open = wanted.clone();
         loop {
-            let mut topics: Vec<&str> = open.keys().map(|(topic, _)| topic.as_str()).collect();
-            topics.dedup();
-            let leaders = self.leaders(&topics).await?;
+            let leaders = self.leaders_of(open.keys()).await?;
             let mut by_leader: BTreeMap<i32, BTreeMap<Partition, i64>> = BTreeMap::new();
             for (partition, time) in &open {
                 match leaders.get(partition) {
@@ -105,21 +111,18 @@ impl Client {
         leader: i32,
         wanted: &BTreeMap<Partition, i64>,
     ) -> Result<Vec<(Partition, Result<Listed, Refusal>)>, Error> {
-        let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for ((topic, index), time) in wanted {
-            let partition = ListOffsetsPartition::default()
-                .with_partition_index(*index)
-                .with_timestamp(*time);
-            topics.entry(topic).or_default().push(partition);
-        }
-        let topic = |(name, partitions): (&str, Vec<ListOffsetsPartition>)| {
+        let partitions = wanted.iter().map(|((topic, index), time)| {
+            let partition = ListOffsetsPartition::default().with_partition_index(*index);
+            (topic, partition.with_timestamp(*time))
+        });
+        let topics = by_topic(partitions, |name, partitions| {
             ListOffsetsTopic::default()
-                .with_name(topic_name(name))
+                .with_name(name)
                 .with_partitions(partitions)
-        };
+        });
         let request = ListOffsetsRequest::default()
             .with_replica_id((-1).into())
-            .with_topics(topics.into_iter().map(topic).collect())
+            .with_topics(topics)
             .with_timeout_ms(self.timeout_ms());
         let response = self.at(leader, LIST_OFFSETS, &request).await?;
         let mut responses = Vec::new();
@@ -158,4 +161,17 @@ fn may_pass(response: &Result<Listed, Refusal>) -> bool {
     response.as_ref().is_err_and(|refusal| {
         refusal.code.is_retriable() && refusal.code != ErrorCode::UnknownTopicOrPartition
     })
+}
+
+/// Groups items by topic for a request. `topic` builds the entry of a topic from its name and items. Topics are sorted by name.
+pub fn by_topic<'a, P, T>(
+    items: impl IntoIterator<Item = (&'a String, P)>,
+    topic: impl Fn(TopicName, Vec<P>) -> T,
+) -> Vec<T> {
+    let mut topics: BTreeMap<&str, Vec<P>> = BTreeMap::new();
+    for (name, item) in items {
+        topics.entry(name).or_default().push(item);
+    }
+    let entry = |(name, items)| topic(topic_name(name), items);
+    topics.into_iter().map(entry).collect()
 }

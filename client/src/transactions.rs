@@ -185,9 +185,7 @@ impl Client {
     }
 
     async fn leader_of_each(&mut self, partitions: &[Partition]) -> Result<Vec<i32>, Error> {
-        let mut topics: Vec<&str> = partitions.iter().map(|(topic, _)| &**topic).collect();
-        topics.dedup();
-        let leaders = self.leaders(&topics).await?;
+        let leaders = self.leaders_of(partitions.iter()).await?;
         let mut nodes = Vec::with_capacity(partitions.len());
         for partition in partitions {
             match leaders.get(partition) {

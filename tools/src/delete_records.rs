@@ -43,9 +43,7 @@ async fn delete(
     wanted: &BTreeMap<Partition, i64>,
     client: &mut Client,
 ) -> Result<BTreeMap<Partition, String>, Failure> {
-    let mut topics: Vec<&str> = wanted.keys().map(|(topic, _)| topic.as_str()).collect();
-    topics.dedup();
-    let leaders = client.leaders(&topics).await?;
+    let leaders = client.leaders_of(wanted.keys()).await?;
     let mut lines = BTreeMap::new();
     for (partition, offset) in wanted {
         let (topic, index) = partition;

@@ -1,12 +1,9 @@
 //! `sordini leader-election`: the equivalent of `kafka-leader-election.sh`.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
-use client::{Refusal, refused, topic_name};
+use client::{Refusal, by_topic, refused};
 use kafka_protocol::messages::{ElectLeadersRequest, elect_leaders_request::TopicPartitions};
 use network::text_file;
 use protocol::error::ErrorCode;
@@ -133,16 +130,12 @@ fn tell(
 }
 
 fn grouped(partitions: Vec<(String, i32)>) -> Vec<TopicPartitions> {
-    let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for (topic, index) in partitions {
-        topics.entry(topic).or_default().push(index);
-    }
-    let topic = |(name, indexes): (String, Vec<i32>)| {
+    let partitions = partitions.iter().map(|(topic, index)| (topic, *index));
+    by_topic(partitions, |name, indexes| {
         TopicPartitions::default()
-            .with_topic(topic_name(&name))
+            .with_topic(name)
             .with_partitions(indexes)
-    };
-    topics.into_iter().map(topic).collect()
+    })
 }
 
 fn read(file: &Path) -> Result<Vec<(String, i32)>, Failure> {

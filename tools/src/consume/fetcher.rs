@@ -180,13 +180,7 @@ impl Fetcher {
             .keys()
             .any(|partition| !self.leaders.contains_key(partition))
         {
-            let mut topics: Vec<&str> = self
-                .positions
-                .keys()
-                .map(|(topic, _)| topic.as_str())
-                .collect();
-            topics.dedup();
-            let leaders = self.client.leaders(&topics).await;
+            let leaders = self.client.leaders_of(self.positions.keys()).await;
             self.leaders = self.unless_away(leaders).await?.unwrap_or_default();
             self.leaders
                 .retain(|partition, leader| 0 <= *leader && self.positions.contains_key(partition));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Client, Error, Partition, Refusal, refused, topic_name};
+use client::{Client, Error, Partition, Refusal, by_topic, refused, topic_name};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId,
     DescribeLogDirsRequest, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
@@ -178,21 +178,18 @@ pub(super) async fn reassign(
     may_change_factor: bool,
     client: &mut Client,
 ) -> Result<BTreeMap<Partition, Refusal>, Failure> {
-    let mut topics: Vec<ReassignableTopic> = Vec::new();
-    for ((topic, index), replicas) in wanted {
+    let partitions = wanted.into_iter().map(|((topic, index), replicas)| {
         let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
         let partition = ReassignablePartition::default()
             .with_partition_index(*index)
             .with_replicas(replicas);
-        match topics.last_mut() {
-            Some(last) if **last.name == **topic => last.partitions.push(partition),
-            _ => topics.push(
-                ReassignableTopic::default()
-                    .with_name(topic_name(topic))
-                    .with_partitions(vec![partition]),
-            ),
-        }
-    }
+        (topic, partition)
+    });
+    let topics = by_topic(partitions, |name, partitions| {
+        ReassignableTopic::default()
+            .with_name(name)
+            .with_partitions(partitions)
+    });
     let request = AlterPartitionReassignmentsRequest::default()
         .with_topics(topics)
         .with_allow_replication_factor_change(may_change_factor)
