@@ -165,22 +165,17 @@ impl Client {
         states: &[String],
         types: &[String],
     ) -> Result<Vec<ListedGroup>, Error> {
-        let texts = |texts: &[String]| texts.iter().map(|text| text.clone().into()).collect();
         let mut groups = Vec::new();
         for broker in self.brokers().await?.into_keys() {
             let version = self.peer(broker).await?.version::<ListGroupsRequest>(5)?;
             // If the broker does not support a filter, the client applies it to the groups in the response.
+            let filter = |since: i16, texts: &[String]| match since <= version {
+                true => texts.iter().map(|text| text.clone().into()).collect(),
+                false => Vec::new(),
+            };
             let request = ListGroupsRequest::default()
-                .with_states_filter(if 4 <= version {
-                    texts(states)
-                } else {
-                    Vec::new()
-                })
-                .with_types_filter(if 5 <= version {
-                    texts(types)
-                } else {
-                    Vec::new()
-                });
+                .with_states_filter(filter(4, states))
+                .with_types_filter(filter(5, types));
             loop {
                 let response = self.at(broker, 5, &request).await?;
                 match refused(response.error_code, None) {
@@ -258,46 +253,31 @@ impl Client {
                     .map_or(response.error_code, |group| group.error_code)
             })
             .await?;
-        let mut committed = BTreeMap::new();
-        let mut found = |topic: &str, partition: i32, offset: i64, leader_epoch: i32, code: i16| {
-            refused(code, None)?;
-            if 0 <= offset {
-                let at = (topic.to_owned(), partition);
-                committed.insert(
-                    at,
-                    Committed {
-                        offset,
-                        leader_epoch,
-                    },
-                );
-            }
-            Ok::<(), Refusal>(())
-        };
         refused(response.error_code, None)?;
+        let mut committed = BTreeMap::new();
+        let mut found = |partition: Partition, offset: i64, leader_epoch: i32| {
+            if 0 <= offset {
+                let at = Committed {
+                    offset,
+                    leader_epoch,
+                };
+                committed.insert(partition, at);
+            }
+        };
         for topic in &response.topics {
             for p in &topic.partitions {
-                let epoch = p.committed_leader_epoch;
-                found(
-                    &topic.name,
-                    p.partition_index,
-                    p.committed_offset,
-                    epoch,
-                    p.error_code,
-                )?;
+                refused(p.error_code, None)?;
+                let partition = (topic.name.to_string(), p.partition_index);
+                found(partition, p.committed_offset, p.committed_leader_epoch);
             }
         }
         for group in &response.groups {
             refused(group.error_code, None)?;
             for topic in &group.topics {
                 for p in &topic.partitions {
-                    let epoch = p.committed_leader_epoch;
-                    found(
-                        &topic.name,
-                        p.partition_index,
-                        p.committed_offset,
-                        epoch,
-                        p.error_code,
-                    )?;
+                    refused(p.error_code, None)?;
+                    let partition = (topic.name.to_string(), p.partition_index);
+                    found(partition, p.committed_offset, p.committed_leader_epoch);
                 }
             }
         }
