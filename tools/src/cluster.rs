@@ -2,7 +2,10 @@
 
 use clap::{Args, Subcommand};
 use client::{Client, refused};
-use kafka_protocol::messages::{DescribeClusterRequest, UnregisterBrokerRequest};
+use kafka_protocol::messages::{
+    DescribeClusterRequest, UnregisterBrokerRequest,
+    describe_cluster_response::DescribeClusterBroker,
+};
 
 use crate::{
     EitherConnection, Failure, api_versions,
@@ -97,25 +100,11 @@ async fn list_endpoints(
         .with_include_fenced_brokers(fenced);
     let mut cluster = client.describe_cluster(&request).await?;
     cluster.brokers.sort_by_key(|broker| broker.broker_id.0);
-    let row =
-        |broker: kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker| {
-            let state = if broker.is_fenced {
-                "fenced"
-            } else {
-                "unfenced"
-            };
-            vec![
-                broker.broker_id.0.to_string(),
-                broker.host.to_string(),
-                broker.port.to_string(),
-                broker
-                    .rack
-                    .map_or("null".to_owned(), |rack| rack.to_string()),
-                state.to_owned(),
-                "broker".to_owned(),
-            ]
-        };
-    let rows: Vec<Vec<String>> = cluster.brokers.into_iter().map(row).collect();
+    let rows = cluster.brokers.iter().map(|broker| match broker.is_fenced {
+        true => row(broker, &["fenced", "broker"]),
+        false => row(broker, &["unfenced", "broker"]),
+    });
+    let rows: Vec<Vec<String>> = rows.collect();
     // The host's column has a width of its own only by its longest host.
     let columns = [
         fixed("ID", 10),
@@ -131,15 +120,7 @@ async fn list_endpoints(
 async fn list_controllers(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
     let mut controllers = client.describe_controllers().await?.brokers;
     controllers.sort_by_key(|it| it.broker_id.0);
-    let rows = controllers.iter().map(|it| {
-        vec![
-            it.broker_id.0.to_string(),
-            it.host.to_string(),
-            it.port.to_string(),
-            it.rack.as_deref().unwrap_or("null").to_owned(),
-            "controller".to_owned(),
-        ]
-    });
+    let rows = controllers.iter().map(|it| row(it, &["controller"]));
     let rows: Vec<Vec<String>> = rows.collect();
     let columns = [
         fixed("ID", 10),
@@ -149,4 +130,16 @@ async fn list_controllers(client: &mut Client, console: &mut Console) -> Result<
         fixed("ENDPOINT_TYPE", 15),
     ];
     console.table(&columns, &rows)
+}
+
+/// The cells that brokers and controllers have in common, followed by `rest`.
+fn row(node: &DescribeClusterBroker, rest: &[&str]) -> Vec<String> {
+    let (id, port) = (node.broker_id.0.to_string(), node.port.to_string());
+    let common: [&str; 4] = [
+        &id,
+        &node.host,
+        &port,
+        node.rack.as_deref().unwrap_or("null"),
+    ];
+    common.iter().chain(rest).map(|&it| it.to_owned()).collect()
 }

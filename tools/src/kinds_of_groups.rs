@@ -61,3 +61,11 @@ pub(super) async fn delete(id: &str, client: &mut Client) -> Result<Result<(), R
     let code = outcome.await?.results.first().map_or(0, |it| it.error_code);
     Ok(refused(code, None))
 }
+
+/// The STATUS cell of `--delete-offsets`.
+pub(super) fn status(refusal: Option<&Refusal>) -> String {
+    match refusal {
+        None => "Successful".to_owned(),
+        Some(refusal) => format!("Error: {}", refusal.with_exception()),
+    }
+}

@@ -9,7 +9,8 @@ use client::Client;
 use crate::{
     Connection, Failure,
     console::Console,
-    kinds_of_groups, one_action,
+    kinds_of_groups::{self, status},
+    one_action,
     table::{self, fixed, growing},
 };
 
@@ -157,13 +158,8 @@ async fn delete_offsets(
         ));
     }
     let outcomes = client.forget_in_share_group(group, &options.topic).await?;
-    let rows = outcomes.into_iter().map(|(topic, outcome)| {
-        let status = match outcome {
-            Ok(()) => "Successful".to_owned(),
-            Err(refusal) => format!("Error: {}", refusal.with_exception()),
-        };
-        vec![topic, status]
-    });
+    let rows = outcomes.into_iter();
+    let rows = rows.map(|(topic, outcome)| vec![topic, status(outcome.as_ref().err())]);
     let columns = [growing("TOPIC", 15), fixed("STATUS", 0)];
     print(&columns, &rows.collect::<Vec<_>>(), console)
 }

@@ -11,7 +11,7 @@ use super::{Options, chosen, scope::Scope};
 use crate::{
     Failure,
     console::Console,
-    kinds_of_groups,
+    kinds_of_groups::{self, status},
     table::{fixed, growing},
 };
 
@@ -66,7 +66,7 @@ pub(super) async fn offsets(
             true => match client.partitions(&scope.topic).await {
                 Ok(partitions) => partitions,
                 Err(Error::Refused(refusal)) => {
-                    let status = format!("Error: {}", refusal.with_exception());
+                    let status = status(Some(&refusal));
                     rows.push(vec![scope.topic.clone(), "-".to_owned(), status]);
                     continue;
                 }
@@ -92,19 +92,15 @@ pub(super) async fn offsets(
         Some(refusal) => {
             for topic in &request.topics {
                 for partition in &topic.partitions {
-                    let status = format!("Error: {}", refusal.with_exception());
                     let index = partition.partition_index.to_string();
-                    rows.push(vec![topic.name.to_string(), index, status]);
+                    rows.push(vec![topic.name.to_string(), index, status(Some(refusal))]);
                 }
             }
         }
         None => {
             for topic in &response.topics {
                 for partition in &topic.partitions {
-                    let status = match refused(partition.error_code, None) {
-                        Ok(()) => "Successful".to_owned(),
-                        Err(refusal) => format!("Error: {}", refusal.with_exception()),
-                    };
+                    let status = status(refused(partition.error_code, None).err().as_ref());
                     partial |= partition.error_code != 0;
                     let index = partition.partition_index.to_string();
                     rows.push(vec![topic.name.to_string(), index, status]);
