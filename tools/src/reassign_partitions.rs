@@ -3,7 +3,7 @@
 //! The cluster moves the partitions. This tool proposes where to, starts and cancels moves, and says how far they are. It also
 //! sets the limits on how fast they go, and takes them off when everything is done.
 
-mod cluster;
+pub(super) mod cluster;
 mod plan;
 
 use std::{
@@ -233,7 +233,7 @@ async fn execute(
     console: &mut Console,
 ) -> Result<(), Failure> {
     let targets = plan.targets().map_err(Failure::Refused)?;
-    let underway = cluster::underway(client).await?;
+    let underway = cluster::underway(client.timeout_ms(), client).await?;
     if !options.additional && !underway.is_empty() {
         console.line(
             "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create \
@@ -308,7 +308,7 @@ async fn verify(
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let underway = cluster::underway(client).await?;
+    let underway = cluster::underway(client.timeout_ms(), client).await?;
     let topics: BTreeSet<String> = plan.topics();
     let current = cluster::known_replicas(&topics, client).await?;
     console.line("Status of partition reassignment:")?;
@@ -376,7 +376,7 @@ async fn cancel(
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let underway = cluster::underway(client).await?;
+    let underway = cluster::underway(client.timeout_ms(), client).await?;
     let partitions = plan.partitions.iter().map(|(partition, _)| partition);
     let active: BTreeSet<&Partition> = partitions.filter(|it| underway.contains_key(*it)).collect();
     if active.is_empty() {
@@ -412,7 +412,7 @@ async fn cancel(
 }
 
 async fn list(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
-    let underway = cluster::underway(client).await?;
+    let underway = cluster::underway(client.timeout_ms(), client).await?;
     if underway.is_empty() {
         return console.line("No partition reassignments found.");
     }

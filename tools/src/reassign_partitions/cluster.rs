@@ -28,10 +28,10 @@ const BROKER: i8 = 4;
 
 /// A partition on its way to other brokers.
 #[derive(Debug, Clone)]
-pub(super) struct Underway {
-    pub(super) replicas: Vec<i32>,
-    pub(super) adding: Vec<i32>,
-    pub(super) removing: Vec<i32>,
+pub(crate) struct Underway {
+    pub(crate) replicas: Vec<i32>,
+    pub(crate) adding: Vec<i32>,
+    pub(crate) removing: Vec<i32>,
 }
 
 /// The directory of a replica, and the one that it is moving to.
@@ -41,12 +41,13 @@ pub(super) struct Home {
     pub(super) future: Option<String>,
 }
 
-pub(super) async fn underway(
+pub(crate) async fn underway(
+    timeout_ms: i32,
     client: &mut Client,
-) -> Result<BTreeMap<Partition, Underway>, Failure> {
+) -> Result<BTreeMap<Partition, Underway>, Error> {
     let request = ListPartitionReassignmentsRequest::default()
         .with_topics(None)
-        .with_timeout_ms(client.timeout_ms());
+        .with_timeout_ms(timeout_ms);
     let response = client.any(0, &request).await?;
     refused(response.error_code, response.error_message.as_ref())?;
     let ids = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();

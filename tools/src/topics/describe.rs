@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use client::{Client, Error, refused, topic_name};
 use kafka_protocol::messages::{
     BrokerId, DescribeConfigsRequest, DescribeTopicPartitionsRequest,
-    ListPartitionReassignmentsRequest,
     describe_configs_request::DescribeConfigsResource,
     describe_topic_partitions_request::{Cursor, TopicRequest},
     describe_topic_partitions_response::{
@@ -17,7 +16,12 @@ use kafka_protocol::messages::{
 use storage::properties::{decode_uuid, encode_uuid};
 
 use super::{Options, matching};
-use crate::{Failure, console::Console, joined};
+use crate::{
+    Failure,
+    console::Console,
+    joined,
+    reassign_partitions::cluster::{Underway, underway},
+};
 
 /// A topic as a resource that has configurations.
 const TOPIC_RESOURCE: i8 = 2;
@@ -33,7 +37,7 @@ const CONTROLLER_WAIT_MS: i32 = 5000;
 type Configs = BTreeMap<String, String>;
 
 /// The replicas a partition is moving to and from.
-type Moves = BTreeMap<(String, i32), (Vec<BrokerId>, Vec<BrokerId>)>;
+type Moves = BTreeMap<(String, i32), Underway>;
 
 pub(super) async fn run(
     options: &Options,
@@ -55,7 +59,11 @@ pub(super) async fn run(
     }
     let topics = describe(&names, options.partition_size_limit_per_response, client).await?;
     let configs = configs(&names, client).await?;
-    let moves = reassignments(client).await?;
+    let moves = match underway(CONTROLLER_WAIT_MS, client).await {
+        // A broker that cannot move partitions does not serve the request.
+        Err(Error::Peer(network::peer::Error::Unserved { .. })) => Moves::new(),
+        moves => moves?,
+    };
     let alive: Vec<i32> = client.brokers().await?.into_keys().collect();
     let narrowed = options.under_replicated_partitions
         || options.unavailable_partitions
@@ -88,14 +96,14 @@ pub(super) async fn run(
 fn is_shown(
     partition: &Partition,
     options: &Options,
-    moving: Option<&(Vec<BrokerId>, Vec<BrokerId>)>,
+    moving: Option<&Underway>,
     min_isr: usize,
     alive: &[i32],
 ) -> bool {
     let leader = partition.leader_id.0;
     if options.under_replicated_partitions {
         // Replicas that are being added are not missed yet.
-        let adding = moving.map_or(0, |(adding, _)| adding.len());
+        let adding = moving.map_or(0, |it| it.adding.len());
         partition.isr_nodes.len()
             < partition.replica_nodes.len() - adding.min(partition.replica_nodes.len())
     } else if options.unavailable_partitions {
@@ -113,7 +121,7 @@ fn topic_line(topic: &Topic, name: &str, set: &Configs, moves: &Moves) -> String
     let first = topic.partitions.first();
     let factor = first.map_or(0, |partition| {
         let moving = moves.get(&(name.to_owned(), partition.partition_index));
-        partition.replica_nodes.len() - moving.map_or(0, |(adding, _)| adding.len())
+        partition.replica_nodes.len() - moving.map_or(0, |it| it.adding.len())
     });
     let configs = set.iter().map(|(key, value)| format!("{key}={value}"));
     format!(
@@ -124,11 +132,7 @@ fn topic_line(topic: &Topic, name: &str, set: &Configs, moves: &Moves) -> String
     )
 }
 
-fn partition_line(
-    partition: &Partition,
-    name: &str,
-    moving: Option<&(Vec<BrokerId>, Vec<BrokerId>)>,
-) -> String {
+fn partition_line(partition: &Partition, name: &str, moving: Option<&Underway>) -> String {
     let leader = match partition.leader_id.0 {
         -1 => "none".to_owned(),
         leader => leader.to_string(),
@@ -143,11 +147,11 @@ fn partition_line(
         ids(&partition.replica_nodes),
         ids(&partition.isr_nodes)
     );
-    if let Some((adding, removing)) = moving {
+    if let Some(moving) = moving {
         line += &format!(
             "\tAdding Replicas: {}\tRemoving Replicas: {}",
-            ids(adding),
-            ids(removing)
+            joined(&moving.adding, ","),
+            joined(&moving.removing, ",")
         );
     }
     line += &format!(
@@ -261,27 +265,4 @@ async fn configs(
         topics.insert(result.resource_name.to_string(), (set, min_isr));
     }
     Ok(topics)
-}
-
-/// Partitions whose replicas are changing. A broker that cannot move any does not serve the request.
-async fn reassignments(client: &mut Client) -> Result<Moves, Failure> {
-    let request = ListPartitionReassignmentsRequest::default()
-        .with_topics(None)
-        .with_timeout_ms(CONTROLLER_WAIT_MS);
-    let response = match client.any(0, &request).await {
-        Ok(response) => response,
-        Err(Error::Peer(network::peer::Error::Unserved { .. })) => return Ok(Moves::new()),
-        Err(err) => return Err(err.into()),
-    };
-    refused(response.error_code, response.error_message.as_ref())?;
-    let mut moves = Moves::new();
-    for topic in response.topics {
-        for partition in topic.partitions {
-            moves.insert(
-                (topic.name.to_string(), partition.partition_index),
-                (partition.adding_replicas, partition.removing_replicas),
-            );
-        }
-    }
-    Ok(moves)
 }
