@@ -22,9 +22,6 @@ use protocol::topic_name;
 use self::names::EntityNames;
 use crate::{EitherConnection, Failure, console::Console, joined, one_action, words};
 
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-
 /// Where a value of a broker comes from that was set for all brokers.
 const DYNAMIC_DEFAULT_BROKER: i8 = 3;
 
@@ -347,15 +344,9 @@ fn deleted(options: &Options) -> Vec<&str> {
 
 /// The keys that `--alter` sets or resets.
 fn changes(options: &Options, entity: &Entity) -> Result<Vec<AlterableConfig>, Failure> {
-    let added = added(options)?;
-    let mut changes: Vec<AlterableConfig> = added
-        .into_iter()
-        .map(|(key, value)| {
-            AlterableConfig::default()
-                .with_name(key.into())
-                .with_config_operation(SET)
-                .with_value(Some(value.into()))
-        })
+    let added = added(options)?.into_iter();
+    let mut changes: Vec<_> = added
+        .map(|(key, value)| change(&key, Some(value)))
         .collect();
     for key in deleted(options) {
         if changes.iter().any(|change| *change.name == *key) {
@@ -364,14 +355,19 @@ fn changes(options: &Options, entity: &Entity) -> Result<Vec<AlterableConfig>, F
                 entity.kind.singular()
             )));
         }
-        changes.push(
-            AlterableConfig::default()
-                .with_name(key.to_owned().into())
-                .with_config_operation(DELETE)
-                .with_value(None),
-        );
+        changes.push(change(key, None));
     }
     Ok(changes)
+}
+
+/// Sets a key, or deletes it if there is no value.
+pub(super) fn change(key: &str, value: Option<String>) -> AlterableConfig {
+    const SET: i8 = 0;
+    const DELETE: i8 = 1;
+    AlterableConfig::default()
+        .with_name(key.to_owned().into())
+        .with_config_operation(if value.is_some() { SET } else { DELETE })
+        .with_value(value.map(Into::into))
 }
 
 async fn alter(
@@ -389,7 +385,7 @@ async fn alter(
         .with_resource_name(name.clone().into())
         .with_configs(changes);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let response = match broker_of(entity) {
+    let response = match broker_of(entity.kind, &name) {
         // Only the active controller stores a change. Levels of loggers are not stored.
         Some(_) if client.uses_controllers() && entity.kind == Kind::Broker => {
             client.any(1, &request).await?
@@ -434,9 +430,9 @@ async fn check_loggers(
 }
 
 /// A broker's own configuration is the broker's to tell and to change.
-fn broker_of(entity: &Entity) -> Option<i32> {
-    match entity.kind {
-        Kind::Broker | Kind::Logger => entity.name.as_ref()?.parse().ok(),
+fn broker_of(kind: Kind, name: &str) -> Option<i32> {
+    match kind {
+        Kind::Broker | Kind::Logger => name.parse().ok(),
         _ => None,
     }
 }
@@ -527,11 +523,7 @@ async fn configs(
     let request = DescribeConfigsRequest::default()
         .with_resources(vec![resource])
         .with_include_synonyms(true);
-    let broker = match kind {
-        Kind::Broker | Kind::Logger => name.parse().ok(),
-        _ => None,
-    };
-    let response = match broker {
+    let response = match broker_of(kind, name) {
         Some(broker) => client.at(broker, 4, &request).await?,
         None => client.any(4, &request).await?,
     };

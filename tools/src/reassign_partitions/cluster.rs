@@ -9,12 +9,12 @@ use kafka_protocol::messages::{
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
     alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
     describe_log_dirs_request::DescribableLogDirTopic,
-    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    incremental_alter_configs_request::AlterConfigsResource,
 };
 use protocol::error::ErrorCode;
 
 use super::plan::{self, Assignment, Move, Replica};
-use crate::Failure;
+use crate::{Failure, configs};
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
@@ -311,14 +311,7 @@ async fn alter<const N: usize>(
     changes: [(&str, Option<String>); N],
     client: &mut Client,
 ) -> Result<(), Failure> {
-    const SET: i8 = 0;
-    const DELETE: i8 = 1;
-    let changes = changes.map(|(key, value)| {
-        AlterableConfig::default()
-            .with_name(key.to_owned().into())
-            .with_config_operation(if value.is_some() { SET } else { DELETE })
-            .with_value(value.map(Into::into))
-    });
+    let changes = changes.map(|(key, value)| configs::change(key, value));
     let resource = AlterConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(name.to_owned().into())
@@ -337,7 +330,6 @@ async fn alter<const N: usize>(
     };
     for result in &response.responses {
         if let Err(refusal) = refused(result.error_code, result.error_message.as_ref()) {
-            let refusal = Error::Refused(refusal);
             return Err(Failure::Refused(refusal.with_exception()));
         }
     }
