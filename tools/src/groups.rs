@@ -111,13 +111,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     if options.reset_offsets {
         let all = options.all_topics;
         let plan = reset::Plan::new(&options.goals, &options.topic, all)?;
-        return reset::run(
-            plan,
-            &options,
-            &mut connect(&options, console).await?,
-            console,
-        )
-        .await;
+        let client = &mut connect(&options, console).await?;
+        return reset::run(plan, &options, client, console).await;
     }
     if options.delete_offsets {
         let scopes = scope::parse(&options.topic)?;
@@ -148,9 +143,7 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
             not_together(("list", true), (name, given))?;
         }
     }
-    if has_group && options.all_groups {
-        not_together(("group", true), ("all-groups", true))?;
-    }
+    not_together(("group", has_group), ("all-groups", options.all_groups))?;
     let action = if options.describe {
         "describe"
     } else if options.delete {

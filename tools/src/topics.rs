@@ -141,12 +141,10 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
         required(options.partitions.as_deref(), "partitions")?;
     }
     let assigned = ("replica-assignment", options.replica_assignment.is_some());
+    let factor = ("replication-factor", options.replication_factor.is_some());
     if options.create {
         not_together(("partitions", options.partitions.is_some()), assigned)?;
-        not_together(
-            ("replication-factor", options.replication_factor.is_some()),
-            assigned,
-        )?;
+        not_together(factor, assigned)?;
     }
     let narrowed = [
         (
@@ -157,33 +155,19 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
         ("at-min-isr-partitions", options.at_min_isr_partitions),
         ("unavailable-partitions", options.unavailable_partitions),
     ];
+    let overrides = ("topics-with-overrides", options.topics_with_overrides);
+    let (describe, create) = (("describe", options.describe), ("create", options.create));
     for (at, first) in narrowed.iter().enumerate() {
-        not_together(
-            ("topics-with-overrides", options.topics_with_overrides),
-            *first,
-        )?;
+        not_together(overrides, *first)?;
         for second in &narrowed[at + 1..] {
             not_together(*first, *second)?;
         }
-        let (name, chosen) = first;
-        only_with((name, *chosen), ("describe", options.describe))?;
+        only_with(*first, describe)?;
     }
-    only_with(
-        ("topics-with-overrides", options.topics_with_overrides),
-        ("describe", options.describe),
-    )?;
-    only_with(
-        ("if-not-exists", options.if_not_exists),
-        ("create", options.create),
-    )?;
-    only_with(
-        ("config", !options.config.is_empty()),
-        ("create", options.create),
-    )?;
-    only_with(
-        ("replication-factor", options.replication_factor.is_some()),
-        ("create", options.create),
-    )
+    only_with(overrides, describe)?;
+    only_with(("if-not-exists", options.if_not_exists), create)?;
+    only_with(("config", !options.config.is_empty()), create)?;
+    only_with(factor, create)
 }
 
 fn only_with(option: (&str, bool), action: (&str, bool)) -> Result<(), Failure> {

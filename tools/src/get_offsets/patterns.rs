@@ -59,24 +59,17 @@ impl Patterns {
 fn pattern(text: &str) -> Result<Pattern, Failure> {
     let text = text.trim();
     let (topic, indexes) = text.split_once(':').unwrap_or((text, ""));
+    let bound = |part: &str, missing| match part {
+        "" => Ok(missing),
+        _ => number(part, text),
+    };
     let range = match indexes.split_once('-') {
         _ if indexes.is_empty() => ALL,
         None => {
             let first = number(indexes, text)?;
             (first, first.saturating_add(1))
         }
-        Some((first, end)) => (
-            if first.is_empty() {
-                0
-            } else {
-                number(first, text)?
-            },
-            if end.is_empty() {
-                i32::MAX
-            } else {
-                number(end, text)?
-            },
-        ),
+        Some((first, end)) => (bound(first, 0)?, bound(end, i32::MAX)?),
     };
     let topic = match topic.is_empty() {
         true => None,

@@ -74,25 +74,15 @@ pub(crate) type Offsets = BTreeMap<Partition, i64>;
 impl Plan {
     /// `all` stands for all topics of the group.
     pub(crate) fn new(options: &Goals, topics: &[String], all: bool) -> Result<Plan, Failure> {
-        let goals: Vec<(&str, Option<Goal>)> = vec![
+        let datetime = options.to_datetime.as_deref().map(time::datetime);
+        let datetime = datetime.transpose().map_err(Failure::Refused)?;
+        let span = options.by_duration.as_deref().map(time::duration);
+        let span = span.transpose().map_err(Failure::Refused)?;
+        let since = span.map(|span| clock::now().saturating_sub(span));
+        let goals = [
             ("to-offset", options.to_offset.map(Goal::Offset)),
-            (
-                "to-datetime",
-                match &options.to_datetime {
-                    Some(text) => Some(Goal::Time(time::datetime(text).map_err(Failure::Refused)?)),
-                    None => None,
-                },
-            ),
-            (
-                "by-duration",
-                match &options.by_duration {
-                    Some(text) => {
-                        let span = time::duration(text).map_err(Failure::Refused)?;
-                        Some(Goal::Time(clock::now().saturating_sub(span)))
-                    }
-                    None => None,
-                },
-            ),
+            ("to-datetime", datetime.map(Goal::Time)),
+            ("by-duration", since.map(Goal::Time)),
             ("to-earliest", options.to_earliest.then_some(Goal::Earliest)),
             ("to-latest", options.to_latest.then_some(Goal::Latest)),
             ("shift-by", options.shift_by.map(Goal::ShiftBy)),

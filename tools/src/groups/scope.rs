@@ -19,10 +19,7 @@ pub(super) fn parse(arguments: &[String]) -> Result<Vec<Scope>, Failure> {
 }
 
 fn parse_one(argument: &str) -> Result<Scope, Failure> {
-    let (topic, indexes) = match argument.split_once(':') {
-        Some((topic, indexes)) => (topic, indexes),
-        None => (argument, ""),
-    };
+    let (topic, indexes) = argument.split_once(':').unwrap_or((argument, ""));
     let index = |text: &str| {
         text.parse().map_err(|_| {
             Failure::Usage(format!(
