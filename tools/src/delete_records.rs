@@ -30,21 +30,21 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         .open("sordini-delete-records", console)
         .await?;
     console.line("Executing records delete operation")?;
-    let lines = delete(&wanted, &mut client).await?;
+    let outcomes = delete(&wanted, &mut client).await?;
     console.line("Records delete operation completed:")?;
-    for line in lines.into_values() {
-        console.tabbed(&line)?;
+    for ((topic, index), outcome) in outcomes {
+        console.tabbed(&format!("partition: {topic}-{index}\t{outcome}"))?;
     }
     Ok(())
 }
 
-/// Sends DeleteRecords to the leader of each partition. Returns a line with the result for each.
+/// Sends DeleteRecords to the leader of each partition. Returns the result for each.
 async fn delete(
     wanted: &BTreeMap<Partition, i64>,
     client: &mut Client,
 ) -> Result<BTreeMap<Partition, String>, Failure> {
     let leaders = client.leaders_of(wanted.keys()).await?;
-    let mut lines = BTreeMap::new();
+    let mut outcomes = BTreeMap::new();
     for (partition, offset) in wanted {
         let (topic, index) = partition;
         let known = leaders.get(partition).copied();
@@ -52,10 +52,7 @@ async fn delete(
             let why = known
                 .map_or_else(unknown_partition, |_| leaderless())
                 .with_exception();
-            lines.insert(
-                partition.clone(),
-                format!("partition: {topic}-{index}\terror: {why}"),
-            );
+            outcomes.insert(partition.clone(), format!("error: {why}"));
             continue;
         };
         let at = DeleteRecordsPartition::default()
@@ -74,13 +71,10 @@ async fn delete(
                 Ok(()) => format!("low_watermark: {}", result.low_watermark),
                 Err(refusal) => format!("error: {}", refusal.with_exception()),
             };
-            lines.insert(
-                partition.clone(),
-                format!("partition: {topic}-{index}\t{outcome}"),
-            );
+            outcomes.insert(partition.clone(), outcome);
         }
     }
-    Ok(lines)
+    Ok(outcomes)
 }
 
 fn parse(text: &str) -> Result<BTreeMap<Partition, i64>, String> {

@@ -239,16 +239,12 @@ fn member_cells(member: Option<&Member>) -> [String; 3] {
 }
 
 fn partitions(assignment: &Assignment) -> Vec<Partition> {
-    let of_topic = |(topic, indexes): (&String, &Vec<i32>)| {
-        let mut indexes = indexes.clone();
-        indexes.sort_unstable();
-        let topic = topic.clone();
-        indexes
-            .into_iter()
-            .map(move |index| (topic.clone(), index))
-            .collect::<Vec<_>>()
-    };
-    assignment.iter().flat_map(of_topic).collect()
+    let mut partitions = Vec::new();
+    for (topic, indexes) in assignment {
+        partitions.extend(indexes.iter().map(|index| (topic.clone(), *index)));
+    }
+    partitions.sort_unstable();
+    partitions
 }
 
 /// `ga:0,1;gb:0`
