@@ -309,8 +309,13 @@ impl Peer {
         }
     }
 
-    fn decode<T: Decodable>(&self, body: Bytes, request: ApiKey, version: i16) -> Result<T, Error> {
-        codec::decode(body, version)
+    fn decode<T: Decodable + HeaderVersion>(
+        &self,
+        body: Bytes,
+        request: ApiKey,
+        version: i16,
+    ) -> Result<T, Error> {
+        codec::decode_response(body, version)
             .map_err(|err| self.not_kafka(format!("{request:?} response: {err}")))
     }
 

@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, Bytes, TryGetError};
-use kafka_protocol::protocol::{Decodable, buf::ByteBuf};
+use kafka_protocol::protocol::{Decodable, HeaderVersion, buf::ByteBuf};
 
 use crate::{error::DecodeError, varint};
 
@@ -22,25 +22,42 @@ const HARMLESS_MAX: usize = 1 << 16;
 /// # Errors
 /// If the bytes are no such message, or the codec lacks the version.
 pub fn decode<T: Decodable>(bytes: Bytes, version: i16) -> Result<T, DecodeError> {
-    let pass = |clamps| {
-        let mut guarded = Guarded {
-            rest: bytes.clone(),
-            clamps,
-            has_clamped: false,
-        };
-        match T::decode(&mut guarded, version) {
-            Ok(message) => Ok((message, guarded.has_clamped)),
-            Err(err) => Err(DecodeError::new(err.to_string())),
-        }
-    };
-    let (message, has_clamped) = pass(true)?;
+    let (message, has_clamped) = pass(bytes.clone(), version, true)?;
     if !has_clamped {
         return Ok(message);
     }
     // A clamped count still exceeds the bytes left, so it would have failed the first pass. The clamped numbers were
     // values, such as session ids, and the second pass reads them unchanged.
     drop(message);
-    pass(false).map(|(message, _)| message)
+    pass(bytes, version, false).map(|(message, _)| message)
+}
+
+/// Like [`decode`], for the body of a response. A flexible version has no INT32 counts, so it takes one pass. Followers decode
+/// every Fetch response by this.
+///
+/// # Errors
+/// As [`decode`].
+pub fn decode_response<T>(bytes: Bytes, version: i16) -> Result<T, DecodeError>
+where
+    T: Decodable + HeaderVersion,
+{
+    match T::header_version(version) {
+        0 => decode(bytes, version),
+        _ => pass(bytes, version, false).map(|(message, _)| message),
+    }
+}
+
+/// Also returns whether a number was clamped.
+fn pass<T: Decodable>(rest: Bytes, version: i16, clamps: bool) -> Result<(T, bool), DecodeError> {
+    let mut guarded = Guarded {
+        rest,
+        clamps,
+        has_clamped: false,
+    };
+    match T::decode(&mut guarded, version) {
+        Ok(message) => Ok((message, guarded.has_clamped)),
+        Err(err) => Err(DecodeError::new(err.to_string())),
+    }
 }
 
 struct Guarded {
