@@ -390,7 +390,7 @@ fn no_test_sleeps_and_no_code_is_left_for_later() {
             for word in &words {
                 assert!(!text.contains(word), "{}: {word}", path.display());
             }
-            let is_test = path.components().any(|part| part.as_os_str() == "tests");
+            let is_test = name(&path).split('/').any(|part| part == "tests");
             let sleeps = "thread::sl".to_owned() + "eep";
             assert!(
                 !is_test || !text.contains(&sleeps),
