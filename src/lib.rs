@@ -1,6 +1,6 @@
 //! A broker that speaks Apache Kafka's wire protocol. `ARCHITECTURE.md` is the map.
 //!
-//! A program can run a broker in its own process, on a multi-threaded Tokio runtime:
+//! A program can run a broker in its own process, on its Tokio runtime:
 //!
 //! ```
 //! # #[tokio::main]

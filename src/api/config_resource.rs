@@ -18,6 +18,7 @@ use security::acl::{Operation, access::Forbidden};
 
 use crate::{
     broker::Broker,
+    process::workers::block_in_place,
     request::{Context, Error, Role},
 };
 
@@ -219,7 +220,7 @@ impl<'a, T> Change<'a, T> {
             configs.push((*name, value));
         }
         // Reading files takes a while, and others are served meanwhile.
-        let checked = tokio::task::block_in_place(|| broker.check_listeners(configs.into_iter()));
+        let checked = block_in_place(|| broker.check_listeners(configs.into_iter()));
         checked.or_else(|refused| match refused {
             Refused::InvalidRequest(why) | Refused::InvalidConfig(why) => invalid(&why),
         })

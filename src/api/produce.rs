@@ -55,6 +55,7 @@ use crate::{
         coordinators::verification::{self, Client},
     },
     metrics::{Counts, Metrics},
+    process::workers::block_in_place,
     request::{Context, Error},
 };
 
@@ -322,7 +323,7 @@ impl Request {
         // Fails only if somebody closes it, which nobody does.
         let _turn = LONG_ONES.acquire().await;
         let now = self.now;
-        tokio::task::block_in_place(|| {
+        block_in_place(|| {
             self.judge(|records, rules| Some(admission::admit(records, rules, now)));
         });
     }

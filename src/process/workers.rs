@@ -9,7 +9,7 @@
 
 use std::{io, thread, time::Duration};
 
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 
 /// A write into the page cache can stall when the kernel throttles dirty pages, so there are more workers than cores.
 const WORKERS_PER_CORE: usize = 2;
@@ -32,6 +32,15 @@ pub fn start() -> io::Result<Runtime> {
     let watchdog = thread::Builder::new().name("watchdog".to_owned());
     watchdog.spawn(move || watch(&handle))?;
     Ok(runtime)
+}
+
+/// Runs `work`, which blocks, while another worker takes over this one's tasks. A program that embeds the broker may have a
+/// runtime of one thread, where tokio would panic. Its tasks wait instead.
+pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::CurrentThread) => work(),
+        _ => tokio::task::block_in_place(work),
+    }
 }
 
 fn watch(runtime: &Handle) {

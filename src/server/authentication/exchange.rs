@@ -17,6 +17,8 @@ use security::{
     token,
 };
 
+use crate::process::workers::block_in_place;
+
 /// Who has logged in, and for how long.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::server) struct Login {
@@ -165,7 +167,7 @@ impl Exchange {
         message: &[u8],
         service: &gssapi::Service,
     ) -> Result<Step, Refused> {
-        let taken = tokio::task::block_in_place(|| {
+        let taken = block_in_place(|| {
             let mut server = match begun {
                 Some(server) => server,
                 None => Box::new(service.begin()?),
