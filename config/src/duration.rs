@@ -4,8 +4,8 @@ const SECOND_NS: i128 = 1_000_000_000;
 
 /// The milliseconds of `PnDTnHnMn.nS`, rounded down and saturated. `None` if `text` is not such a duration.
 ///
-/// As in Java's `Duration.parse`, each number may have a sign, the fraction has at most nine digits, and the seconds must fit
-/// an `i64`. Java also takes a sign before the `P`, a decimal comma and an empty fraction.
+/// As in Java's `Duration.parse`, each number may have a sign. Java also takes a sign before the `P`, a decimal comma and an empty
+/// fraction. Numbers may be longer than Java allows, because stored settings have been accepted with them.
 pub fn duration_ms(text: &str) -> Option<i64> {
     let text = text.to_ascii_uppercase();
     let rest = text
@@ -29,21 +29,30 @@ pub fn duration_ms(text: &str) -> Option<i64> {
         };
         time = after;
     }
-    let seconds = i64::try_from(total_ns.div_euclid(SECOND_NS)).ok()?;
-    let ms = i64::try_from(total_ns.div_euclid(1_000_000));
-    time.is_empty()
-        .then(|| ms.unwrap_or(seconds.saturating_mul(i64::MAX)))
+    let ms = total_ns.div_euclid(1_000_000);
+    time.is_empty().then(|| saturated(ms))
 }
 
-fn whole_ns(number: &str, unit_seconds: i64) -> Option<i128> {
-    let seconds = number.parse::<i64>().ok()?.checked_mul(unit_seconds)?;
-    Some(i128::from(seconds) * SECOND_NS)
+fn whole_ns(number: &str, unit_seconds: i128) -> Option<i128> {
+    let digits = number.strip_prefix(['+', '-']).unwrap_or(number);
+    let sign = if number.starts_with('-') { -1 } else { 1 };
+    let count = is_number(digits).then(|| digits.parse().unwrap_or(i64::MAX))?;
+    Some(sign * i128::from(count) * unit_seconds * SECOND_NS)
 }
 
 fn fraction_ns(digits: &str) -> Option<i128> {
-    let is_fraction =
-        (1..=9).contains(&digits.len()) && digits.bytes().all(|it| it.is_ascii_digit());
-    format!("{digits:0<9}").parse().ok().filter(|_| is_fraction)
+    format!("{digits:0<9.9}")
+        .parse()
+        .ok()
+        .filter(|_| is_number(digits))
+}
+
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit())
+}
+
+fn saturated(number: i128) -> i64 {
+    i64::try_from(number).unwrap_or(if number < 0 { i64::MIN } else { i64::MAX })
 }
 
 #[cfg(test)]
@@ -58,17 +67,17 @@ mod tests {
             ("P7D", 604_800_000),
             ("pt90m", 5_400_000),
             ("PT1.001S", 1001),
-            ("PT0.123456789S", 123),
+            ("PT0.1234567891S", 123),
             ("PT+1H-1M", 3_540_000),
             ("PT-1.5S", -1500),
             ("PT-0.0001S", -1),
-            ("PT9223372036854775807S", i64::MAX),
+            ("P999999999999999D", i64::MAX),
+            ("PT1M99999999999999999999S", i64::MAX),
         ] {
             assert_eq!(duration_ms(text), Some(ms), "{text}");
         }
-        let malformed = "P PT 1H P1H PT1D PT1S1M PTxS PT1 P1DT PT1.5M PT0.1234567891S PT1.-5S";
-        let too_long = "P106751991167301D PT1M9223372036854775807S";
-        for text in malformed.split(' ').chain(too_long.split(' ')).chain([""]) {
+        let malformed = "P PT 1H P1H PT1D PT1S1M PTxS PT1 P1DT PT1.5M PT1.-5S PT+-1S";
+        for text in malformed.split(' ').chain([""]) {
             assert_eq!(duration_ms(text), None, "{text}");
         }
     }
