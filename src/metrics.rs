@@ -348,6 +348,20 @@ mod tests {
     }
 
     #[test]
+    fn two_scrapes_have_their_series_in_the_same_order() {
+        let metrics = Metrics::default();
+        for name in ["A", "B", "C", "D"] {
+            metrics.listener(name);
+        }
+        let series = || -> Vec<String> {
+            let text = metrics.render();
+            let names = text.lines().filter_map(|line| line.rsplit_once(' '));
+            names.map(|(name, _)| name.to_owned()).collect()
+        };
+        assert_eq!(series(), series());
+    }
+
+    #[test]
     fn connections_are_those_created_and_not_yet_closed() {
         let metrics = Metrics::default();
         let listener = metrics.listener("TC-0");

@@ -230,8 +230,7 @@ impl<'a> Scrape<'a> {
                 lines => lines.push_str(&series.line),
             }
         }
-        // The recorder ends each metric with an empty line.
-        let mut text = recorder.handle().render().replace("\n\n", "\n");
+        let mut text = sorted(&recorder.handle().render());
         text.reserve(self.lines.iter().map(|lines| lines.len() + 256).sum());
         for (metric, lines) in list::ALL.iter().zip(self.lines) {
             if !lines.is_empty() {
@@ -269,6 +268,23 @@ impl Series {
             gauge.set(self.value);
         }
     }
+}
+
+/// The recorder writes metrics and series in the order of its hash tables, with an empty line after each metric.
+fn sorted(rendered: &str) -> String {
+    let metrics = rendered.split("\n\n").map(|metric| {
+        let mut lines: Vec<&str> = metric.split_terminator('\n').collect();
+        // `# HELP` and `# TYPE` sort before every name.
+        lines.sort_unstable();
+        lines
+    });
+    let mut metrics: Vec<Vec<&str>> = metrics.collect();
+    metrics.sort_unstable();
+    metrics
+        .iter()
+        .flatten()
+        .flat_map(|line| [line, "\n"])
+        .collect()
 }
 
 fn recorder_holds(metric: &Metric, value: f64) -> bool {
