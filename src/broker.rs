@@ -222,7 +222,7 @@ impl Broker {
         &self.isr_updates
     }
 
-    pub(crate) fn leader_throttle(&self) -> MutexGuard<'_, Throttle> {
+    pub(crate) fn lock_leader_throttle(&self) -> MutexGuard<'_, Throttle> {
         lock(&self.leader_throttle)
     }
 
@@ -231,7 +231,7 @@ impl Broker {
         &self.quotas
     }
 
-    pub(crate) fn fetch_sessions(&self) -> MutexGuard<'_, FetchSessions> {
+    pub(crate) fn lock_fetch_sessions(&self) -> MutexGuard<'_, FetchSessions> {
         lock(&self.fetch_sessions)
     }
 

@@ -11,13 +11,13 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, buf::ByteBuf};
 
 use crate::{error::DecodeError, varint};
 
-/// Numbers up to this one pass as they are, such as ports and tags. As a false count it reserves a few megabytes at most.
+/// Numbers up to this one pass as they are, such as ports and tags. As a false count it reserves less than 32 MiB.
 const HARMLESS_MAX: usize = 1 << 16;
 
 /// Decodes a message from the start of `bytes`, and ignores the bytes after it. Strings and records in the result are views into
 /// `bytes`.
 ///
-/// No array reserves more elements than there are bytes left, or than 65,536.
+/// An array reserves at most 65,536 elements, or one for each byte left if that is more. An element takes up to a few hundred bytes.
 ///
 /// # Errors
 /// If the bytes are no such message, or the codec lacks the version.

@@ -272,7 +272,7 @@ fn plan(
         wanted: wanted.collect(),
         forgotten: forgotten.collect(),
     };
-    let mut sessions = broker.fetch_sessions();
+    let mut sessions = broker.lock_fetch_sessions();
     sessions.plan(request, ctx.now, random_session_id)
 }
 
@@ -353,7 +353,7 @@ impl Waiting {
             one.is_listening = false;
             return;
         }
-        let mut sessions = self.broker.fetch_sessions();
+        let mut sessions = self.broker.lock_fetch_sessions();
         let changed = sessions.changed(&self.plan);
         drop(sessions);
         let known = self.reads.len();
@@ -531,7 +531,7 @@ impl Waiting {
         let session_id = match self.plan.incremental {
             true => self.plan.session_id,
             false => {
-                let mut sessions = self.broker.fetch_sessions();
+                let mut sessions = self.broker.lock_fetch_sessions();
                 sessions.end(&self.plan);
                 0
             }
@@ -553,7 +553,7 @@ impl Waiting {
         if self.plan.session_id == 0 {
             return vec![true; self.reads.len()];
         }
-        let mut sessions = self.broker.fetch_sessions();
+        let mut sessions = self.broker.lock_fetch_sessions();
         let told = self.reads.iter();
         told.map(|one| sessions.tell(&self.plan, &one.look, one.told(&self.limits)))
             .collect()

@@ -88,8 +88,17 @@ macro_rules! error_codes {
 
 pub(crate) use error_codes;
 
-// The refusal of a request that only nodes may send to a controller.
-impl_response!(ResponseKind, quota: exempt, errors: []);
+/// The refusal of a request that only nodes may send to a controller. A bare `ResponseKind` is no [`Response`], so that no
+/// handler can evade quotas and metrics by returning one.
+pub(crate) struct NodesOnly(pub(crate) ResponseKind);
+
+impl From<NodesOnly> for ResponseKind {
+    fn from(refusal: NodesOnly) -> Self {
+        refusal.0
+    }
+}
+
+impl_response!(NodesOnly, quota: exempt, errors: []);
 
 #[cfg(test)]
 mod tests {

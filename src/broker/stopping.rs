@@ -79,7 +79,10 @@ impl Broker {
     }
 
     /// Spawns a task that is dropped, wherever it waits, when the broker begins to stop.
-    pub(crate) fn spawn<F>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F) -> JoinHandle<()>
+    pub(crate) fn spawn_until_stop<F>(
+        self: &Arc<Self>,
+        task: impl FnOnce(Arc<Self>) -> F,
+    ) -> JoinHandle<()>
     where
         F: Future<Output = ()> + Send + 'static,
     {

@@ -41,9 +41,9 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
     let config = broker.config();
     vec![
         tokio::spawn(follow(Arc::clone(broker), images, Arc::clone(&to_tell))),
-        broker.spawn(|broker| tell(broker, Arc::clone(&to_tell))),
-        broker.spawn(keep_time),
-        broker.spawn(call_controller),
+        broker.spawn_until_stop(|broker| tell(broker, Arc::clone(&to_tell))),
+        broker.spawn_until_stop(keep_time),
+        broker.spawn_until_stop(call_controller),
         tokio::spawn(cleaner::run(Arc::clone(broker))),
         tokio::spawn(watch_directories(Arc::clone(broker), to_tell)),
         every(broker, TICK, |broker| {

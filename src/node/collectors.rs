@@ -91,7 +91,7 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     transactions::scrape(broker, to);
     quotas::scrape(broker, to);
 
-    let sessions = broker.fetch_sessions();
+    let sessions = broker.lock_fetch_sessions();
     to.gauge(&list::FETCH_SESSION_COUNT, &[], sessions.len() as f64);
     to.gauge(
         &list::FETCH_SESSION_PARTITION_COUNT,

@@ -25,7 +25,7 @@ use crate::{
     api::{
         fetch::Fetched,
         produce::{Outcome, Produced},
-        response::error_codes,
+        response::{NodesOnly, error_codes},
         *,
     },
     broker::Broker,
@@ -72,7 +72,7 @@ macro_rules! table {
                     };
                     if let Err(forbidden) = $broker.admit_node($ctx) {
                         let refusal = refusal::of_all(req, forbidden.into());
-                        return refusal.map_or_else(|| call.unhandled(), |refusal| call.reply(refusal));
+                        return refusal.map_or_else(|| call.unhandled(), |refusal| call.reply(NodesOnly(refusal)));
                     }
                     match body {
                         $($internal => call.reply($internal_response),)*

@@ -17,7 +17,7 @@ use super::{
     reply::{Call, Dispatched, Reply},
 };
 use crate::{
-    api::{self, envelope, response::Response},
+    api::{self, config_resource::BROKER_LOGGER, envelope, response::Response},
     broker::{BACKOFF, Broker, CONTROLLER_TIMEOUT},
     request::{Context, quotas::throttle_time},
 };
@@ -27,7 +27,6 @@ const GRACE: Duration = Duration::from_secs(1);
 
 /// Whether the active controller serves this request, and not the broker that received it. Logger levels are each broker's own.
 pub(super) fn is_for_controllers(request: &Request) -> bool {
-    const BROKER_LOGGER: i8 = 8;
     match &request.body {
         Body::Codec(Req::IncrementalAlterConfigs(req)) => {
             let mut resources = req.resources.iter();

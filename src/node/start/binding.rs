@@ -73,7 +73,7 @@ pub(super) fn serve_added(
     mut added: UnboundedReceiver<Listener>,
 ) -> JoinHandle<()> {
     broker.listeners().begin_serving();
-    broker.spawn(|broker| async move {
+    broker.spawn_until_stop(|broker| async move {
         while let Some(listener) = added.recv().await {
             serve(&broker, vec![listener]);
         }

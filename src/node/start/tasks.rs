@@ -16,7 +16,7 @@ pub(super) fn fail_with_controller(
     controller: &ActiveController,
 ) -> JoinHandle<()> {
     let failed = controller.decisions().failed();
-    broker.spawn(|broker| async move {
+    broker.spawn_until_stop(|broker| async move {
         broker.fail(match failed.await {
             Failed::Storage(why) => Failure::Directory(why),
             Failed::Raft(why) => Failure::Process(why),
@@ -26,7 +26,7 @@ pub(super) fn fail_with_controller(
 
 /// Fails the broker if it cannot follow the metadata log: it would go on with stale leaders.
 pub(super) fn fail_with_metadata(broker: &Arc<Broker>, followed: metadata::Task) -> JoinHandle<()> {
-    broker.spawn(|broker| async move {
+    broker.spawn_until_stop(|broker| async move {
         let why = followed.failed().await;
         let why = format!("the controllers' metadata cannot be followed: {why}");
         broker.fail(Failure::Process(why));
@@ -35,7 +35,7 @@ pub(super) fn fail_with_metadata(broker: &Arc<Broker>, followed: metadata::Task)
 
 /// Fences brokers of other nodes that fall silent, and elects leaders that are due.
 pub(super) fn watch_sessions(broker: &Arc<Broker>) -> JoinHandle<()> {
-    broker.spawn(|broker| async move {
+    broker.spawn_until_stop(|broker| async move {
         let Some(controller) = broker.link().own() else {
             return;
         };
@@ -52,5 +52,5 @@ pub(super) fn watch_sessions(broker: &Arc<Broker>) -> JoinHandle<()> {
 pub(super) fn send_heartbeats(broker: &Arc<Broker>) -> Option<JoinHandle<()>> {
     let interval = broker.fixed_config().broker_heartbeat_interval;
     let send = |broker: Arc<Broker>| async move { broker.keep_alive(interval).await };
-    (!broker.link().is_alone()).then(|| broker.spawn(send))
+    (!broker.link().is_alone()).then(|| broker.spawn_until_stop(send))
 }
