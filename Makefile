@@ -66,4 +66,4 @@ package: prerequisites ## Build a Debian package and a tarball in ./packages
 .PHONY: prerequisites
 prerequisites:
 	@scripts/prerequisites
-	@test -d $(CARGO_TARGET_DIR)/release || echo "The first build takes about nine minutes on two cores, later ones seconds."
+	@test -d $(CARGO_TARGET_DIR)/release || echo "The first build takes about eleven minutes on two cores. Later starts take seconds."
