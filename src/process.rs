@@ -1,6 +1,7 @@
 //! Resources of the process rather than of one node: its log, its file descriptors, its memory and its threads.
 //!
 //! Only `main.rs` sets these up. A program that embeds a broker keeps its own.
+
 pub mod descriptors;
 pub(crate) mod log_throttle;
 pub mod logging;
