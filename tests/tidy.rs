@@ -245,14 +245,14 @@ fn only_the_edges_touch_sockets_and_files() {
     let sockets = ["TcpStream", "TcpListener", "UdpSocket"];
     for path in all_sources() {
         let (text, name) = (code(&path), name(&path));
-        // The example at the head of `lib.rs` connects to its broker.
-        let may_connect = name == "src/lib.rs"
-            || name.starts_with("src/server/")
+        let may_connect = name.starts_with("src/server/")
             || name == "src/http.rs"
             || name.starts_with("network/src/peer")
             || name.starts_with("network/src/stream");
         for word in sockets.iter().filter(|_| !may_connect) {
-            assert!(!text.contains(word), "{name} uses {word}");
+            // An example in a head comment is no code of the program.
+            let mut lines = text.lines().filter(|line| !line.starts_with("//!"));
+            assert!(lines.all(|line| !line.contains(word)), "{name} uses {word}");
         }
         if name.starts_with("storage/") && name != "storage/src/disk.rs" {
             assert!(
@@ -264,12 +264,13 @@ fn only_the_edges_touch_sockets_and_files() {
     }
 }
 
-/// Whether a file is of `protocol`, or says that it is pure. `coordinator/clippy.toml` guards that crate.
+/// Whether a file is of `protocol` or `coordinator`, or says that it is pure.
 fn is_pure(path: &Path) -> bool {
     let name = name(path);
     let text = read(path);
     let mut head = text.lines().take_while(|line| line.len() > 3);
     name.starts_with("protocol/")
+        || name.starts_with("coordinator/")
         || head.any(|line| line.contains("(pure)") || line.contains(" Pure."))
 }
 
@@ -299,7 +300,7 @@ fn what_is_pure_neither_waits_nor_asks_for_the_time() {
             );
         }
     }
-    assert!(50 < count, "{count}");
+    assert!(70 < count, "{count}");
 }
 
 /// Lines that a file may have without its tests: more, and it is about two things.
@@ -321,7 +322,14 @@ fn no_file_has_outgrown_its_reader() {
 
 #[test]
 fn a_module_is_a_file_of_its_name_beside_its_directory() {
-    for path in all_sources().into_iter().chain(files_under("bench/src")) {
+    let dirs = CRATES
+        .iter()
+        .chain(&["bench"])
+        .map(|name| format!("{name}/src"));
+    for path in dirs
+        .flat_map(|dir| files_under(&dir))
+        .chain(files_under("src"))
+    {
         assert!(
             !path.ends_with("mod.rs"),
             "{}: call it after the module, beside the directory",
