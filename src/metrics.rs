@@ -139,7 +139,7 @@ fn micros(time: Duration) -> u64 {
 }
 
 /// Counters stay true whatever panicked beside them.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -6,7 +6,8 @@ use replication::replica::fetchers::Fetchers;
 
 use crate::{
     broker::Broker,
-    metrics::{Rate, Scrape, list, lock},
+    metrics::{Rate, Scrape, list},
+    process::lock,
 };
 
 /// Apache Kafka's label for all fetchers of a broker.
