@@ -59,10 +59,10 @@ async fn add(
         partitions: BTreeMap::from([(Arc::from(topic_name::OFFSETS), BTreeSet::from([index]))]),
         client_version: 0,
     };
-    let patience = broker.config().transactions.add_partitions_retry_max;
+    let timeout = broker.config().transactions.add_partitions_retry_max;
     let transactions = broker.transactions();
     transactions
-        .call_with_retries(&transactional_id, request, patience, || ())
+        .call_with_retries(&transactional_id, request, timeout, || ())
         .await?;
     Ok(())
 }

@@ -170,7 +170,7 @@ async fn ask(
         indexes.extend(&topic.partitions);
     }
     let id: Arc<str> = Arc::from(&***transactional_id);
-    let (request, patience) = match verify_only {
+    let (request, timeout) = match verify_only {
         true => {
             let request = Request::Verify {
                 transactional_id: Arc::clone(&id),
@@ -194,7 +194,7 @@ async fn ask(
     };
     match broker
         .transactions()
-        .call_with_retries(&id, request, patience, || ())
+        .call_with_retries(&id, request, timeout, || ())
         .await?
     {
         Response::Missing(missing) => Ok(missing),

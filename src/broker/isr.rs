@@ -109,16 +109,16 @@ async fn call(broker: &Broker) -> Result<(), String> {
     let wanting = broker.isr_updates().take().into_iter();
     let wanting: BTreeMap<(Uuid, i32), (Arc<Partition>, InSyncWish)> = wanting
         .filter_map(|(key, partition)| {
-            let wish = partition.in_sync_wish()?;
-            Some((key, (partition, wish)))
+            let proposal = partition.in_sync_wish()?;
+            Some((key, (partition, proposal)))
         })
         .collect();
     if wanting.is_empty() {
         return Ok(());
     }
     let mut topics: Vec<TopicData> = Vec::new();
-    for ((topic_id, index), (_, wish)) in &wanting {
-        let partition = request(*index, wish);
+    for ((topic_id, index), (_, proposal)) in &wanting {
+        let partition = request(*index, proposal);
         match topics.last_mut() {
             Some(topic) if topic.topic_id == *topic_id => topic.partitions.push(partition),
             _ => topics.push(
@@ -143,15 +143,15 @@ async fn call(broker: &Broker) -> Result<(), String> {
         }
     };
     let mut outcome = Ok(());
-    for (key, (partition, wish)) in wanting {
+    for (key, (partition, proposal)) in wanting {
         let code = match responses.remove(&key) {
             None => Err(None),
             Some(response) if response.error_code == 0 => Ok(response),
             Some(response) => Err(ErrorCode::try_from_code(response.error_code)),
         };
         match code {
-            Ok(granted) => take_over(broker, &partition, &wish, granted),
-            Err(code) if is_settled(broker, &partition, &wish, code) => (),
+            Ok(granted) => take_over(broker, &partition, &proposal, granted),
+            Err(code) if is_settled(broker, &partition, &proposal, code) => (),
             Err(code) => {
                 broker.isr_updates().wanted_by(&partition);
                 outcome = Err(format!("{} is answered {code:?}", partition.name()));
@@ -176,8 +176,8 @@ fn check(response: AlterPartitionResponse) -> Result<Responses, String> {
     Ok(topics.collect())
 }
 
-fn request(index: i32, wish: &InSyncWish) -> alter_partition_request::PartitionData {
-    let members = wish.isr.iter().map(|member| {
+fn request(index: i32, proposal: &InSyncWish) -> alter_partition_request::PartitionData {
+    let members = proposal.isr.iter().map(|member| {
         BrokerState::default()
             .with_broker_id(BrokerId(member.broker_id))
             .with_broker_epoch(member.broker_epoch)
@@ -185,34 +185,34 @@ fn request(index: i32, wish: &InSyncWish) -> alter_partition_request::PartitionD
     // After an unclean election the log of this broker is all there is: the recovery state stays at its default, "recovered".
     alter_partition_request::PartitionData::default()
         .with_partition_index(index)
-        .with_leader_epoch(wish.leader_epoch)
-        .with_partition_epoch(wish.partition_epoch)
+        .with_leader_epoch(proposal.leader_epoch)
+        .with_partition_epoch(proposal.partition_epoch)
         .with_new_isr_with_epochs(members.collect())
 }
 
 fn take_over(
     broker: &Broker,
     partition: &Partition,
-    wish: &InSyncWish,
+    proposal: &InSyncWish,
     granted: alter_partition_response::PartitionData,
 ) {
     let isr: Vec<i32> = granted.isr.iter().map(|id| id.0).collect();
     let isr_updates = broker.isr_updates();
-    let (counter, change) = match isr.len() < wish.isr_before.len() {
+    let (counter, change) = match isr.len() < proposal.isr_before.len() {
         true => (&isr_updates.shrinks, "shrinks"),
         false => (&isr_updates.expands, "expands"),
     };
     counter.fetch_add(1, Relaxed);
     info!(
         target: LOG,
-        partition = %partition.name(), from = ?wish.isr_before, to = ?isr, "the in-sync set {change}"
+        partition = %partition.name(), from = ?proposal.isr_before, to = ?isr, "the in-sync set {change}"
     );
-    for id in wish.isr_before.iter().filter(|id| !isr.contains(id)) {
+    for id in proposal.isr_before.iter().filter(|id| !isr.contains(id)) {
         tell_of_laggard(broker, *id);
     }
     // If another broker leads by now, this one hears of it from the metadata.
-    if granted.leader_epoch == wish.leader_epoch {
-        partition.wish_granted(wish, granted.partition_epoch, isr, clock::now());
+    if granted.leader_epoch == proposal.leader_epoch {
+        partition.wish_granted(proposal, granted.partition_epoch, isr, clock::now());
     }
 }
 
@@ -232,13 +232,13 @@ fn tell_of_laggard(broker: &Broker, id: i32) {
 fn is_settled(
     broker: &Broker,
     partition: &Partition,
-    wish: &InSyncWish,
+    proposal: &InSyncWish,
     code: Option<ErrorCode>,
 ) -> bool {
     broker.isr_updates().failed_updates.fetch_add(1, Relaxed);
     match code {
         // A follower is fenced or was restarted. It may join when it fetches again.
-        Some(ErrorCode::IneligibleReplica) => partition.wish_refused(wish),
+        Some(ErrorCode::IneligibleReplica) => partition.wish_refused(proposal),
         // The partition has changed. The metadata will say how, and that ends the proposal.
         Some(
             ErrorCode::UnknownTopicId
@@ -250,7 +250,7 @@ fn is_settled(
         Some(ErrorCode::InvalidRequest) => {
             error!(
                 target: LOG,
-                partition = %partition.name(), ?wish, "the controller calls an in-sync set invalid"
+                partition = %partition.name(), wish = ?proposal, "the controller calls an in-sync set invalid"
             );
         }
         _ => return false,
