@@ -244,7 +244,11 @@ impl<'a> Link<'a> {
                         asked = Instant::now();
                     }
                 }
-                Some(code) if ends_something(code) => return Err(Halt::Over(code)),
+                Some(code) if ends_something(code) => {
+                    // A broker that is cut off judges by the epochs that it knew then, and would refuse every later request too.
+                    self.forget(wanted);
+                    return Err(Halt::Over(code));
+                }
                 Some(code) => panic!("{code:?} to {request:?}"),
             }
         }
