@@ -28,16 +28,20 @@ kerberos: ## Test logins by Kerberos, with a key distribution center of the test
 	@scripts/prerequisites gssapi
 	cargo test --release --locked -p sordini -p sordini-security --features gssapi --test gssapi
 
-lint: prerequisites ## Check formatting, clippy and licences
+lint: prerequisites ## Check formatting, clippy, go vet and licences
 	cargo fmt --all --check
 	cargo clippy --release --locked --workspace --all-targets -- -D warnings
 	@# Without jemalloc. With a test among the targets, the dependencies are those that are checked already.
 	cargo clippy --release --locked --workspace --lib --test tidy --no-default-features -- -D warnings
+	@scripts/prerequisites go
+	cd bench/load && unformatted=$$(gofmt -d .) && test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
+	cd bench/load && go vet .
 	@if command -v cargo-deny >/dev/null; then cargo deny check; \
 	else echo "cargo-deny is not installed (cargo install cargo-deny). make test checks the licences too."; fi
 
 fmt: ## Format the code
 	cargo fmt --all
+	@if command -v gofmt >/dev/null; then gofmt -w bench/load; fi
 
 soak: ## Run the tests for longer: CASES of each property (20000), KILLS of the broker and faults of a cluster (200)
 	@scripts/prerequisites tests
@@ -54,6 +58,7 @@ compat: prerequisites ## Test with real clients, see compat-tests/README.md (ARG
 	SORDINI=$(CARGO_TARGET_DIR)/release/sordini compat-tests/run $(ARGS)
 
 bench: prerequisites ## Measure this broker and Apache Kafka, and write the figures into docs/benchmarks.md
+	@scripts/prerequisites go
 	cargo run --release --locked -p sordini-bench --features tls -- $(ARGS)
 
 image: ## Build the container image `sordini`, which can replace apache/kafka; needs only Docker with BuildKit
