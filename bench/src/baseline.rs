@@ -1,7 +1,6 @@
 //! What the machine can do without a broker: bare loops over loopback with the same number of bytes.
 //!
-//! Each returns the processor time of the thread in the broker's place, per byte moved; the thread at
-//! the other end is the client and is not counted.
+//! Each returns the CPU time of the thread in the broker's place. The threads at the other end are the clients, and are not counted.
 
 use std::{
     fs::{self, File},
@@ -9,7 +8,7 @@ use std::{
     net::{Ipv4Addr, TcpListener, TcpStream},
     path::Path,
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use nix::sys::{
@@ -18,7 +17,10 @@ use nix::sys::{
     time::TimeValLike,
 };
 
-use crate::Result;
+use crate::{
+    Result,
+    load::{RECORD_SIZE, Shape, Window},
+};
 
 /// What a client asks for at a time, and what a full batch of librdkafka is.
 const CHUNK: usize = 1 << 20;
@@ -142,14 +144,86 @@ pub(crate) fn receive_check_write(dir: &Path, bytes: u64) -> Result<Cost> {
     })
 }
 
+/// The least that the load of production can cost, at the rates that were measured in `window`. One thread receives each Produce
+/// request, writes each batch to its partition's file, and sends the response. It also receives each Fetch request, and sends
+/// the bytes from memory. Returns that thread's CPU time.
+pub(crate) fn relay_batches(
+    dir: &Path,
+    shape: Shape,
+    window: &Window,
+    duration: Duration,
+) -> Result<Duration> {
+    const CONSUMERS: usize = 4;
+    const BATCH_HEADER_SIZE: usize = 61;
+    /// A Produce response, or a Fetch request.
+    const SMALL: usize = 500;
+    // Positive, and far below 2^32.
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
+    let count = |per_second: f64| ((per_second * duration.as_secs_f64()) as usize).max(1);
+    let produces = count(window.produces_per_second);
+    let batches = count(window.batches_per_second);
+    let fetches = count(window.fetches_per_second);
+    let bytes = count(shape.rate.into()) * RECORD_SIZE + batches * BATCH_HEADER_SIZE;
+    let interval = duration / u32::try_from(produces)?;
+    // How many of `total` go with the request of that number.
+    let share =
+        |total: usize, number: usize| (number + 1) * total / produces - number * total / produces;
+    let files =
+        (0..shape.partitions).map(|partition| File::create(dir.join(partition.to_string())));
+    let files: Vec<File> = files.collect::<io::Result<_>>()?;
+
+    let producer = |mut socket: TcpStream| -> io::Result<()> {
+        socket.set_nodelay(true)?;
+        let request = vec![b'x'; bytes / produces];
+        let mut planned = Instant::now();
+        for _ in 0..produces {
+            planned += interval;
+            thread::sleep(planned.saturating_duration_since(Instant::now()));
+            socket.write_all(&request)?;
+            socket.read_exact(&mut [0; SMALL])?;
+        }
+        Ok(())
+    };
+    let consumer = |mut socket: TcpStream| {
+        let mut response = vec![0; bytes / fetches];
+        // The server closes the connection when it is done.
+        while socket.write_all(&[0; SMALL]).is_ok() && socket.read_exact(&mut response).is_ok() {}
+    };
+    let server = |mut socket: TcpStream| {
+        thread::scope(|scope| {
+            socket.set_nodelay(true)?;
+            let mut consumers = Vec::new();
+            for _ in 0..CONSUMERS {
+                let (here, there) = connected_pair()?;
+                here.set_nodelay(true)?;
+                consumers.push(here);
+                scope.spawn(|| consumer(there));
+            }
+            let (mut files, mut consumers) = (files.iter().cycle(), consumers.iter().cycle());
+            let mut buffer = vec![0; bytes / produces.min(batches).min(fetches)];
+            for number in 0..produces {
+                socket.read_exact(&mut buffer[..bytes / produces])?;
+                for mut file in files.by_ref().take(share(batches, number)) {
+                    file.write_all(&buffer[..bytes / batches])?;
+                }
+                socket.write_all(&[0; SMALL])?;
+                for mut consumer in consumers.by_ref().take(share(fetches, number)) {
+                    consumer.read_exact(&mut [0; SMALL])?;
+                    consumer.write_all(&buffer[..bytes / fetches])?;
+                }
+            }
+            Ok(bytes as u64)
+        })
+    };
+    Ok(serve(producer, server)?.cpu_time)
+}
+
 /// Runs `server` on one end of a loopback connection and `client` on the other.
 fn serve(
     client: impl FnOnce(TcpStream) -> io::Result<()> + Send,
     server: impl FnOnce(TcpStream) -> io::Result<u64> + Send,
 ) -> Result<Cost> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let there = TcpStream::connect(listener.local_addr()?)?;
-    let (here, _) = listener.accept()?;
+    let (here, there) = connected_pair()?;
     thread::scope(|scope| {
         let client = scope.spawn(|| client(there));
         let server = scope.spawn(|| -> io::Result<Cost> {
@@ -167,6 +241,12 @@ fn serve(
             .map_err(|_| "the client's thread panicked")??;
         Ok(cost)
     })
+}
+
+fn connected_pair() -> io::Result<(TcpStream, TcpStream)> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let there = TcpStream::connect(listener.local_addr()?)?;
+    Ok((listener.accept()?.0, there))
 }
 
 fn thread_cpu_time() -> io::Result<Duration> {

@@ -4,6 +4,7 @@ use std::{
     env, fs,
     path::{Path, PathBuf},
     process::Command,
+    time::Duration,
 };
 
 use crate::{
@@ -23,6 +24,8 @@ pub(crate) struct Bench {
     pub(crate) kafka: Kafka,
     /// The broker, and the tools that ask either side.
     pub(crate) sordini: PathBuf,
+    /// The broker of [`Side::Released`].
+    pub(crate) released: Option<PathBuf>,
     scratch: PathBuf,
 }
 
@@ -69,6 +72,22 @@ pub(crate) struct Sizes {
     pub(crate) replicated_partitions: i32,
     /// What a node that was away has missed.
     pub(crate) missed_bytes: u64,
+    /// The measured part of a run under the load of production.
+    pub(crate) window: Duration,
+    pub(crate) kafka_warm_up: Duration,
+    /// The larger topics of the load of production.
+    pub(crate) spread_partitions: [i32; 2],
+    /// What the loop that looks for stalls writes in a run at 50 MB/s.
+    pub(crate) paced_bytes: u64,
+    /// What that loop writes in a run at full speed.
+    pub(crate) unpaced_bytes: u64,
+    /// Quotas, users and topics, beside which one is changed. Ascending.
+    pub(crate) entities: [usize; 2],
+    /// With three replicas, when a node is killed.
+    pub(crate) elected_partitions: [i32; 2],
+    pub(crate) large_node_partitions: i32,
+    /// How long the CPU time of the idle large node is measured.
+    pub(crate) idle: Duration,
 }
 
 impl Sizes {
@@ -101,6 +120,15 @@ impl Sizes {
                 compact_bytes: 10 * GB,
                 replicated_partitions: 3_000,
                 missed_bytes: 5 * GB,
+                window: Duration::from_secs(8),
+                kafka_warm_up: Duration::from_secs(120),
+                spread_partitions: [1_000, 10_000],
+                paced_bytes: 750 * MB,
+                unpaced_bytes: 4 * GB,
+                entities: [2_000, 20_000],
+                elected_partitions: [3_000, 30_000],
+                large_node_partitions: 100_000,
+                idle: Duration::from_secs(15),
             },
             Size::Small => Sizes {
                 load_bytes: 100 * MB,
@@ -129,6 +157,15 @@ impl Sizes {
                 compact_bytes: 200 * MB,
                 replicated_partitions: 60,
                 missed_bytes: 100 * MB,
+                window: Duration::from_secs(1),
+                kafka_warm_up: Duration::from_secs(2),
+                spread_partitions: [200, 1_100],
+                paced_bytes: 50 * MB,
+                unpaced_bytes: 100 * MB,
+                entities: [120, 1_200],
+                elected_partitions: [60, 600],
+                large_node_partitions: 500,
+                idle: Duration::from_secs(1),
             },
         }
     }
@@ -154,6 +191,13 @@ impl Bench {
             sizes,
             kafka: Kafka::fetch()?,
             sordini: sordini()?,
+            // A broker runs in its own directory.
+            released: options
+                .released
+                .as_ref()
+                .map(fs::canonicalize)
+                .transpose()
+                .map_err(|err| format!("--released: {err}"))?,
             scratch,
         })
     }
@@ -203,7 +247,7 @@ fn scratch() -> Result<PathBuf> {
 }
 
 /// The directory this program was built into.
-fn target_dir() -> Result<PathBuf> {
+pub(crate) fn target_dir() -> Result<PathBuf> {
     let program = env::current_exe()?;
     Ok(program
         .parent()

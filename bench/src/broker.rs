@@ -22,6 +22,8 @@ use nix::{
 
 use crate::{Result, bench::Bench, probe, process};
 
+/// A line for `server.properties`. Without it a broker checks every log for retention each second.
+pub(crate) const DEFAULT_RETENTION: &str = "log.retention.check.interval.ms=300000\n";
 /// What `ulimit -n` says for both, where the machine allows it: 10,000 partitions must do with it.
 const OPEN_FILES: u64 = 20_000;
 const START_LIMIT: Duration = Duration::from_secs(300);
@@ -31,6 +33,9 @@ const STOP_LIMIT: Duration = Duration::from_secs(300);
 pub(crate) enum Side {
     Sordini,
     Kafka,
+    /// The last release of sordini.
+    #[value(skip)]
+    Released,
 }
 
 /// What the load goes to: one node, or a cluster of several.
@@ -68,6 +73,7 @@ impl Side {
         match self {
             Side::Sordini => 22500,
             Side::Kafka => 22510,
+            Side::Released => 22520,
         }
     }
 }
@@ -77,6 +83,7 @@ impl fmt::Display for Side {
         f.write_str(match self {
             Side::Sordini => "sordini",
             Side::Kafka => "kafka",
+            Side::Released => "released",
         })
     }
 }
@@ -127,8 +134,9 @@ impl Broker {
         fs::write(&properties, server_properties(port, dir) + more)?;
 
         let mut command = match side {
-            Side::Sordini => {
-                let mut command = Command::new(&bench.sordini);
+            Side::Sordini | Side::Released => {
+                let released = bench.released.as_ref().filter(|_| side == Side::Released);
+                let mut command = Command::new(released.unwrap_or(&bench.sordini));
                 command.arg(&properties);
                 command
             }
@@ -213,9 +221,13 @@ impl Broker {
         self.data_dir().join(format!("{topic}-{partition}"))
     }
 
+    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill(Pid::from_raw(i32::try_from(self.pid())?), signal)?)
+    }
+
     /// SIGTERM, and wait: the clean stop.
     pub(crate) fn stop(mut self) -> Result<PathBuf> {
-        kill(Pid::from_raw(i32::try_from(self.pid())?), Signal::SIGTERM)?;
+        self.signal(Signal::SIGTERM)?;
         let deadline = Instant::now() + STOP_LIMIT;
         while self.process.try_wait()?.is_none() {
             if Instant::now() > deadline {

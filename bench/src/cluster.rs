@@ -8,11 +8,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use nix::sys::signal::Signal;
+
 use crate::{
     Result,
     bench::Bench,
     broker::{Broker, Side, Subject},
     client, kafka,
+    wire::Wire,
 };
 
 const IDS: [i32; 3] = [1, 2, 3];
@@ -90,6 +93,32 @@ transaction.state.log.min.isr=2
 
     pub(crate) fn stop(&mut self, id: i32) -> Result<()> {
         self.take(id)?.stop().map(drop)
+    }
+
+    /// Sends the signal to a node, and returns the time until the Metadata of both other nodes names other leaders for all its
+    /// partitions. The node is killed afterwards.
+    pub(crate) fn fail_over(&mut self, id: i32, signal: Signal) -> Result<Duration> {
+        let victim = self.take(id)?;
+        if !Wire::connect(&victim)?.leaders()?.contains(&id) {
+            return Err(format!("node {id} leads no partition").into());
+        }
+        let others = self.running.values().map(Wire::connect);
+        let others: Vec<Wire> = others.collect::<Result<_>>()?;
+        let begin = Instant::now();
+        victim.signal(signal)?;
+        for mut other in others {
+            while other
+                .leaders()?
+                .iter()
+                .any(|&leader| leader < 0 || leader == id)
+            {
+                if begin.elapsed() > LIMIT {
+                    return Err(format!("{}: no new leaders within {LIMIT:?}", self.side).into());
+                }
+                thread::sleep(PAUSE);
+            }
+        }
+        Ok(begin.elapsed())
     }
 
     fn take(&mut self, id: i32) -> Result<Broker> {

@@ -2,7 +2,7 @@
 
 use std::{env, fs, path::Path, process::Command};
 
-use crate::{bench::Bench, broker::Side, kafka};
+use crate::{bench::Bench, broker::Side, kafka, load};
 
 pub(crate) fn describe(bench: &Bench) -> String {
     let kernel = read("/proc/sys/kernel/osrelease").unwrap_or_default();
@@ -16,6 +16,7 @@ pub(crate) fn describe(bench: &Bench) -> String {
             kafka::java_version().unwrap_or_default()
         ),
         format!("- librdkafka {}", rdkafka::util::get_rdkafka_version().1),
+        format!("- franz-go {}", load::franz_go_version()),
     ];
     if bench.sides.contains(&Side::Sordini) {
         lines.push(format!("- sordini {}", sordini()));

@@ -11,7 +11,7 @@
 //! run right after a warm-up of the same size: on a virtual machine the first touch of memory is ten
 //! times slower than its reuse, and whoever goes first would pay for it. Topics of the throughput rows
 //! keep 1 GiB, so the broker deletes while it is measured, as it does in its real life. The load
-//! comes from librdkafka and Kafka's own tools, never from a client written to flatter us.
+//! comes from librdkafka, franz-go and Kafka's own tools, never from a client written to flatter us.
 
 // A command line tool: its answer is what it prints.
 #![allow(clippy::print_stdout)]
@@ -23,6 +23,7 @@ mod client;
 mod cluster;
 mod crowd;
 mod kafka;
+mod load;
 mod machine;
 mod probe;
 mod process;
@@ -36,7 +37,7 @@ mod turns;
 mod wire;
 mod writer;
 
-use std::{process::ExitCode, sync::LazyLock};
+use std::{path::PathBuf, process::ExitCode, sync::LazyLock};
 
 use clap::{Parser, ValueEnum, builder::PossibleValue};
 
@@ -63,6 +64,9 @@ struct Options {
     /// How much the compaction rows compact, in MB, instead of what `sizes` says
     #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u64).range(1..))]
     compact: Option<u64>,
+    /// The binary of the last release, which then takes turns in `production-replicated` too
+    #[arg(long, value_name = "PROGRAM")]
+    released: Option<PathBuf>,
     /// Write the tables into docs/benchmarks.md, as `all` does by itself
     #[arg(long)]
     write: bool,
@@ -139,7 +143,7 @@ fn run(options: &Options) -> Result<()> {
         // whatever happens to the rest.
         let [printed, section] = match group.measure(&bench) {
             Ok(measured) => [Output::Terminal, Output::Page]
-                .map(|output| report::section(&bench, group.title(), &measured, output)),
+                .map(|output| report::section(group.title(), &measured, output)),
             Err(err) => {
                 eprintln!("sordini-bench: {}: {err}", group.name());
                 failed.push(group.name());

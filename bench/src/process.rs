@@ -1,34 +1,29 @@
-//! What the kernel knows about a process, from `/proc`.
+//! What the kernel knows about a process.
 
 use std::{fs, path::Path, time::Duration};
 
-use nix::unistd::{SysconfVar, sysconf};
+use nix::{errno::Errno, libc};
 
 use crate::Result;
 
-/// Processor time of all threads, those that have ended included.
+/// CPU time of all threads, those that have exited included. The clock counts nanoseconds, and `/proc` only ticks of 10 ms.
 pub(crate) fn cpu_time(pid: u32) -> Result<Duration> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The name, in parentheses, may contain anything; the fields after it do not.
-    let fields: Vec<&str> = stat
-        .rsplit(')')
-        .next()
-        .unwrap_or_default()
-        .split_whitespace()
-        .collect();
-    let ticks = |field: usize| {
-        fields
-            .get(field)
-            .and_then(|ticks| ticks.parse::<u64>().ok())
+    let mut clock = 0;
+    // SAFETY: writes `clock` and no other memory.
+    let code = unsafe { libc::clock_getcpuclockid(pid.try_into()?, &raw mut clock) };
+    if code != 0 {
+        return Err(format!("process {pid} has no CPU clock: {}", Errno::from_raw(code)).into());
+    }
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
     };
-    // utime and stime are fields 14 and 15 of the whole line, the name being the second.
-    let (Some(user), Some(system)) = (ticks(11), ticks(12)) else {
-        return Err(format!("/proc/{pid}/stat has an unknown form").into());
-    };
-    let per_second = sysconf(SysconfVar::CLK_TCK)?
-        .and_then(|n| u32::try_from(n).ok())
-        .unwrap_or(100);
-    Ok(Duration::from_secs(user + system) / per_second)
+    // SAFETY: writes `time` and no other memory.
+    Errno::result(unsafe { libc::clock_gettime(clock, &raw mut time) })?;
+    Ok(Duration::new(
+        time.tv_sec.try_into()?,
+        time.tv_nsec.try_into()?,
+    ))
 }
 
 /// Resident memory in KiB, the mapped part of files included.
@@ -94,7 +89,7 @@ mod tests {
     fn we_are_a_process_with_memory_and_without_that_port() {
         let me = std::process::id();
         assert!(resident_kib(me).expect("our own status") > 100);
-        cpu_time(me).expect("our own stat");
+        assert!(cpu_time(me).expect("our own clock") > Duration::ZERO);
         assert!(!listens(me, 1));
     }
 }

@@ -22,6 +22,7 @@ const NAP: Duration = Duration::from_micros(500);
 pub(crate) struct Lateness {
     pub(crate) p99: f64,
     pub(crate) p999: f64,
+    pub(crate) max: f64,
 }
 
 /// Does `work`, and looks meanwhile how late the machine wakes a thread.
@@ -46,10 +47,12 @@ fn sleep_and_look(done: &AtomicBool) -> Lateness {
         let over = begin.elapsed().saturating_sub(NAP);
         late.push(u64::try_from(over.as_micros()).unwrap_or(u64::MAX));
     }
+    let max = late.iter().copied().max().unwrap_or(0) as f64 / 1e3;
     let mut at = |share| quantile(&mut late, share) as f64 / 1e3;
     Lateness {
         p99: at(0.99),
         p999: at(0.999),
+        max,
     }
 }
 

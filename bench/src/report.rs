@@ -3,7 +3,7 @@
 
 use std::{fs, io, path::Path};
 
-use crate::{Result, bench::Bench, broker::Side, stats::Samples, turns::BySide};
+use crate::{Result, broker::Side, stats::Samples, turns::BySide};
 
 /// One line of a table: a figure of both brokers, and what it should be.
 #[derive(Debug)]
@@ -45,6 +45,21 @@ impl<T> BySide<Vec<T>> {
 }
 
 impl Row {
+    /// A row without a figure of Kafka's and without a target.
+    pub(crate) fn alone(
+        work: impl Into<String>,
+        unit: &'static str,
+        samples: Option<Samples>,
+    ) -> Row {
+        Row {
+            work: work.into(),
+            unit,
+            sordini: samples,
+            kafka: None,
+            wanted: Wanted::Nothing,
+        }
+    }
+
     fn ratio(&self) -> Option<f64> {
         let kafka = self.kafka.as_ref()?.median();
         (kafka > 0.0).then_some(self.sordini.as_ref()?.median() / kafka)
@@ -99,9 +114,10 @@ pub(crate) enum Output {
 }
 
 /// A headed table, with how it was taken.
-pub(crate) fn section(bench: &Bench, title: &str, rows: &Measured, output: Output) -> String {
+pub(crate) fn section(title: &str, rows: &Measured, output: Output) -> String {
     let mut section = format!("### {title}\n\n{}", table(&rows.rows, output));
-    let turns = if bench.sides == [Side::Sordini, Side::Kafka] {
+    let has_both = |row: &Row| row.sordini.is_some() && row.kafka.is_some();
+    let turns = if rows.rows.iter().any(has_both) {
         "in turns"
     } else {
         "alone"

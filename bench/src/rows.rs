@@ -2,8 +2,10 @@
 
 mod acls;
 mod catch_up;
+mod changes;
 mod compaction;
 mod consume;
+mod elections;
 mod failover;
 mod groups;
 mod joins;
@@ -12,8 +14,10 @@ mod logins;
 mod memory;
 mod partitions;
 mod produce;
+mod production;
 mod replicas;
 mod share;
+mod stalls;
 mod start;
 mod streams;
 mod tail;
@@ -27,6 +31,9 @@ use crate::{Result, bench::Bench, report::Measured};
 /// Rows that are measured together and stand in one table, in the order of `all`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Group {
+    Production,
+    ProductionReplicated,
+    Stalls,
     Produce,
     Idempotent,
     Small,
@@ -37,6 +44,8 @@ pub(crate) enum Group {
     Start,
     Memory,
     Partitions,
+    LargeNode,
+    Changes,
     Commits,
     Groups,
     Offsets,
@@ -55,6 +64,8 @@ pub(crate) enum Group {
     Failover,
     CatchUp,
     Replicas,
+    Elections,
+    Frozen,
 }
 
 impl Group {
@@ -66,6 +77,9 @@ impl Group {
 
     pub(crate) fn title(self) -> &'static str {
         match self {
+            Group::Production => "The load of production, one node",
+            Group::ProductionReplicated => "The load of production, three nodes",
+            Group::Stalls => "Stalls of the machine: a bare loop that appends to files",
             Group::Produce => "Produce, 1 KiB records, acks=1, one partition",
             Group::Idempotent => "Produce, 1 KiB records, idempotent, acks=all, one partition",
             Group::Small => "Produce, 100 B records, acks=1, one partition",
@@ -76,6 +90,8 @@ impl Group {
             Group::Start => "From exec to the first ApiVersions answer",
             Group::Memory => "Resident memory",
             Group::Partitions => "Many partitions on one node",
+            Group::LargeNode => "A large node",
+            Group::Changes => "One change beside many quotas, users and topics",
             Group::Commits => "Committing offsets",
             Group::Groups => "Many groups",
             Group::Offsets => "Loading a partition of offsets",
@@ -96,12 +112,17 @@ impl Group {
             Group::Failover => "Three nodes: how long a producer waits when nodes end",
             Group::CatchUp => "Three nodes: one that was away catches up",
             Group::Replicas => "Three nodes: many partitions",
+            Group::Elections => "Three nodes: new leaders after a kill",
+            Group::Frozen => "Three nodes: new leaders after a node freezes",
         }
     }
 
     pub(crate) fn measure(self, bench: &Bench) -> Result<Measured> {
         eprintln!("measuring: {}", self.title());
         match self {
+            Group::Production => production::one_node(bench),
+            Group::ProductionReplicated => production::three_nodes(bench),
+            Group::Stalls => stalls::measure(bench),
             Group::Produce => produce::one_kib(bench),
             Group::Idempotent => produce::idempotent(bench),
             Group::Small => produce::small(bench),
@@ -112,6 +133,8 @@ impl Group {
             Group::Start => start::measure(bench),
             Group::Memory => memory::measure(bench),
             Group::Partitions => partitions::measure(bench),
+            Group::LargeNode => partitions::large_node(bench),
+            Group::Changes => changes::measure(bench),
             Group::Commits => groups::commits(bench),
             Group::Groups => groups::many(bench),
             Group::Offsets => groups::load(bench),
@@ -130,6 +153,8 @@ impl Group {
             Group::Failover => failover::measure(bench),
             Group::CatchUp => catch_up::measure(bench),
             Group::Replicas => replicas::measure(bench),
+            Group::Elections => elections::after_kill(bench),
+            Group::Frozen => elections::after_freeze(bench),
         }
     }
 }

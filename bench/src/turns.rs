@@ -27,6 +27,11 @@ impl<T> BySide<T> {
             .map(|(_, value)| value)
     }
 
+    /// Ends a side's part, and drops its value.
+    pub(crate) fn remove(&mut self, side: Side) {
+        self.0.retain(|(one, _)| *one != side);
+    }
+
     pub(crate) fn get_mut(&mut self, side: Side) -> Option<&mut T> {
         self.0
             .iter_mut()
@@ -50,6 +55,12 @@ impl<T> BySide<Vec<T>> {
     /// One figure out of every run of a side.
     pub(crate) fn samples(&self, side: Side, figure: impl Fn(&T) -> f64) -> Option<Samples> {
         Samples::new(self.get(side)?.iter().map(figure))
+    }
+
+    /// Sordini's figure divided by that of another side, for each round.
+    pub(crate) fn ratios(&self, other: Side, figure: impl Fn(&T) -> f64) -> Option<Samples> {
+        let rounds = self.get(Side::Sordini)?.iter().zip(self.get(other)?);
+        Samples::new(rounds.map(|(ours, theirs)| figure(ours) / figure(theirs)))
     }
 }
 

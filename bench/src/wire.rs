@@ -5,6 +5,7 @@
 //! serve them.
 
 mod acls;
+mod admin;
 mod login;
 mod produce;
 mod share;
@@ -493,8 +494,8 @@ fn frame(api @ (key, version): (i16, i16), body: &Body) -> Result<Vec<u8>> {
     Ok([&size.to_be_bytes()[..], &request.0].concat())
 }
 
-fn is_flexible((key, _): (i16, i16)) -> bool {
-    CONSUMER_GROUP_HEARTBEAT.0 <= key
+fn is_flexible(api @ (key, _): (i16, i16)) -> bool {
+    CONSUMER_GROUP_HEARTBEAT.0 <= key || api == admin::ALTER_USER_SCRAM_CREDENTIALS
 }
 
 /// Asks again while the answer is that the coordinator is not there.

@@ -8,7 +8,7 @@ use std::{
 use crate::{
     Result,
     bench::Bench,
-    broker::{Side, Subject},
+    broker::{DEFAULT_RETENTION, Side, Subject},
     client::{self, Load},
     cluster::Cluster,
     process,
@@ -17,7 +17,6 @@ use crate::{
 };
 
 const TOPIC: &str = "many";
-const RETENTION_AS_BY_DEFAULT: &str = "log.retention.check.interval.ms=300000\n";
 const IDLE: Duration = Duration::from_secs(20);
 const RUNS_MAX: u32 = 3;
 
@@ -80,7 +79,7 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
 // Memory in KiB is far below 2^53.
 #[allow(clippy::cast_precision_loss)]
 fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
-    let mut cluster = Cluster::start(bench, side, "replicas", RETENTION_AS_BY_DEFAULT)?;
+    let mut cluster = Cluster::start(bench, side, "replicas", DEFAULT_RETENTION)?;
     let begin = Instant::now();
     client::create_topic(&cluster, TOPIC, bench.sizes.replicated_partitions, &[])?;
     cluster.until_whole()?;

@@ -1,0 +1,91 @@
+//! The load of production, which is the Go program in `bench/load`: keyed producers, many partitions, a group at the tail.
+
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use crate::{Result, bench, broker::Subject, kafka};
+
+/// The value, the key and the header of a record, in bytes.
+pub(crate) const RECORD_SIZE: usize = 1024 + 16 + 10;
+
+/// The compiled program.
+pub(crate) struct Generator(PathBuf);
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Shape {
+    /// Records per second.
+    pub(crate) rate: u32,
+    pub(crate) partitions: i32,
+}
+
+/// What the clients saw in the measured window.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Window {
+    pub(crate) p99_ms: f64,
+    pub(crate) max_ms: f64,
+    /// Of all nodes together.
+    pub(crate) cores: f64,
+    pub(crate) client_cores: f64,
+    pub(crate) produces_per_second: f64,
+    pub(crate) batches_per_second: f64,
+    pub(crate) fetches_per_second: f64,
+}
+
+impl Generator {
+    pub(crate) fn build() -> Result<Generator> {
+        let program = bench::target_dir()?.join("sordini-bench-load");
+        let mut go = Command::new("go");
+        go.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("load"));
+        kafka::run(go.args(["build", "-buildvcs=false", "-o"]).arg(&program))?;
+        Ok(Generator(program))
+    }
+
+    /// Loads the topic of that many partitions, which has a replica on each node. The window follows a warm-up of a quarter of
+    /// its length. Fails if a record is lost.
+    pub(crate) fn run(
+        &self,
+        subject: &impl Subject,
+        shape: Shape,
+        window: Duration,
+    ) -> Result<Window> {
+        let nodes = subject.nodes();
+        let pids: Vec<String> = nodes.iter().map(|node| node.pid().to_string()).collect();
+        let line = kafka::run(Command::new(&self.0).args([
+            format!("-bootstrap-server={}", subject.address()),
+            format!("-topic=load-{}", shape.partitions),
+            format!("-partitions={}", shape.partitions),
+            format!("-replicas={}", nodes.len()),
+            format!("-rate={}", shape.rate),
+            format!("-warm-up={}ms", window.as_millis() / 4),
+            format!("-duration={}ms", window.as_millis()),
+            format!("-pids={}", pids.join(",")),
+        ]))?;
+        let field = |name: &str| -> Result<f64> {
+            let mut words = line.split_whitespace();
+            let value = words.find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
+            Ok(value
+                .ok_or_else(|| format!("no {name} in: {line}"))?
+                .parse()?)
+        };
+        let seconds = field("seconds")?;
+        Ok(Window {
+            p99_ms: field("p99_ms")?,
+            max_ms: field("max_ms")?,
+            cores: field("cores")?,
+            client_cores: field("load_cores")?,
+            produces_per_second: field("produces")? / seconds,
+            batches_per_second: field("batches")? / seconds,
+            fetches_per_second: field("fetches")? / seconds,
+        })
+    }
+}
+
+/// The version of the generator's client library.
+pub(crate) fn franz_go_version() -> &'static str {
+    let mut lines = include_str!("../load/go.mod").lines();
+    let version = lines.find_map(|line| line.trim().strip_prefix("github.com/twmb/franz-go v"));
+    version.unwrap_or_default()
+}
