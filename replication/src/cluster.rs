@@ -2,15 +2,15 @@
 //!
 //! - [`ClusterImage::replay`] is the only mutator: live, at start, from a checkpoint and in tests.
 //! - An image that has been published never changes. A copy is cheap: what it holds is shared, and
-//!   replaying a record copies only the broker, topic or partition it names.
+//!   replaying a record copies only the entry that it names, and the path to it in a [`Map`].
 //! - A record that cannot be folded (it names a topic that is not there) means that the log is not
 //!   what its writer decided on. Replay refuses it, and the controller stops there.
 
 pub(crate) mod acls;
 mod broker;
+mod map;
 mod replay;
 mod resource;
-mod shards;
 mod topic;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -25,9 +25,11 @@ use protocol::records::{
 use security::acl::list::Acls;
 use uuid::Uuid;
 
+use self::replay::Transaction;
 pub(crate) use self::topic::{LEADER_UNCHANGED, RECOVERED, RECOVERING};
 pub use self::{
     broker::{Broker, Endpoint},
+    map::{Difference, Map},
     replay::ReplayError,
     resource::{Resource, ResourceKind},
     topic::{
@@ -35,7 +37,6 @@ pub use self::{
         may_be_online,
     },
 };
-use self::{replay::Transaction, shards::Shards};
 
 /// The feature that says which metadata records may be written.
 pub const METADATA_VERSION: &str = "metadata.version";
@@ -56,13 +57,15 @@ pub struct ClusterImage {
     /// The newest allocation: its `next_producer_id` is the first of the next block.
     pub producer_ids: Option<ProducerIdsRecord>,
     pub acls: Arc<Acls>,
-    pub client_quotas: Arc<BTreeMap<QuotaEntity, BTreeMap<String, f64>>>,
+    pub client_quotas: Map<QuotaEntity, BTreeMap<String, f64>>,
     /// By user name and mechanism.
-    pub scram_credentials: Arc<BTreeMap<(String, i8), UserScramCredentialRecord>>,
-    pub delegation_tokens: Arc<BTreeMap<String, DelegationTokenRecord>>,
-    topics: Shards<Uuid, Arc<Topic>>,
-    topic_ids: Shards<Arc<str>, Uuid>,
-    configs: Shards<Resource, Arc<Configs>>,
+    pub scram_credentials: Map<(String, i8), UserScramCredentialRecord>,
+    pub delegation_tokens: Map<String, DelegationTokenRecord>,
+    topics: Map<Uuid, Arc<Topic>>,
+    topic_ids: Map<Arc<str>, Uuid>,
+    /// The topic names that contain a period, by their [`metric_name`].
+    dotted_names: Map<Arc<str>, Vec<Arc<str>>>,
+    configs: Map<Resource, Arc<Configs>>,
     /// A metadata transaction that has begun and not ended: not yet part of the state.
     transaction: Option<Arc<Transaction>>,
     /// What control records said about the quorum itself, where it can change (`kraft.version` 1).
@@ -93,12 +96,13 @@ impl ClusterImage {
             features: BTreeMap::new(),
             producer_ids: None,
             acls: Arc::default(),
-            client_quotas: Arc::default(),
-            scram_credentials: Arc::default(),
-            delegation_tokens: Arc::default(),
-            topics: Shards::default(),
-            topic_ids: Shards::default(),
-            configs: Shards::default(),
+            client_quotas: Map::default(),
+            scram_credentials: Map::default(),
+            delegation_tokens: Map::default(),
+            topics: Map::default(),
+            topic_ids: Map::default(),
+            dotted_names: Map::default(),
+            configs: Map::default(),
             transaction: None,
             quorum: None,
         }
@@ -114,7 +118,7 @@ impl ClusterImage {
 
     /// Every topic, in no order a client may rely on, but always the same.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
-        self.topics.iter().map(|(_, topic)| topic)
+        self.topics.values()
     }
 
     /// The topics of an earlier image that are not in this one, also where another has the name now. What the two
@@ -123,7 +127,32 @@ impl ClusterImage {
         &'a self,
         before: &'a ClusterImage,
     ) -> impl Iterator<Item = &'a Arc<Topic>> {
-        self.topics.gone_since(&before.topics)
+        let changes = self.topics.changes_since(&before.topics, |_, _| true);
+        changes.filter_map(|(_, gone, _)| gone)
+    }
+
+    /// The topics that are new since an earlier image, or whose partitions or configs have changed. Each is returned once.
+    pub(crate) fn topics_changed_since<'a>(
+        &'a self,
+        before: &'a ClusterImage,
+    ) -> Vec<&'a Arc<Topic>> {
+        let topics = self.topics.changes_since(&before.topics, Arc::ptr_eq);
+        let configs = self.configs.changes_since(&before.configs, Arc::ptr_eq);
+        let configured = configs
+            .filter(|(resource, ..)| resource.kind == ResourceKind::Topic)
+            .filter_map(|(resource, ..)| self.topic(&resource.name));
+        let topics = topics.filter_map(|(_, _, topic)| topic);
+        let mut changed: Vec<_> = topics.chain(configured).collect();
+        changed.sort_unstable_by_key(|topic| topic.id);
+        changed.dedup_by_key(|topic| topic.id);
+        changed
+    }
+
+    /// The name of a topic that metrics could not tell from a topic called `name`.
+    pub(crate) fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
+        let name = metric_name(name);
+        let dotted = || self.dotted_names.get(&name)?.first();
+        self.topic(&name).map(|topic| &topic.name).or_else(dotted)
     }
 
     pub fn topic_count(&self) -> usize {
@@ -201,4 +230,9 @@ impl ClusterImage {
     pub(crate) fn transaction_began(&self) -> Option<i64> {
         self.transaction.as_ref().map(|open| open.began)
     }
+}
+
+/// A topic's name as metrics spell it.
+fn metric_name(topic: &str) -> Arc<str> {
+    topic.replace('.', "_").into()
 }

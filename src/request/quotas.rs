@@ -13,6 +13,7 @@ pub(crate) mod throttle_time;
 mod usage;
 
 use std::{
+    collections::BTreeMap,
     net::IpAddr,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -25,7 +26,7 @@ use arc_swap::ArcSwap;
 use config::QuotaWindows;
 use kafka_protocol::protocol::StrBytes;
 use network::clock;
-use replication::cluster::ClusterImage;
+use replication::cluster::{ClusterImage, Map, QuotaEntity};
 use security::{
     principal::Principal,
     quotas::{buckets::Buckets, key::Key, rate::Rate, rules::Rules, tokens::Tokens},
@@ -62,14 +63,9 @@ pub(crate) struct Quotas {
 /// The rules, and the part of the cluster image that they were made of.
 #[derive(Default)]
 struct Followed {
-    image: Arc<LimitsByEntity>,
+    quotas: Map<QuotaEntity, BTreeMap<String, f64>>,
     rules: Rules,
 }
-
-type LimitsByEntity = std::collections::BTreeMap<
-    replication::cluster::QuotaEntity,
-    std::collections::BTreeMap<String, f64>,
->;
 
 impl Quotas {
     pub(crate) fn new(windows: QuotaWindows) -> Self {
@@ -90,16 +86,22 @@ impl Quotas {
 
     /// From now on the quotas of this image hold.
     pub(crate) fn follow(&self, image: &ClusterImage) {
-        let image = &image.client_quotas;
-        if Arc::ptr_eq(image, &self.followed.load().image) {
+        let (quotas, followed) = (&image.client_quotas, self.followed.load_full());
+        let mut changes = quotas
+            .changes_since(&followed.quotas, BTreeMap::eq)
+            .peekable();
+        if changes.peek().is_none() {
             return;
         }
-        let rules = Rules::new(image.iter());
+        let mut rules = followed.rules.clone();
+        for (entity, _, limits) in changes {
+            rules.set(entity, limits.unwrap_or(&BTreeMap::new()));
+        }
         let of_clients = |key: &Key| !key.is_of_addresses() && rules.has(*key);
         let has_clients = Key::ALL.iter().any(of_clients);
         let has_addresses = rules.has_addresses();
         self.followed.store(Arc::new(Followed {
-            image: Arc::clone(image),
+            quotas: quotas.clone(),
             rules,
         }));
         self.has_clients.store(has_clients, Relaxed);

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::{
     Broker, ClusterImage, METADATA_VERSION, PartitionInfo, QuotaEntity, Resource, ResourceKind,
-    Topic, acls,
+    Topic, acls, metric_name,
 };
 
 /// A record the state has no place for: the log is not what its writer decided on.
@@ -219,8 +219,8 @@ impl ClusterImage {
                     .iter()
                     .map(|e| (e.entity_type.clone(), e.entity_name.clone()))
                     .collect();
-                let quotas = Arc::make_mut(&mut self.client_quotas);
-                let limits = quotas.entry(entity.clone()).or_default();
+                let quotas = &mut self.client_quotas;
+                let limits = quotas.or_default(entity.clone());
                 if r.remove {
                     limits.remove(&r.key);
                 } else {
@@ -240,20 +240,21 @@ impl ClusterImage {
                 None
             }
             R::UserScramCredential(r) => {
-                Arc::make_mut(&mut self.scram_credentials)
+                self.scram_credentials
                     .insert((r.name.clone(), r.mechanism), r.clone());
                 None
             }
             R::RemoveUserScramCredential(r) => {
-                Arc::make_mut(&mut self.scram_credentials).remove(&(r.name.clone(), r.mechanism));
+                self.scram_credentials
+                    .remove(&(r.name.clone(), r.mechanism));
                 None
             }
             R::DelegationToken(r) => {
-                Arc::make_mut(&mut self.delegation_tokens).insert(r.token_id.clone(), r.clone());
+                self.delegation_tokens.insert(r.token_id.clone(), r.clone());
                 None
             }
             R::RemoveDelegationToken(r) => {
-                Arc::make_mut(&mut self.delegation_tokens).remove(&r.token_id);
+                self.delegation_tokens.remove(&r.token_id);
                 None
             }
             // ZooKeeper is gone: what is left of the migration is a record in every old log.
@@ -289,6 +290,11 @@ impl ClusterImage {
         }
         let name: Arc<str> = Arc::from(name);
         self.topic_ids.insert(name.clone(), id);
+        if name.contains('.') {
+            self.dotted_names
+                .or_default(metric_name(&name))
+                .push(name.clone());
+        }
         self.topics.insert(
             id,
             Arc::new(Topic {
@@ -304,7 +310,14 @@ impl ClusterImage {
         let Some(topic) = self.topics.remove(&id) else {
             return Some(format!("no topic {id}"));
         };
-        self.topic_ids.remove(&*topic.name);
+        self.topic_ids.remove(&topic.name);
+        let spelled = metric_name(&topic.name);
+        if let Some(mut names) = self.dotted_names.remove(&spelled) {
+            names.retain(|name| *name != topic.name);
+            if !names.is_empty() {
+                self.dotted_names.insert(spelled, names);
+            }
+        }
         self.configs.remove(&Resource::topic(&topic.name));
         None
     }

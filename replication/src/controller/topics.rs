@@ -3,7 +3,7 @@
 //! Refusals and their wording are those of Apache Kafka's `ReplicationControlManager`. Every topic of
 //! a request is answered on its own; one refusal never fails its neighbours.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::records::metadata::{
     MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
@@ -504,8 +504,6 @@ fn size(count: usize) -> i64 {
 /// The names of a request against those that exist.
 struct Names<'a> {
     image: &'a ClusterImage,
-    /// Existing names with '.' or '_', by how a metric would spell them. Built when first needed.
-    colliding: Option<HashMap<String, String>>,
     taken: BTreeSet<String>,
 }
 
@@ -513,7 +511,6 @@ impl<'a> Names<'a> {
     fn new(image: &'a ClusterImage) -> Names<'a> {
         Names {
             image,
-            colliding: None,
             taken: BTreeSet::new(),
         }
     }
@@ -535,18 +532,7 @@ impl<'a> Names<'a> {
                 format!("Topic '{name}' already exists."),
             ));
         }
-        if !has_collision_chars(name) {
-            return Ok(());
-        }
-        let image = self.image;
-        let colliding = self.colliding.get_or_insert_with(|| {
-            image
-                .topics()
-                .filter(|topic| has_collision_chars(&topic.name))
-                .map(|topic| (unified(&topic.name), topic.name.to_string()))
-                .collect()
-        });
-        match colliding.get(&unified(name)) {
+        match self.image.colliding_topic(name) {
             Some(existing) => Err(invalid(format!(
                 "Topic '{name}' collides with existing topic: {existing}"
             ))),
@@ -573,15 +559,6 @@ pub fn why_invalid(name: &str) -> Option<String> {
     }
 }
 
-// Metrics spell '.' as '_', so two topics that differ only there could not be told apart.
-fn has_collision_chars(name: &str) -> bool {
-    name.contains(['.', '_'])
-}
-
-fn unified(name: &str) -> String {
-    name.replace('.', "_")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -606,7 +583,12 @@ mod tests {
              create a/b 1 1 => InvalidTopic: Topic name is invalid: 'a/b' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'
              create my.topic 1 1 => 1x1
              create my_topic 1 1 => InvalidTopic: Topic 'my_topic' collides with existing topic: my.topic
-             create my-topic 1 1 => 1x1"#,
+             create my-topic 1 1 => 1x1
+             delete my.topic
+             create my_topic 1 1 => 1x1
+             create my.topic 1 1 => InvalidTopic: Topic 'my.topic' collides with existing topic: my_topic
+             create a.b_c 1 1 => 1x1
+             create a_b.c 1 1 => InvalidTopic: Topic 'a_b.c' collides with existing topic: a.b_c"#,
         );
         assert_eq!(why_invalid(&"a".repeat(249)), None);
         assert!(why_invalid(&"a".repeat(250)).is_some());

@@ -9,12 +9,15 @@
 use std::{
     collections::{BTreeMap, HashMap},
     net::IpAddr,
+    sync::Arc,
 };
+
+use immutable_chunkmap::map::Map;
 
 use super::key::{CLIENT_ID, IP, Key, USER};
 
-/// All quotas of a cluster.
-#[derive(Debug, Default)]
+/// All quotas of a cluster. A clone shares its entries with the original.
+#[derive(Debug, Clone, Default)]
 pub struct Rules {
     clients: HashMap<Key, Users>,
     addresses: Named<f64>,
@@ -30,54 +33,56 @@ pub struct Rule<'a> {
 }
 
 /// Something for each name, and for those without.
-#[derive(Debug)]
-struct Named<T> {
-    own: HashMap<String, T>,
+#[derive(Debug, Clone)]
+struct Named<T: Clone> {
+    own: Map<Arc<str>, T, 16>,
     default: Option<T>,
 }
 
 /// The limits of one key.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Users {
     users: Named<User>,
     /// For client ids of any user.
     clients: Named<f64>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct User {
     clients: Named<f64>,
     all: Option<f64>,
 }
 
-impl<T> Default for Named<T> {
+impl<T: Clone> Default for Named<T> {
     fn default() -> Self {
         Self {
-            own: HashMap::new(),
+            own: Map::new(),
             default: None,
         }
     }
 }
 
-impl<T> Named<T> {
-    fn set(&mut self, name: Option<&str>, value: T) {
-        match name {
-            Some(name) => drop(self.own.insert(name.to_owned(), value)),
-            None => self.default = Some(value),
+impl<T: Clone> Named<T> {
+    /// Sets or removes the value of a name, or the default for `None`.
+    fn set(&mut self, name: Option<&str>, value: Option<T>) {
+        match (name, value) {
+            (Some(name), Some(value)) => drop(self.own.insert_cow(name.into(), value)),
+            (Some(name), None) => drop(self.own.remove_cow(&Arc::<str>::from(name))),
+            (None, value) => self.default = value,
         }
+    }
+
+    /// The value that [`Self::set`] would replace.
+    fn get(&self, name: Option<&str>) -> Option<&T> {
+        name.map_or(self.default.as_ref(), |name| self.own.get(name))
     }
 
     fn of(&self, name: &str) -> Option<&T> {
         self.own.get(name).or(self.default.as_ref())
     }
-}
 
-impl<T: Default> Named<T> {
-    fn entry(&mut self, name: Option<&str>) -> &mut T {
-        match name {
-            Some(name) => self.own.entry(name.to_owned()).or_default(),
-            None => self.default.get_or_insert_default(),
-        }
+    fn is_empty(&self) -> bool {
+        self.own.len() == 0 && self.default.is_none()
     }
 }
 
@@ -94,26 +99,49 @@ impl Rules {
     ) -> Self {
         let mut rules = Self::default();
         for (entity, limits) in quotas {
-            for (key, limit) in limits {
-                if let Some(key) = Key::parse(key) {
-                    rules.add(entity, key, *limit);
-                }
-            }
+            rules.set(entity, limits);
         }
         rules
     }
 
-    fn add(&mut self, entity: &BTreeMap<String, Option<String>>, key: Key, limit: f64) {
+    /// Replaces all limits of an entity. Empty `limits` remove the entity.
+    pub fn set(
+        &mut self,
+        entity: &BTreeMap<String, Option<String>>,
+        limits: &BTreeMap<String, f64>,
+    ) {
+        for key in Key::ALL {
+            self.set_limit(entity, key, limits.get(key.name()).copied());
+        }
+    }
+
+    fn set_limit(
+        &mut self,
+        entity: &BTreeMap<String, Option<String>>,
+        key: Key,
+        limit: Option<f64>,
+    ) {
         let name = |kind: &str| entity.get(kind).map(Option::as_deref);
         if let (Some(ip), true) = (name(IP), key.is_of_addresses()) {
             return self.addresses.set(ip, limit);
         }
-        let users = self.clients.entry(key).or_default();
+        let mut limits = self.clients.remove(&key).unwrap_or_default();
         match (name(USER), name(CLIENT_ID)) {
-            (Some(user), Some(client)) => users.users.entry(user).clients.set(client, limit),
-            (Some(user), None) => users.users.entry(user).all = Some(limit),
-            (None, Some(client)) => users.clients.set(client, limit),
+            (Some(name), client) => {
+                let mut user = limits.users.get(name).cloned().unwrap_or_default();
+                match client {
+                    Some(client) => user.clients.set(client, limit),
+                    None => user.all = limit,
+                }
+                let has_limits = user.all.is_some() || !user.clients.is_empty();
+                limits.users.set(name, has_limits.then_some(user));
+            }
+            (None, Some(client)) => limits.clients.set(client, limit),
             (None, None) => (),
+        }
+        // Requests are metered only for the keys that have an entry.
+        if !limits.users.is_empty() || !limits.clients.is_empty() {
+            self.clients.insert(key, limits);
         }
     }
 
@@ -127,7 +155,7 @@ impl Rules {
     }
 
     pub fn has_addresses(&self) -> bool {
-        !self.addresses.own.is_empty() || self.addresses.default.is_some()
+        !self.addresses.is_empty()
     }
 
     /// The rule for this user with this client id, if there is one.
@@ -226,17 +254,42 @@ mod tests {
         assert_eq!(Rules::default().of_address([10, 0, 0, 1].into()), None);
     }
 
+    #[test]
+    fn removing_an_entity_uncovers_the_next_rule_and_leaves_clones_alone() {
+        let all =
+            rules("user=a client-id=c = 1\nuser=a = 2\nuser=* = 3\nclient-id=c = 4\nip=* = 5");
+        let limit = |rules: &Rules| Some(rules.of(Key::ProducerByteRate, "a", "c")?.limit);
+        let mut rules = all.clone();
+        for (removed, left) in [
+            ("user=a client-id=c", Some(2.0)),
+            ("user=a", Some(3.0)),
+            ("user=*", Some(4.0)),
+            ("client-id=c", None),
+            ("ip=*", None),
+        ] {
+            assert!(!rules.is_empty());
+            rules.set(&entity(removed), &BTreeMap::new());
+            assert_eq!(limit(&rules), left, "{removed}");
+        }
+        assert!(rules.is_empty());
+        assert_eq!(limit(&all), Some(1.0));
+    }
+
+    fn entity(text: &str) -> BTreeMap<String, Option<String>> {
+        let parts = text.split(' ').map(|part| {
+            let (kind, name) = part.split_once('=').expect("a name");
+            (kind.to_owned(), (name != "*").then(|| name.to_owned()))
+        });
+        parts.collect()
+    }
+
     /// `type=name ... = limit`, one a line; the name `*` is the default.
     fn rules(text: &str) -> Rules {
         let quotas: Vec<_> = text
             .lines()
             .map(|line| {
-                let (entity, limit) = line.split_once(" = ").expect("a limit");
-                let entity = entity.split(' ').map(|part| {
-                    let (kind, name) = part.split_once('=').expect("a name");
-                    (kind.to_owned(), (name != "*").then(|| name.to_owned()))
-                });
-                let entity: BTreeMap<_, _> = entity.collect();
+                let (names, limit) = line.split_once(" = ").expect("a limit");
+                let entity = entity(names);
                 let key = match entity.contains_key(IP) {
                     true => Key::ConnectionCreationRate,
                     false => Key::ProducerByteRate,

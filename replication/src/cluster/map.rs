@@ -1,0 +1,292 @@
+//! A sorted map whose copies share their entries.
+
+use std::{
+    borrow::Borrow,
+    cmp::Ordering,
+    collections::BTreeMap,
+    fmt,
+    ops::{Deref, Index},
+    sync::OnceLock,
+};
+
+use immutable_chunkmap::map::{self, NodeRef};
+
+/// Entries in a node of the tree. A change copies one node's entries, and the path to that node.
+const CHUNK: usize = 16;
+
+/// A persistent map. A clone takes constant time. A lookup, a change, and finding that change by comparing two copies take
+/// logarithmic time.
+///
+/// Methods of [`BTreeMap`] that are not defined here work through `Deref`, whose first use copies all entries.
+pub struct Map<K: Ord + Clone, V: Clone> {
+    tree: map::Map<K, V, CHUNK>,
+    /// The target of `Deref`.
+    copy: OnceLock<BTreeMap<K, V>>,
+}
+
+/// A key, its value in the earlier map, and its value in the later one.
+pub type Difference<'a, K, V> = (&'a K, Option<&'a V>, Option<&'a V>);
+
+impl<K: Ord + Clone, V: Clone> Map<K, V> {
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
+        self.tree.get(key)
+    }
+
+    pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+    {
+        self.get(key).is_some()
+    }
+
+    pub fn len(&self) -> usize {
+        self.tree.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// In the order of the keys.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
+        self.tree.into_iter()
+    }
+
+    pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> {
+        self.iter().map(|(key, _)| key)
+    }
+
+    pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> {
+        self.iter().map(|(_, value)| value)
+    }
+
+    /// The entries that were added, removed or replaced since `before`, in the order of their keys. `is_same` compares two values
+    /// of a key. It is not called for the parts that the two maps share.
+    pub fn changes_since<'a>(
+        &'a self,
+        before: &'a Self,
+        is_same: impl Fn(&V, &V) -> bool,
+    ) -> impl Iterator<Item = Difference<'a, K, V>> {
+        let (mut old, mut new) = (Cursor::new(before), Cursor::new(self));
+        let unshared = std::iter::from_fn(move || next_unshared(&mut old, &mut new));
+        unshared.filter(move |(_, old, new)| !old.zip(*new).is_some_and(|(a, b)| is_same(a, b)))
+    }
+
+    /// Returns the value that the key had.
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+        self.tree_mut().insert_cow(key, value)
+    }
+
+    /// Returns the value that the key had.
+    pub fn remove(&mut self, key: &K) -> Option<V> {
+        self.tree_mut().remove_cow(key)
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.tree_mut().get_mut_cow(key)
+    }
+
+    pub(crate) fn or_default(&mut self, key: K) -> &mut V
+    where
+        V: Default,
+    {
+        self.tree_mut().get_or_default_cow(key)
+    }
+
+    fn tree_mut(&mut self) -> &mut map::Map<K, V, CHUNK> {
+        self.copy.take();
+        &mut self.tree
+    }
+
+    fn of(tree: map::Map<K, V, CHUNK>) -> Self {
+        let copy = OnceLock::new();
+        Self { tree, copy }
+    }
+}
+
+impl<K: Ord + Clone, V: Clone> Default for Map<K, V> {
+    fn default() -> Self {
+        Self::of(map::Map::new())
+    }
+}
+
+impl<K: Ord + Clone, V: Clone> Clone for Map<K, V> {
+    fn clone(&self) -> Self {
+        Self::of(self.tree.clone())
+    }
+}
+
+impl<K: Ord + Clone, V: Clone + PartialEq> PartialEq for Map<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.tree == other.tree
+    }
+}
+
+impl<K: Ord + Clone + fmt::Debug, V: Clone + fmt::Debug> fmt::Debug for Map<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter()).finish()
+    }
+}
+
+impl<K: Ord + Clone, V: Clone> From<BTreeMap<K, V>> for Map<K, V> {
+    fn from(entries: BTreeMap<K, V>) -> Self {
+        Self::of(entries.into_iter().collect())
+    }
+}
+
+impl<K: Ord + Clone + Borrow<Q>, V: Clone, Q: Ord + ?Sized> Index<&Q> for Map<K, V> {
+    type Output = V;
+
+    /// # Panics
+    /// If the map does not have the key.
+    fn index(&self, key: &Q) -> &V {
+        self.get(key).expect("the map has the key")
+    }
+}
+
+/// For programs that use the public fields of a cluster image as `BTreeMap`s.
+impl<K: Ord + Clone, V: Clone> Deref for Map<K, V> {
+    type Target = BTreeMap<K, V>;
+
+    fn deref(&self) -> &BTreeMap<K, V> {
+        let entries = self.iter().map(|(key, value)| (key.clone(), value.clone()));
+        self.copy.get_or_init(|| entries.collect())
+    }
+}
+
+/// The rest of a walk through a tree, as a stack: the lowest keys are on top.
+struct Cursor<'a, K: Ord + Clone, V: Clone>(Vec<Step<'a, K, V>>);
+
+enum Step<'a, K: Ord + Clone, V: Clone> {
+    Subtree(NodeRef<'a, K, V, CHUNK>),
+    Entry(&'a K, &'a V),
+}
+
+impl<'a, K: Ord + Clone, V: Clone> Cursor<'a, K, V> {
+    fn new(map: &'a Map<K, V>) -> Self {
+        Self(map.tree.root().map(Step::Subtree).into_iter().collect())
+    }
+
+    /// The identity of the subtree on top, if a subtree is there.
+    fn subtree(&self) -> Option<usize> {
+        match self.0.last()? {
+            Step::Subtree(node) => Some(node.identity()),
+            Step::Entry(..) => None,
+        }
+    }
+
+    /// The entry on top, if an entry is there.
+    fn entry(&self) -> Option<(&'a K, &'a V)> {
+        match self.0.last()? {
+            Step::Subtree(_) => None,
+            Step::Entry(key, value) => Some((key, value)),
+        }
+    }
+
+    /// Replaces a subtree on top with its parts.
+    fn descend(&mut self) {
+        let is_subtree = |step: &mut Step<'a, K, V>| matches!(step, Step::Subtree(_));
+        if let Some(Step::Subtree(node)) = self.0.pop_if(is_subtree) {
+            self.0.extend(node.right().map(Step::Subtree));
+            let start = self.0.len();
+            self.0.extend(node.pairs().map(|(k, v)| Step::Entry(k, v)));
+            self.0[start..].reverse();
+            self.0.extend(node.left().map(Step::Subtree));
+        }
+    }
+}
+
+/// Merges two walks, and skips each subtree that both are about to enter.
+fn next_unshared<'a, K: Ord + Clone, V: Clone>(
+    old: &mut Cursor<'a, K, V>,
+    new: &mut Cursor<'a, K, V>,
+) -> Option<Difference<'a, K, V>> {
+    while old.subtree().or(new.subtree()).is_some() {
+        if old.subtree() == new.subtree() {
+            old.0.pop();
+            new.0.pop();
+        } else {
+            old.descend();
+            new.descend();
+        }
+    }
+    let difference = match (old.entry(), new.entry()) {
+        (None, None) => return None,
+        (Some((key, value)), None) => (key, Some(value), None),
+        (None, Some((key, value))) => (key, None, Some(value)),
+        (Some((old_key, old_value)), Some((new_key, new_value))) => match old_key.cmp(new_key) {
+            Ordering::Less => (old_key, Some(old_value), None),
+            Ordering::Equal => (new_key, Some(old_value), Some(new_value)),
+            Ordering::Greater => (new_key, None, Some(new_value)),
+        },
+    };
+    if difference.1.is_some() {
+        old.0.pop();
+    }
+    if difference.2.is_some() {
+        new.0.pop();
+    }
+    Some(difference)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::Cell, collections::BTreeSet};
+
+    use super::*;
+    use crate::controller::dice::Dice;
+
+    #[test]
+    fn copies_and_their_changes_are_those_of_a_btree_map() {
+        let mut dice = Dice::new(1);
+        let (mut map, mut model) = (Map::default(), BTreeMap::new());
+        for round in 0..200 {
+            let (before, model_before) = (map.clone(), model.clone());
+            for _ in 0..dice.below(100) {
+                let (key, value) = (dice.below(1000), dice.below(3));
+                // The map grows and shrinks in turn.
+                if dice.below(10) < 1 + 8 * (round / 50 % 2) {
+                    assert_eq!(map.remove(&key), model.remove(&key));
+                } else if value == 0 {
+                    *map.or_default(key) += 1;
+                    *model.entry(key).or_default() += 1;
+                } else {
+                    assert_eq!(map.insert(key, value), model.insert(key, value));
+                }
+            }
+            assert_eq!((&*map, &*before), (&model, &model_before));
+            assert_eq!(map.len(), model.len());
+            let keys: BTreeSet<_> = model.keys().chain(model_before.keys()).collect();
+            let keys = keys.into_iter();
+            let expected = keys.map(|key| (key, model_before.get(key), model.get(key)));
+            let expected = expected.filter(|(_, old, new)| old != new);
+            assert!(map.changes_since(&before, usize::eq).eq(expected));
+        }
+    }
+
+    #[test]
+    fn finding_one_change_compares_few_values() {
+        let mut dice = Dice::new(2);
+        let mut map = Map::default();
+        for key in 0..20_000 {
+            map.insert(2 * key, 0);
+        }
+        for round in 1..1000 {
+            let before = map.clone();
+            let key = dice.below(40_000);
+            if map.remove(&key).is_none() {
+                map.insert(key, round);
+            }
+            let compared = Cell::new(0);
+            let is_same = |old: &i32, new: &i32| {
+                compared.set(compared.get() + 1);
+                old == new
+            };
+            assert_eq!(map.changes_since(&before, is_same).count(), 1);
+            assert!(compared.get() < 1000, "{} values", compared.get());
+        }
+    }
+}
