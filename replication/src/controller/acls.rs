@@ -64,8 +64,7 @@ pub fn delete(
     let mut answer = Vec::with_capacity(filters.len());
     let mut found_count = 0;
     for filter in filters {
-        let found = scene.image.acls.with_ids();
-        let found: Vec<_> = found.filter(|(_, acl)| filter.finds(acl)).collect();
+        let found: Vec<_> = scene.image.acls.matching(filter).collect();
         found_count += found.len();
         if CHANGES_MAX < found_count {
             let why =

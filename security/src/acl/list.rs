@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Acl, EVERYBODY, PatternType, Permission, ResourceType, WILDCARD};
+use super::{Acl, EVERYBODY, PatternType, Permission, ResourceType, WILDCARD, filter::Filter};
 
 /// Into how many pieces each map is cut.
 const PIECES: usize = 1024;
@@ -30,7 +30,7 @@ pub enum Found<'a> {
 pub struct Acls {
     by_id: Pieces<BTreeMap<u128, Arc<Acl>>>,
     /// By [`Key`] of a pattern and a principal.
-    by_principal: Pieces<Hashed<Vec<Arc<Acl>>>>,
+    by_principal: Pieces<Hashed<Vec<Entry>>>,
     /// How many entries a pattern has, by its [`Key`].
     patterns: Pieces<Hashed<Vec<Pattern>>>,
     /// Which lengths prefixes have, and how many entries have them.
@@ -45,6 +45,9 @@ struct Pattern {
     name: Arc<str>,
     count: usize,
 }
+
+/// An ACL with its id.
+type Entry = (u128, Arc<Acl>);
 
 /// The keys are hashes already. What is found is compared with what was looked for.
 type Hashed<V> = HashMap<u64, V, BuildHasherDefault<AsItIs>>;
@@ -75,13 +78,32 @@ impl Acls {
         pieces.map(|(id, acl)| (*id, acl))
     }
 
+    /// The entries that `filter` finds, with their ids. A filter that names one pattern and a principal costs a lookup, and any
+    /// other one a scan.
+    pub fn matching<'a>(
+        &'a self,
+        filter: &'a Filter,
+    ) -> impl Iterator<Item = (u128, &'a Arc<Acl>)> {
+        let is_one_pattern = filter.resource_type != ResourceType::ANY
+            && [PatternType::LITERAL, PatternType::PREFIXED].contains(&filter.pattern_type);
+        let candidates: Box<dyn Iterator<Item = _>> = match (&filter.name, &filter.principal) {
+            (Some(name), Some(principal)) if is_one_pattern => {
+                let key = Key::new(filter.resource_type, filter.pattern_type).text(name);
+                let entries = self.by_principal.at(key.with(Key::of_principal(principal)));
+                Box::new(entries.into_iter().flatten().map(|(id, acl)| (*id, acl)))
+            }
+            _ => Box::new(self.with_ids()),
+        };
+        candidates.filter(|(_, acl)| filter.finds(acl))
+    }
+
     /// The same entry, if it is there.
     pub fn contains(&self, acl: &Acl) -> bool {
         let key = Key::of(acl);
         let entries = self
             .by_principal
             .at(key.with(Key::of_principal(&acl.principal)));
-        entries.is_some_and(|entries| entries.iter().any(|one| **one == *acl))
+        entries.is_some_and(|entries| entries.iter().any(|(_, one)| **one == *acl))
     }
 
     pub fn insert(&mut self, id: u128, acl: Acl) {
@@ -106,7 +128,9 @@ impl Acls {
         }
         let key = key.with(Key::of_principal(&acl.principal));
         let entries = self.by_principal.piece(key.place()).entry(key.0);
-        entries.or_insert_with(|| Vec::with_capacity(1)).push(acl);
+        entries
+            .or_insert_with(|| Vec::with_capacity(1))
+            .push((id, acl));
     }
 
     pub fn remove(&mut self, id: u128) -> Option<Arc<Acl>> {
@@ -138,7 +162,7 @@ impl Acls {
         let key = key.with(Key::of_principal(&acl.principal));
         let piece = self.by_principal.piece(key.place());
         if let Some(entries) = piece.get_mut(&key.0) {
-            entries.retain(|one| !Arc::ptr_eq(one, &acl));
+            entries.retain(|(one, _)| *one != id);
             if entries.is_empty() {
                 piece.remove(&key.0);
             }
@@ -172,11 +196,15 @@ impl Acls {
             }
             for (principal, hash) in principals {
                 let entries = self.by_principal.at(key.with(hash));
-                let entries = entries.into_iter().flatten().filter(|one| {
-                    *one.principal == *principal
-                        && is_this((one.resource_type, one.pattern_type, &one.name))
-                        && fits(one)
-                });
+                let entries = entries
+                    .into_iter()
+                    .flatten()
+                    .map(|(_, acl)| acl)
+                    .filter(|one| {
+                        *one.principal == *principal
+                            && is_this((one.resource_type, one.pattern_type, &one.name))
+                            && fits(one)
+                    });
                 for acl in entries {
                     match acl.permission {
                         Permission::DENY => {
