@@ -372,7 +372,7 @@ impl Fetcher {
         }
     }
 
-    /// Applies an answer: the session's, or the answer to a request without a session, which has `asked` for this.
+    /// Applies an answer: the session's, or the answer to a request without a session, which has `asked` for this, sorted by key.
     async fn take(
         &mut self,
         peer: &mut Peer,
@@ -385,9 +385,10 @@ impl Fetcher {
                 let wanted = match asked {
                     None => self.source.asked(key),
                     Some(asked) => asked
-                        .iter()
-                        .find(|(asked, wanted)| *asked == key && self.source.wants(key, *wanted))
-                        .map(|(_, wanted)| *wanted),
+                        .binary_search_by_key(&key, |(key, _)| *key)
+                        .ok()
+                        .map(|at| asked[at].1)
+                        .filter(|wanted| self.source.wants(key, *wanted)),
                 };
                 let Some(wanted) = wanted else { continue };
                 let Some((partition, progress)) = self.partitions.get(&key).cloned() else {
