@@ -79,6 +79,7 @@ use self::{
 pub(crate) use self::{
     checkpoint::{snapshot_damage, snapshot_image},
     metadata_log::fold,
+    opening::LOG as METADATA_LOG,
 };
 pub use self::{
     existing_logs::check_logs_belong_to,

@@ -374,6 +374,7 @@ mod tests {
     };
 
     const NODE: i32 = 1;
+    const TOPIC_ID: Uuid = Uuid::from_u128(7);
 
     /// An idle replica would stay in the leader's fetch session as one that has everything.
     #[tokio::test]
@@ -405,6 +406,50 @@ mod tests {
         partitions.apply(&Arc::new(older), 0);
         let partition = partitions.partition("t", 0).expect("it is here");
         assert_eq!(partition.leadership().min_insync_replicas, 2);
+    }
+
+    /// The image that is applied next may be newer than the one that was switched to.
+    #[tokio::test]
+    async fn a_config_that_was_only_switched_to_is_taken_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let partitions = partitions(dir.path());
+        let mut image = followed_topic();
+        partitions.apply(&Arc::new(image.clone()), 0);
+        partitions.switch(&with_config(&image, "min.insync.replicas", "2"), 0);
+        image.offset += 2;
+        partitions.apply(&Arc::new(image), 0);
+        let partition = partitions.partition("t", 0).expect("it is here");
+        assert_eq!(partition.leadership().min_insync_replicas, 1);
+    }
+
+    #[tokio::test]
+    async fn a_partition_that_is_opened_late_gets_the_newest_leader() {
+        let dir = tempfile::tempdir().unwrap();
+        let partitions = partitions(dir.path());
+        let image = followed_topic();
+        let elected = with_leader(&image, 0, NODE);
+        partitions.switch(&elected, 0);
+        partitions.apply(&Arc::new(image), 0);
+        partitions.apply(&Arc::new(elected), 0);
+        let partition = partitions.partition("t", 0).expect("it is here");
+        assert_eq!(partition.leadership().leader, NODE);
+        assert!(partitions.fetchers().followed().is_empty());
+    }
+
+    #[tokio::test]
+    async fn an_election_leaves_the_other_partitions_of_the_topic_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let partitions = partitions(dir.path());
+        let mut image = followed_topic();
+        let second = MetadataRecord::Partition(followed_partition(1));
+        image.replay(image.offset + 1, &second).expect("it fits");
+        partitions.apply(&Arc::new(image.clone()), 0);
+        let leadership =
+            |index| Arc::clone(&partitions.partition("t", index).unwrap().leadership());
+        let before = leadership(0);
+        partitions.apply(&Arc::new(with_leader(&image, 1, NODE)), 0);
+        assert_eq!(leadership(1).leader, NODE);
+        assert!(Arc::ptr_eq(&before, &leadership(0)));
     }
 
     /// The controller names eligible leader replicas by this value. The broker's own configuration follows an image later.
@@ -480,16 +525,22 @@ mod tests {
         image
     }
 
-    /// Node 2 leads the only partition.
-    fn followed_topic() -> ClusterImage {
-        let topic_id = Uuid::from_u128(7);
-        let topic = TopicRecord {
-            name: "t".to_owned(),
-            topic_id,
-        };
-        let partition = PartitionRecord {
-            partition_id: 0,
-            topic_id,
+    fn with_leader(image: &ClusterImage, partition_id: i32, leader: i32) -> ClusterImage {
+        let mut image = image.clone();
+        let record = MetadataRecord::Partition(PartitionRecord {
+            leader,
+            leader_epoch: 1,
+            partition_epoch: 1,
+            ..followed_partition(partition_id)
+        });
+        image.replay(image.offset + 1, &record).expect("it fits");
+        image
+    }
+
+    fn followed_partition(partition_id: i32) -> PartitionRecord {
+        PartitionRecord {
+            partition_id,
+            topic_id: TOPIC_ID,
             replicas: vec![2, NODE],
             isr: vec![2, NODE],
             leader: 2,
@@ -497,11 +548,19 @@ mod tests {
             partition_epoch: 0,
             directories: vec![Uuid::nil(); 2],
             ..PartitionRecord::default()
+        }
+    }
+
+    /// Node 2 leads the only partition.
+    fn followed_topic() -> ClusterImage {
+        let topic = TopicRecord {
+            name: "t".to_owned(),
+            topic_id: TOPIC_ID,
         };
         let mut image = ClusterImage::empty("cluster");
         for (offset, record) in [
             (0, MetadataRecord::Topic(topic)),
-            (1, MetadataRecord::Partition(partition)),
+            (1, MetadataRecord::Partition(followed_partition(0))),
         ] {
             image.replay(offset, &record).expect("it fits");
         }

@@ -230,6 +230,11 @@ impl Directory {
         Ok(logs.filter_map(|entry| found(entry.name)).collect())
     }
 
+    /// How many [live](State::Live) logs were opened, other than the one called `name`. Takes constant time.
+    pub fn open_logs_except(&self, name: &str) -> usize {
+        self.volume.logs().live_count_except(name)
+    }
+
     /// Opens the log called `name`, or begins it.
     pub fn open_log(&self, name: &str, config: Config, now: i64) -> Result<Arc<Log>, Error> {
         let dir = self.volume.root.join(name);
@@ -250,7 +255,7 @@ impl Directory {
             log: Arc::downgrade(&log),
             place: Arc::downgrade(log.place()),
         };
-        self.volume.logs().insert(name.to_owned(), known);
+        self.volume.logs().insert(name, known);
         Ok(log)
     }
 
@@ -310,7 +315,7 @@ impl Directory {
         log.rename(self.volume.root.join(&new_name))?;
         let mut logs = self.volume.logs();
         if let Some(known) = logs.remove(&old_name) {
-            logs.insert(new_name.clone(), known);
+            logs.insert(&new_name, known);
         }
         drop(logs);
         if matches!(state, State::Deleted | State::Stray) {

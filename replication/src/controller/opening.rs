@@ -36,7 +36,7 @@ use crate::{
     error::Error,
 };
 
-pub(super) const LOG: &str = "__cluster_metadata-0";
+pub(crate) const LOG: &str = "__cluster_metadata-0";
 const QUORUM_STATE: &str = "quorum-state";
 
 /// What starting a controller on a directory will do. Its text says it to the operator.

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
     thread,
@@ -34,43 +34,45 @@ impl Partitions {
     /// partitions who leads and what their configuration is. Blocks.
     pub fn apply(&self, image: &Arc<ClusterImage>, now: i64) {
         let mut state = self.lock();
-        let previous = state.image.replace(Arc::clone(image));
-        if previous
+        if state
+            .image
             .as_ref()
-            .is_some_and(|previous| image.offset <= previous.offset)
+            .is_some_and(|it| image.offset <= it.offset)
         {
             return;
         }
-        self.advance_to(image);
+        let previous = state.image.replace(Arc::clone(image));
+        let is_first = previous.is_none();
+        let previous = previous.unwrap_or_else(|| Arc::new(ClusterImage::empty("")));
         let mut index = Index::clone(&self.index.load());
         let mut closed = Vec::new();
-        let mut gone = self.remove_deleted(&mut index, image, &mut closed);
+        let mut gone = false;
+        for topic in image.topics_gone_since(&previous) {
+            gone |= self.remove_deleted(&mut index, topic, &mut closed);
+        }
+        let mut changed = image.topics_changed_since(&previous);
         // Whether a lost log may be replaced depends on the other brokers too.
-        let brokers_changed = previous
-            .as_ref()
-            .is_some_and(|it| it.brokers != image.brokers);
-        let changed: Vec<&Arc<Topic>> = image
-            .topics()
-            .filter(|topic| {
-                has_changed(previous.as_deref(), image, topic)
-                    || (brokers_changed && index.has_lost_logs(topic.id))
-            })
-            .collect();
-        // Who leads is not to wait for logs that are opened.
+        if previous.brokers != image.brokers {
+            changed.extend(
+                index
+                    .with_lost_logs()
+                    .filter_map(|id| image.topic_by_id(id)),
+            );
+            changed.sort_unstable_by_key(|topic| topic.id);
+            changed.dedup_by_key(|topic| topic.id);
+        }
         for topic in &changed {
             gone |= self.remove_reassigned(&mut index, topic, &mut closed);
-            self.update(&index, image, topic, now);
         }
-        if let Some(previous) = previous.as_deref() {
-            self.lose_followers(previous, image);
-        }
+        // New leaders do not wait for logs that are opened.
+        self.switch(image, now);
+        self.lose_followers(&previous, image);
         if !closed.is_empty() && 1 < image.brokers.len() {
             self.forget(&closed, &index);
         }
         for partition in closed {
             set_aside_deleted(&mut state, &partition, now);
         }
-        let is_first = previous.is_none();
         for topic in &changed {
             if is_tiered(image, topic) {
                 self.hold_tiered(&mut state, &mut index, topic);
@@ -102,6 +104,8 @@ impl Partitions {
             }
             self.index.store(Arc::new(index));
             self.unplaced().extend(changed.iter().map(|topic| topic.id));
+            // The new partitions were not in the index if a newer image was switched to meanwhile.
+            self.update(image, &self.told(), now);
         }
         if is_first {
             gone |= !state.unclaimed.is_empty();
@@ -118,16 +122,18 @@ impl Partitions {
         self.applied.send_replace(Some(Arc::clone(image)));
     }
 
-    /// Tells partitions that are here who leads them now, while an earlier image is still being applied: its logs may take
-    /// long to open.
+    /// Gives the open partitions their leaders and configs, unless they have those of a newer image. It may be called while an
+    /// earlier image is still being applied, whose logs may take long to open.
     pub fn switch(&self, image: &ClusterImage, now: i64) {
-        self.advance_to(image);
-        let applied = self.applied_image();
-        let index = self.index.load();
-        let topics = image.topics();
-        for topic in topics.filter(|topic| has_changed(applied.as_deref(), image, topic)) {
-            self.update(&index, image, topic, now);
+        let mut told = self.told();
+        if told.offset < image.offset {
+            self.update(&told, image, now);
+            *told = image.clone();
         }
+    }
+
+    fn told(&self) -> MutexGuard<'_, ClusterImage> {
+        self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// High watermarks do not wait for brokers that cannot follow any more, or whose process is another one.
@@ -168,18 +174,7 @@ impl Partitions {
     /// Tells partitions their configuration again: what holds for all topics has changed.
     pub fn reconfigure(&self) {
         let _applying = self.lock();
-        self.configure_all(&self.told.lock().unwrap_or_else(PoisonError::into_inner));
-    }
-
-    /// From now on, older images tell partitions nothing.
-    fn advance_to(&self, image: &ClusterImage) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.offset < image.offset {
-            if self.default_min_isr(&told) != self.default_min_isr(image) {
-                self.configure_all(image);
-            }
-            *told = image.clone();
-        }
+        self.configure_all(&self.told());
     }
 
     fn configure_all(&self, image: &ClusterImage) {
@@ -203,26 +198,22 @@ impl Partitions {
         }
     }
 
-    /// Closes the partitions of deleted topics, and adds them to `closed`. Returns whether there were such topics.
+    /// Closes the partitions of a deleted topic, and adds them to `closed`. Returns whether the index had the topic.
     fn remove_deleted(
         &self,
         index: &mut Index,
-        image: &ClusterImage,
+        topic: &Topic,
         closed: &mut Vec<Arc<Partition>>,
     ) -> bool {
-        let is_gone = |id: &Uuid| image.topic_by_id(*id).is_none();
-        let gone: Vec<Uuid> = index.by_id.keys().copied().filter(is_gone).collect();
-        for id in &gone {
-            let Some(topic) = index.remove(*id) else {
-                continue;
-            };
-            topic.iter().for_each(|partition| partition.close());
-            self.fetchers.follow(topic.iter());
-            closed.extend(topic.iter().cloned());
-            topic.offline().for_each(|(_, name)| self.give_up(&name));
-            info!(topic = &**topic.name(), "deleted");
-        }
-        !gone.is_empty()
+        let Some(topic) = index.remove(topic.id) else {
+            return false;
+        };
+        topic.iter().for_each(|partition| partition.close());
+        self.fetchers.follow(topic.iter());
+        closed.extend(topic.iter().cloned());
+        topic.offline().for_each(|(_, name)| self.give_up(&name));
+        info!(topic = &**topic.name(), "deleted");
+        true
     }
 
     /// The same for replicas that were moved to other brokers.
@@ -313,7 +304,7 @@ impl Partitions {
         changed: &[&Arc<Topic>],
     ) -> Vec<Opening> {
         let mut todo = Vec::new();
-        let mut counts: Vec<usize> = self.counts(index);
+        let mut counts: Vec<usize> = self.counts();
         for topic in changed {
             let known = index.by_id.get(&topic.id);
             let config = self.config(image, &topic.name);
@@ -393,27 +384,41 @@ impl Partitions {
         opened
     }
 
-    /// Tells the partitions that are here already what has changed, unless they know more by [`Partitions::switch`].
-    fn update(&self, index: &Index, image: &ClusterImage, topic: &Arc<Topic>, now: i64) {
-        let told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if image.offset < told.offset {
-            return;
+    /// Passes the changes between two images to the open partitions. The caller holds `told`.
+    fn update(&self, before: &ClusterImage, image: &ClusterImage, now: i64) {
+        if self.default_min_isr(before) != self.default_min_isr(image) {
+            self.configure_all(image);
         }
-        if is_tiered(image, topic) {
-            // Its partitions are about to be closed, and must not begin to lead before that.
-            return;
-        }
-        let Some(known) = index.by_id.get(&topic.id) else {
-            return;
-        };
-        let config = self.config(image, &topic.name);
-        for partition in known.iter() {
-            if let Some(info) = topic.partitions.get(&partition.name().index) {
-                partition.configure(&config);
+        let index = self.index.load_full();
+        for topic in image.topics_changed_since(before) {
+            // The partitions of a tiered topic are about to be closed, and must not begin to lead before that.
+            let known = index.by_id.get(&topic.id);
+            let Some(known) = known.filter(|_| !is_tiered(image, topic)) else {
+                continue;
+            };
+            let overrides =
+                |of: &ClusterImage| of.config(ResourceKind::Topic, &topic.name).map(Arc::as_ptr);
+            // `None` if all partitions need the new config.
+            let old = before.topic_by_id(topic.id);
+            let old = old.filter(|_| overrides(before) == overrides(image));
+            let config = self.config(image, &topic.name);
+            let mut changed = Vec::new();
+            for (at, info) in &topic.partitions {
+                let old_info = old.and_then(|old| old.partitions.get(at));
+                if old_info.is_some_and(|old| Arc::ptr_eq(old, info)) {
+                    continue;
+                }
+                let Some(partition) = known.slots.get(at).and_then(Slot::partition) else {
+                    continue;
+                };
+                if old.is_none() {
+                    partition.configure(&config);
+                }
                 partition.lead(leadership(info, &config), now);
+                changed.push(partition);
             }
+            self.fetchers.follow(changed);
         }
-        self.fetchers.follow(known.iter());
     }
 
     /// Logs that were on disk and that the cluster does not know are kept, but out of the way.
@@ -467,22 +472,6 @@ fn set_aside_deleted(state: &mut Applied, partition: &Partition, now: i64) {
         }),
         Err(err) => error!(name, %err, "cannot rename the log of a deleted partition"),
     }
-}
-
-/// Is there anything new about this topic?
-fn has_changed(previous: Option<&ClusterImage>, image: &ClusterImage, topic: &Arc<Topic>) -> bool {
-    let Some(previous) = previous else {
-        return true;
-    };
-    let same_topic = previous
-        .topic_by_id(topic.id)
-        .is_some_and(|known| Arc::ptr_eq(known, topic));
-    let config = |image: &ClusterImage| {
-        image
-            .config(ResourceKind::Topic, &topic.name)
-            .map(Arc::as_ptr)
-    };
-    !same_topic || config(previous) != config(image)
 }
 
 fn leadership(info: &PartitionInfo, config: &Config) -> Leadership {

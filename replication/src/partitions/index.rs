@@ -1,14 +1,14 @@
 //! Which partitions are here, by topic: what is looked up for every request.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use storage::directory::Directory;
 use uuid::Uuid;
 
-use crate::{cluster::Topic, partition::Partition};
+use crate::{
+    cluster::{Map, Topic},
+    partition::Partition,
+};
 
 /// The partitions of one topic that this broker has.
 #[derive(Debug, Clone)]
@@ -100,8 +100,8 @@ impl TopicPartitions {
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Index {
-    pub(super) by_name: HashMap<Arc<str>, Arc<TopicPartitions>>,
-    pub(super) by_id: HashMap<Uuid, Arc<TopicPartitions>>,
+    pub(super) by_name: Map<Arc<str>, Arc<TopicPartitions>>,
+    pub(super) by_id: Map<Uuid, Arc<TopicPartitions>>,
 }
 
 impl Index {
@@ -109,9 +109,11 @@ impl Index {
         self.by_id.values().flat_map(|topic| topic.slots.values())
     }
 
-    pub(super) fn has_lost_logs(&self, topic_id: Uuid) -> bool {
-        let topic = self.by_id.get(&topic_id);
-        topic.is_some_and(|topic| topic.slots.values().any(Slot::is_lost))
+    /// The ids of the topics that have a lost log.
+    pub(super) fn with_lost_logs(&self) -> impl Iterator<Item = Uuid> {
+        let topics = self.by_id.values();
+        let hit = topics.filter(|topic| topic.slots.values().any(Slot::is_lost));
+        hit.map(|topic| topic.id())
     }
 
     /// Takes over what is new of a topic, and adds partitions to those that are here.

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use storage::directory::Directory;
 use uuid::Uuid;
 
-use super::{Missing, Partitions, index::Index};
+use super::{Missing, Partitions};
 use crate::{
     cluster::{ClusterImage, LOST_DIRECTORY, PartitionInfo, is_assigned, may_be_online},
+    controller::METADATA_LOG,
     partition::Partition,
 };
 
@@ -124,18 +125,11 @@ impl Partitions {
         Some(Arc::clone(&self.directories[at]))
     }
 
-    pub(super) fn counts(&self, index: &Index) -> Vec<usize> {
-        let mut counts = vec![0; self.directories.len()];
-        for partition in index.by_id.values().flat_map(|topic| topic.iter()) {
-            let home = partition.home();
-            let at = self
-                .directories
-                .iter()
-                .position(|other| Arc::ptr_eq(other, &home.directory));
-            if let Some(at) = at {
-                counts[at] += 1;
-            }
-        }
-        counts
+    /// How many partitions each directory has.
+    pub(super) fn counts(&self) -> Vec<usize> {
+        let directories = self.directories.iter();
+        directories
+            .map(|it| it.open_logs_except(METADATA_LOG))
+            .collect()
     }
 }

@@ -49,10 +49,7 @@ impl State {
 
 /// A directory's name as a log's: topic, `-`, partition, and perhaps a suffix.
 pub(super) fn found(name: String) -> Option<Found> {
-    let suffixed = [State::Deleted, State::Future, State::Stray]
-        .into_iter()
-        .find(|state| name.ends_with(state.suffix()));
-    if let Some(state) = suffixed {
+    if let Some(state) = suffixed(&name) {
         return Some(Found { name, state });
     }
     let (topic, partition) = name.rsplit_once('-')?;
@@ -60,4 +57,15 @@ pub(super) fn found(name: String) -> Option<Found> {
     live.then_some(())?;
     let state = State::Live;
     Some(Found { name, state })
+}
+
+/// Whether a log's name has no suffix.
+pub(super) fn is_live(name: &str) -> bool {
+    suffixed(name).is_none()
+}
+
+fn suffixed(name: &str) -> Option<State> {
+    [State::Deleted, State::Future, State::Stray]
+        .into_iter()
+        .find(|state| name.ends_with(state.suffix()))
 }

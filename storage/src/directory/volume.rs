@@ -12,7 +12,7 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{META, flusher::Flusher, positions::Positions};
+use super::{META, flusher::Flusher, names::is_live, positions::Positions};
 use crate::{
     checkpoint,
     disk::{self, Disk, Lock, Mode},
@@ -38,12 +38,41 @@ pub(crate) struct Volume {
     /// Held by whoever writes a checkpoint of them.
     pub(super) writing: Mutex<()>,
     pub(super) flusher: Flusher,
-    logs: Mutex<HashMap<String, Known>>,
+    logs: Mutex<Logs>,
 }
 
 impl fmt::Debug for Volume {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Volume({})", self.root.display())
+    }
+}
+
+/// The logs that were opened and not removed, by the names of their directories.
+#[derive(Default)]
+pub(super) struct Logs {
+    by_name: HashMap<String, Known>,
+    /// How many of the names have no suffix.
+    live_count: usize,
+}
+
+impl Logs {
+    pub(super) fn insert(&mut self, name: &str, known: Known) {
+        let is_new = self.by_name.insert(name.to_owned(), known).is_none();
+        self.live_count += usize::from(is_new && is_live(name));
+    }
+
+    pub(super) fn remove(&mut self, name: &str) -> Option<Known> {
+        let known = self.by_name.remove(name)?;
+        self.live_count -= usize::from(is_live(name));
+        Some(known)
+    }
+
+    pub(super) fn values(&self) -> impl Iterator<Item = &Known> {
+        self.by_name.values()
+    }
+
+    pub(super) fn live_count_except(&self, name: &str) -> usize {
+        self.live_count - usize::from(is_live(name) && self.by_name.contains_key(name))
     }
 }
 
@@ -199,7 +228,7 @@ impl Volume {
         self.done("write", path, done)
     }
 
-    pub(super) fn logs(&self) -> MutexGuard<'_, HashMap<String, Known>> {
+    pub(super) fn logs(&self) -> MutexGuard<'_, Logs> {
         self.logs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
