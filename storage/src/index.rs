@@ -147,6 +147,11 @@ impl<E: Entry> Index<E> {
         }
     }
 
+    /// Notes that the file is missing. It is created with its first entries, as that of a new segment.
+    pub(crate) fn note_missing(&self) {
+        self.state().written = Some(0);
+    }
+
     fn state(&self) -> std::sync::MutexGuard<'_, State<E>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

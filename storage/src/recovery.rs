@@ -28,7 +28,10 @@ use std::{
 };
 
 pub(crate) use self::producers::load_producers;
-use self::{names::Names, scan::Scan};
+use self::{
+    names::Names,
+    scan::{Indexes, Scan},
+};
 use crate::{
     checkpoint,
     config::Config,
@@ -127,19 +130,23 @@ pub(crate) fn open(
     for (at, base_offset) in bases.iter().enumerate() {
         let segment = &segments[base_offset];
         let next_base = bases.get(at + 1).copied();
-        let indexed =
-            names.has(*base_offset, Kind::OffsetIndex) && names.has(*base_offset, Kind::TimeIndex);
+        let has = |kind| names.has(*base_offset, kind);
+        let indexes = match (has(Kind::OffsetIndex), has(Kind::TimeIndex)) {
+            (true, true) => Indexes::Both,
+            (false, false) => Indexes::Neither,
+            _ => Indexes::One,
+        };
         let settled = match start.shutdown {
             Shutdown::Clean | Shutdown::Killed => next_base.is_some(),
             // One that ends below the recovery point: a flush came after it was sealed, and took
             // its indexes along. At the recovery point is not enough, it may have been sealed since.
             Shutdown::PowerLost => next_base.is_some_and(|next| next < start.recovery_point),
         };
-        if settled && indexed && !epochs_lost {
+        if settled && indexes == Indexes::Both && !epochs_lost {
             continue;
         }
         let file_size = segment.size();
-        let (scanned, end) = log.segment(segment, next_base, indexed)?;
+        let (scanned, end) = log.segment(segment, next_base, indexes)?;
         end_offset = end;
         // A sealed segment that lost its end with the power is shorter than where the next begins.
         // Compaction leaves such gaps too, and what it has written is on the disk. So is what was flushed.

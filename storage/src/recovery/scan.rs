@@ -35,6 +35,15 @@ pub(super) struct Scan<'a> {
     pub(super) is_damaged: bool,
 }
 
+/// Which of its two index files a segment has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Indexes {
+    Both,
+    One,
+    /// As a segment has before its first entries are written out.
+    Neither,
+}
+
 /// Where to begin with a segment: a position, and the least offset that the batch there may have.
 #[derive(Debug, Clone, Copy)]
 struct Begin {
@@ -49,11 +58,11 @@ impl Scan<'_> {
         &mut self,
         segment: &Arc<Segment>,
         next_base: Option<i64>,
-        indexed: bool,
+        indexes: Indexes,
     ) -> Result<(Active, i64), Error> {
         let file_size = segment.size();
         let mut active = Active::resume(Arc::clone(segment), self.config, self.now);
-        let trusted = if !indexed || self.epochs_lost {
+        let trusted = if indexes != Indexes::Both || self.epochs_lost {
             None
         } else {
             match self.start.shutdown {
@@ -65,6 +74,12 @@ impl Scan<'_> {
         let from = match trusted {
             Some(_) if clean => self.last_indexed(segment, file_size)?,
             Some(below) => self.trust_index(segment, file_size, below)?,
+            // Creating two files would take longer than all the rest. They are created at the next clean stop.
+            None if indexes == Indexes::Neither && self.start.shutdown == Shutdown::Killed => {
+                segment.offsets.note_missing();
+                segment.times.note_missing();
+                Begin::start_of(segment)
+            }
             None => self.drop_index(segment)?,
         };
         active.size = from.position;
