@@ -46,10 +46,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         broker.spawn_until_stop(call_controller),
         tokio::spawn(cleaner::run(Arc::clone(broker))),
         tokio::spawn(watch_directories(Arc::clone(broker), to_tell)),
-        every(broker, TICK, |broker| {
-            flush_what_is_due(broker);
-            remove_deleted(broker);
-        }),
+        every(broker, TICK, finish_pending),
         every(broker, MINUTE, Broker::count_refusals),
         every(broker, config.log_retention_check_interval, retain),
         every(
@@ -161,32 +158,29 @@ fn every(broker: &Arc<Broker>, period: Duration, work: fn(&Broker)) -> JoinHandl
     })
 }
 
-/// Flushes the logs that have unflushed records older than `flush.ms`.
-fn flush_what_is_due(broker: &Broker) {
+/// Flushes the logs that have unflushed records older than `flush.ms`, and removes the files of deleted topics and segments after
+/// `file.delete.delay.ms`.
+fn finish_pending(broker: &Broker) {
     let now = clock::now();
-    for partition in broker.partitions().all() {
-        let home = partition.home();
-        if home.log.flush_due(now)
-            && let Err(err) = home.directory.flush(&home.log, home.log.end_offset())
-            && !matches!(err, Error::Gone { .. })
-        {
-            error!(target: LOG, partition = %partition.name(), %err, "cannot flush");
+    let mut pending = Vec::new();
+    for directory in broker.partitions().directories() {
+        for log in directory.pending_logs() {
+            if log.flush_due(now)
+                && let Err(err) = directory.flush(&log, log.end_offset())
+                && !matches!(err, Error::Gone { .. })
+            {
+                error!(target: LOG, partition = %log.name(), %err, "cannot flush");
+            }
+            pending.push(log);
         }
     }
-}
-
-/// `file.delete.delay.ms`: the files of deleted topics and segments give their space back.
-fn remove_deleted(broker: &Broker) {
     let now = clock::now();
     broker.partitions().remove_doomed(now);
-    for partition in broker.partitions().all() {
-        if let Err(err) = partition.log().remove_deleted(now)
+    for log in pending {
+        if let Err(err) = log.remove_deleted(now)
             && !matches!(err, Error::Gone { .. } | Error::Offline { .. })
         {
-            error!(
-                target: LOG,
-                partition = %partition.name(), %err, "cannot remove deleted segments"
-            );
+            error!(target: LOG, partition = %log.name(), %err, "cannot remove deleted segments");
         }
     }
 }

@@ -38,6 +38,11 @@ pub struct Config {
 }
 
 impl Config {
+    /// Whether `flush.messages` or `flush.ms` is set.
+    pub(crate) fn flushes(&self) -> bool {
+        self.flush_messages < i64::MAX || self.flush_ms < i64::MAX
+    }
+
     /// When the active segment is rolled by its age. It is not compacted, so it may not outlive
     /// `max.compaction.lag.ms`.
     pub(crate) fn roll_ms(&self) -> i64 {

@@ -250,13 +250,21 @@ impl Directory {
             Err(err) => self.volume.done("stat", &dir, Err(err))?,
         };
         let log = Log::open_in(Arc::clone(&self.volume), dir, config, start, now)?;
-        let log = Arc::new(log);
+        let log = log.shared();
         let known = Known {
             log: Arc::downgrade(&log),
             place: Arc::downgrade(log.place()),
         };
         self.volume.logs().insert(name, known);
         Ok(log)
+    }
+
+    /// The logs for which [`Log::flush_due`] may become true, or [`Log::remove_deleted`] may have work, without a further append.
+    /// Other logs cost this call nothing.
+    pub fn pending_logs(&self) -> Vec<Arc<Log>> {
+        let listed = std::mem::take(&mut *self.volume.pending());
+        let logs = listed.iter().filter_map(|log| log.upgrade());
+        logs.filter(|log| log.stays_pending()).collect()
     }
 
     /// The topic id in the log's `partition.metadata`.

@@ -15,6 +15,7 @@ mod cache;
 mod compact;
 mod flush;
 mod lookup;
+mod pending;
 mod producers;
 mod read;
 mod trim;
@@ -24,7 +25,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak,
         atomic::{AtomicI64, AtomicU64, Ordering},
     },
 };
@@ -49,6 +50,8 @@ pub use crate::{
 #[derive(Debug)]
 pub struct Log {
     place: Arc<Place>,
+    /// Dangles unless the log is in a directory.
+    own: Weak<Log>,
     config: RwLock<Arc<Config>>,
     writer: Mutex<Writer>,
     view: RwLock<View>,
@@ -98,6 +101,8 @@ struct Writer {
     deleted: VecDeque<(i64, Arc<Segment>)>,
     /// How often the end was cut off: a compacted copy from before is of what is gone.
     truncations: u64,
+    /// The log is on its directory's list of logs with [pending] work.
+    is_listed: bool,
 }
 
 /// What readers need, and the writer publishes.
@@ -235,9 +240,11 @@ impl Log {
             stale_snapshots: Vec::new(),
             deleted: VecDeque::new(),
             truncations: 0,
+            is_listed: false,
         };
         let mut log = Log {
             place,
+            own: Weak::new(),
             config: RwLock::new(Arc::new(config)),
             writer: Mutex::new(writer),
             view: RwLock::new(View {
@@ -325,6 +332,7 @@ impl Log {
 
     pub fn set_config(&self, config: Config) {
         *self.config.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+        self.list_if_flushing();
     }
 
     pub fn start_offset(&self) -> i64 {

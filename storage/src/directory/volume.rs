@@ -39,6 +39,8 @@ pub(crate) struct Volume {
     pub(super) writing: Mutex<()>,
     pub(super) flusher: Flusher,
     logs: Mutex<Logs>,
+    /// Logs that may have work for a timer. No other lock is taken under this one.
+    pending: Mutex<Vec<Weak<Log>>>,
 }
 
 impl fmt::Debug for Volume {
@@ -97,6 +99,7 @@ impl Volume {
             writing: Mutex::default(),
             flusher: Flusher::default(),
             logs: Mutex::default(),
+            pending: Mutex::default(),
         }
     }
 
@@ -226,6 +229,10 @@ impl Volume {
         self.check()?;
         let done = checkpoint::replace(&*self.disk, path, content);
         self.done("write", path, done)
+    }
+
+    pub(crate) fn pending(&self) -> MutexGuard<'_, Vec<Weak<Log>>> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn logs(&self) -> MutexGuard<'_, Logs> {

@@ -183,6 +183,9 @@ impl Log {
         writer.next_offset = last.next_offset();
         writer.changed = true;
         writer.unflushed_since.get_or_insert(now);
+        if config.flushes() {
+            self.list_as_pending(writer);
+        }
 
         // Before readers can see the records: a transaction that has just begun holds back the
         // last stable offset.

@@ -241,6 +241,7 @@ impl Log {
             writer.unsynced.retain(|other| !Arc::ptr_eq(other, source));
             writer.deleted.push_back((at, Arc::clone(source)));
         }
+        self.list_as_pending(&mut writer);
         writer.dir_changed = true;
         writer.changed = true;
         Ok(true)

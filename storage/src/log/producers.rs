@@ -208,6 +208,7 @@ impl Log {
             let deleted = format!("{name}{DELETED}");
             self.place.rename_file(&name, &deleted)?;
             writer.stale_snapshots.push(deleted);
+            self.list_as_pending(writer);
             writer.snapshots.remove(&offset);
         }
         writer.snapshots.insert(offset);

@@ -245,6 +245,7 @@ impl Log {
             writer.unsynced.retain(|other| !Arc::ptr_eq(other, segment));
             writer.deleted.push_back((at, Arc::clone(segment)));
         }
+        self.list_as_pending(writer);
         self.forget_unflushed(writer);
         writer.dir_changed = true;
         writer.changed = true;
