@@ -213,10 +213,12 @@ impl Cleaner {
         for partition in broker.partitions().all() {
             let home = Arc::clone(&partition.home());
             let config = home.log.config();
+            if !config.compact {
+                continue;
+            }
             let place = Place::of(&partition, &home);
             known.insert(place.clone());
-            if !config.compact
-                || home.directory.is_offline()
+            if home.directory.is_offline()
                 || home.log.segment_count() < 2
                 || self.leaves_alone(&place)
                 || moving
