@@ -16,7 +16,7 @@ use std::{
     collections::{BTreeMap, HashMap, HashSet},
     fmt,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
 };
 
 use arc_swap::ArcSwap;
@@ -68,7 +68,17 @@ pub struct Partitions {
     relocations: Relocations,
     /// Topics of which the controller may not know where their replicas are here.
     unplaced: Mutex<HashSet<Uuid>>,
+    /// Held while high watermarks are written.
+    checkpointed: Mutex<Checkpointed>,
     fetchers: Fetchers,
+}
+
+/// What the checkpoints of high watermarks were last written from.
+#[derive(Default)]
+struct Checkpointed {
+    index: Weak<Index>,
+    /// In the order of the index.
+    high_watermarks: Vec<i64>,
 }
 
 /// Only who applies an image touches this.
@@ -150,6 +160,7 @@ impl Partitions {
             told: Mutex::new(ClusterImage::empty("")),
             relocations: Relocations::default(),
             unplaced: Mutex::default(),
+            checkpointed: Mutex::default(),
             fetchers,
         })
     }
@@ -299,8 +310,22 @@ impl Partitions {
         self.applied.borrow().clone()
     }
 
-    /// Writes `replication-offset-checkpoint` in each directory. Blocks.
+    /// Writes `replication-offset-checkpoint` in each directory, if it would change. Blocks.
     pub fn write_high_watermarks(&self) {
+        let mut checkpointed = self.checkpointed();
+        // Comparing numbers is much cheaper than building the checkpoint, which is sorted by name.
+        let index = self.index.load_full();
+        let all = index.slots().filter_map(Slot::partition);
+        let current = Checkpointed {
+            index: Arc::downgrade(&index),
+            high_watermarks: all.map(|it| it.high_watermark()).collect(),
+        };
+        if current.index.ptr_eq(&checkpointed.index)
+            && current.high_watermarks == checkpointed.high_watermarks
+        {
+            return;
+        }
+        *checkpointed = current;
         for directory in &self.directories {
             // Offline replicas keep their entries, by which the next start knows that they had logs.
             let index = self.index.load_full();
@@ -323,6 +348,12 @@ impl Partitions {
                 error!(%err, "cannot write the high watermarks");
             }
         }
+    }
+
+    fn checkpointed(&self) -> MutexGuard<'_, Checkpointed> {
+        self.checkpointed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Removes the files of deleted logs whose time has come. Blocks.
@@ -406,6 +437,35 @@ mod tests {
         partitions.apply(&Arc::new(older), 0);
         let partition = partitions.partition("t", 0).expect("it is here");
         assert_eq!(partition.leadership().min_insync_replicas, 2);
+    }
+
+    #[tokio::test]
+    async fn high_watermarks_are_checkpointed_only_after_a_change() {
+        let dir = tempfile::tempdir().unwrap();
+        let partitions = partitions(dir.path());
+        let mut image = followed_topic();
+        let alone = MetadataRecord::Partition(PartitionRecord {
+            replicas: vec![NODE],
+            isr: vec![NODE],
+            leader: NODE,
+            ..followed_partition(1)
+        });
+        image.replay(image.offset + 1, &alone).expect("it fits");
+        partitions.apply(&Arc::new(image), 0);
+        let directory = &partitions.directories()[0];
+        assert_eq!(directory.committed_offset("t-1"), Some(0));
+
+        // Only a checkpoint that is built anew has the entry again.
+        directory.write_committed(Offsets::new).unwrap();
+        partitions.write_high_watermarks();
+        assert_eq!(directory.committed_offset("t-1"), None);
+
+        let partition = partitions.partition("t", 1).expect("it is here");
+        partition
+            .append_marker(&crate::partition::tests::MARKER, 0)
+            .unwrap();
+        partitions.write_high_watermarks();
+        assert_eq!(directory.committed_offset("t-1"), Some(1));
     }
 
     /// The image that is applied next may be newer than the one that was switched to.

@@ -29,7 +29,7 @@ use storage::{
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{Doomed, Partitions, pace::Pace};
+use super::{Checkpointed, Doomed, Partitions, pace::Pace};
 use crate::partition::{Home, Partition};
 
 /// Read and written at a time.
@@ -235,6 +235,8 @@ impl Partitions {
         let Some(left) = left else {
             return Err(Stay::CalledOff);
         };
+        // The high watermark belongs in another directory's checkpoint now.
+        *self.checkpointed() = Checkpointed::default();
         let mut state = self.lock();
         match renamed {
             Ok(doomed) => state.doomed.push(Doomed {
