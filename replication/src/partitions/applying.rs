@@ -1,7 +1,7 @@
 //! What a new cluster image changes here: logs are opened, begun and set aside, partitions are told who leads.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::HashMap,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -20,7 +20,7 @@ use super::{
     tiered::is_tiered,
 };
 use crate::{
-    cluster::{Broker, ClusterImage, PartitionInfo, Resource, ResourceKind, Topic},
+    cluster::{Broker, ClusterImage, Configs, PartitionInfo, Resource, ResourceKind, Topic},
     partition::{Config, Leadership, Name, Partition},
 };
 
@@ -178,8 +178,9 @@ impl Partitions {
     }
 
     fn configure_all(&self, image: &ClusterImage) {
+        let mut config_of = self.configs(image);
         for topic in self.index.load().by_id.values() {
-            let config = self.config(image, topic.name());
+            let config = config_of(topic.name());
             topic
                 .iter()
                 .for_each(|partition| partition.configure(&config));
@@ -305,9 +306,10 @@ impl Partitions {
     ) -> Vec<Opening> {
         let mut todo = Vec::new();
         let mut counts: Vec<usize> = self.counts();
+        let mut config_of = self.configs(image);
         for topic in changed {
             let known = index.by_id.get(&topic.id);
-            let config = self.config(image, &topic.name);
+            let config = config_of(&topic.name);
             for (&partition, info) in &topic.partitions {
                 if !info.replicas.contains(&self.node_id) {
                     continue;
@@ -390,6 +392,7 @@ impl Partitions {
             self.configure_all(image);
         }
         let index = self.index.load_full();
+        let mut config_of = self.configs(image);
         for topic in image.topics_changed_since(before) {
             // The partitions of a tiered topic are about to be closed, and must not begin to lead before that.
             let known = index.by_id.get(&topic.id);
@@ -401,7 +404,7 @@ impl Partitions {
             // `None` if all partitions need the new config.
             let old = before.topic_by_id(topic.id);
             let old = old.filter(|_| overrides(before) == overrides(image));
-            let config = self.config(image, &topic.name);
+            let config = config_of(&topic.name);
             let mut changed = Vec::new();
             for (at, info) in &topic.partitions {
                 let old_info = old.and_then(|old| old.partitions.get(at));
@@ -430,10 +433,22 @@ impl Partitions {
         }
     }
 
-    fn config(&self, image: &ClusterImage, topic: &str) -> Config {
-        let none = BTreeMap::new();
-        let overrides = image.config(ResourceKind::Topic, topic);
-        let overrides = overrides.map_or(&none, |it| &**it);
+    /// Gives the config of a topic by its name. Resolving one is slow and many topics have the same overrides, so each is resolved
+    /// once.
+    fn configs<'a>(&'a self, image: &'a ClusterImage) -> impl FnMut(&str) -> Config + 'a {
+        static NONE: Configs = Configs::new();
+        let mut resolved = HashMap::new();
+        move |topic| {
+            let overrides = image.config(ResourceKind::Topic, topic);
+            let overrides = overrides.map_or(&NONE, |it| &**it);
+            let config = resolved.entry(overrides);
+            config
+                .or_insert_with(|| self.config(image, overrides))
+                .clone()
+        }
+    }
+
+    fn config(&self, image: &ClusterImage, overrides: &Configs) -> Config {
         let mut config = (self.config_of)(overrides);
         // An ISR and its minimum must come from one image: the controller names eligible leader replicas by both. The broker's own
         // configuration may be an image behind.
