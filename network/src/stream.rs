@@ -9,6 +9,7 @@ mod scheduling;
 
 use std::{
     fmt, io,
+    os::fd::AsFd,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, Waker},
@@ -146,6 +147,20 @@ impl Stream {
             Self::Plain(socket) => socket,
             Self::Tls(stream) => stream.get_ref().0.socket(),
         }
+    }
+
+    /// Moves the socket to the runtime of the calling task, so that it no longer depends on the threads of the one that opened it.
+    ///
+    /// # Errors
+    /// If the process has no file descriptor left. The stream is unchanged then.
+    pub fn move_to_current_runtime(&mut self) -> io::Result<()> {
+        let socket = match self {
+            Self::Plain(socket) => socket,
+            Self::Tls(stream) => stream.get_mut().0.socket_mut(),
+        };
+        let duplicate = socket.as_fd().try_clone_to_owned()?;
+        *socket = TcpStream::from_std(duplicate.into())?;
+        Ok(())
     }
 
     /// Returns when there may be something to read, or the other side has ended the connection.

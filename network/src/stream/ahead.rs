@@ -48,6 +48,10 @@ impl Ahead {
         &self.socket
     }
 
+    pub(super) fn socket_mut(&mut self) -> &mut TcpStream {
+        &mut self.socket
+    }
+
     pub(super) fn into_socket(self) -> TcpStream {
         self.socket
     }
