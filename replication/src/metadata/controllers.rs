@@ -61,6 +61,17 @@ impl Controllers {
         self.leader.as_deref() == Some(address)
     }
 
+    /// The addresses of all controllers but the one at `address`.
+    pub(super) fn others(&self, image: &ClusterImage, address: &str) -> Vec<String> {
+        let known = self.known(image).into_iter().map(|it| it.address);
+        known.filter(|it| it != address).collect()
+    }
+
+    /// The controller at `address` is to be asked next.
+    pub(super) fn prefer(&mut self, address: String) {
+        self.leader = Some(address);
+    }
+
     /// The address to ask: the active controller's, or another if that one was just asked in vain.
     pub(super) fn next(&mut self, image: &ClusterImage) -> Option<String> {
         let leader = self

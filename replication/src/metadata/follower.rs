@@ -23,7 +23,10 @@ use network::{
     stream::{Caller, Security},
 };
 use protocol::{error::ErrorCode, versions};
-use tokio::{sync::watch, task::JoinHandle};
+use tokio::{
+    sync::watch,
+    task::{JoinHandle, JoinSet},
+};
 use uuid::Uuid;
 
 use super::{
@@ -43,6 +46,12 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// How long it may take beyond that before another controller is asked (`controller.quorum.request.timeout.ms`).
 const PATIENCE: Duration = Duration::from_secs(2);
+
+/// When a Fetch has had no response for so long, the other controllers are asked whether they have elected another.
+const OVERDUE: Duration = Duration::from_millis(750);
+
+/// The pause between two such requests to one controller.
+const ELECTION_POLL: Duration = Duration::from_millis(50);
 
 /// The pause after a failure (`controller.quorum.retry.backoff.ms`).
 const BACKOFF: Duration = Duration::from_millis(20);
@@ -134,11 +143,39 @@ pub async fn cluster_at(address: &str, setup: &Setup) -> Option<String> {
 }
 
 async fn describe(address: &str, caller: &Caller) -> Result<DescribeClusterResponse, peer::Error> {
+    describe_on(&mut Peer::connect(address, caller, PATIENCE).await?).await
+}
+
+async fn describe_on(peer: &mut Peer) -> Result<DescribeClusterResponse, peer::Error> {
     const CONTROLLERS: i8 = 2;
     let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
-    let mut peer = Peer::connect(address, caller, PATIENCE).await?;
     let version = peer.version::<DescribeClusterRequest>(2)?;
     peer.call(version, &request, PATIENCE).await
+}
+
+/// Returns the first of `addresses` whose controller names another active one than `leader`.
+async fn first_to_know_successor(addresses: Vec<String>, caller: Caller, leader: i32) -> String {
+    let poll = |address: String| {
+        let caller = caller.clone();
+        async move {
+            let mut peer = Peer::connect(&address, &caller, PATIENCE).await.ok()?;
+            loop {
+                let described = describe_on(&mut peer).await.ok();
+                let active = described.filter(|it| it.error_code == 0)?.controller_id.0;
+                if 0 <= active && active != leader {
+                    return Some(address);
+                }
+                tokio::time::sleep(ELECTION_POLL).await;
+            }
+        }
+    };
+    let mut polls: JoinSet<Option<String>> = addresses.into_iter().map(poll).collect();
+    while let Some(polled) = polls.join_next().await {
+        if let Ok(Some(address)) = polled {
+            return address;
+        }
+    }
+    std::future::pending().await
 }
 
 fn named(code: i16) -> String {
@@ -302,8 +339,20 @@ impl Following {
                     .with_topic_id(TOPIC_ID)
                     .with_partitions(vec![self.copy.asks()]),
             ]);
-        let answer = call(peer, version, &request, WAIT_MAX + PATIENCE, &self.monitor).await?;
         let known = self.copy.leader();
+        // A controller that is frozen or cut off cannot say that it has been replaced.
+        let replaced = async {
+            tokio::time::sleep(OVERDUE).await;
+            let others = self.controllers.others(self.copy.image(), &address);
+            first_to_know_successor(others, self.setup.caller(), known.id).await
+        };
+        let answer = tokio::select! {
+            answer = call(peer, version, &request, WAIT_MAX + PATIENCE, &self.monitor) => answer?,
+            other = replaced => {
+                self.controllers.prefer(other);
+                return Err(peer::Error::Silent { address, waited: OVERDUE }.into());
+            }
+        };
         let next = self.take(&answer)?;
         let is_news = self.copy.leader() != known;
         match next {
