@@ -22,6 +22,7 @@ mod producer_ids;
 mod refusals;
 pub(crate) mod share;
 mod stopping;
+pub(crate) mod witness;
 pub(crate) mod yield_budget;
 
 use std::{
@@ -68,6 +69,7 @@ use self::{
     producer_ids::ProducerIds,
     refusals::Refusals,
     share::Shares,
+    witness::Witness,
 };
 pub(crate) use self::{
     contact::Contact,
@@ -104,6 +106,7 @@ pub struct Broker {
     partitions: Arc<Partitions>,
     departures: Departures,
     contact: Arc<Contact>,
+    witness: Witness,
     fetch_sessions: Mutex<FetchSessions>,
     isr_updates: IsrUpdates,
     /// What this broker has sent of throttled partitions.

@@ -7,10 +7,12 @@
 
 mod balance;
 pub(crate) mod config_rules;
+pub(crate) mod fencings;
 mod firewalls;
 pub(crate) mod internal_topics;
 mod observers;
 mod probe;
+mod silence;
 pub(crate) mod warnings;
 
 use std::{
@@ -32,7 +34,13 @@ use replication::{
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
-use self::{firewalls::Searches, observers::Observers, probe::Connection};
+use self::{
+    fencings::{Cause, Fencings},
+    firewalls::Searches,
+    observers::Observers,
+    probe::Connection,
+    silence::Reports,
+};
 use crate::{
     process::{lock, log_throttle::LogThrottle},
     request::Error,
@@ -54,6 +62,9 @@ pub(crate) struct ActiveController {
     /// The inter-broker listener by this node's file, and how connections to it are secured. Brokers' files may name another.
     brokers: (String, Security),
     sessions: Mutex<Sessions>,
+    /// `None` if the operator has set the session timeout, which then holds.
+    reports: Option<Reports>,
+    fencings: Mutex<Fencings>,
     searches: Mutex<Searches>,
     observers: Mutex<Observers>,
     /// Why brokers were refused. They come again soon.
@@ -73,19 +84,17 @@ impl ActiveController {
         self.node_id
     }
 
-    /// `brokers` are the name of the inter-broker listener, and how connections to it are secured.
-    pub(crate) fn new(
-        node_id: i32,
-        controller: Controller,
-        session_timeout: Duration,
-        brokers: (String, Security),
-    ) -> Self {
+    /// `security` is that of connections to the inter-broker listener.
+    pub(crate) fn new(config: &Config, controller: Controller, security: Security) -> Self {
+        let session_timeout = config.broker_session_timeout;
         let timeout_ms = i64::try_from(session_timeout.as_millis()).unwrap_or(i64::MAX);
         Self {
-            node_id,
+            node_id: config.node_id,
             controller,
             session_timeout,
-            brokers,
+            brokers: (config.inter_broker_listener_name.clone(), security),
+            reports: config.uses_witnesses.then(Reports::default),
+            fencings: Mutex::default(),
             sessions: Mutex::new(Sessions::new(timeout_ms)),
             searches: Mutex::default(),
             observers: Mutex::default(),
@@ -104,6 +113,10 @@ impl ActiveController {
 
     pub(crate) fn observers(&self) -> MutexGuard<'_, Observers> {
         lock(&self.observers)
+    }
+
+    pub(crate) fn fencings(&self) -> Fencings {
+        lock(&self.fencings).clone()
     }
 
     /// Registers a broker and returns its epoch.
@@ -290,9 +303,24 @@ impl ActiveController {
                 epoch, "a broker's process has ended; other brokers lead its partitions"
             );
         }
-        if let Err(err) = self.controller.fence_broker(id, epoch).await {
+        if let Err(err) = self.fence_for(Cause::ProcessEnded, id, epoch).await {
             warn!(broker = id, %err, "cannot fence a broker whose process has ended");
         }
+    }
+
+    /// Fences a broker that has not asked for it, and notes the cause unless the broker was fenced already.
+    async fn fence_for(
+        &self,
+        cause: Cause,
+        id: i32,
+        epoch: i64,
+    ) -> Result<(), replication::error::Error> {
+        let served = self.image().brokers.get(&id).is_some_and(|it| !it.fenced);
+        let fenced = self.controller.fence_broker(id, epoch).await?;
+        if served && fenced.is_ok() {
+            lock(&self.fencings).note(&self.image(), id, cause, clock::now());
+        }
+        Ok(())
     }
 
     /// While this controller is active: fences brokers that have ended before, or that fall silent.
@@ -307,8 +335,8 @@ impl ActiveController {
                 () = self.look_after_all() => (),
                 changed = active.wait_for(|now| *now != Some(epoch)) => if changed.is_err() { return },
             }
-            let mut sessions = lock(&self.sessions);
-            sessions.step_down(epoch);
+            lock(&self.sessions).step_down(epoch);
+            self.reports.iter().for_each(Reports::forget);
         }
     }
 
@@ -332,7 +360,11 @@ impl ActiveController {
                 self.fence_silent().await;
             }
         };
-        tokio::join!(self.look_after_unheard(), fence_silent);
+        tokio::join!(
+            self.look_after_unheard(),
+            fence_silent,
+            self.fence_reported()
+        );
     }
 
     /// Looks at all brokers until their first heartbeats. The connections that told of their end were with the controller that
@@ -378,7 +410,7 @@ impl ActiveController {
     }
 
     /// Does the registered process respond at one of its addresses? A process that has not registered yet does not.
-    async fn responds(&self, broker: &Broker) -> bool {
+    fn responds(&self, broker: &Broker) -> impl Future<Output = bool> + Send + use<> {
         let (listener, security) = &self.brokers;
         let client_id = format!("sordini-controller-{}", self.node_id);
         let probe = |endpoint: Endpoint| {
@@ -391,12 +423,14 @@ impl ActiveController {
         };
         let endpoints = firewalls::own_endpoints(&self.image(), broker);
         let mut probes: JoinSet<bool> = endpoints.into_iter().map(probe).collect();
-        while let Some(responds) = probes.join_next().await {
-            if responds.unwrap_or(false) {
-                return true;
+        async move {
+            while let Some(responds) = probes.join_next().await {
+                if responds.unwrap_or(false) {
+                    return true;
+                }
             }
+            false
         }
-        false
     }
 
     async fn fence_silent(&self) {
@@ -411,7 +445,7 @@ impl ActiveController {
                 "a broker was silent for {} ms (broker.session.timeout.ms); other brokers lead its partitions where they are in sync",
                 self.session_timeout.as_millis()
             );
-            if let Err(err) = self.controller.fence_broker(id, epoch).await {
+            if let Err(err) = self.fence_for(Cause::SessionExpired, id, epoch).await {
                 warn!(broker = id, %err, "cannot fence a silent broker");
                 break;
             }

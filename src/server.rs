@@ -10,6 +10,7 @@ mod listener;
 mod outbox;
 mod own_address;
 mod port;
+mod probes;
 mod refusal;
 mod reply;
 mod voters;

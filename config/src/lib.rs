@@ -118,6 +118,9 @@ pub struct Config {
     pub controller_quorum_election_timeout: Duration,
     pub controller_quorum_election_backoff_max: Duration,
     pub controller_quorum_fetch_timeout: Duration,
+    /// Neither `controller.quorum.fetch.timeout.ms` nor `broker.session.timeout.ms` is set: a voter probes an active controller that is
+    /// overdue, and gives it up sooner.
+    pub probes_active_controller: bool,
 
     pub log_dirs: Vec<PathBuf>,
     /// Those of them that take no new partitions.
@@ -126,6 +129,8 @@ pub struct Config {
 
     pub broker_heartbeat_interval: Duration,
     pub broker_session_timeout: Duration,
+    /// `broker.session.timeout.ms` is not set: a silent broker is fenced sooner, on the reports of other brokers.
+    pub uses_witnesses: bool,
     /// How long a new broker looks for its cluster, and how long any broker waits until its `node.id` is free.
     pub initial_broker_registration_timeout: Duration,
     /// Whether the controller gives partitions back to their preferred leaders, and how often it looks.
@@ -286,6 +291,7 @@ impl Config {
         let has_others = !is_alone(&mut read);
         let is_between_nodes = |name: &str| has_others && network.is_between_nodes(name);
         let tls = tls::read(&mut read, network.in_use().chain(metrics), is_between_nodes);
+        let uses_witnesses = !settings.is_set("broker.session.timeout.ms");
         let config = Config {
             node_id: node_id(&mut read),
             authorizer: authorizer::read(&mut read),
@@ -315,6 +321,8 @@ impl Config {
             controller_quorum_election_backoff_max: read
                 .duration("controller.quorum.election.backoff.max.ms"),
             controller_quorum_fetch_timeout: read.duration("controller.quorum.fetch.timeout.ms"),
+            probes_active_controller: uses_witnesses
+                && !settings.is_set("controller.quorum.fetch.timeout.ms"),
 
             log_dirs: directories::log_dirs(&mut read),
             metadata_log_dir: directories::metadata_log_dir(&mut read),
@@ -324,6 +332,7 @@ impl Config {
             is_broker: read.list("process.roles") != ["controller"],
             is_controller: read.list("process.roles") != ["broker"],
             broker_session_timeout: read.duration("broker.session.timeout.ms"),
+            uses_witnesses,
             initial_broker_registration_timeout: read
                 .duration("initial.broker.registration.timeout.ms"),
             auto_leader_rebalance_enable: read.boolean("auto.leader.rebalance.enable"),

@@ -50,6 +50,7 @@ mod status;
 pub mod tokens;
 pub mod topics;
 pub mod voters;
+pub mod witnesses;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -1,10 +1,16 @@
 //! BrokerHeartbeat (key 63), v0-v2: a broker is alive, and wants to serve, to be fenced or to stop.
 //!
 //! Versions: v1 directories that have failed (KIP-858), v2 directories that take no new partitions (KIP-1066).
+//!
+//! In every version a tagged field of sordini's own carries the reports of a witness.
 
+use bytes::Bytes;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use protocol::messages::cordoned_log_dirs;
-use replication::controller::sessions::Heartbeat;
+use replication::controller::{
+    sessions::Heartbeat,
+    witnesses::{self, Report},
+};
 use uuid::Uuid;
 
 use crate::{
@@ -16,12 +22,18 @@ pub(crate) async fn handle(
     controller: &ActiveController,
     req: BrokerHeartbeatRequest,
 ) -> BrokerHeartbeatResponse {
+    let mut response = BrokerHeartbeatResponse::default();
+    if let Some(field) = req.unknown_tagged_fields.get(&witnesses::TAG)
+        && controller.take_reports(req.broker_id.0, req.broker_epoch, &Report::decode(field))
+    {
+        response = response.with_unknown_tagged_field(witnesses::TAG, Bytes::new());
+    }
     match answer(controller, &req).await {
-        Ok(standing) => BrokerHeartbeatResponse::default()
+        Ok(standing) => response
             .with_is_caught_up(standing.is_caught_up)
             .with_is_fenced(standing.is_fenced)
             .with_should_shut_down(standing.should_shut_down),
-        Err(err) => BrokerHeartbeatResponse::default().with_error_code(err.code().code()),
+        Err(err) => response.with_error_code(err.code().code()),
     }
 }
 

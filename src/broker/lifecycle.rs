@@ -21,7 +21,7 @@ use network::clock;
 use protocol::{error::ErrorCode, messages::cordon_log_dirs};
 use replication::{
     cluster::{self, ClusterImage},
-    controller::brokers::Registration,
+    controller::{brokers::Registration, witnesses},
     error::{Error, Reason, Refusal},
 };
 use storage::directory::Directory;
@@ -195,9 +195,10 @@ impl Broker {
 
     /// Sends heartbeats until the controller lets this broker stop. The broker fails if another process gets its id: both would
     /// lead the same partitions, and acknowledge different records.
-    pub(crate) async fn keep_alive(&self, interval: Duration) {
+    pub(crate) async fn keep_alive(self: &Arc<Self>, interval: Duration) {
         tokio::select! {
             () = self.send_heartbeats(interval) => (),
+            never = self.probe_neighbours() => match never {},
             Some(()) = self.is_replaced() => self.fail(Failure::Process(format!(
                 "{} has registered with node.id {} in the place of this process. Each node needs an id of its own",
                 self.namesake(),
@@ -224,7 +225,9 @@ impl Broker {
     async fn send_heartbeats(&self, interval: Duration) {
         let mut served = false;
         let mut is_fenced = true;
+        let mut reports = self.witness.watch_reports();
         loop {
+            reports.mark_unchanged();
             let applied = self.partitions.applied_image();
             let leaving = applied.map_or_else(Vec::new, |image| self.leaving(&image));
             let another_leaves =
@@ -238,6 +241,9 @@ impl Broker {
                 ),
                 Ok(answer) => {
                     self.contact.note(sent);
+                    let fields = &answer.unknown_tagged_fields;
+                    self.witness
+                        .set_wanted(fields.contains_key(&witnesses::TAG));
                     if answer.is_fenced && !is_fenced {
                         warn!(
                             "the controller had no heartbeat of this broker in time: others lead its partitions until it has \
@@ -256,6 +262,7 @@ impl Broker {
             };
             tokio::select! {
                 () = tokio::time::sleep(pause) => (),
+                Ok(()) = reports.changed() => (),
                 // From then on the cluster may let it serve.
                 () = self.partitions.applied(0), if !has_applied => (),
                 // It waits until all others have said that they know.
@@ -329,6 +336,10 @@ impl Broker {
             .with_offline_log_dirs(offline.map(|one| one.id()).collect());
         if let Some(cordoned) = self.newly_cordoned() {
             cordon_log_dirs(&mut request, &cordoned);
+        }
+        if self.fixed_config.uses_witnesses {
+            let fields = &mut request.unknown_tagged_fields;
+            fields.insert(witnesses::TAG, self.witness.reports());
         }
         self.link.ask(request).await
     }

@@ -32,6 +32,7 @@ use super::{
     peers::Peers,
     producer_ids::ProducerIds,
     share,
+    witness::Witness,
 };
 use crate::{metrics::Metrics, process::log_throttle::LogThrottle, request::quotas::Quotas};
 
@@ -119,6 +120,7 @@ impl Broker {
             epoch,
             departures: Departures::default(),
             contact: Arc::clone(&contact),
+            witness: Witness::new(config.node_id, &outgoing.brokers),
             fetch_sessions: Mutex::new(FetchSessions::new(
                 config.max_incremental_fetch_session_cache_slots,
                 SESSION_PARTITIONS_MAX,

@@ -287,6 +287,10 @@ metrics! {
         "Brokers that may serve clients.";
     FENCED_BROKER_COUNT = "kafka_controller_kafkacontroller_fencedbrokercount", Gauge, Count;
         "Brokers that are registered but may not serve clients.";
+    BROKER_FENCINGS = "sordini_controller_broker_fencings_total", Counter, Count;
+        "Brokers that this controller has fenced without their asking, by reason: process_ended, session_expired or witnessed.";
+    BROKER_LAST_FENCED = "sordini_controller_broker_last_fenced_timestamp_seconds", Gauge, Seconds;
+        "When this controller last fenced each broker without its asking, since 1970, with the reason and the ids of the witnesses.";
     GLOBAL_TOPIC_COUNT = "kafka_controller_kafkacontroller_globaltopiccount", Gauge, Count;
         "Topics in the cluster.";
     GLOBAL_PARTITION_COUNT = "kafka_controller_kafkacontroller_globalpartitioncount", Gauge, Count;

@@ -30,6 +30,7 @@ use replication::{
         scram::credential_record,
         topics::Defaults,
         voters::{Timeouts, Voters},
+        witnesses,
     },
     metadata,
 };
@@ -180,12 +181,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         let controller = Controller::start_beside(setup, &directories)
             .await
             .map_err(|err| failed_directory(&directories).unwrap_or(err.into()))?;
-        let timeout = config.broker_session_timeout;
-        let brokers = (
-            config.inter_broker_listener_name.clone(),
-            outgoing.brokers.clone(),
-        );
-        let controller = ActiveController::new(config.node_id, controller, timeout, brokers);
+        let controller = ActiveController::new(&config, controller, outgoing.brokers.clone());
         Link::here(controller, &outgoing.controllers)
     } else {
         let setup = following(&config, cluster_id, &directories, &outgoing.controllers);
@@ -293,12 +289,18 @@ fn registration(
     endpoints: Vec<Endpoint>,
     directories: &[Arc<Directory>],
 ) -> Registration {
+    let mut features = features::tolerated();
+    // A node that is the whole quorum sends no heartbeats, and no other could fence it.
+    let is_whole_quorum = config.is_controller && config.controller_quorum_voters.len() < 2;
+    if config.uses_witnesses && !is_whole_quorum {
+        features.insert(witnesses::FEATURE.to_owned(), (0, 1));
+    }
     Registration {
         broker_id: config.node_id,
         cluster_id: cluster_id.to_owned(),
         incarnation_id: Uuid::new_v4(),
         endpoints,
-        features: features::tolerated()
+        features: features
             .into_iter()
             .map(|(name, (min, max))| SupportedFeature { name, min, max })
             .collect(),
@@ -465,13 +467,11 @@ fn voters(
         fetch: config.controller_quorum_fetch_timeout,
         backoff_max: config.controller_quorum_election_backoff_max,
     };
-    Ok(Voters::new(
-        config.node_id,
-        cluster_id,
-        voters,
-        timeouts,
-        security,
-    )?)
+    let voters = Voters::new(config.node_id, cluster_id, voters, timeouts, security)?;
+    if config.probes_active_controller {
+        voters.probe_overdue_leaders();
+    }
+    Ok(voters)
 }
 
 fn controller_config(

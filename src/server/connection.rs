@@ -46,12 +46,13 @@ use super::{
     door::Guest,
     files, forwarding,
     outbox::{Meter, Outbox},
+    probes,
     reply::{Dispatched, Reply},
     voters,
 };
 use crate::{
     api::fetch,
-    broker::Broker,
+    broker::{Broker, witness},
     metrics::SoftwareToken,
     request::{
         Context, Role, Software,
@@ -116,6 +117,8 @@ pub(super) struct Connection {
     frame_max: usize,
     /// The broker that sends its heartbeats here, with its epoch.
     heartbeats_of: Option<(i32, i64)>,
+    /// Another broker probes this one here.
+    is_of_witness: bool,
     /// Members of share groups have fetched here.
     has_share_sessions: bool,
     /// By the client's quotas nothing is read before this.
@@ -148,6 +151,7 @@ impl Connection {
             inbox: Inbox::default(),
             outbox: Outbox::default(),
             heartbeats_of: None,
+            is_of_witness: false,
             has_share_sessions: false,
             muted_until: None,
         }
@@ -265,7 +269,23 @@ impl Connection {
     /// Serves the client until it leaves, misbehaves or falls silent. What ends a connection is
     /// logged here, once, with the peer's address; at a lower level if it was just now.
     pub(super) async fn serve(mut self) {
-        match self.run().await {
+        let ended = self.run().await;
+        match ended {
+            Ok(()) if self.is_of_witness => probes::serve(Box::pin(self.serve_witness())).await,
+            _ => self.close(ended).await,
+        }
+    }
+
+    async fn serve_witness(mut self) {
+        let ended = match self.stream.move_to_current_runtime() {
+            Ok(()) => self.run().await,
+            Err(err) => Err(err.into()),
+        };
+        self.close(ended).await;
+    }
+
+    async fn close(mut self, ended: Result<(), Fault>) {
+        match ended {
             Ok(()) | Err(Fault::Gone) => {
                 debug!(peer = %self.peer, "the client closed the connection")
             }
@@ -309,9 +329,11 @@ impl Connection {
         let mut active_at = Instant::now();
         self.read_at = active_at;
         let mut is_stopping = false;
+        let was_of_witness = self.is_of_witness;
         loop {
             self.serve_buffered().await?;
-            if is_stopping && self.outbox.is_empty() {
+            // The connection of a witness goes on in another thread.
+            if (is_stopping || self.is_of_witness != was_of_witness) && self.outbox.is_empty() {
                 return Ok(());
             }
             if let Some(until) = self.muted_until.filter(|_| !is_stopping) {
@@ -469,6 +491,13 @@ impl Connection {
             && ctx.access.has_cluster(Operation::CLUSTER_ACTION)
         {
             self.heartbeats_of = Some((beat.broker_id.0, beat.broker_epoch));
+        }
+        if api_key == ApiKey::ApiVersions {
+            let client_id = self.client_id.as_deref().unwrap_or_default();
+            self.is_of_witness |= client_id.starts_with(witness::CLIENT_ID_PREFIX)
+                && ctx.access.has_cluster(Operation::CLUSTER_ACTION);
+        } else if self.is_of_witness {
+            return Err(Fault::Protocol(format!("a witness has sent {api_key:?}")));
         }
         self.has_share_sessions |= api_key == ApiKey::ShareFetch;
         let dispatched = match passed_on {

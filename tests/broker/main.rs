@@ -37,6 +37,7 @@ mod roles;
 mod sessions;
 mod share_groups;
 mod signed_tokens;
+mod silence;
 mod strangers;
 mod streams_groups;
 mod tls;

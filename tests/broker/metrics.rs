@@ -1,7 +1,7 @@
 //! What Prometheus reads from a broker, and from a cluster.
 
 mod dashboards;
-mod prometheus;
+pub(crate) mod prometheus;
 
 use std::{
     collections::BTreeSet,

@@ -29,9 +29,12 @@ use super::{Client, roaming::Bootstrap, topic_name};
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Nobody waits for the end of a time-out: they are longer than the test.
-const SETTINGS: &[&str] = &[
+const TIMEOUTS: &[&str] = &[
     "broker.session.timeout.ms=3600000",
     "controller.quorum.fetch.timeout.ms=3600000",
+];
+
+const SETTINGS: &[&str] = &[
     "controller.listener.names=CONTROLLER",
     "sordini.metrics.listener=",
 ];
@@ -54,6 +57,8 @@ pub(crate) struct Nodes {
     pub(crate) is_encrypted: bool,
     /// Each node has a second log directory, without metadata.
     pub(crate) has_two_directories: bool,
+    /// Nodes are started without [`TIMEOUTS`] from now on.
+    pub(crate) has_default_timeouts: bool,
     /// The only variables that nodes have.
     pub(crate) environment: Vec<(&'static str, &'static str)>,
     /// The binary that nodes are started with from now on.
@@ -94,6 +99,7 @@ impl Nodes {
             has_broker_alone: false,
             is_encrypted: false,
             has_two_directories: false,
+            has_default_timeouts: false,
             environment: Vec::new(),
             program: env!("CARGO_BIN_EXE_sordini").into(),
             dirs: (1..=BROKER).map(dir).collect(),
@@ -143,8 +149,8 @@ impl Nodes {
             format!("CONTROLLER://{controllers}"),
         );
         let (roles, listeners) = match self.has_broker_alone {
+            _ if id == BROKER => ("broker", clients),
             false => ("broker,controller", format!("{clients},{controllers}")),
-            true if id == BROKER => ("broker", clients),
             true => ("controller", controllers),
         };
         let listeners = match self.is_encrypted {
@@ -160,7 +166,16 @@ impl Nodes {
             true => mutual_tls(),
             false => Vec::new(),
         };
-        let settings = SETTINGS.iter().chain(changes).map(|it| (*it).to_owned());
+        let timeouts = if self.has_default_timeouts {
+            &[]
+        } else {
+            TIMEOUTS
+        };
+        let settings = timeouts
+            .iter()
+            .chain(SETTINGS)
+            .chain(changes)
+            .map(|it| (*it).to_owned());
         let settings = encrypted.into_iter().chain(settings);
         self.start_with(id, own.into_iter().chain(settings));
     }
@@ -203,6 +218,11 @@ impl Nodes {
 
     pub(crate) fn kill(&mut self, id: i32) {
         drop(self.nodes.remove(&id).expect("it runs"));
+    }
+
+    pub(crate) fn signal(&self, id: i32, signal: Signal) {
+        let pid = i32::try_from(self.nodes[&id].0.id()).expect("a process id");
+        kill(Pid::from_raw(pid), signal).expect("it is there");
     }
 
     /// From now on the node cannot write to any file.

@@ -30,7 +30,10 @@ mod waiting;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::AtomicU64},
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -93,6 +96,7 @@ pub struct Voters {
 struct Shared {
     node_id: NodeId,
     timeouts: Timeouts,
+    probes_leader: AtomicBool,
     cluster_id: OnceLock<String>,
     /// The ids of all voters.
     ids: BTreeSet<NodeId>,
@@ -194,6 +198,7 @@ impl Voters {
             shared: Arc::new(Shared {
                 node_id,
                 timeouts,
+                probes_leader: AtomicBool::new(false),
                 cluster_id: cluster_id.map_or_else(OnceLock::new, OnceLock::from),
                 ids,
                 address,
@@ -212,6 +217,12 @@ impl Voters {
                 monitor: Monitor::default(),
             }),
         })
+    }
+
+    /// Has this voter probe a leader whose heartbeat is overdue, and give it up before [`Timeouts::fetch`] if it does not respond
+    /// either: after a little more than a second in all. Call it before the controller starts.
+    pub fn probe_overdue_leaders(&self) {
+        self.shared.probes_leader.store(true, Relaxed);
     }
 
     /// The cluster is known by now.

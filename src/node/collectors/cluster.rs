@@ -2,6 +2,7 @@
 
 use crate::{
     broker::Broker,
+    controller::fencings::{Cause, Fencings},
     metrics::{Scrape, list},
 };
 
@@ -28,4 +29,25 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
         to.gauge(metric, &[], count as f64);
     }
     to.gauge(&list::LAST_APPLIED_RECORD_OFFSET, &[], image.offset as f64);
+    if let Some(controller) = broker.link().own() {
+        scrape_fencings(&controller.fencings(), to);
+    }
+}
+
+fn scrape_fencings(fencings: &Fencings, to: &mut Scrape<'_>) {
+    // A series that begins at 0 shows its first increase.
+    for reason in Cause::ALL.map(|cause| cause.label()) {
+        let count = fencings.counts.get(reason).copied().unwrap_or(0);
+        to.counter(&list::BROKER_FENCINGS, &[("reason", reason)], count as f64);
+    }
+    for (id, (cause, at_ms)) in &fencings.last {
+        let witnesses: Vec<String> = cause.witnesses().iter().map(i32::to_string).collect();
+        let (id, witnesses) = (id.to_string(), witnesses.join(","));
+        let labels = [
+            ("broker", &*id),
+            ("reason", cause.label()),
+            ("witnesses", &*witnesses),
+        ];
+        to.gauge(&list::BROKER_LAST_FENCED, &labels, *at_ms as f64 / 1000.0);
+    }
 }

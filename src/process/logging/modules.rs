@@ -27,6 +27,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini::broker::start::binding",
     "sordini::broker::start::coordinators",
     "sordini::broker::start::metadata_dir",
+    "sordini::broker::witness",
     "sordini::certificates",
     "sordini::cleaner",
     "sordini::controller",

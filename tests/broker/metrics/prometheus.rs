@@ -74,7 +74,7 @@ pub(crate) fn free_port(beside: SocketAddr) -> SocketAddr {
 }
 
 /// The body of the response.
-fn get(address: SocketAddr, path: &str) -> io::Result<String> {
+pub(crate) fn get(address: SocketAddr, path: &str) -> io::Result<String> {
     let mut socket = TcpStream::connect(address)?;
     socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
     let mut response = String::new();

@@ -2,7 +2,8 @@
 //!
 //! - **A leader's process that has ended is noticed at once.** Every voter holds a connection to the leader. When it ends,
 //!   the voter connects again. If that is refused, or another process answers that does not lead, the leader has gone.
-//! - A leader that falls silent has gone after `controller.quorum.fetch.timeout.ms`.
+//! - A leader that falls silent has gone after `controller.quorum.fetch.timeout.ms`. If the operator has set no timeout, a voter
+//!   probes a leader whose heartbeat is overdue, and gives it up sooner if the probe gets no response either.
 //! - A voter asks the others for pre-votes, which change nothing. A new term begins only if a majority has lost the leader too,
 //!   and would vote for it. So a minority that is cut off does not disturb the others when it comes back.
 //! - All voters notice at the same time. The one with the lowest id goes first, the others a moment later if it has not
@@ -15,6 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use network::clock;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
@@ -23,7 +25,10 @@ use super::{
     message::{Answer, Bid, Request},
     rules,
 };
-use crate::controller::raft::NodeId;
+use crate::controller::{
+    raft::NodeId,
+    witnesses::{LOOK_INTERVAL_MS, Wait},
+};
 
 /// How much later than the one before it a voter goes.
 const STEP: Duration = Duration::from_millis(25);
@@ -33,6 +38,15 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 /// How long a process may take to answer when the leader's connection has ended.
 const PROBE_MAX: Duration = Duration::from_millis(500);
+
+/// A leader's heartbeat is overdue after this time. By default there is one every 400 ms.
+const OVERDUE: Duration = Duration::from_millis(450);
+
+/// How long an overdue leader may take to respond to a probe. It outlasts a pause of half a second.
+const RESPONSE_MAX_MS: i64 = 700;
+
+/// How long the first pre-vote waits for the leader that was lost; it doubles.
+const LOST_LEADER_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Runs for as long as Raft does.
 pub(super) async fn run(voters: Voters, member: Member) {
@@ -60,7 +74,8 @@ pub(super) async fn run(voters: Voters, member: Member) {
                 None => tokio::time::sleep(voters.timeouts().fetch / 4).await,
                 Some(id) => {
                     let why = tokio::select! {
-                        () = voters.silence() => "is silent",
+                        () = voters.silence(voters.timeouts().fetch) => "is silent",
+                        () = voters.unresponsive(id) => "is silent, and does not respond to a probe",
                         () = voters.end_of_process(id, PROBE_MAX) => "has gone",
                     };
                     let address = voters.address_of(id).unwrap_or_default();
@@ -97,15 +112,40 @@ impl Voters {
         }
     }
 
-    /// Returns when the leader has said nothing for too long.
-    async fn silence(&self) {
+    /// Returns when the leader has said nothing for `max`.
+    async fn silence(&self, max: Duration) {
         loop {
             let silent = self.hearing().at.elapsed();
-            let max = self.timeouts().fetch;
             if max <= silent {
                 return;
             }
             tokio::time::sleep(max - silent).await;
+        }
+    }
+
+    /// Returns when the leader is overdue, and has not responded to a probe in time. Any response will do: a leader that has a longer
+    /// heartbeat interval, or that waits for its disk, gets the whole fetch timeout.
+    async fn unresponsive(&self, leader: NodeId) {
+        if !self.shared.probes_leader.load(Relaxed) {
+            return std::future::pending().await;
+        }
+        loop {
+            self.silence(OVERDUE).await;
+            let heard_at = self.hearing().at;
+            let stays_silent = async {
+                let mut wait = Wait::begin(clock::steady_now());
+                while wait.look(clock::steady_now()) < RESPONSE_MAX_MS
+                    && self.hearing().at == heard_at
+                {
+                    tokio::time::sleep(Duration::from_millis(LOOK_INTERVAL_MS)).await;
+                }
+                self.hearing().at == heard_at
+            };
+            tokio::select! {
+                biased;
+                Ok(_) = self.ask(leader, Request::Ask(None), self.timeouts().fetch) => tokio::time::sleep(OVERDUE).await,
+                is_silent = stays_silent => if is_silent { return },
+            }
         }
     }
 
@@ -125,7 +165,7 @@ impl Voters {
         }
         // A leader that there is speaks up when it is asked.
         let found = tokio::select! {
-            found = self.find_majority(member) => found,
+            found = self.find_majority(member, tries) => found,
             // Another one is quicker.
             led = self.led(member, election) => return led != Outcome::Ended,
         };
@@ -209,15 +249,23 @@ impl Voters {
     }
 
     /// The highest term among the voters that would vote for this one, if they are a majority with it.
-    async fn find_majority(&self, member: &Member) -> Option<u64> {
+    async fn find_majority(&self, member: &Member, tries: u32) -> Option<u64> {
         let bid = Bid {
             last: member.log.last(),
         };
+        let (vote, election) = (member.vote(), self.timeouts().election);
+        let lost = vote.leader_id.voted_for.filter(|_| vote.committed);
         let mut asked = JoinSet::new();
         for id in self.shared.lanes.keys().copied() {
             let voters = self.clone();
-            let patience = self.timeouts().election;
-            asked.spawn(async move { voters.ask(id, Request::Ask(Some(bid)), patience).await });
+            // The others may refuse because they notice the silence a moment later. The next try must not wait for the silent node.
+            let timeout = match lost == Some(id) {
+                true => {
+                    election.min(LOST_LEADER_TIMEOUT.saturating_mul(2u32.saturating_pow(tries)))
+                }
+                false => election,
+            };
+            asked.spawn(async move { voters.ask(id, Request::Ask(Some(bid)), timeout).await });
         }
         let (mut count, mut highest) = (1, self.term(member));
         while let Some(answer) = asked.join_next().await {

@@ -1,0 +1,296 @@
+use std::ops::Range;
+
+use protocol::records::metadata::{BrokerFeature, RegisterBrokerRecord};
+
+use super::*;
+
+const EPOCH: i64 = 5;
+
+/// The node of a controller that is no broker.
+const APART: i32 = 100;
+
+/// When faults begin. Each scenario is also played with later beginnings, up to a whole heartbeat interval.
+const FAULT_AT: i64 = 4_000;
+const HEARTBEAT_INTERVAL_MS: i64 = 2_000;
+const STEP_MS: i64 = 10;
+const EVER: i64 = 8_000;
+
+/// What is left of 1.5 s when the controller's decision has reached the brokers.
+const DETECTION_MAX_MS: i64 = 1_300;
+
+/// Times count from the beginning of the fault.
+#[derive(Clone)]
+enum Fault {
+    /// The node does not run.
+    Pause(i32, Range<i64>),
+    /// Requests from the first node to the second get no response.
+    Block(i32, i32),
+}
+
+fn frozen(id: i32) -> Fault {
+    Fault::Pause(id, 0..EVER)
+}
+
+fn cut(one: i32, other: i32) -> [Fault; 2] {
+    [Fault::Block(one, other), Fault::Block(other, one)]
+}
+
+#[test]
+fn a_frozen_broker_is_fenced_on_the_word_of_its_neighbours() {
+    check(3, 1, &[frozen(2)], &[(2, &[1, 3])]);
+    check(3, APART, &[frozen(2)], &[(2, &[1, 3])]);
+    check(12, 5, &[frozen(12)], &[(12, &[1, 11])]);
+}
+
+#[test]
+fn a_broker_that_is_cut_off_is_fenced_and_its_own_reports_are_not() {
+    check(3, 1, &[cut(2, 1), cut(2, 3)].concat(), &[(2, &[1, 3])]);
+}
+
+#[test]
+fn a_pause_of_half_a_second_fences_nobody() {
+    let pause = |id| Fault::Pause(id, 0..500);
+    for controller in [1, APART] {
+        for id in [1, 2, controller] {
+            check(3, controller, &[pause(id)], &[]);
+            check(2, controller, &[pause(id)], &[]);
+        }
+        check(3, controller, &[1, 2, 3, APART].map(pause), &[]);
+    }
+}
+
+/// As when the host of virtual machines stalls. Broker 2 has a probe to respond to, and is the last to run again.
+#[test]
+fn witnesses_that_were_paused_have_no_evidence() {
+    let pause = |id| Fault::Pause(id, if id == 2 { 0..3_600 } else { 600..3_000 });
+    check(3, 1, &[1, 2, 3].map(pause), &[]);
+}
+
+#[test]
+fn a_bad_link_to_the_controller_fences_nobody() {
+    check(3, 1, &cut(1, 2), &[]);
+    check(3, APART, &cut(APART, 2), &[]);
+    check(2, APART, &cut(APART, 2), &[]);
+    check(2, 1, &cut(1, 2), &[]);
+}
+
+#[test]
+fn brokers_that_reach_the_controller_and_not_each_other_stay() {
+    check(3, APART, &[cut(1, 2), cut(2, 3), cut(1, 3)].concat(), &[]);
+    let firewall = Fault::Block(APART, 2);
+    check(2, APART, &[&cut(1, 2)[..], &[firewall]].concat(), &[]);
+}
+
+#[test]
+fn a_witness_that_hears_nobody_fences_nobody() {
+    let deaf = [(1, 2), (1, 3), (APART, 2), (APART, 3)];
+    check(
+        3,
+        APART,
+        &deaf.map(|(from, to)| Fault::Block(from, to)),
+        &[],
+    );
+}
+
+#[test]
+fn of_two_brokers_one_is_a_witness_and_a_controller_on_a_third_node_the_other() {
+    check(2, APART, &[frozen(2)], &[(2, &[1])]);
+    check(2, APART, &[Fault::Block(1, 2)], &[]);
+    check(2, 1, &[frozen(2)], &[]);
+}
+
+#[test]
+fn two_neighbours_that_freeze_together_are_both_fenced() {
+    check(5, APART, &[frozen(2), frozen(3)], &[(2, &[1]), (3, &[4])]);
+}
+
+#[test]
+fn a_new_controller_needs_each_report_twice() {
+    let (image, mut evidence) = (cluster(3, |_| ()), Evidence::default());
+    for (now, count) in [(0, 0), (100, 1)] {
+        for witness in [1, 3] {
+            evidence.take(&image, witness, &[report(2)], now);
+        }
+        assert_eq!(evidence.verdicts(&image, 1, now).len(), count);
+    }
+}
+
+#[test]
+fn a_controller_that_was_paused_has_no_evidence() {
+    let (image, mut evidence) = (cluster(3, |_| ()), Evidence::default());
+    for now in [0, 100] {
+        for witness in [1, 3] {
+            evidence.take(&image, witness, &[report(2)], now);
+        }
+    }
+    assert_eq!(evidence.verdicts(&image, APART, 600), []);
+    // These have waited in its sockets, and so may a heartbeat of broker 2.
+    for witness in [1, 3] {
+        evidence.take(&image, witness, &[report(2)], 600);
+    }
+    assert_eq!(evidence.verdicts(&image, APART, 600), []);
+}
+
+#[test]
+fn a_report_counts_only_from_a_neighbour_about_the_registered_process_until_it_is_withdrawn() {
+    let image = cluster(5, |_| ());
+    let count = |witnesses: [i32; 2], report: Report, last: &[Report]| {
+        let mut evidence = Evidence::default();
+        for now in [0, 300, 600] {
+            for witness in witnesses {
+                evidence.take(&image, witness, &[report], now);
+            }
+        }
+        evidence.take(&image, witnesses[0], last, 600);
+        evidence.verdicts(&image, APART, 600).len()
+    };
+    let earlier = Report {
+        broker_epoch: EPOCH - 1,
+        ..report(2)
+    };
+    assert_eq!(count([1, 3], report(2), &[report(2)]), 1);
+    assert_eq!(count([1, 3], report(2), &[]), 0);
+    assert_eq!(count([4, 5], report(2), &[report(2)]), 0);
+    assert_eq!(count([1, 3], earlier, &[earlier]), 0);
+}
+
+#[test]
+fn the_ring_leaves_out_fenced_brokers_and_those_without_the_feature() {
+    let image = cluster(6, |broker| match broker.broker_id {
+        2 => broker.features.clear(),
+        6 => broker.fenced = true,
+        _ => (),
+    });
+    assert_eq!(ids(&image, 1), [3, 5]);
+    assert!(ids(&image, 2).is_empty() && ids(&image, 6).is_empty());
+    assert!(ids(&cluster(1, |_| ()), 1).is_empty());
+}
+
+#[test]
+fn witnesses_are_in_other_racks() {
+    let rack = |id: i32| (id - 1) / 4;
+    let image = cluster(12, |it| it.rack = Some(rack(it.broker_id).to_string()));
+    for id in 1..=12 {
+        assert!(ids(&image, id).iter().all(|it| rack(*it) != rack(id)));
+    }
+}
+
+#[test]
+fn reports_are_read_as_far_as_they_are_whole() {
+    let reports = [1, 2, 3].map(report);
+    let field = Report::encode(reports);
+    for size in 0..=field.len() {
+        let count = (size / (field.len() / 3)).min(2);
+        assert_eq!(Report::decode(&field[..size]), reports[..count]);
+    }
+}
+
+fn report(broker_id: i32) -> Report {
+    Report {
+        broker_id,
+        broker_epoch: EPOCH,
+        silent_ms: SILENCE_MS,
+    }
+}
+
+fn ids(image: &ClusterImage, id: i32) -> Vec<i32> {
+    neighbours(image, id).iter().map(|it| it.id).collect()
+}
+
+/// Brokers 1 to `count`.
+fn cluster(count: i32, change: impl Fn(&mut RegisterBrokerRecord)) -> ClusterImage {
+    let mut image = ClusterImage::empty("cluster");
+    for broker_id in 1..=count {
+        let mut record = RegisterBrokerRecord {
+            broker_id,
+            broker_epoch: EPOCH,
+            fenced: false,
+            features: vec![BrokerFeature {
+                name: FEATURE.to_owned(),
+                ..BrokerFeature::default()
+            }],
+            ..RegisterBrokerRecord::default()
+        };
+        change(&mut record);
+        image.replay(broker_id.into(), &record.into()).unwrap();
+    }
+    image
+}
+
+/// `expected` are the brokers that are fenced, in time, with their witnesses.
+#[track_caller]
+fn check(count: i32, controller: i32, faults: &[Fault], expected: &[(i32, &[i32])]) {
+    let image = cluster(count, |_| ());
+    for fault_at in (FAULT_AT..FAULT_AT + HEARTBEAT_INTERVAL_MS).step_by(70) {
+        let fenced = play(&image, controller, faults, fault_at);
+        let found = fenced.iter().map(|(id, (_, by))| (*id, &by[..]));
+        assert_eq!(found.collect::<Vec<_>>(), expected, "from {fault_at}");
+        let is_in_time = |(after, _): &(i64, _)| *after <= DETECTION_MAX_MS;
+        assert!(fenced.values().all(is_in_time), "{fenced:?}");
+    }
+}
+
+/// Runs the brokers' probes and heartbeats. Returns when each broker is first to be fenced, and its witnesses.
+fn play(
+    image: &ClusterImage,
+    controller: i32,
+    faults: &[Fault],
+    fault_at: i64,
+) -> BTreeMap<i32, (i64, Vec<i32>)> {
+    #[derive(Default)]
+    struct Probe {
+        due_at: i64,
+        wait: Option<Wait>,
+        report: Option<Report>,
+    }
+    let rings = image.brokers.values().map(|broker| {
+        let probes = ids(image, broker.id).into_iter();
+        let probes: Vec<_> = probes.map(|id| (id, Probe::default())).collect();
+        (broker.id, probes, 0)
+    });
+    let mut brokers: Vec<_> = rings.collect();
+    let (mut evidence, mut fenced) = (Evidence::default(), BTreeMap::new());
+    for now in (0..fault_at + EVER).step_by(STEP_MS as usize) {
+        let after = now - fault_at;
+        let reaches = |from: i32, to: i32| {
+            faults.iter().all(|fault| match fault {
+                Fault::Pause(id, time) => ![from, to].contains(id) || !time.contains(&after),
+                Fault::Block(one, other) => (*one, *other) != (from, to) || after < 0,
+            })
+        };
+        for (id, probes, heartbeat_at) in brokers.iter_mut().filter(|it| reaches(it.0, it.0)) {
+            for (other, probe) in probes.iter_mut() {
+                let before = probe.report;
+                if (probe.due_at <= now || probe.wait.is_some()) && reaches(*id, *other) {
+                    *probe = Probe::default();
+                    probe.due_at = now + PROBE_INTERVAL_MS as i64;
+                } else if probe.due_at <= now {
+                    let silent_ms = probe.wait.get_or_insert(Wait::begin(now)).look(now);
+                    probe.due_at = now + LOOK_INTERVAL_MS as i64;
+                    probe.report = (OVERDUE_MS <= silent_ms).then_some(Report {
+                        silent_ms,
+                        ..report(*other)
+                    });
+                }
+                if probe.report != before {
+                    *heartbeat_at = now;
+                }
+            }
+            if now < *heartbeat_at || !reaches(*id, controller) {
+                continue;
+            }
+            *heartbeat_at = now + HEARTBEAT_INTERVAL_MS;
+            let reports: Vec<Report> = probes.iter().filter_map(|(_, it)| it.report).collect();
+            for suspect in evidence.take(image, *id, &reports, now) {
+                if reaches(controller, suspect.id) {
+                    evidence.hear(suspect.id, now);
+                }
+            }
+            for verdict in evidence.verdicts(image, controller, now) {
+                let first = (after, verdict.witnesses);
+                fenced.entry(verdict.broker_id).or_insert(first);
+            }
+        }
+    }
+    fenced
+}

@@ -1,0 +1,216 @@
+//! A broker as the witness of its neighbours. [`replication::controller::witnesses`] has the rules.
+//!
+//! A probe is an ApiVersions request on a connection of its own. Only a probe without a response is evidence. A connection that cannot
+//! be opened, or that ends, is none: a firewall or wrong credentials look the same.
+
+use std::{collections::BTreeMap, convert::Infallible, pin::pin, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use kafka_protocol::messages::ApiVersionsRequest;
+use network::{
+    clock,
+    peer::{Error, Peer},
+    stream::{Caller, Security},
+};
+use replication::controller::witnesses::{
+    LOOK_INTERVAL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, Report, SILENCE_MS, Wait, neighbours,
+};
+use tokio::{
+    sync::watch,
+    task::{AbortHandle, JoinSet},
+    time::sleep,
+};
+use tracing::{debug, info, warn};
+
+use super::Broker;
+
+/// The client id of a witness begins with this, and ends with its node id.
+pub(crate) const CLIENT_ID_PREFIX: &str = "sordini-witness-";
+
+/// The newest version without features in the response. It has the throttle time.
+const PROBE_VERSION: i16 = 2;
+
+/// A witness gives up a connection after this time, and pauses no longer between two attempts. A session is shorter.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(PROBE_INTERVAL_MS);
+
+#[derive(Debug)]
+pub(super) struct Witness {
+    caller: Caller,
+    /// The active controller takes reports. Otherwise nothing is probed.
+    is_wanted: watch::Sender<bool>,
+    /// By the id of the neighbour.
+    reports: watch::Sender<BTreeMap<i32, Report>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Neighbour {
+    id: i32,
+    epoch: i64,
+    address: String,
+}
+
+/// Withdraws the report on a neighbour when its probe ends, however it ends.
+struct Reporting<'a>(&'a Witness, &'a Neighbour);
+
+impl Broker {
+    /// Probes this broker's neighbours for as long as it is polled.
+    pub(super) async fn probe_neighbours(self: &Arc<Self>) -> Infallible {
+        let (mut images, mut is_wanted) = (self.link.watch(), self.witness.is_wanted.subscribe());
+        let mut tasks = JoinSet::new();
+        let mut probed: Vec<(Neighbour, AbortHandle)> = Vec::new();
+        loop {
+            images.mark_unchanged();
+            let wanted = match *is_wanted.borrow_and_update() {
+                true => self.neighbours(),
+                false => Vec::new(),
+            };
+            // A probe of a broker that stays a neighbour goes on, with the time that it has waited.
+            for (_, task) in probed.extract_if(.., |(it, _)| !wanted.contains(it)) {
+                task.abort();
+            }
+            for neighbour in wanted {
+                if probed.iter().all(|(it, _)| *it != neighbour) {
+                    let (broker, own) = (Arc::clone(self), neighbour.clone());
+                    let task = tasks.spawn(async move { broker.witness.watch(&own).await });
+                    probed.push((neighbour, task));
+                }
+            }
+            tokio::select! {
+                Ok(()) = images.changed() => (),
+                _ = is_wanted.changed() => (),
+                Some(_) = tasks.join_next() => (),
+            }
+        }
+    }
+
+    fn neighbours(&self) -> Vec<Neighbour> {
+        let (image, listener) = (self.image(), &self.fixed_config.inter_broker_listener_name);
+        let neighbours = neighbours(&image, self.node_id).into_iter();
+        let reachable = neighbours.filter_map(|broker| {
+            Some(Neighbour {
+                id: broker.id,
+                epoch: broker.epoch,
+                address: broker.endpoint(listener)?.address(),
+            })
+        });
+        reachable.collect()
+    }
+}
+
+impl Witness {
+    /// `security` is that of connections to other brokers.
+    pub(super) fn new(node_id: i32, security: &Security) -> Self {
+        Self {
+            caller: security.caller(&format!("{CLIENT_ID_PREFIX}{node_id}")),
+            is_wanted: watch::Sender::default(),
+            reports: watch::Sender::default(),
+        }
+    }
+
+    /// Notes whether the active controller takes reports.
+    pub(super) fn set_wanted(&self, is_wanted: bool) {
+        self.is_wanted
+            .send_if_modified(|known| std::mem::replace(known, is_wanted) != is_wanted);
+    }
+
+    /// The current reports, as a heartbeat carries them.
+    pub(super) fn reports(&self) -> Bytes {
+        Report::encode(self.reports.borrow().values().copied())
+    }
+
+    /// Changes whenever the controller should get another heartbeat.
+    pub(super) fn watch_reports(&self) -> watch::Receiver<BTreeMap<i32, Report>> {
+        self.reports.subscribe()
+    }
+
+    async fn watch(&self, neighbour: &Neighbour) {
+        let (broker, address) = (neighbour.id, &neighbour.address);
+        let (mut backoff, mut is_first) = (PROBE_INTERVAL, true);
+        loop {
+            match Peer::connect(address, &self.caller, TIMEOUT).await {
+                Ok(peer) => {
+                    if std::mem::take(&mut is_first) {
+                        info!("this broker is a witness of broker {broker}");
+                    }
+                    backoff = PROBE_INTERVAL;
+                    match self.probe_on(peer, neighbour).await {
+                        Ok(()) => continue,
+                        Err(err) => debug!(broker, %err, "a probe has failed"),
+                    }
+                }
+                Err(err) if backoff < TIMEOUT && TIMEOUT <= backoff * 2 => warn!(
+                    broker, %err,
+                    "cannot connect to a broker as its witness: if it falls silent, it is fenced only after broker.session.timeout.ms"
+                ),
+                Err(err) => debug!(broker, %err, "cannot connect to a broker as its witness"),
+            }
+            sleep(backoff).await;
+            backoff = TIMEOUT.min(backoff * 2);
+        }
+    }
+
+    /// Returns `Ok` when the connection has ended between two probes, or its SASL session is about to.
+    async fn probe_on(&self, mut peer: Peer, neighbour: &Neighbour) -> Result<(), Error> {
+        let mut pause = PROBE_INTERVAL;
+        loop {
+            sleep(pause).await;
+            if peer.has_ended() {
+                return Ok(());
+            }
+            let throttle_ms = self.probe(&mut peer, neighbour).await?;
+            // A broker does not read from a throttled client, which would look like silence.
+            let throttle = Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0));
+            pause = throttle.max(PROBE_INTERVAL);
+        }
+    }
+
+    /// Sends one probe, and reports the neighbour while the response is overdue. Returns the throttle time in milliseconds.
+    async fn probe(&self, peer: &mut Peer, neighbour: &Neighbour) -> Result<i32, Error> {
+        let request = ApiVersionsRequest::default();
+        let mut response = pin!(peer.call(PROBE_VERSION, &request, TIMEOUT));
+        let reporting = Reporting(self, neighbour);
+        let (mut wait, mut has_warned) = (Wait::begin(clock::steady_now()), false);
+        loop {
+            tokio::select! {
+                biased;
+                response = &mut response => return response.map(|it| it.throttle_time_ms),
+                () = sleep(Duration::from_millis(LOOK_INTERVAL_MS)) => (),
+            }
+            let silent_ms = wait.look(clock::steady_now());
+            reporting.set(silent_ms);
+            if SILENCE_MS <= silent_ms && !std::mem::replace(&mut has_warned, true) {
+                warn!(
+                    broker = neighbour.id,
+                    address = neighbour.address,
+                    silent_ms,
+                    "a broker does not respond to this witness, which reports it to the active controller"
+                );
+            }
+        }
+    }
+}
+
+impl Reporting<'_> {
+    fn set(&self, silent_ms: i64) {
+        let Reporting(witness, neighbour) = self;
+        let report = Report {
+            broker_id: neighbour.id,
+            broker_epoch: neighbour.epoch,
+            silent_ms,
+        };
+        witness
+            .reports
+            .send_if_modified(|reports| match OVERDUE_MS <= silent_ms {
+                true => reports.insert(neighbour.id, report) != Some(report),
+                false => reports.remove(&neighbour.id).is_some(),
+            });
+    }
+}
+
+impl Drop for Reporting<'_> {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}

@@ -1,0 +1,80 @@
+//! Fences brokers that their witnesses report as silent. [`replication::controller::witnesses`] has the rules.
+
+use std::sync::{Arc, Mutex};
+
+use network::clock;
+use replication::controller::witnesses::{Evidence, Report};
+use tokio::sync::Notify;
+use tracing::warn;
+
+use super::{ActiveController, fencings::Cause};
+use crate::process::lock;
+
+const LOG: &str = "sordini::controller";
+
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    evidence: Arc<Mutex<Evidence>>,
+    arrived: Notify,
+}
+
+impl Reports {
+    /// Evidence counts only while the controller stays active.
+    pub(super) fn forget(&self) {
+        *lock(&self.evidence) = Evidence::default();
+    }
+}
+
+impl ActiveController {
+    /// Takes the reports in a heartbeat of broker `id`. Returns whether this controller wants that broker's reports.
+    pub(crate) fn take_reports(&self, id: i32, epoch: i64, reports: &[Report]) -> bool {
+        let image = self.image();
+        let is_registered = image.brokers.get(&id).is_some_and(|it| it.epoch == epoch);
+        let is_wanted = is_registered && self.controller.is_active();
+        let Some(own) = self.reports.as_ref().filter(|_| is_wanted) else {
+            return false;
+        };
+        let suspects = lock(&own.evidence).take(&image, id, reports, clock::steady_now());
+        for suspect in suspects {
+            let (id, responds) = (suspect.id, self.responds(suspect));
+            let evidence = Arc::clone(&own.evidence);
+            // The probe has a timeout.
+            tokio::spawn(async move {
+                if responds.await {
+                    lock(&evidence).hear(id, clock::steady_now());
+                }
+            });
+        }
+        if !reports.is_empty() {
+            own.arrived.notify_one();
+        }
+        true
+    }
+
+    /// Runs while this controller is active.
+    pub(super) async fn fence_reported(&self) {
+        let Some(reports) = &self.reports else { return };
+        loop {
+            reports.arrived.notified().await;
+            let (image, now) = (self.image(), clock::steady_now());
+            let verdicts = lock(&reports.evidence).verdicts(&image, self.node_id, now);
+            for verdict in verdicts {
+                let (broker, epoch) = (verdict.broker_id, verdict.broker_epoch);
+                warn!(
+                    target: LOG,
+                    broker,
+                    epoch,
+                    "a broker has not responded to its witnesses {:?} for {} ms, nor to this controller; other brokers lead its \
+                     partitions where they are in sync. Set broker.session.timeout.ms to tolerate longer pauses",
+                    verdict.witnesses,
+                    verdict.silent_ms
+                );
+                let cause = Cause::Witnessed(verdict.witnesses);
+                if let Err(err) = self.fence_for(cause, broker, epoch).await {
+                    warn!(target: LOG, broker, %err, "cannot fence a silent broker");
+                    break;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! A frozen node is replaced on the word of its witnesses. The tests look at why it was fenced, not at the time, which depends on the
+//! machine's load: a session that expired first would be another reason.
+
+use std::sync::mpsc;
+
+use bytes::Bytes;
+use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
+use network::{peer::Peer, stream::Caller};
+use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
+use replication::controller::witnesses::TAG;
+use sordini::Config;
+use tokio::runtime::Builder;
+
+use crate::{
+    common::{
+        TestBroker,
+        nodes::{BROKER, Nodes, PATIENCE, brokers},
+        peers::{heartbeat, register},
+        roaming::{are_in_sync, leader},
+    },
+    metrics::prometheus::{free_port, get},
+};
+
+const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"node\" password=\"p\" user_node=\"p\";";
+
+#[test]
+fn a_frozen_broker_is_fenced_by_its_witnesses_and_returns() {
+    let mut nodes = with_default_timeouts();
+    let metrics = [1, 2, 3].map(|id| free_port(nodes.addresses(id)[0]));
+    for (id, address) in nodes.ids().zip(metrics) {
+        nodes.start_but(id, &[&format!("sordini.metrics.listener={address}")]);
+    }
+    let victim = 1 + nodes.active() % 3;
+    let [one, other] = freeze(&nodes, victim);
+
+    let series = format!(
+        "sordini_controller_broker_last_fenced_timestamp_seconds{{broker=\"{victim}\",reason=\"witnessed\",witnesses=\"{one},{other}\"}}"
+    );
+    nodes.until("a metric names the witnesses", one, |_| {
+        let others = nodes.ids().zip(metrics).filter(|(id, _)| *id != victim);
+        let mut scrapes = others.filter_map(|(_, address)| get(address, "/metrics").ok());
+        scrapes.any(|it| it.contains(&series))
+    });
+    nodes.signal(victim, SIGCONT);
+    nodes.until("all replicas are in sync", one, are_in_sync);
+}
+
+#[test]
+fn a_frozen_active_controller_is_replaced_before_the_fetch_timeout_also_with_tls() {
+    // A pause of the whole machine voids the voters' probes, and leaves the election to the fetch timeout.
+    let is_probed = (0..5).any(|_| {
+        let mut nodes = with_default_timeouts();
+        nodes.is_encrypted = true;
+        nodes.start_all();
+        let others = freeze(&nodes, nodes.active());
+        let mut logs = others.into_iter().map(|id| nodes.log(id));
+        logs.any(|it| it.contains("does not respond to a probe"))
+    });
+    assert!(is_probed);
+}
+
+#[test]
+fn witnesses_authenticate_and_need_no_more_than_other_brokers() {
+    let mut nodes = with_default_timeouts();
+    for id in nodes.ids() {
+        let [clients, controllers] = nodes.addresses(id);
+        let host = clients.ip();
+        nodes.start_but(id, &[
+            &format!("listeners=PLAINTEXT://{clients},CONTROLLER://{controllers},INTERNAL://{host}:0"),
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+            "inter.broker.listener.name=INTERNAL",
+            "sasl.enabled.mechanisms=PLAIN",
+            "sasl.mechanism.controller.protocol=PLAIN",
+            "sasl.mechanism.inter.broker.protocol=PLAIN",
+            &format!("listener.name.controller.plain.sasl.jaas.config={JAAS}"),
+            &format!("listener.name.internal.plain.sasl.jaas.config={JAAS}"),
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users=User:node;User:ANONYMOUS",
+        ]);
+    }
+    freeze(&nodes, 1 + nodes.active() % 3);
+}
+
+#[test]
+fn a_broker_whose_session_timeout_is_set_is_not_in_the_ring() {
+    let mut nodes = with_default_timeouts();
+    nodes.start_all();
+    nodes.start_but(BROKER, &["broker.session.timeout.ms=9000"]);
+    nodes.until("four brokers serve", 1, |client| {
+        brokers(client) == [1, 2, 3, 4]
+    });
+    // With node 4 in the ring, the witnesses would be 2 and 4.
+    freeze(&nodes, 1);
+}
+
+#[test]
+fn a_controller_whose_session_timeout_is_set_takes_no_reports() {
+    let set = [("broker.session.timeout.ms", "9000")];
+    for (settings, takes_reports) in [(&[][..], true), (&set[..], false)] {
+        let broker = TestBroker::start_with_controller(settings);
+        let mut client = broker.controller_client();
+        let epoch = register(&mut client, &broker, 2, 1).broker_epoch;
+        let response = heartbeat(&mut client, 2, epoch, -1, |it| {
+            it.with_unknown_tagged_field(TAG, Bytes::from_static(b"no report"))
+        });
+        assert_eq!(response.error_code, 0);
+        let fields = response.unknown_tagged_fields;
+        assert_eq!(fields.contains_key(&TAG), takes_reports);
+        let of_kafka = heartbeat(&mut client, 2, epoch, -1, |it| it);
+        assert!(of_kafka.unknown_tagged_fields.is_empty());
+    }
+}
+
+/// As when all of them wait for one stalled write.
+#[test]
+fn a_broker_responds_to_witnesses_while_all_its_workers_are_held_up() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::single_node(&[
+        ("log.dirs", dir.path().to_str().unwrap()),
+        ("listeners", "PLAINTEXT://127.0.0.1:0"),
+        ("sordini.metrics.listener", ""),
+    ]);
+    let mut workers = Builder::new_multi_thread();
+    let workers = workers.worker_threads(1).enable_all().build().unwrap();
+    let running = workers.block_on(sordini::start(config.unwrap())).unwrap();
+    let address = running.address("PLAINTEXT").unwrap().to_string();
+    let witness = Builder::new_current_thread().enable_all().build().unwrap();
+    witness.block_on(async {
+        let (caller, probe) = (
+            Caller::plain("sordini-witness-2"),
+            ApiVersionsRequest::default(),
+        );
+        let mut peer = Peer::connect(&address, &caller, PATIENCE).await.unwrap();
+        peer.call(2, &probe, PATIENCE).await.unwrap();
+
+        let ((_hold, held), (tell, is_held)) = (mpsc::channel::<()>(), mpsc::channel());
+        workers.spawn(async move { (tell.send(()), held.recv()) });
+        is_held.recv().unwrap();
+        peer.call(2, &probe, PATIENCE).await.unwrap();
+        // No other request gets that thread.
+        let other = peer.call(12, &MetadataRequest::default(), PATIENCE).await;
+        assert!(matches!(other, Err(network::peer::Error::Closed { .. })));
+    });
+    workers.block_on(running.stop());
+}
+
+fn with_default_timeouts() -> Nodes {
+    let mut nodes = Nodes::new();
+    nodes.has_default_timeouts = true;
+    nodes
+}
+
+/// Freezes the leader of a new partition. Returns the other two nodes when they have witnessed it, and name another leader.
+#[track_caller]
+fn freeze(nodes: &Nodes, victim: i32) -> [i32; 2] {
+    let mut others = [1 + victim % 3, 1 + (victim + 1) % 3];
+    others.sort_unstable();
+    for id in others {
+        nodes.until_told(&[id], &format!("is a witness of broker {victim}"));
+    }
+    let replicas = [victim, others[0], others[1]];
+    nodes
+        .client(victim)
+        .create_topic_replicated("t", &replicas, &[]);
+    nodes.signal(victim, SIGSTOP);
+    for id in others {
+        nodes.until("another broker leads", id, |client| {
+            leader(client, "t").is_some_and(|it| others.contains(&it))
+        });
+    }
+    nodes.until_told(
+        &others,
+        &format!("has not responded to its witnesses {others:?}"),
+    );
+    others
+}
