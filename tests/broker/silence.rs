@@ -14,7 +14,7 @@ use tokio::runtime::Builder;
 use crate::{
     common::{
         TestBroker,
-        nodes::{BROKER, Nodes, PATIENCE, brokers},
+        nodes::{BROKER, Nodes, PATIENCE, brokers, quorum},
         peers::{heartbeat, register},
         roaming::{are_in_sync, leader},
     },
@@ -57,6 +57,22 @@ fn a_frozen_active_controller_is_replaced_before_the_fetch_timeout_also_with_tls
         logs.any(|it| it.contains("does not respond to a probe"))
     });
     assert!(is_probed);
+}
+
+#[test]
+fn a_node_that_is_only_a_broker_leaves_a_frozen_controller_before_its_fetch_times_out() {
+    // On a busy machine the election can take longer than the Fetch.
+    let has_left = (0..5).any(|_| {
+        let mut nodes = with_default_timeouts();
+        nodes.has_broker_alone = true;
+        (1..=BROKER).for_each(|id| nodes.start(id));
+        let mut client = nodes.client(BROKER);
+        let active = quorum(&mut client).leader_id.0;
+        nodes.signal(active, SIGSTOP);
+        client.create_topic("t", 1);
+        nodes.log(BROKER).contains("knows its successor")
+    });
+    assert!(has_left);
 }
 
 #[test]

@@ -12,7 +12,7 @@ const APART: i32 = 100;
 /// When faults begin. Each scenario is also played with later beginnings, up to a whole heartbeat interval.
 const FAULT_AT: i64 = 4_000;
 const HEARTBEAT_INTERVAL_MS: i64 = 2_000;
-const STEP_MS: i64 = 10;
+const STEP_MS: usize = 10;
 const EVER: i64 = 8_000;
 
 /// What is left of 1.5 s when the controller's decision has reached the brokers.
@@ -250,7 +250,7 @@ fn play(
     });
     let mut brokers: Vec<_> = rings.collect();
     let (mut evidence, mut fenced) = (Evidence::default(), BTreeMap::new());
-    for now in (0..fault_at + EVER).step_by(STEP_MS as usize) {
+    for now in (0..fault_at + EVER).step_by(STEP_MS) {
         let after = now - fault_at;
         let reaches = |from: i32, to: i32| {
             faults.iter().all(|fault| match fault {
