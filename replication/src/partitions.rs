@@ -393,7 +393,9 @@ mod tests {
     use network::stream::Security;
     use protocol::{
         batch::TimestampType,
-        records::metadata::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord},
+        records::metadata::{
+            ConfigRecord, MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+        },
     };
     use storage::{config::Config as LogConfig, disk, properties::Identity};
 
@@ -452,6 +454,7 @@ mod tests {
         });
         image.replay(image.offset + 1, &alone).expect("it fits");
         partitions.apply(&Arc::new(image), 0);
+        partitions.write_high_watermarks();
         let directory = &partitions.directories()[0];
         assert_eq!(directory.committed_offset("t-1"), Some(0));
 
@@ -466,6 +469,48 @@ mod tests {
             .unwrap();
         partitions.write_high_watermarks();
         assert_eq!(directory.committed_offset("t-1"), Some(1));
+    }
+
+    #[tokio::test]
+    async fn a_new_replica_is_remembered_without_a_rewrite_of_many_high_watermarks() {
+        let dir = tempfile::tempdir().unwrap();
+        let first = partitions(dir.path());
+        let many = || (0..1000).map(|index| (format!("u-{index}"), 0)).collect();
+        first.directories()[0].write_committed(many).unwrap();
+        let checkpoint = dir.path().join("replication-offset-checkpoint");
+        let before = std::fs::read(&checkpoint).unwrap();
+        first.apply(&Arc::new(with_leader(&followed_topic(), 0, -1)), 0);
+        assert!(std::fs::read(&checkpoint).unwrap() == before);
+        drop(first);
+
+        // The broker was killed, and has lost the log.
+        std::fs::remove_dir_all(dir.path().join("t-0")).unwrap();
+        for _ in 0..2 {
+            let partitions = partitions(dir.path());
+            let mut image = followed_topic();
+            let placed = MetadataRecord::Partition(PartitionRecord {
+                directories: vec![partitions.directories()[0].id(); 2],
+                ..followed_partition(0)
+            });
+            let leader = MetadataRecord::RegisterBroker(RegisterBrokerRecord {
+                broker_id: 2,
+                ..RegisterBrokerRecord::default()
+            });
+            for record in [placed, leader] {
+                image.replay(image.offset + 1, &record).expect("it fits");
+            }
+            partitions.apply(&Arc::new(image), 0);
+            assert_eq!(partitions.partition("t", 0).err(), Some(Missing::Offline));
+            partitions.write_high_watermarks();
+        }
+        assert_eq!(
+            std::fs::read_to_string(dir.path().join(".sordini_new_logs")).unwrap(),
+            "0\n0\n"
+        );
+        assert_eq!(
+            std::fs::read_to_string(checkpoint).unwrap(),
+            "0\n1\nt 0 0\n"
+        );
     }
 
     /// The image that is applied next may be newer than the one that was switched to.

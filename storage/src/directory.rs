@@ -9,6 +9,7 @@
 //! recovery-point-offset-checkpoint      below, a log is on the disk
 //! log-start-offset-checkpoint           below, records were deleted by request
 //! replication-offset-checkpoint         high watermarks, for their owner to write and read
+//! .sordini_new_logs                     logs that have begun since many high watermarks were written
 //! cleaner-offset-checkpoint             below, a log is compacted
 //! orders-0/                             a log
 //! orders-0.0123...-delete/              one on its way out; likewise -future and -stray
@@ -383,6 +384,12 @@ impl Directory {
         names
             .iter()
             .try_for_each(|name| self.volume.forget_on_disk(name))
+    }
+
+    /// Makes [`Self::remembers`] true for new logs, also after a crash. The next [`Self::write_committed`] must name them, and
+    /// must not run during this call.
+    pub fn remember(&self, names: &[String]) -> Result<(), Error> {
+        self.volume.note_begun(names)
     }
 
     /// Does a checkpoint say that a log called `name` was here?

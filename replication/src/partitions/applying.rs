@@ -14,7 +14,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{
-    Applied, Doomed, Partitions,
+    Applied, Checkpointed, Doomed, Partitions,
     index::{Index, Slot, TopicPartitions},
     opening::{Opened, Opening, set_aside},
     tiered::is_tiered,
@@ -84,10 +84,10 @@ impl Partitions {
         let is_begun = |it: &Opening| it.found.is_empty() && 1 < it.leadership.replicas.len();
         let any_begun = todo.iter().any(is_begun);
         let opened = self.open(todo, now);
+        let new = opened.iter().filter_map(|one| one.slot.partition());
+        let new: Vec<_> = new.cloned().collect();
 
         if gone || !changed.is_empty() {
-            let new = opened.iter().filter_map(|one| one.slot.partition());
-            let new: Vec<_> = new.cloned().collect();
             let followed = new.iter().filter(|partition| !partition.is_alone());
             followed.for_each(|partition| partition.restore_high_watermark());
             self.fetchers.follow(&new);
@@ -117,7 +117,7 @@ impl Partitions {
             self.write_high_watermarks();
             self.write_recovery_points();
         } else if any_begun {
-            self.write_high_watermarks();
+            self.remember(&new);
         }
         self.applied.send_replace(Some(Arc::clone(image)));
     }
@@ -147,6 +147,21 @@ impl Partitions {
         for broker in lost {
             for partition in self.all() {
                 partition.lose(broker.id);
+            }
+        }
+    }
+
+    /// Records on disk that these partitions, which are in the index, have logs.
+    fn remember(&self, new: &[Arc<Partition>]) {
+        let mut checkpointed = self.checkpointed();
+        *checkpointed = Checkpointed::default();
+        for directory in self.directories.iter().filter(|one| !one.is_offline()) {
+            let here = new
+                .iter()
+                .filter(|it| Arc::ptr_eq(&it.home().directory, directory));
+            let names: Vec<String> = here.map(|it| it.name().to_string()).collect();
+            if let Err(err) = directory.remember(&names) {
+                error!(%err, "cannot write a checkpoint");
             }
         }
     }

@@ -18,6 +18,10 @@ use crate::{
     log::{Log, Shutdown, Start},
 };
 
+/// Below this many logs, a new one goes into the checkpoint of high watermarks at once. Its fsync costs more than its lines, and
+/// Apache Kafka reads only that file.
+const REWRITTEN_MAX: usize = 1000;
+
 /// How far logs are flushed and where they start, by name.
 #[derive(Debug)]
 pub(super) struct Positions {
@@ -27,6 +31,8 @@ pub(super) struct Positions {
     cleaned: Checkpoint,
     /// Their high watermarks, as their owner has last told them.
     committed: Checkpoint,
+    /// The logs that have begun since then, at offset 0, if `committed` is too large to be rewritten for each.
+    begun: Checkpoint,
     /// A log that is not in a [`super::Directory`]: its owner keeps what it needs to open it again.
     lone: bool,
 }
@@ -38,7 +44,8 @@ const RECOVERY: Which = |positions| &mut positions.recovery;
 const STARTS: Which = |positions| &mut positions.starts;
 const CLEANED: Which = |positions| &mut positions.cleaned;
 const COMMITTED: Which = |positions| &mut positions.committed;
-const ALL: [Which; 4] = [RECOVERY, STARTS, CLEANED, COMMITTED];
+const BEGUN: Which = |positions| &mut positions.begun;
+const ALL: [Which; 5] = [RECOVERY, STARTS, CLEANED, COMMITTED, BEGUN];
 
 impl Default for Positions {
     fn default() -> Positions {
@@ -47,6 +54,7 @@ impl Default for Positions {
             starts: Checkpoint::new("log-start-offset-checkpoint"),
             cleaned: Checkpoint::new("cleaner-offset-checkpoint"),
             committed: Checkpoint::new("replication-offset-checkpoint"),
+            begun: Checkpoint::new(".sordini_new_logs"),
             lone: false,
         }
     }
@@ -240,16 +248,28 @@ impl Volume {
 
     /// Up to where the log called `name` was committed when that was last written.
     pub(super) fn committed_offset(&self, name: &str) -> Option<i64> {
-        self.positions().committed.get(name)
+        let positions = self.positions();
+        positions.committed.get(name).or(positions.begun.get(name))
     }
 
     /// How far the log called `name` has reached at least, if a checkpoint names it.
     pub(super) fn known_end(&self, name: &str) -> Option<i64> {
-        let positions = self.positions();
-        positions
-            .committed
-            .get(name)
-            .max(positions.recovery.get(name))
+        let flushed = self.positions().recovery.get(name);
+        self.committed_offset(name).max(flushed)
+    }
+
+    /// Returns when a file on the disk names these logs.
+    pub(super) fn note_begun(&self, names: &[String]) -> Result<(), Error> {
+        let mut positions = self.positions();
+        let is_small = positions.committed.now.len() < REWRITTEN_MAX;
+        let which = if is_small { COMMITTED } else { BEGUN };
+        for name in names {
+            if !positions.committed.written.contains_key(name) {
+                which(&mut positions).set(name, 0);
+            }
+        }
+        drop(positions);
+        self.write_if(which, Checkpoint::has_changed)
     }
 
     /// Writes the high watermarks of all logs, if they have changed.
@@ -260,7 +280,10 @@ impl Volume {
             let mut positions = self.positions();
             positions.committed.now = current();
         }
-        self.write_if(COMMITTED, Checkpoint::has_changed)
+        self.write_if(COMMITTED, Checkpoint::has_changed)?;
+        // In this order, one of the two files names a new log whenever the process dies.
+        self.positions().begun.now.clear();
+        self.write_if(BEGUN, Checkpoint::has_changed)
     }
 
     /// Replaces a checkpoint if `needed` says so of what is known and what the file has. Returns when the
