@@ -276,12 +276,7 @@ pub(crate) fn put(
     value: Option<&[u8]>,
     headers: &[(&[u8], Option<&[u8]>)],
 ) {
-    let mut size =
-        1 + varint::signed_size(timestamp_delta) + varint::signed_size(offset_delta.into());
-    size += nullable_size(key) + nullable_size(value) + varint::signed_size(headers.len() as i64);
-    for (name, value) in headers {
-        size += nullable_size(Some(name)) + nullable_size(*value);
-    }
+    let size = body_size(offset_delta, timestamp_delta, key, value, headers);
     put_size(out, size);
     out.put_u8(0);
     varint::put_signed_long(out, timestamp_delta);
@@ -293,6 +288,24 @@ pub(crate) fn put(
         put_nullable(out, Some(name));
         put_nullable(out, *value);
     }
+}
+
+/// The bytes of an encoded record after its size.
+#[inline]
+pub(crate) fn body_size(
+    offset_delta: i32,
+    timestamp_delta: i64,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: &[(&[u8], Option<&[u8]>)],
+) -> usize {
+    let mut size =
+        1 + varint::signed_size(timestamp_delta) + varint::signed_size(offset_delta.into());
+    size += nullable_size(key) + nullable_size(value) + varint::signed_size(headers.len() as i64);
+    for (name, value) in headers {
+        size += nullable_size(Some(name)) + nullable_size(*value);
+    }
+    size
 }
 
 fn nullable_size(bytes: Option<&[u8]>) -> usize {

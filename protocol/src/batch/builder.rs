@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     compression::{self, Compression},
-    record,
+    record, varint,
 };
 
 /// Puts records together to a batch.
@@ -189,6 +189,27 @@ impl Builder {
         if !self.spanning {
             self.header.last_offset_delta = offset_delta;
         }
+    }
+
+    /// The bytes that [`Builder::push`] would add for this record, before compression.
+    pub fn size_of_next(
+        &self,
+        timestamp: i64,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: &[(&[u8], Option<&[u8]>)],
+    ) -> usize {
+        let delta = match self.is_empty() && !self.header.has_delete_horizon() {
+            true => 0,
+            false => timestamp.wrapping_sub(self.header.base_timestamp),
+        };
+        let size = record::body_size(self.header.record_count, delta, key, value, headers);
+        varint::signed_size(size as i64) + size
+    }
+
+    /// Makes room for `size` more bytes of records, so that the batch is not copied while it grows.
+    pub fn reserve(&mut self, size: usize) {
+        self.bytes.reserve_exact(size);
     }
 
     pub fn is_empty(&self) -> bool {
