@@ -1,8 +1,9 @@
 //! A connection to another broker: a request goes out, its response comes back.
 //!
 //! Connecting includes an ApiVersions request, so a caller names the newest version that it can build and gets the newest that
-//! both sides support. Requests are sent one at a time.
+//! both sides support. Requests are sent one at a time, except by a [`pipeline`].
 
+pub mod pipeline;
 pub mod wire;
 
 use std::{
@@ -232,6 +233,23 @@ impl Peer {
         timeout: Duration,
         body: impl FnOnce(&mut BytesMut) -> Result<(), String>,
     ) -> Result<(), Error> {
+        let mut frame = BytesMut::with_capacity(USUAL_SIZE);
+        self.put_frame(&mut frame, request, version, header_version, body)?;
+        // A request that is larger than the socket's buffer waits for the other side, which may be cut off.
+        let sent = tokio::time::timeout(timeout, self.stream.send(&frame)).await;
+        let sent = sent.map_err(|_| silent(&self.address, timeout))?;
+        sent.map_err(|err| self.broken(err))
+    }
+
+    /// Appends a request with the next correlation id to `out`.
+    fn put_frame(
+        &mut self,
+        out: &mut BytesMut,
+        request: ApiKey,
+        version: i16,
+        header_version: i16,
+        body: impl FnOnce(&mut BytesMut) -> Result<(), String>,
+    ) -> Result<(), Error> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let header = RequestHeader::default()
             .with_request_api_key(request as i16)
@@ -239,20 +257,17 @@ impl Peer {
             .with_correlation_id(self.correlation_id)
             .with_client_id(Some(self.client_id.clone()));
         let unsendable = |reason: String| Error::Unsendable { request, reason };
-        let mut frame = BytesMut::with_capacity(USUAL_SIZE);
-        frame.put_u32(0);
-        let encoded = header.encode(&mut frame, header_version);
+        let start = out.len();
+        out.put_u32(0);
+        let encoded = header.encode(out, header_version);
         encoded
             .map_err(|err| err.to_string())
-            .and_then(|()| body(&mut frame))
+            .and_then(|()| body(out))
             .map_err(unsendable)?;
-        let size = i32::try_from(frame.len() - 4)
+        let size = i32::try_from(out.len() - start - 4)
             .map_err(|_| unsendable("it is larger than 2 GiB".to_owned()))?;
-        frame[..4].copy_from_slice(&size.to_be_bytes());
-        // A request that is larger than the socket's buffer waits for the other side, which may be cut off.
-        let sent = tokio::time::timeout(timeout, self.stream.send(&frame)).await;
-        let sent = sent.map_err(|_| silent(&self.address, timeout))?;
-        sent.map_err(|err| self.broken(err))
+        out[start..start + 4].copy_from_slice(&size.to_be_bytes());
+        Ok(())
     }
 
     /// The body of the response to the request sent last.
@@ -271,16 +286,25 @@ impl Peer {
         header_version: i16,
         timeout: Duration,
     ) -> Result<Bytes, Error> {
-        let mut frame = match tokio::time::timeout(timeout, self.frame(request)).await {
-            Ok(frame) => frame?,
-            Err(_) => return Err(silent(&self.address, timeout)),
-        };
+        match tokio::time::timeout(timeout, self.frame(request)).await {
+            Ok(frame) => self.body(frame?, header_version, self.correlation_id),
+            Err(_) => Err(silent(&self.address, timeout)),
+        }
+    }
+
+    /// The body of a frame that must be the response to the request with `correlation_id`.
+    fn body(
+        &self,
+        mut frame: Bytes,
+        header_version: i16,
+        correlation_id: i32,
+    ) -> Result<Bytes, Error> {
         let header = ResponseHeader::decode(&mut frame, header_version)
             .map_err(|err| self.not_kafka(err.to_string()))?;
-        if header.correlation_id != self.correlation_id {
+        if header.correlation_id != correlation_id {
             return Err(self.not_kafka(format!(
-                "request {} was answered as number {}",
-                self.correlation_id, header.correlation_id
+                "request {correlation_id} was answered as number {}",
+                header.correlation_id
             )));
         }
         Ok(frame)

@@ -1,0 +1,151 @@
+//! A connection with several requests of one kind in flight. A broker responds in the order of the requests.
+//!
+//! Writing and reading go on together. A client that read only after its write could block on a broker that is itself blocked on
+//! writing a response.
+
+use std::{
+    collections::VecDeque,
+    future::poll_fn,
+    marker::PhantomData,
+    pin::{Pin, pin},
+    task::{Context, Poll, ready},
+    time::{Duration, Instant},
+};
+
+use bytes::{Buf, BytesMut};
+use kafka_protocol::protocol::{HeaderVersion, Request};
+use nix::sys::socket::{setsockopt, sockopt};
+use protocol::versions;
+use tokio::io::AsyncWrite;
+
+use super::{Error, Peer, key, silent};
+use crate::stream::Stream;
+
+/// What holds for all requests of a [`Pipeline`].
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    /// The newest version that the caller can fill in.
+    pub newest_version: i16,
+    /// `false` for Produce with `acks=0`.
+    pub has_responses: bool,
+    /// The time from [`Pipeline::push`] to the response.
+    pub timeout: Duration,
+    /// `SO_SNDBUF` in bytes. `None` leaves the size to the operating system.
+    pub send_buffer_size: Option<usize>,
+    /// `SO_RCVBUF` in bytes.
+    pub receive_buffer_size: Option<usize>,
+}
+
+/// After an error the pipeline is unusable. The caller limits the number of requests in flight, and with it the memory.
+#[derive(Debug)]
+pub struct Pipeline<R> {
+    peer: Peer,
+    options: Options,
+    version: i16,
+    /// Frames that the socket has not taken yet.
+    outbox: BytesMut,
+    /// The correlation id and the deadline of each request in flight, oldest first.
+    in_flight: VecDeque<(i32, Instant)>,
+    request: PhantomData<fn(R)>,
+}
+
+impl<R: Request> Pipeline<R> {
+    /// # Errors
+    /// If the peer serves no known version of `R`, or the socket refuses a buffer size.
+    pub fn new(peer: Peer, options: Options) -> Result<Self, Error> {
+        let socket = peer.stream.socket();
+        let broken = |errno: nix::Error| peer.broken(errno.into());
+        if let Some(size) = &options.send_buffer_size {
+            setsockopt(socket, sockopt::SndBuf, size).map_err(broken)?;
+        }
+        if let Some(size) = &options.receive_buffer_size {
+            setsockopt(socket, sockopt::RcvBuf, size).map_err(broken)?;
+        }
+        Ok(Self {
+            version: peer.version::<R>(options.newest_version)?,
+            peer,
+            options,
+            outbox: BytesMut::new(),
+            in_flight: VecDeque::new(),
+            request: PhantomData,
+        })
+    }
+
+    /// Whether no request is in flight.
+    pub fn is_idle(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+
+    /// Whether the SASL session is so close to its end that further requests need a new connection.
+    pub fn is_expiring(&self) -> bool {
+        self.peer.ends_at.is_some_and(|end| end <= Instant::now())
+    }
+
+    /// Queues a request. [`Self::completion`] writes it.
+    ///
+    /// # Errors
+    /// If the request does not fit the agreed version.
+    pub fn push(&mut self, request: &R) -> Result<(), Error> {
+        let (key, version) = (key::<R>(), self.version);
+        let body = |frame: &mut BytesMut| {
+            let encoded = request.encode(frame, versions::in_codec(key, version));
+            encoded.map_err(|err| err.to_string())
+        };
+        let header_version = R::header_version(version);
+        self.peer
+            .put_frame(&mut self.outbox, key, version, header_version, body)?;
+        let deadline = Instant::now() + self.options.timeout;
+        self.in_flight
+            .push_back((self.peer.correlation_id, deadline));
+        Ok(())
+    }
+
+    /// Waits until the oldest request is complete. Returns its response, or `None` when a request without one has been written.
+    /// It may be cancelled at any time.
+    ///
+    /// # Errors
+    /// If the request times out or the connection ends. An idle pipeline waits for the latter.
+    pub async fn completion(&mut self) -> Result<Option<R::Response>, Error> {
+        let deadline = self.in_flight.front().map(|(_, deadline)| *deadline);
+        let completion = poll_fn(|cx| self.poll_completion(cx));
+        let Some(deadline) = deadline else {
+            return completion.await;
+        };
+        let in_time = tokio::time::timeout_at(deadline.into(), completion).await;
+        in_time.map_err(|_| silent(&self.peer.address, self.options.timeout))?
+    }
+
+    fn poll_completion(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Option<R::Response>, Error>> {
+        let written = self.poll_write(cx).map_err(|err| self.peer.broken(err))?;
+        if !self.options.has_responses && written.is_ready() && self.in_flight.pop_front().is_some()
+        {
+            return Poll::Ready(Ok(None));
+        }
+        // A read reserves room. While the caller still holds the previous response, that would give up the inbox's large buffer.
+        if let Stream::Plain(socket) = &self.peer.stream
+            && self.peer.inbox.is_empty()
+        {
+            ready!(socket.poll_read_ready(cx)).map_err(|err| self.peer.broken(err))?;
+        }
+        let frame = ready!(pin!(self.peer.frame(key::<R>())).poll(cx))?;
+        let unsolicited = || self.peer.not_kafka("a response has no request".to_owned());
+        let (correlation_id, _) = self.in_flight.pop_front().ok_or_else(unsolicited)?;
+        let header_version = R::Response::header_version(self.version);
+        let body = self.peer.body(frame, header_version, correlation_id)?;
+        let known = versions::in_codec(key::<R>(), self.version);
+        Poll::Ready(self.peer.decode(body, key::<R>(), known).map(Some))
+    }
+
+    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        while !self.outbox.is_empty() {
+            match ready!(Pin::new(&mut self.peer.stream).poll_write(cx, &self.outbox))? {
+                0 => return Poll::Ready(Err(std::io::ErrorKind::WriteZero.into())),
+                size => self.outbox.advance(size),
+            }
+        }
+        Pin::new(&mut self.peer.stream).poll_flush(cx)
+    }
+}
