@@ -57,6 +57,16 @@ impl Error {
         }
     }
 
+    /// May the same request succeed later?
+    pub fn is_retriable(&self) -> bool {
+        match self {
+            // The markers of the previous transaction are being written.
+            Self::Refused(it) if it.code == ErrorCode::ConcurrentTransactions => true,
+            Self::Refused(refusal) => refusal.code.is_retriable(),
+            _ => self.is_away(),
+        }
+    }
+
     /// May a broker have got the request all the same?
     pub fn may_have_arrived(&self) -> bool {
         matches!(self, Self::Peer(err) if is_broken_off(err))

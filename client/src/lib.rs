@@ -6,10 +6,19 @@
 //!
 //! The next call reopens a connection that failed, or that the broker has closed. The caller decides whether there is a next
 //! call: most tools try once, and long-running tools retry ([`Error::is_away`]).
+//!
+//! Records take another path. The [`producer`] and the [`consumer`] have requests in flight to all leaders at once.
+
+pub mod consumer;
+pub mod producer;
 
 mod controllers;
 mod error;
 mod groups;
+mod metrics;
+mod outage;
+mod pipelines;
+mod property;
 mod settings;
 mod share;
 mod streams;
@@ -35,6 +44,7 @@ pub use error::{Error, Refusal};
 pub use groups::{
     Assignment, Committed, Committer, Group, Member, decode_assignment, decode_embedded,
 };
+pub use metrics::Metric;
 pub use settings::{Settings, literal_properties, resolved_properties};
 pub use topics::{EARLIEST, LATEST, Listed, Partition, by_topic, leaderless, unknown_partition};
 pub use transactions::Abort;
@@ -114,6 +124,20 @@ impl Client {
                 told = true;
             }
             tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Another client of the same cluster, which opens its own connections when it needs them.
+    fn fork(&self) -> Client {
+        Client {
+            settings: self.settings.clone(),
+            caller: self.caller.clone(),
+            servers: self.servers.clone(),
+            first: None,
+            addresses: self.addresses.clone(),
+            peers: BTreeMap::new(),
+            reached: self.reached.clone(),
+            ..*self
         }
     }
 
@@ -211,23 +235,6 @@ impl Client {
         Ok(response?)
     }
 
-    /// Sends the broker with this id a request that has no response.
-    pub async fn send_to<R: Request>(
-        &mut self,
-        node: i32,
-        newest: i16,
-        request: &R,
-    ) -> Result<(), Error> {
-        let timeout = self.settings.request_timeout;
-        let peer = self.peer(node).await?;
-        let version = peer.version::<R>(newest)?;
-        let sent = peer.send(version, request, timeout).await;
-        if sent.is_err() {
-            self.peers.remove(&node);
-        }
-        Ok(sent?)
-    }
-
     /// The connection to a broker, opened on first use at the address the broker advertises.
     pub async fn peer(&mut self, node: i32) -> Result<&mut Peer, Error> {
         let open = self.peers.remove(&node).and_then(Peer::if_open);
@@ -287,7 +294,23 @@ impl Client {
         let request = MetadataRequest::default()
             .with_topics(topics)
             .with_allow_auto_topic_creation(false);
-        let response = self.any(METADATA, &request).await?;
+        self.request_metadata(&request).await
+    }
+
+    /// The metadata of one topic. The cluster creates the topic if it is missing and `auto.create.topics.enable` allows that.
+    async fn metadata_creating(&mut self, topic: &str) -> Result<MetadataResponse, Error> {
+        let topic = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+        let request = MetadataRequest::default()
+            .with_topics(Some(vec![topic]))
+            .with_allow_auto_topic_creation(true);
+        self.request_metadata(&request).await
+    }
+
+    async fn request_metadata(
+        &mut self,
+        request: &MetadataRequest,
+    ) -> Result<MetadataResponse, Error> {
+        let response = self.any(METADATA, request).await?;
         let brokers = response.brokers.iter();
         self.addresses = brokers
             .map(|broker| (broker.node_id.0, address(&broker.host, broker.port)))

@@ -1,6 +1,13 @@
-//! The client's settings, read from `--command-config`. Keys that have no effect here are ignored.
+//! The client's settings, read from `--command-config`. Keys that have no effect here are no error, and
+//! [`Settings::unused`] lists them.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use config::{JaasFile, properties, token_login};
 use network::{stream::Security, text_file};
@@ -9,7 +16,7 @@ use security::{
     tls,
 };
 
-use crate::Error;
+use crate::{Error, property::Property};
 
 /// The timeout of a whole operation in Kafka's tools (`default.api.timeout.ms`).
 const API_TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,6 +55,12 @@ pub struct Settings {
     /// Is a broker that is not there yet waited for, as long as an operation may take? Kafka's tools do; scripts
     /// use them to wait for a cluster that is starting.
     pub waits: bool,
+    /// `send.buffer.bytes` of the connections that carry records. `None` leaves the size to the operating system.
+    pub send_buffer_size: Option<usize>,
+    /// `receive.buffer.bytes` of the same connections.
+    pub receive_buffer_size: Option<usize>,
+    /// The keys that were set, except those that always have an effect.
+    doubtful: BTreeSet<String>,
 }
 
 impl Settings {
@@ -61,6 +74,9 @@ impl Settings {
             request_timeout: REQUEST_TIMEOUT,
             connect_timeout: CONNECT_TIMEOUT,
             waits: false,
+            send_buffer_size: None,
+            receive_buffer_size: None,
+            doubtful: BTreeSet::new(),
         }
     }
 
@@ -75,9 +91,24 @@ impl Settings {
 
     /// How connections are secured, once everything is said.
     pub fn security(&self) -> Result<Security, Error> {
+        self.security_noting(&|_| ())
+    }
+
+    /// The keys that were set and have no effect, sorted: unknown keys, and those of a protocol or mechanism that is not in use.
+    ///
+    /// # Errors
+    /// As [`Self::security`].
+    pub fn unused(&self) -> Result<Vec<String>, Error> {
+        let unused = RefCell::new(self.doubtful.clone());
+        self.security_noting(&|key| _ = unused.borrow_mut().remove(key))?;
+        Ok(unused.into_inner().into_iter().collect())
+    }
+
+    /// `used` is called with each key that is read.
+    fn security_noting(&self, used: &dyn Fn(&str)) -> Result<Security, Error> {
         Ok(Security {
-            tls: self.tls()?.map(Arc::new),
-            login: self.login.login()?.map(Arc::new),
+            tls: self.tls(used)?.map(Arc::new),
+            login: self.login.login(used)?.map(Arc::new),
         })
     }
 
@@ -88,7 +119,13 @@ impl Settings {
                 "Invalid value {value} for configuration {key}: a number of milliseconds is expected"
             ))),
         };
+        if key.starts_with("ssl.") || key.starts_with("sasl.") {
+            self.doubtful.insert(key.to_owned());
+        }
+        let property = Property { key, value };
         match key {
+            "send.buffer.bytes" => self.send_buffer_size = property.buffer_size()?,
+            "receive.buffer.bytes" => self.receive_buffer_size = property.buffer_size()?,
             "client.id" => self.client_id = value.trim().to_owned(),
             "default.api.timeout.ms" => self.api_timeout = ms()?,
             "request.timeout.ms" => self.request_timeout = ms()?,
@@ -120,17 +157,18 @@ impl Settings {
             _ if key.starts_with("sasl.oauthbearer.") || key.starts_with("sasl.login.") => {
                 self.login.token.insert(key.to_owned(), Secret::new(value));
             }
-            _ => (),
+            _ => _ = self.doubtful.insert(key.to_owned()),
         }
         Ok(())
     }
 
     /// Reads the stores that the settings name.
-    fn tls(&self) -> Result<Option<tls::Client>, Error> {
+    fn tls(&self, used: &dyn Fn(&str)) -> Result<Option<tls::Client>, Error> {
         if !self.is_encrypted {
             return Ok(None);
         }
         let value = |key| {
+            used(key);
             let value = self.tls.get(key)?.clone();
             // Nothing at all turns the check of host names off.
             let means_something = key == "ssl.endpoint.identification.algorithm";
@@ -161,11 +199,13 @@ impl LoginSettings {
     }
 
     /// The tool's credentials, configured as for Java clients or as for librdkafka.
-    fn login(&self) -> Result<Option<Login>, Error> {
+    fn login(&self, used: &dyn Fn(&str)) -> Result<Option<Login>, Error> {
         let wrong = |why: String| Err(Error::Setting(why));
         if !self.uses_sasl {
             return Ok(None);
         }
+        used("sasl.mechanism");
+        used("sasl.mechanisms");
         // Kafka's default.
         let name = self.mechanism.as_deref().unwrap_or("GSSAPI");
         let Some(mechanism) = Mechanism::parse(name) else {
@@ -174,14 +214,19 @@ impl LoginSettings {
                 "sasl.mechanism is {name}, and these tools know {all}"
             ));
         };
+        if mechanism == Mechanism::Gssapi {
+            used("sasl.kerberos.service.name");
+        }
         if let Some(entry) = self.entry(mechanism).map_err(Error::Setting)? {
+            used("sasl.jaas.config");
             let login = match mechanism {
                 Mechanism::Gssapi => {
                     gssapi::Login::new(&entry, self.service.as_deref()).map(Login::Kerberos)
                 }
-                Mechanism::OAuthBearer => {
-                    token_login::of_tool(&entry, |key| self.token.get(key).map(Secret::reveal))
-                }
+                Mechanism::OAuthBearer => token_login::of_tool(&entry, |key| {
+                    used(key);
+                    self.token.get(key).map(Secret::reveal)
+                }),
                 _ => Login::of(&entry, mechanism)
                     .ok_or_else(|| "must have username and password".to_owned()),
             };
@@ -194,6 +239,8 @@ impl LoginSettings {
             let service = self.service.as_deref().unwrap_or("kafka");
             return Ok(Some(Login::Kerberos(gssapi::Login::by_tickets(service))));
         }
+        used("sasl.username");
+        used("sasl.password");
         let login = self.user.as_deref().zip(self.password.as_ref());
         match login.and_then(|(user, password)| Login::new(mechanism, user, password)) {
             Some(login) => Ok(Some(login)),
@@ -290,6 +337,29 @@ mod tests {
         settings.set("request.timeout.ms", "250").expect("a number");
         assert_eq!(settings.request_timeout, Duration::from_millis(250));
         assert!(settings.set("request.timeout.ms", "soon").is_err());
+    }
+
+    #[test]
+    fn keys_of_a_protocol_that_is_not_in_use_are_unused() {
+        let mut settings = Settings::new("test");
+        for (key, value) in [
+            ("client.id", "a"),
+            ("lingr.ms", "5"),
+            ("ssl.truststore.location", "/nowhere"),
+            ("sasl.mechanism", "PLAIN"),
+            ("sasl.username", "a"),
+            ("sasl.password", "b"),
+            ("sasl.kerberos.service.name", "kafka"),
+            ("security.protocol", "SASL_PLAINTEXT"),
+        ] {
+            settings.set(key, value).expect("a valid value");
+        }
+        let unused = [
+            "lingr.ms",
+            "sasl.kerberos.service.name",
+            "ssl.truststore.location",
+        ];
+        assert_eq!(settings.unused().expect("valid settings"), unused);
     }
 
     #[test]

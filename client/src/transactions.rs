@@ -215,6 +215,6 @@ impl Client {
     }
 }
 
-fn transactional_id(id: &str) -> TransactionalId {
+pub(super) fn transactional_id(id: &str) -> TransactionalId {
     TransactionalId(id.to_owned().into())
 }

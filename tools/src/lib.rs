@@ -218,7 +218,7 @@ pub fn run(tool: Tool) -> ExitCode {
     let mut console = Console::new();
     let manner = tool.manner();
     let name = tool.name();
-    // A tool waits for one connection at a time, so one thread is enough and starts fastest.
+    // One thread starts fastest, and leaves the other cores to a broker that is being measured.
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -384,6 +384,13 @@ async fn connect(
         console.error(&format!("{err} Trying again for {timeout} ms."));
     };
     Ok(Client::connect(servers, settings, waiting).await?)
+}
+
+/// Prints the warning of a producer or a consumer that waits for a broker.
+fn warn_of_retries(warning: Option<String>, console: &mut Console) {
+    if let Some(warning) = warning {
+        console.error(&format!("Trying again: {warning}"));
+    }
 }
 
 /// The value of an option that must be there.

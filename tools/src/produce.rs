@@ -5,8 +5,6 @@
 
 mod input;
 mod lines;
-mod partitioner;
-mod writer;
 
 use std::{
     io::{IsTerminal, Write},
@@ -16,12 +14,17 @@ use std::{
 };
 
 use clap::Args;
-use client::{Settings, literal_properties};
+use client::{
+    Client, literal_properties,
+    producer::{Config, Producer, Record},
+};
 use input::Input;
 use lines::Format;
-use protocol::compression::Compression;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use writer::{Acks, Writer};
+use network::clock;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    time::Instant,
+};
 
 use crate::{Connection, Failure, console::Console, required};
 
@@ -34,8 +37,8 @@ const BYTES_WAITING: u32 = 8 << 20;
 /// Bytes of a line unless `max.request.size` is set. It is the default of Kafka's `buffer.memory`, so up to here the topic decides.
 const LINE_SIZE_MAX: usize = 32 << 20;
 
-/// How long Kafka's producer tries to deliver a batch.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long the producer may wait for an event. A line ends the wait too.
+const WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -88,7 +91,7 @@ pub struct Options {
     /// How many times to retry a batch
     #[arg(long, value_name = "count")]
     message_send_max_retries: Option<u32>,
-    /// Accepted, but has no effect
+    /// These four set buffer.memory, metadata.max.age.ms, retry.backoff.ms and send.buffer.bytes
     #[arg(long, value_name = "bytes", hide = true)]
     max_memory_bytes: Option<u64>,
     #[arg(long, value_name = "ms", hide = true)]
@@ -99,20 +102,14 @@ pub struct Options {
     socket_buffer_size: Option<u64>,
 }
 
-/// How records are sent.
-#[derive(Debug, Clone)]
-struct Sending {
-    acks: Acks,
-    idempotent: bool,
-    compression: Compression,
-    batch_bytes: usize,
-    line_size_max: usize,
-    linger: Duration,
-    /// How many times to retry a batch that a leader has refused or may have received. A batch that could not be sent does not
-    /// count: the producer waits for a broker that restarts, for as long as `delivery_timeout` says.
-    retries: u32,
-    max_block: Duration,
-    delivery_timeout: Duration,
+/// The sizes of the keys and values in a batch, for the error messages if it fails.
+type Sizes = Vec<[Option<usize>; 2]>;
+
+/// Writes records, and reports those that fail.
+struct Writer<'a> {
+    producer: Producer<Sizes>,
+    topic: &'a str,
+    has_lost: bool,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
@@ -127,53 +124,125 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
     let format = format(&options)?;
     let mut settings = options.connection.settings("sordini-produce")?;
-    let sending = sending(&options, &mut settings)?;
+    let properties = properties(&options)?;
+    let config = Config::read(&properties, &mut settings)?;
+    if let Some(id) = &config.transactional_id {
+        return Err(Failure::Refused(format!(
+            "Invalid value {id} for configuration transactional.id: this tool does not support transactions"
+        )));
+    }
+    let line_size_max = match properties.iter().any(|(key, _)| key == "max.request.size") {
+        true => config.request_size_max,
+        false => LINE_SIZE_MAX,
+    };
+    let parse = |line: Result<Line, input::Error>, number| match line {
+        Ok(line) => format.parse(&line.text, number),
+        Err(input::Error::TooLong) => Err(format!(
+            "Record too large: line {number} has more than {line_size_max} bytes (max.request.size). The rest of the input was not read."
+        )),
+        Err(input::Error::Io(err)) => Err(format!("cannot read standard input: {err}")),
+    };
     let client = crate::connect(servers, settings, console).await?;
-    let mut writer = Writer::new(client, topic, sending.clone());
+    let mut lines = read_lines(line_size_max);
 
-    let mut lines = read_lines(sending.line_size_max);
-    let mut number = 0;
-    let mut next: Option<Result<Line, input::Error>> = None;
-    loop {
-        let line = match next.take() {
-            Some(line) => line,
-            None => match lines.recv().await {
-                Some(line) => line,
-                None => break,
-            },
+    // The topic is not created before there is a record for it.
+    let Some(first) = lines.recv().await else {
+        return Ok(());
+    };
+    let mut record = parse(first, 1).map_err(Failure::Refused)?;
+    let mut writer = Writer::open(client, &topic, config).await?;
+    for number in 2.. {
+        writer.add(&record, console).await?;
+        if options.sync {
+            writer.flush(console).await?;
+        }
+        let line = loop {
+            tokio::select! {
+                line = lines.recv() => break line,
+                advanced = writer.advance(console) => advanced?,
+            }
         };
-        number += 1;
-        let record = match line {
-            Ok(line) => format.parse(&line.text, number),
-            Err(input::Error::TooLong) => Err(format!(
-                "Record too large: line {number} has more than {} bytes (max.request.size). The rest of the input was not read.",
-                sending.line_size_max
-            )),
-            Err(input::Error::Io(err)) => Err(format!("cannot read standard input: {err}")),
-        };
-        let record = match record {
-            Ok(record) => record,
-            Err(wrong) => {
+        match line.map(|line| parse(line, number)) {
+            None => break,
+            Some(Ok(next)) => record = next,
+            Some(Err(wrong)) => {
                 writer.flush(console).await?;
                 return Err(Failure::Refused(wrong));
             }
-        };
-        writer.add(record, console).await?;
-        if options.sync || sending.linger.is_zero() && lines.is_empty() {
-            writer.flush(console).await?;
-            continue;
-        }
-        match tokio::time::timeout_at(writer.due(), lines.recv()).await {
-            Ok(Some(line)) => next = Some(line),
-            Ok(None) => break,
-            Err(_) => writer.flush(console).await?,
         }
     }
     writer.flush(console).await?;
-    match writer.lost() {
-        0 => Ok(()),
+    match writer.has_lost {
+        false => Ok(()),
         // Kafka's tool ends well all the same; a script had better know.
-        _ => Err(Failure::Said(1)),
+        true => Err(Failure::Said(1)),
+    }
+}
+
+impl<'a> Writer<'a> {
+    async fn open(client: Client, topic: &'a str, config: Config) -> Result<Self, Failure> {
+        Ok(Self {
+            producer: Producer::open(client, topic, config).await?,
+            topic,
+            has_lost: false,
+        })
+    }
+
+    /// Waits while the producer's buffer is full.
+    async fn add(&mut self, record: &lines::Record, console: &mut Console) -> Result<(), Failure> {
+        let headers = record.headers.iter();
+        let headers: Vec<_> = headers.map(|(k, v)| (&k[..], v.as_deref())).collect();
+        let record = Record {
+            timestamp: clock::now(),
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &headers,
+        };
+        loop {
+            if let Some(sizes) = self.producer.append(&record, Instant::now()) {
+                sizes.push([record.key, record.value].map(|part| part.map(<[u8]>::len)));
+                return Ok(());
+            }
+            self.advance(console).await?;
+        }
+    }
+
+    async fn flush(&mut self, console: &mut Console) -> Result<(), Failure> {
+        self.producer.flush();
+        while !self.producer.is_empty() {
+            self.advance(console).await?;
+        }
+        self.report(console)
+    }
+
+    /// It may be cancelled at any time.
+    async fn advance(&mut self, console: &mut Console) -> Result<(), Failure> {
+        self.producer.advance(Instant::now() + WAIT).await?;
+        self.report(console)
+    }
+
+    /// The tool goes on after a broker has refused a batch. Any other failure of a batch ends it.
+    fn report(&mut self, console: &mut Console) -> Result<(), Failure> {
+        crate::warn_of_retries(self.producer.warning(), console);
+        let mut fatal = None;
+        while let Some(outcome) = self.producer.outcome() {
+            let Some(err) = outcome.error else { continue };
+            self.has_lost = true;
+            let size = |size: Option<usize>| size.map_or("null".into(), |it| format!("{it} bytes"));
+            for [key, value] in outcome.note {
+                console.error(&format!(
+                    "Error when sending message to topic {} with key: {}, value: {} with error: {}",
+                    self.topic,
+                    size(key),
+                    size(value),
+                    err.with_exception()
+                ));
+            }
+            if !matches!(*err, client::Error::Refused(_)) {
+                fatal = Some(Failure::Refused(err.to_string()));
+            }
+        }
+        fatal.map_or(Ok(()), Err)
     }
 }
 
@@ -236,118 +305,31 @@ fn format(options: &Options) -> Result<Format, Failure> {
     Ok(format)
 }
 
-fn sending(options: &Options, settings: &mut Settings) -> Result<Sending, Failure> {
-    let mut sending = Sending {
-        acks: Acks::All,
-        idempotent: true,
-        compression: Compression::None,
-        batch_bytes: 16_384,
-        line_size_max: LINE_SIZE_MAX,
-        linger: Duration::from_millis(1000),
-        retries: 3,
-        max_block: Duration::from_millis(options.max_block_ms),
-        delivery_timeout: DELIVERY_TIMEOUT,
-    };
-    let (file, pairs) = (options.producer_config.as_ref(), &options.command_property);
-    let properties = options.connection.properties(file, pairs)?;
-    // The options have names of their own for some properties; they count for less, as with Kafka's tool.
-    let ms = |value: Option<u64>| value.map(|ms| ms.to_string());
+/// The producer's properties. The options have names of their own for some, and count for less, as with Kafka's tool.
+fn properties(options: &Options) -> Result<Vec<(String, String)>, Failure> {
+    fn text(value: Option<impl ToString>) -> Option<String> {
+        value.map(|value| value.to_string())
+    }
     let named = [
         ("compression.type", options.compression_codec.clone()),
-        (
-            "batch.size",
-            options.batch_size.map(|bytes| bytes.to_string()),
-        ),
-        ("linger.ms", ms(options.timeout)),
+        ("batch.size", text(options.batch_size)),
+        ("linger.ms", text(options.timeout.or(Some(1000)))),
         ("acks", options.request_required_acks.clone()),
-        ("request.timeout.ms", ms(options.request_timeout_ms)),
+        ("request.timeout.ms", text(options.request_timeout_ms)),
         (
             "retries",
-            options
-                .message_send_max_retries
-                .map(|count| count.to_string()),
+            text(options.message_send_max_retries.or(Some(3))),
         ),
+        ("max.block.ms", text(Some(options.max_block_ms))),
+        ("buffer.memory", text(options.max_memory_bytes)),
+        ("metadata.max.age.ms", text(options.metadata_expiry_ms)),
+        ("retry.backoff.ms", text(options.retry_backoff_ms)),
+        ("send.buffer.bytes", text(options.socket_buffer_size)),
     ];
     let named = named
         .into_iter()
         .filter_map(|(key, value)| Some((key.to_owned(), value?)));
-    let mut idempotence_asked = false;
-    let mut delivery_asked = false;
-    for (key, value) in named.chain(properties) {
-        idempotence_asked |= key == "enable.idempotence";
-        delivery_asked |= key == "delivery.timeout.ms";
-        sending.set(&key, &value, settings)?;
-    }
-    let least = sending.linger + settings.request_timeout;
-    if sending.delivery_timeout < least {
-        if delivery_asked {
-            return Err(Failure::Refused(
-                "delivery.timeout.ms should be equal to or larger than linger.ms + request.timeout.ms"
-                    .to_owned(),
-            ));
-        }
-        sending.delivery_timeout = least;
-    }
-    if sending.acks != Acks::All {
-        if idempotence_asked && sending.idempotent {
-            return Err(Failure::Refused(
-                "Must set acks to all in order to use the idempotent producer. Otherwise we cannot guarantee idempotence."
-                    .to_owned(),
-            ));
-        }
-        sending.idempotent = false;
-    }
-    Ok(sending)
-}
-
-impl Sending {
-    fn set(&mut self, key: &str, value: &str, settings: &mut Settings) -> Result<(), Failure> {
-        let wrong = |why: &str| {
-            Failure::Refused(format!(
-                "Invalid value {value} for configuration {key}: {why}"
-            ))
-        };
-        let number = || {
-            value
-                .trim()
-                .parse::<u32>()
-                .map_err(|_| wrong("Not a number of type INT"))
-        };
-        match key {
-            "acks" => {
-                self.acks = match value {
-                    "all" | "-1" => Acks::All,
-                    "0" => Acks::None,
-                    "1" => Acks::Leader,
-                    _ => return Err(wrong("String must be one of: all, -1, 0, 1")),
-                }
-            }
-            "compression.type" => {
-                self.compression = match value {
-                    "none" => Compression::None,
-                    "gzip" => Compression::Gzip,
-                    "snappy" => Compression::Snappy,
-                    "lz4" => Compression::Lz4,
-                    "zstd" => Compression::Zstd,
-                    _ => {
-                        return Err(wrong(
-                            "String must be one of: none, gzip, snappy, lz4, zstd",
-                        ));
-                    }
-                }
-            }
-            "enable.idempotence" => self.idempotent = value == "true",
-            "batch.size" => self.batch_bytes = number()? as usize,
-            "max.request.size" => self.line_size_max = number()? as usize,
-            "linger.ms" => self.linger = Duration::from_millis(number()?.into()),
-            "retries" => self.retries = number()?,
-            "delivery.timeout.ms" => {
-                self.delivery_timeout = Duration::from_millis(number()?.into())
-            }
-            "max.block.ms" => self.max_block = Duration::from_millis(number()?.into()),
-            "transactional.id" => return Err(wrong("this tool does not support transactions")),
-            _ => settings.set(key, value)?,
-        }
-        Ok(())
-    }
+    let (file, pairs) = (options.producer_config.as_ref(), &options.command_property);
+    let properties = options.connection.properties(file, pairs)?;
+    Ok(named.chain(properties).collect())
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::Args;
-use client::{Client, Partition, refused, topic_name};
+use client::{Client, Partition, consumer::Chunk, refused, topic_name};
 use kafka_protocol::{
     messages::{
         GroupId, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
@@ -326,7 +326,8 @@ impl Member {
         let Some(partition) = self.assigned.get(&place) else {
             return Ok(Vec::new());
         };
-        let mut records = records_of(partition, data.records.unwrap_or_default())?;
+        let chunk = Chunk::of_all(partition.clone(), data.records.unwrap_or_default())?;
+        let mut records = records_of(&chunk)?;
         let mut given = Vec::new();
         for acquired in data.acquired_records {
             let mine = acquired.first_offset..=acquired.last_offset;

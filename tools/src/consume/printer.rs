@@ -4,7 +4,7 @@ use client::literal_properties;
 use protocol::{batch::TimestampType, records::group::GroupRecord};
 use serde_json::json;
 
-use super::{Formatting, deserializer::Deserializer, fetcher::Fetched};
+use super::{Fetched, Formatting, deserializer::Deserializer};
 use crate::{Failure, console::Console};
 
 #[derive(Debug)]

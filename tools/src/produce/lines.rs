@@ -10,16 +10,6 @@ pub(super) struct Record {
     pub(super) headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
-impl Record {
-    /// Bytes it takes, about.
-    pub(super) fn size(&self) -> usize {
-        let of = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
-        let headers = self.headers.iter();
-        let headers: usize = headers.map(|(key, value)| key.len() + of(value) + 2).sum();
-        of(&self.key) + of(&self.value) + headers + 8
-    }
-}
-
 #[derive(Debug)]
 pub(super) struct Format {
     parse_key: bool,

@@ -6,10 +6,6 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use client::{
-    Assignment, Client, Committed, Committer, Error, Partition, Refusal, decode_assignment,
-    decode_embedded, refused, topic_name,
-};
 use kafka_protocol::{
     messages::{
         ConsumerProtocolAssignment, ConsumerProtocolSubscription, GroupId, HeartbeatRequest,
@@ -22,15 +18,17 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 use tokio::time::Instant;
 
-use super::assignor::{self, Member};
+use super::{
+    Config,
+    assignor::{self, Member},
+};
+use crate::{
+    Assignment, Client, Committed, Committer, Error, Partition, Refusal, decode_assignment,
+    decode_embedded, property::millis, refused, topic_name,
+};
 
-const SESSION_TIMEOUT_MS: i32 = 45_000;
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
-const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
-
-/// How long the other members may take to join. This member waits a little longer for the response.
-const REBALANCE_TIMEOUT_MS: i32 = 300_000;
-const JOIN_TIMEOUT: Duration = Duration::from_secs(310);
+/// How much longer than the rebalance timeout this member waits for the response to a join.
+const JOIN_MARGIN: Duration = Duration::from_secs(10);
 
 /// The assignor that all of Kafka's Java clients offer.
 const ASSIGNOR: StrBytes = StrBytes::from_static_str("range");
@@ -42,6 +40,7 @@ const EMBEDDED: i16 = 0;
 #[derive(Debug)]
 pub(super) struct Membership {
     group: String,
+    config: Config,
     member_id: StrBytes,
     generation: i32,
     heard_at: Instant,
@@ -52,9 +51,10 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    pub(super) fn new(group: String) -> Membership {
+    pub(super) fn new(group: String, config: Config) -> Membership {
         Membership {
             group,
+            config,
             member_id: StrBytes::from_static_str(""),
             generation: -1,
             heard_at: Instant::now(),
@@ -106,7 +106,7 @@ impl Membership {
                     5,
                     &request,
                     |synced| synced.error_code,
-                    JOIN_TIMEOUT,
+                    self.config.rebalance_timeout + JOIN_MARGIN,
                 )
                 .await?;
             match refused(synced.error_code, None) {
@@ -134,8 +134,8 @@ impl Membership {
             .with_metadata(embedded(&subscription)?);
         let request = JoinGroupRequest::default()
             .with_group_id(self.group_id())
-            .with_session_timeout_ms(SESSION_TIMEOUT_MS)
-            .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
+            .with_session_timeout_ms(millis(self.config.session_timeout))
+            .with_rebalance_timeout_ms(millis(self.config.rebalance_timeout))
             .with_member_id(self.member_id.clone())
             .with_protocol_type(PROTOCOL_TYPE)
             .with_protocols(vec![protocol]);
@@ -145,7 +145,7 @@ impl Membership {
                 9,
                 &request,
                 |joined| joined.error_code,
-                JOIN_TIMEOUT,
+                self.config.rebalance_timeout + JOIN_MARGIN,
             )
             .await
     }
@@ -170,7 +170,7 @@ impl Membership {
         if self.is_lost {
             return Ok(true);
         }
-        if self.heard_at.elapsed() < HEARTBEAT_INTERVAL {
+        if self.heard_at.elapsed() < self.config.heartbeat_interval {
             return Ok(false);
         }
         self.heard_at = Instant::now();
@@ -188,7 +188,7 @@ impl Membership {
     }
 
     pub(super) fn commit_is_due(&self) -> bool {
-        COMMIT_INTERVAL <= self.committed_at.elapsed()
+        self.config.commit_interval <= self.committed_at.elapsed()
     }
 
     /// Commits the offsets consumed since the last commit.

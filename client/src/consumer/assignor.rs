@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use client::Assignment;
+use crate::Assignment;
 
 /// A member that is to get partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,0 +1,300 @@
+//! A consumer, alone or as a member of a group.
+//!
+//! A member uses the classic protocol and the range assignor, which Kafka's Java clients offer too. It sends heartbeats and
+//! commits within [`Consumer::poll`], so the caller must poll more often than the session timeout. It commits only the positions
+//! that the caller has passed to [`Consumer::consumed`].
+
+mod assignor;
+mod chunk;
+mod config;
+mod fetcher;
+mod membership;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use protocol::error::ErrorCode;
+use tokio::time::Instant;
+
+pub use self::{chunk::Chunk, config::Config};
+use self::{fetcher::Fetcher, membership::Membership};
+use crate::{Client, Committed, EARLIEST, Error, Metric, Partition, RETRY_PAUSE, refused};
+
+/// How long a poll waits for a response.
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// What a consumer reads.
+pub enum Subscription {
+    /// The cluster creates the topic if it allows that.
+    Topic(String),
+    /// Only for a consumer without a group.
+    Partition(Partition),
+    Matching(TopicPredicate),
+}
+
+/// Chooses a topic by its name and by whether it is internal.
+pub type TopicPredicate = Box<dyn Fn(&str, bool) -> bool>;
+
+pub struct Consumer {
+    subscription: Subscription,
+    config: Config,
+    fetcher: Fetcher,
+    membership: Option<Membership>,
+    /// The partition count of each topic that is read.
+    topics: BTreeMap<String, i32>,
+    /// The topics have changed since the partitions were assigned.
+    topics_changed: bool,
+    refreshed_at: Instant,
+    /// The positions to commit.
+    consumed: BTreeMap<Partition, Committed>,
+    /// When records last arrived, or the consumer got its partitions.
+    active_at: Instant,
+    rebalance_time: Duration,
+}
+
+impl Consumer {
+    pub fn new(client: Client, subscription: Subscription, config: Config) -> Self {
+        let membership = |group: &String| Membership::new(group.clone(), config.clone());
+        Self {
+            subscription,
+            fetcher: Fetcher::new(client, config.clone()),
+            membership: config.group.as_ref().map(membership),
+            config,
+            topics: BTreeMap::new(),
+            topics_changed: false,
+            refreshed_at: Instant::now(),
+            consumed: BTreeMap::new(),
+            active_at: Instant::now(),
+            rebalance_time: Duration::ZERO,
+        }
+    }
+
+    /// Finds the topics, joins the group, and finds the offsets at which the consumer begins.
+    ///
+    /// # Errors
+    /// If the cluster refuses, or cannot be reached.
+    pub async fn subscribe(&mut self) -> Result<(), Error> {
+        self.refresh().await?;
+        match self.membership {
+            None => self.take_all().await?,
+            Some(_) => self.join().await?,
+        }
+        self.active_at = Instant::now();
+        Ok(())
+    }
+
+    /// Returns the records that arrive within about 100 ms. A rebalance takes longer.
+    ///
+    /// # Errors
+    /// Only those that a retry does not help. The consumer outlives the restart of a broker.
+    pub async fn poll(&mut self) -> Result<Vec<Chunk>, Error> {
+        self.fetcher.client.begin_operation();
+        match self.keep_up().await {
+            Err(err) if may_pass(&err) => {
+                self.fetcher.outage.note(&err);
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+            kept_up => kept_up?,
+        }
+        let chunks = self.fetcher.fetch(Instant::now() + POLL_TIMEOUT).await?;
+        if chunks.iter().any(|chunk| chunk.headers().next().is_some()) {
+            self.active_at = Instant::now();
+        }
+        Ok(chunks)
+    }
+
+    /// Notes where the group is to go on in a partition of the last poll.
+    pub fn consumed(&mut self, partition: &Partition, position: Committed) {
+        match self.consumed.get_mut(partition) {
+            Some(known) => *known = position,
+            None => _ = self.consumed.insert(partition.clone(), position),
+        }
+    }
+
+    /// Whether no record has arrived for `timeout`. A leader that has yet to respond may have records, so it is waited for.
+    pub fn is_idle_for(&self, timeout: Duration) -> bool {
+        timeout <= self.active_at.elapsed() && self.fetcher.is_caught_up()
+    }
+
+    /// The time that the member has spent without partitions, in all joins.
+    pub fn rebalance_time(&self) -> Duration {
+        self.rebalance_time
+    }
+
+    /// Why the consumer retries, once for each outage of a broker.
+    pub fn warning(&mut self) -> Option<String> {
+        self.fetcher.outage.warning.take()
+    }
+
+    /// The metrics of Kafka's group `consumer-fetch-manager-metrics` that this consumer has, sorted.
+    pub fn metrics(&self) -> Vec<Metric> {
+        self.fetcher.metrics()
+    }
+
+    /// Commits and leaves the group, so that the other members need not wait for the session timeout.
+    ///
+    /// # Errors
+    /// If the coordinator refuses the commit, or cannot be reached.
+    pub async fn close(mut self) -> Result<(), Error> {
+        let client = &mut self.fetcher.client;
+        client.begin_operation();
+        if let Some(membership) = &mut self.membership {
+            if self.config.commits {
+                membership.commit(&self.consumed, client).await?;
+            }
+            membership.leave(client).await?;
+        }
+        self.fetcher.close().await;
+        Ok(())
+    }
+
+    /// The work between two fetches.
+    async fn keep_up(&mut self) -> Result<(), Error> {
+        let has_nothing = self.fetcher.positions().is_empty()
+            && (self.membership.is_none() || self.topics.is_empty());
+        if has_nothing || self.config.metadata_max_age <= self.refreshed_at.elapsed() {
+            self.refresh().await?;
+        }
+        let Some(membership) = &mut self.membership else {
+            if self.topics_changed || has_nothing {
+                self.take_all().await?;
+            }
+            return Ok(());
+        };
+        let client = &mut self.fetcher.client;
+        if self.config.commits && membership.commit_is_due() {
+            membership.commit(&self.consumed, client).await?;
+        }
+        if membership.heartbeat(client).await? || self.topics_changed {
+            if self.config.commits {
+                // The member that gets a partition goes on where this one has been.
+                membership.commit(&self.consumed, client).await?;
+            }
+            self.join().await?;
+        }
+        Ok(())
+    }
+
+    /// Looks up the topics that are to be read, and notes whether they have changed.
+    async fn refresh(&mut self) -> Result<(), Error> {
+        let client = &mut self.fetcher.client;
+        let response = match self.subscription.topic() {
+            Some(topic) => client.metadata_creating(topic).await?,
+            None => client.metadata(None).await?,
+        };
+        let mut found = BTreeMap::new();
+        for topic in response.topics {
+            let Some(name) = topic.name else { continue };
+            if let Subscription::Matching(matches) = &self.subscription
+                && (topic.error_code != 0 || !matches(&name, topic.is_internal))
+            {
+                continue;
+            }
+            match refused(topic.error_code, None) {
+                Ok(()) => {
+                    let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+                    found.insert(name.to_string(), count);
+                }
+                // The topic is being created, or will be.
+                Err(refusal) if refusal.code.is_retriable() => (),
+                Err(refusal) => return Err(refusal.into()),
+            }
+        }
+        self.topics_changed |= found != self.topics;
+        self.topics = found;
+        self.refreshed_at = Instant::now();
+        Ok(())
+    }
+
+    /// Reads all partitions, without a group.
+    async fn take_all(&mut self) -> Result<(), Error> {
+        let known = self.fetcher.positions();
+        // All records in a partition that has appeared meanwhile are new.
+        let start = match known.is_empty() {
+            true => self.config.start,
+            false => EARLIEST,
+        };
+        let is_wanted = |partition: &Partition| match &self.subscription {
+            Subscription::Partition(only) => partition == only,
+            Subscription::Topic(_) | Subscription::Matching(_) => true,
+        };
+        let topics = self.topics.iter();
+        let starts: Vec<(Partition, i64)> = topics
+            .flat_map(|(topic, count)| (0..*count).map(|index| (topic.clone(), index)))
+            .filter(|partition| is_wanted(partition) && !known.contains_key(partition))
+            .map(|partition| (partition, start))
+            .collect();
+        self.fetcher.begin(starts).await?;
+        self.topics_changed = false;
+        Ok(())
+    }
+
+    /// Becomes a member of the group, or takes part in its rebalance, and begins at the group's offsets.
+    async fn join(&mut self) -> Result<(), Error> {
+        // Whether or not the join succeeds, this member fetches again only when it knows its partitions and offsets.
+        self.fetcher.forget_all();
+        self.consumed.clear();
+        let joined = self.join_at_committed().await;
+        match (&joined, &mut self.membership) {
+            (Ok(()), _) => self.topics_changed = false,
+            (Err(_), Some(membership)) => {
+                membership.lose();
+                self.fetcher.forget_all();
+            }
+            (Err(_), None) => (),
+        }
+        joined
+    }
+
+    async fn join_at_committed(&mut self) -> Result<(), Error> {
+        let Some(membership) = &mut self.membership else {
+            return Ok(());
+        };
+        let topics: Vec<String> = match self.subscription.topic() {
+            Some(topic) => vec![topic.to_owned()],
+            None => self.topics.keys().cloned().collect(),
+        };
+        let client = &mut self.fetcher.client;
+        let begun = Instant::now();
+        let assigned = membership.join(&topics, client).await;
+        self.rebalance_time += begun.elapsed();
+        let assigned = assigned?;
+        client.begin_operation();
+        let committed = client.committed(membership.group()).await?;
+        let starts = assigned.into_iter().map(|partition| {
+            let start = committed.get(&partition).map(|at| at.offset);
+            (partition, start.unwrap_or(self.config.start))
+        });
+        self.fetcher.begin(starts).await?;
+        // The starting offsets are committed too, so that the group misses no records written before a member returns.
+        for (partition, &offset) in self.fetcher.positions() {
+            let position = Committed {
+                offset,
+                leader_epoch: -1,
+            };
+            self.consumed.insert(partition.clone(), position);
+        }
+        Ok(())
+    }
+}
+
+impl Subscription {
+    fn topic(&self) -> Option<&str> {
+        match self {
+            Self::Topic(topic) | Self::Partition((topic, _)) => Some(topic),
+            Self::Matching(_) => None,
+        }
+    }
+}
+
+/// Is the error worth a retry? A broker that restarts is unreachable first, and then loads the group's state.
+fn may_pass(err: &Error) -> bool {
+    match err {
+        Error::Refused(refusal) => matches!(
+            refusal.code,
+            ErrorCode::NotCoordinator
+                | ErrorCode::CoordinatorNotAvailable
+                | ErrorCode::CoordinatorLoadInProgress
+        ),
+        err => err.is_away(),
+    }
+}

@@ -1,0 +1,404 @@
+//! The consumer's fetcher: it keeps one Fetch in flight to each leader.
+//!
+//! The next Fetch leaves before the caller gets the records of the last one, so the broker works meanwhile. Each leader has a
+//! fetch session (KIP-227), as with Kafka's Java consumer: a request names only the partitions whose position has moved.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use kafka_protocol::messages::{
+    FetchRequest, FetchResponse,
+    fetch_request::{FetchPartition, FetchTopic},
+};
+use protocol::{batch::Batch, error::ErrorCode};
+use tokio::time::Instant;
+
+use super::{Chunk, Config};
+use crate::{
+    Client, EARLIEST, Error, Metric, Partition, RETRY_PAUSE, Refusal, by_topic,
+    metrics::Samples,
+    outage::Outage,
+    pipelines::{Event, Pipelines, Throttled},
+    property::millis,
+    refused,
+};
+
+/// The newest Fetch that names topics. Later ones know them by id only.
+const FETCH: i16 = 12;
+
+/// The epochs by which a request opens and closes a session.
+const OPEN: i32 = 0;
+const CLOSE: i32 = -1;
+
+/// How long the end of the consumer waits for brokers to close its sessions.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) struct Fetcher {
+    pub(super) client: Client,
+    pub(super) outage: Outage,
+    config: Config,
+    pipelines: Pipelines<FetchRequest, ()>,
+    /// The next offset of each partition that is read.
+    positions: BTreeMap<Partition, i64>,
+    /// The starting points (-1 end, -2 start) of partitions whose offset is not known yet.
+    unplaced: BTreeMap<Partition, i64>,
+    /// By leader.
+    sessions: BTreeMap<i32, Session>,
+    /// When to look up offsets and leaders. `None` while every partition is in a session.
+    look_up_at: Option<Instant>,
+    sizes: Samples,
+    record_counts: Samples,
+}
+
+#[derive(Debug, Default)]
+struct Session {
+    /// 0 if the broker has no session.
+    id: i32,
+    epoch: i32,
+    /// Empty while the session waits for the next lookup.
+    partitions: BTreeSet<Partition>,
+    /// The partitions whose position the broker does not know.
+    moved: Vec<Partition>,
+    /// The last response had no records.
+    is_caught_up: bool,
+}
+
+impl Fetcher {
+    pub(super) fn new(client: Client, config: Config) -> Fetcher {
+        Fetcher {
+            pipelines: Pipelines::new(&client, FETCH, true, config.fetch_max_wait),
+            client,
+            outage: Outage::default(),
+            config,
+            positions: BTreeMap::new(),
+            unplaced: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            look_up_at: None,
+            sizes: Samples::default(),
+            record_counts: Samples::default(),
+        }
+    }
+
+    pub(super) fn positions(&self) -> &BTreeMap<Partition, i64> {
+        &self.positions
+    }
+
+    /// Whether every leader that can be reached has responded without records.
+    pub(super) fn is_caught_up(&self) -> bool {
+        let mut sessions = self.sessions.values();
+        sessions.all(|it| it.is_caught_up || it.partitions.is_empty())
+    }
+
+    pub(super) fn forget_all(&mut self) {
+        self.positions.clear();
+        self.unplaced.clear();
+        self.assign(BTreeMap::new());
+    }
+
+    /// Begins to read partitions from an offset, or from the one that a negative number means (-1 end, -2 start).
+    pub(super) async fn begin(
+        &mut self,
+        starts: impl IntoIterator<Item = (Partition, i64)>,
+    ) -> Result<(), Error> {
+        for (partition, start) in starts {
+            self.look_up_at = Some(Instant::now());
+            match start {
+                0.. => _ = self.positions.insert(partition, start),
+                _ => _ = self.unplaced.entry(partition).or_insert(start),
+            }
+        }
+        self.place().await
+    }
+
+    /// Waits for the first responses, but no longer than `until`. A partition that moves is looked up again. An unreachable broker
+    /// is not an error, because the other brokers have records meanwhile.
+    pub(super) async fn fetch(&mut self, until: Instant) -> Result<Vec<Chunk>, Error> {
+        self.look_up().await?;
+        self.send();
+        let mut chunks = Vec::new();
+        let mut event = tokio::time::timeout_at(until, self.pipelines.event())
+            .await
+            .ok();
+        while let Some(ready) = event {
+            self.handle(ready, &mut chunks)?;
+            event = self.pipelines.ready_event();
+        }
+        self.look_up().await?;
+        self.send();
+        tokio::task::yield_now().await;
+        Ok(chunks)
+    }
+
+    /// Closes the sessions, which would otherwise occupy the brokers' caches. A broker that does not respond evicts them later.
+    pub(super) async fn close(&mut self) {
+        self.forget_all();
+        let closing = async {
+            for (&node, session) in self.sessions.iter().filter(|(_, it)| it.id != 0) {
+                let request = FetchRequest::default()
+                    .with_session_id(session.id)
+                    .with_session_epoch(CLOSE);
+                let _ = self.client.at(node, FETCH, &request).await;
+            }
+        };
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
+    }
+
+    pub(super) fn metrics(&self) -> Vec<Metric> {
+        let (latency, throttle) = (&self.pipelines.latency_ms, &self.pipelines.throttle_time_ms);
+        vec![
+            ("bytes-consumed-total", self.sizes.sum),
+            ("fetch-latency-avg", latency.average()),
+            ("fetch-latency-max", latency.max()),
+            ("fetch-size-avg", self.sizes.average()),
+            ("fetch-size-max", self.sizes.max()),
+            ("fetch-throttle-time-avg", throttle.average()),
+            ("fetch-throttle-time-max", throttle.max()),
+            ("fetch-total", latency.count),
+            ("records-consumed-total", self.record_counts.sum),
+            ("records-per-request-avg", self.record_counts.average()),
+        ]
+    }
+
+    /// Finds the offsets of those partitions that have a leader. The others must not hold them up.
+    async fn place(&mut self) -> Result<(), Error> {
+        if self.unplaced.is_empty() {
+            return Ok(());
+        }
+        let mut wanted = self.unplaced.clone();
+        let leaderless = self.client.take_leaderless(&mut wanted).await?;
+        for (partition, listed) in self.client.list_offsets(&wanted).await? {
+            self.unplaced.remove(&partition);
+            self.positions.insert(partition, listed?.offset);
+        }
+        if let Some((topic, index)) = leaderless.keys().next() {
+            let message = format!("{topic}-{index} has no leader");
+            let refusal = Refusal::new(ErrorCode::LeaderNotAvailable, message);
+            self.outage.note(&refusal.into());
+        }
+        Ok(())
+    }
+
+    /// Puts each partition into the session of its leader, if a lookup is due.
+    async fn look_up(&mut self) -> Result<(), Error> {
+        if self.look_up_at.is_none_or(|at| Instant::now() < at) {
+            return Ok(());
+        }
+        match self.place().await {
+            // The topic was deleted while its partition had no leader.
+            Err(Error::Refused(it)) if it.code == ErrorCode::UnknownTopicOrPartition => (),
+            placed => _ = self.unless_away(placed)?,
+        }
+        let leaders = self.client.leaders_of(self.positions.keys()).await;
+        self.look_up_at = Some(Instant::now() + RETRY_PAUSE);
+        let Some(leaders) = self.unless_away(leaders)? else {
+            return Ok(());
+        };
+        let mut by_leader: BTreeMap<i32, BTreeSet<Partition>> = BTreeMap::new();
+        for (partition, leader) in leaders {
+            if self.positions.contains_key(&partition)
+                && self.client.addresses.contains_key(&leader)
+            {
+                by_leader.entry(leader).or_default().insert(partition);
+            }
+        }
+        let led: usize = by_leader.values().map(BTreeSet::len).sum();
+        if led == self.positions.len() && self.unplaced.is_empty() {
+            self.look_up_at = None;
+        }
+        self.assign(by_leader);
+        Ok(())
+    }
+
+    /// Opens a new session with each leader whose partitions have changed.
+    fn assign(&mut self, mut by_leader: BTreeMap<i32, BTreeSet<Partition>>) {
+        for &node in by_leader.keys() {
+            self.sessions.entry(node).or_default();
+        }
+        for (&node, session) in &mut self.sessions {
+            let partitions = by_leader.remove(&node).unwrap_or_default();
+            if partitions != session.partitions {
+                // The response in flight is for positions that may no longer hold.
+                if 0 < self.pipelines.in_flight(node) {
+                    self.pipelines.disconnect(node);
+                }
+                (session.partitions, session.epoch) = (partitions, OPEN);
+                session.is_caught_up = false;
+            }
+        }
+    }
+
+    /// `None` if a broker cannot be reached.
+    fn unless_away<T>(&mut self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+        match result {
+            Ok(value) => Ok(Some(value)),
+            Err(err) if err.is_away() => {
+                self.outage.note(&err);
+                Ok(None)
+            }
+            Err(err) => Err(err),
+        }
+    }
+
+    fn send(&mut self) {
+        for (&node, session) in &mut self.sessions {
+            if session.partitions.is_empty() || 0 < self.pipelines.in_flight(node) {
+                continue;
+            }
+            let Some(address) = self.client.addresses.get(&node) else {
+                // The broker has left the cluster.
+                session.partitions.clear();
+                self.look_up_at.get_or_insert_with(Instant::now);
+                continue;
+            };
+            let request = session.request(&self.positions, &self.config);
+            self.pipelines.send(node, address, request, ());
+        }
+    }
+
+    fn handle(
+        &mut self,
+        event: Event<FetchRequest, ()>,
+        chunks: &mut Vec<Chunk>,
+    ) -> Result<(), Error> {
+        let (Event::Completed { node, .. } | Event::Failed { node, .. }) = event;
+        let mut session = self.sessions.remove(&node).unwrap_or_default();
+        let result = match event {
+            Event::Completed { response, .. } => {
+                self.take(&mut session, response.unwrap_or_default(), chunks)
+            }
+            Event::Failed { error, .. } => {
+                session.partitions.clear();
+                self.look_up_soon();
+                self.unless_away::<()>(Err(error)).map(drop)
+            }
+        };
+        self.sessions.insert(node, session);
+        result
+    }
+
+    /// Takes the records out of a response, and moves the positions past them.
+    fn take(
+        &mut self,
+        session: &mut Session,
+        response: FetchResponse,
+        chunks: &mut Vec<Chunk>,
+    ) -> Result<(), Error> {
+        match refused(response.error_code, None) {
+            Ok(()) => session.advance(response.session_id),
+            // The broker has evicted the session, or has restarted.
+            Err(refusal) if refusal.code.is_retriable() && session.epoch != OPEN => {
+                (session.id, session.epoch) = (0, OPEN);
+                return Ok(());
+            }
+            Err(refusal) => return Err(refusal.into()),
+        }
+        let parse = match self.config.checks_crcs {
+            true => Batch::parse,
+            false => Batch::parse_checked,
+        };
+        let (mut size, mut record_count) = (0.0, 0.0);
+        for topic in response.responses {
+            for data in topic.partitions {
+                let partition = (topic.topic.to_string(), data.partition_index);
+                if let Err(refusal) = refused(data.error_code, None) {
+                    self.recover(session, partition, refusal)?;
+                } else if session.partitions.contains(&partition)
+                    && let Some(position) = self.positions.get_mut(&partition)
+                {
+                    let chunk = Chunk::new(partition, *position, data, parse)?;
+                    if *position < chunk.end.offset {
+                        *position = chunk.end.offset;
+                        for header in chunk.headers() {
+                            size += header.size as f64;
+                            record_count += f64::from(header.record_count);
+                        }
+                        session.moved.push(chunk.partition.clone());
+                        chunks.push(chunk);
+                    }
+                }
+            }
+        }
+        session.is_caught_up = session.moved.is_empty();
+        if !session.is_caught_up {
+            self.sizes.add(size);
+            self.record_counts.add(record_count);
+        }
+        Ok(())
+    }
+
+    /// Takes a partition with an error out of its session until the next lookup. The others go on in a new session.
+    fn recover(
+        &mut self,
+        session: &mut Session,
+        partition: Partition,
+        refusal: Refusal,
+    ) -> Result<(), Error> {
+        if !session.partitions.remove(&partition) {
+            return Ok(());
+        }
+        session.epoch = OPEN;
+        self.look_up_soon();
+        match refusal.code {
+            // Retention has passed the position, or the log was truncated: continue from the earliest offset.
+            ErrorCode::OffsetOutOfRange => {
+                self.positions.remove(&partition);
+                self.unplaced.insert(partition, EARLIEST);
+                self.look_up_at = Some(Instant::now());
+                Ok(())
+            }
+            code if code.is_retriable() => Ok(()),
+            _ => Err(refusal.into()),
+        }
+    }
+
+    fn look_up_soon(&mut self) {
+        self.look_up_at.get_or_insert(Instant::now() + RETRY_PAUSE);
+    }
+}
+
+impl Session {
+    /// A request that opens a session names all partitions, and replaces the session with the same id.
+    fn request(&mut self, positions: &BTreeMap<Partition, i64>, config: &Config) -> FetchRequest {
+        let mut named = std::mem::take(&mut self.moved);
+        if self.epoch == OPEN {
+            named = self.partitions.iter().cloned().collect();
+        }
+        let partitions = named.iter().filter_map(|partition| {
+            let wanted = FetchPartition::default()
+                .with_partition(partition.1)
+                .with_fetch_offset(*positions.get(partition)?)
+                .with_partition_max_bytes(config.partition_max_bytes);
+            Some((&partition.0, wanted))
+        });
+        let topics = by_topic(partitions, |name, partitions| {
+            FetchTopic::default()
+                .with_topic(name)
+                .with_partitions(partitions)
+        });
+        FetchRequest::default()
+            .with_max_wait_ms(millis(config.fetch_max_wait))
+            .with_min_bytes(config.fetch_min_bytes)
+            .with_max_bytes(config.fetch_max_bytes)
+            .with_isolation_level(config.is_read_committed.into())
+            .with_session_id(self.id)
+            .with_session_epoch(self.epoch)
+            .with_topics(topics)
+    }
+
+    /// Follows a response with this session id. 0 means that the broker keeps no session.
+    fn advance(&mut self, id: i32) {
+        self.id = id;
+        self.epoch = match id {
+            0 => OPEN,
+            _ => self.epoch.checked_add(1).unwrap_or(1),
+        };
+    }
+}
+
+impl Throttled for FetchRequest {
+    fn throttle_time_ms(response: &FetchResponse) -> i32 {
+        response.throttle_time_ms
+    }
+}

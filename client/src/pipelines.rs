@@ -1,0 +1,243 @@
+//! Requests in flight to several brokers at once, for Produce and for Fetch.
+//!
+//! Each broker has a task that connects, writes and reads, so a slow broker holds up no other. The task ends at its first error,
+//! which fails all of its requests together. The next request starts a new task, at the address that the broker has then.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    future::poll_fn,
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
+
+use kafka_protocol::protocol::Request;
+use network::{
+    peer::{
+        self, Peer,
+        pipeline::{Options, Pipeline},
+    },
+    stream::Caller,
+};
+use tokio::{sync::mpsc, task::JoinSet, time::Instant};
+
+use crate::{Client, Error, metrics::Samples};
+
+/// A request whose response may tell the client to pause, because it is above its quota.
+pub(crate) trait Throttled: Request<Response: Send> + Send + 'static {
+    fn throttle_time_ms(response: &Self::Response) -> i32;
+}
+
+/// `T` is what the caller keeps with each request. The caller limits the number of requests in flight.
+pub(crate) struct Pipelines<R: Request, T> {
+    dialer: Dialer,
+    links: BTreeMap<i32, Link<R, T>>,
+    /// Brokers that have completed a request.
+    reached: BTreeSet<i32>,
+    pub(crate) latency_ms: Samples,
+    pub(crate) throttle_time_ms: Samples,
+}
+
+pub(crate) enum Event<R: Request, T> {
+    /// The oldest request to `node` is complete. A Produce with `acks=0` has no response.
+    Completed {
+        node: i32,
+        state: T,
+        response: Option<R::Response>,
+    },
+    /// The connection to `node` has ended, with these requests in flight. There may be none.
+    Failed {
+        node: i32,
+        states: Vec<T>,
+        error: Error,
+    },
+}
+
+#[derive(Clone)]
+struct Dialer {
+    caller: Caller,
+    timeout: Duration,
+    options: Options,
+}
+
+struct Link<R: Request, T> {
+    requests: mpsc::UnboundedSender<R>,
+    completions: mpsc::UnboundedReceiver<Completion<R>>,
+    in_flight: VecDeque<(Instant, T)>,
+    /// Aborts the task when the link is dropped.
+    _task: JoinSet<()>,
+}
+
+type Completion<R> = Result<Option<<R as Request>::Response>, Failure>;
+
+enum Failure {
+    /// The broker has received none of the requests.
+    Connect(peer::Error),
+    Broken(peer::Error),
+}
+
+impl<R: Throttled, T> Pipelines<R, T> {
+    /// `wait` is how long a broker may hold a request, in addition to the client's request timeout.
+    pub(crate) fn new(
+        client: &Client,
+        newest_version: i16,
+        has_responses: bool,
+        wait: Duration,
+    ) -> Self {
+        let settings = &client.settings;
+        let options = Options {
+            newest_version,
+            has_responses,
+            timeout: settings.request_timeout + wait,
+            send_buffer_size: settings.send_buffer_size,
+            receive_buffer_size: settings.receive_buffer_size,
+        };
+        Self {
+            dialer: Dialer {
+                caller: client.caller.clone(),
+                timeout: settings.connect_timeout,
+                options,
+            },
+            links: BTreeMap::new(),
+            reached: BTreeSet::new(),
+            latency_ms: Samples::default(),
+            throttle_time_ms: Samples::default(),
+        }
+    }
+
+    pub(crate) fn in_flight(&self, node: i32) -> usize {
+        self.links.get(&node).map_or(0, |link| link.in_flight.len())
+    }
+
+    /// Queues a request. It is written when the caller next yields to the runtime.
+    pub(crate) fn send(&mut self, node: i32, address: &str, request: R, state: T) {
+        let open = || Link::open(self.dialer.clone(), address.to_owned());
+        let link = self.links.entry(node).or_insert_with(open);
+        link.in_flight.push_back((Instant::now(), state));
+        // If the task has ended, its error is on the way and fails this request too.
+        let _ = link.requests.send(request);
+    }
+
+    /// Closes the connection to a broker. Its requests get no event.
+    pub(crate) fn disconnect(&mut self, node: i32) {
+        self.links.remove(&node);
+    }
+
+    /// Waits for the next event. It may be cancelled at any time.
+    pub(crate) async fn event(&mut self) -> Event<R, T> {
+        poll_fn(|cx| self.poll_event(cx)).await
+    }
+
+    /// An event that has happened already.
+    pub(crate) fn ready_event(&mut self) -> Option<Event<R, T>> {
+        match self.poll_event(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(event) => Some(event),
+            Poll::Pending => None,
+        }
+    }
+
+    fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Event<R, T>> {
+        for (&node, link) in &mut self.links {
+            let error = match link.completions.poll_recv(cx) {
+                Poll::Pending => continue,
+                Poll::Ready(Some(Ok(response))) => {
+                    let (sent_at, state) = link.in_flight.pop_front().expect("a request for each");
+                    self.reached.insert(node);
+                    self.latency_ms.add_ms(sent_at.elapsed());
+                    let throttle_time_ms = response.as_ref().map_or(0, R::throttle_time_ms);
+                    self.throttle_time_ms.add(throttle_time_ms.into());
+                    return Poll::Ready(Event::Completed {
+                        node,
+                        state,
+                        response,
+                    });
+                }
+                Poll::Ready(Some(Err(Failure::Connect(source)))) => {
+                    match self.reached.contains(&node) {
+                        true => Error::Unreachable { node, source },
+                        false => Error::Advertised { node, source },
+                    }
+                }
+                Poll::Ready(Some(Err(Failure::Broken(err)))) => err.into(),
+                Poll::Ready(None) => Error::NoBroker(node),
+            };
+            let states = link.in_flight.drain(..).map(|(_, state)| state).collect();
+            self.links.remove(&node);
+            return Poll::Ready(Event::Failed {
+                node,
+                states,
+                error,
+            });
+        }
+        Poll::Pending
+    }
+}
+
+impl<R: Throttled, T> Link<R, T> {
+    fn open(dialer: Dialer, address: String) -> Self {
+        let (requests, queued) = mpsc::unbounded_channel();
+        let (completed, completions) = mpsc::unbounded_channel();
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            if let Err(failure) = serve::<R>(&dialer, &address, queued, &completed).await {
+                let _ = completed.send(Err(failure));
+            }
+        });
+        Self {
+            requests,
+            completions,
+            in_flight: VecDeque::new(),
+            _task: task,
+        }
+    }
+}
+
+/// The task of one broker. A send to `completed` fails only when the link is dropped, which aborts the task.
+async fn serve<R: Throttled>(
+    dialer: &Dialer,
+    address: &str,
+    mut queued: mpsc::UnboundedReceiver<R>,
+    completed: &mpsc::UnboundedSender<Completion<R>>,
+) -> Result<(), Failure> {
+    let mut pipeline = dialer.connect::<R>(address).await?;
+    // A broker does not read a throttled connection. A request that was sent meanwhile could time out.
+    let mut throttled_until: Option<Instant> = None;
+    loop {
+        let request = async {
+            if let Some(end) = throttled_until {
+                tokio::time::sleep_until(end).await;
+            }
+            queued.recv().await
+        };
+        tokio::select! {
+            // Requests that are queued together share a write.
+            biased;
+            request = request => {
+                let Some(request) = request else { return Ok(()) };
+                throttled_until = None;
+                if pipeline.is_expiring() {
+                    while !pipeline.is_idle() {
+                        let response = pipeline.completion().await.map_err(Failure::Broken)?;
+                        let _ = completed.send(Ok(response));
+                    }
+                    pipeline = dialer.connect(address).await?;
+                }
+                pipeline.push(&request).map_err(Failure::Broken)?;
+            }
+            response = pipeline.completion() => {
+                let response = response.map_err(Failure::Broken)?;
+                if let Some(ms @ 1..) = response.as_ref().map(R::throttle_time_ms) {
+                    let pause = Duration::from_millis(ms.unsigned_abs().into());
+                    throttled_until = Some(Instant::now() + pause);
+                }
+                let _ = completed.send(Ok(response));
+            }
+        }
+    }
+}
+
+impl Dialer {
+    async fn connect<R: Request>(&self, address: &str) -> Result<Pipeline<R>, Failure> {
+        let peer = Peer::connect(address, &self.caller, self.timeout).await;
+        Pipeline::new(peer.map_err(Failure::Connect)?, self.options).map_err(Failure::Broken)
+    }
+}

@@ -1,0 +1,416 @@
+//! A producer for one topic, which batches, pipelines and retries as Kafka's Java producer does.
+//!
+//! The caller drives it: [`Producer::append`] puts records into batches, [`Producer::advance`] sends those that are due and takes
+//! the responses, and [`Producer::outcome`] reports complete batches. A record costs no allocation of its own.
+
+mod accumulator;
+mod config;
+mod partitioner;
+mod transactions;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use kafka_protocol::messages::{
+    ProduceRequest, ProduceResponse, TopicName,
+    produce_request::{PartitionProduceData, TopicProduceData},
+};
+use protocol::error::ErrorCode;
+use tokio::{
+    sync::{Notify, mpsc},
+    task::JoinSet,
+    time::Instant,
+};
+use uuid::Uuid;
+
+use self::{
+    accumulator::{Accumulator, NO_LEADER, Pending},
+    transactions::Coordinator,
+};
+pub use self::{config::Config, transactions::Ending};
+use crate::{
+    Client, Error, Metric, RETRY_PAUSE, Refusal, leaderless,
+    outage::Outage,
+    pipelines::{Event, Pipelines, Throttled},
+    refused, topic_name,
+    transactions::transactional_id,
+};
+
+/// The newest Produce that names topics. Later ones know them by id only.
+const PRODUCE: i16 = 12;
+
+/// How often waiting batches are checked against `delivery.timeout.ms`.
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often the leaders are looked up while a partition has none. No failed request would tell when it is back.
+const LEADERLESS_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy)]
+pub struct Record<'a> {
+    /// Milliseconds since the epoch.
+    pub timestamp: i64,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    pub headers: &'a [(&'a [u8], Option<&'a [u8]>)],
+}
+
+/// A batch that is complete.
+#[derive(Debug)]
+pub struct Outcome<N> {
+    /// What the caller has noted on the batch's records.
+    pub note: N,
+    /// Why the batch has failed. After a timeout or a broken connection it may have been written all the same.
+    pub error: Option<Arc<Error>>,
+}
+
+/// `N` is the caller's note on a batch. It comes back in the batch's [`Outcome`].
+pub struct Producer<N> {
+    topic: TopicName,
+    config: Config,
+    request_timeout_ms: i32,
+    accumulator: Accumulator<N>,
+    pipelines: Pipelines<ProduceRequest, Vec<Pending<N>>>,
+    /// `None` if the producer is not idempotent.
+    coordinator: Option<Coordinator>,
+    addresses: BTreeMap<i32, String>,
+    lookups: Lookups,
+    outage: Outage,
+    /// The origin of the accumulator's time.
+    opened_at: Instant,
+    expire_at: Instant,
+}
+
+/// The producer id and epoch, by which brokers detect duplicates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Identity {
+    id: i64,
+    epoch: i16,
+}
+
+/// A topic's leaders, by partition, and the addresses of all brokers.
+struct Leaders {
+    nodes: Vec<i32>,
+    addresses: BTreeMap<i32, String>,
+}
+
+/// A task that looks up the leaders, so that a silent broker does not hold up the partitions of the others.
+struct Lookups {
+    wanted: Arc<Notify>,
+    found: mpsc::Receiver<Leaders>,
+    _task: JoinSet<()>,
+}
+
+impl<N: Default> Producer<N> {
+    /// Waits for the topic, which the cluster may create on demand, and gets a producer id. Each may take `max.block.ms`.
+    ///
+    /// # Errors
+    /// If the topic does not appear, or the cluster refuses the topic or the producer.
+    pub async fn open(mut client: Client, topic: &str, config: Config) -> Result<Self, Error> {
+        client.settings.api_timeout = config.max_block;
+        let leaders = wait_for_topic(&mut client, topic).await?;
+        let lookups = Lookups::start(client.fork(), topic, &leaders, config.metadata_max_age);
+        let request_timeout_ms = client.timeout_ms();
+        let template = client.fork();
+        let coordinator = match config.is_idempotent {
+            true => Some(Coordinator::init(client, &config).await?),
+            false => None,
+        };
+        let adds_partitions = coordinator.as_ref().is_some_and(|it| it.adds_partitions());
+        let version = PRODUCE - i16::from(adds_partitions);
+        let identity = coordinator.as_ref().map(|it| it.identity);
+        // Or many short runs would all write to the same partition.
+        let (seed, _) = Uuid::new_v4().as_u64_pair();
+        Ok(Self {
+            topic: topic_name(topic),
+            request_timeout_ms,
+            accumulator: Accumulator::new(config.clone(), identity, &leaders.nodes, seed),
+            pipelines: Pipelines::new(&template, version, config.acks != 0, Duration::ZERO),
+            config,
+            coordinator,
+            addresses: leaders.addresses,
+            lookups,
+            outage: Outage::default(),
+            opened_at: Instant::now(),
+            expire_at: Instant::now(),
+        })
+    }
+
+    /// Adds a record, and returns the note of its batch. `None` if `buffer.memory` is used up: the caller then advances the
+    /// producer and tries again.
+    pub fn append(&mut self, record: &Record<'_>, now: Instant) -> Option<&mut N> {
+        self.accumulator.append(record, now - self.opened_at)
+    }
+
+    /// Sends the batches that are due. Then waits until a response arrives or another batch is due, but no longer than `until`.
+    ///
+    /// A producer without transactions may cancel the call at any time.
+    ///
+    /// # Errors
+    /// If the coordinator refuses to add a partition to the transaction. The errors of batches are in their outcomes.
+    pub async fn advance(&mut self, until: Instant) -> Result<(), Error> {
+        if let Some(coordinator) = &mut self.coordinator
+            && !self.accumulator.new_in_transaction.is_empty()
+        {
+            let partitions = std::mem::take(&mut self.accumulator.new_in_transaction);
+            coordinator.add_partitions(&self.topic, partitions).await?;
+        }
+        let now = Instant::now();
+        let wake_at = self.send(now).map_or(until, |due| due.min(until));
+        if wake_at <= now || !self.accumulator.outcomes.is_empty() {
+            tokio::task::yield_now().await;
+        } else {
+            tokio::select! {
+                biased;
+                event = self.pipelines.event() => self.handle(event),
+                Some(leaders) = self.lookups.found.recv() => self.set_leaders(leaders),
+                () = tokio::time::sleep_until(wake_at) => (),
+            }
+        }
+        while let Some(event) = self.pipelines.ready_event() {
+            self.handle(event);
+        }
+        if let Ok(leaders) = self.lookups.found.try_recv() {
+            self.set_leaders(leaders);
+        }
+        Ok(())
+    }
+
+    /// The next batch that is complete.
+    pub fn outcome(&mut self) -> Option<Outcome<N>> {
+        self.accumulator.outcomes.pop_front()
+    }
+
+    /// Makes all batches due, until the producer is empty.
+    pub fn flush(&mut self) {
+        self.accumulator.flush();
+    }
+
+    /// Whether all batches are complete.
+    pub fn is_empty(&self) -> bool {
+        self.accumulator.is_empty()
+    }
+
+    /// Ends the transaction that the records since the last call belong to. There must be such a record, and the producer must
+    /// be empty.
+    ///
+    /// # Errors
+    /// If the coordinator refuses, or is not available for `max.block.ms`.
+    pub async fn end_transaction(&mut self, ending: Ending) -> Result<(), Error> {
+        if let Some(coordinator) = &mut self.coordinator {
+            coordinator.end(ending).await?;
+            self.accumulator.end_transaction(coordinator.identity);
+        }
+        Ok(())
+    }
+
+    /// Why the producer retries, once for each outage of a broker.
+    pub fn warning(&mut self) -> Option<String> {
+        self.outage.warning.take()
+    }
+
+    /// The metrics of Kafka's group `producer-metrics` that this producer has, sorted.
+    pub fn metrics(&self) -> Vec<Metric> {
+        let of = &self.accumulator.statistics;
+        let (latency, throttle) = (&self.pipelines.latency_ms, &self.pipelines.throttle_time_ms);
+        vec![
+            ("batch-size-avg", of.batch_size.average()),
+            ("batch-size-max", of.batch_size.max()),
+            ("buffer-total-bytes", self.config.buffer_memory as f64),
+            ("compression-rate-avg", of.compression_rate.average()),
+            ("produce-throttle-time-avg", throttle.average()),
+            ("produce-throttle-time-max", throttle.max()),
+            ("record-error-total", of.failed_records),
+            ("record-queue-time-avg", of.queue_time_ms.average()),
+            ("record-queue-time-max", of.queue_time_ms.max()),
+            ("record-retry-total", of.retried_records),
+            ("record-send-total", of.records_per_request.sum),
+            ("records-per-request-avg", of.records_per_request.average()),
+            ("request-latency-avg", latency.average()),
+            ("request-latency-max", latency.max()),
+            ("request-total", of.records_per_request.count),
+        ]
+    }
+
+    /// Returns when there is more to do, if time alone brings that about.
+    fn send(&mut self, now: Instant) -> Option<Instant> {
+        let elapsed = now - self.opened_at;
+        if self.expire_at <= now {
+            self.accumulator.expire(elapsed);
+            self.expire_at = now + EXPIRY_INTERVAL;
+        }
+        if self.accumulator.is_empty() {
+            return None;
+        }
+        if self.accumulator.lacks_leader() {
+            self.lookups.wanted.notify_one();
+        }
+        let mut wake_at = self.expire_at;
+        for (&node, address) in &self.addresses {
+            while self.pipelines.in_flight(node) < self.config.in_flight_max
+                && let Some(due) = self.accumulator.due(node, elapsed)
+            {
+                if elapsed < due {
+                    wake_at = wake_at.min(self.opened_at + due);
+                    break;
+                }
+                let batches = self.accumulator.drain(node, elapsed);
+                if !batches.is_empty() {
+                    let request = self.request(&batches);
+                    self.pipelines.send(node, address, request, batches);
+                }
+            }
+        }
+        Some(wake_at)
+    }
+
+    fn request(&self, batches: &[Pending<N>]) -> ProduceRequest {
+        let data = |batch: &Pending<N>| {
+            PartitionProduceData::default()
+                .with_index(batch.partition())
+                .with_records(Some(batch.bytes()))
+        };
+        let topic = TopicProduceData::default()
+            .with_name(self.topic.clone())
+            .with_partition_data(batches.iter().map(data).collect());
+        let id = self.config.transactional_id.as_deref();
+        ProduceRequest::default()
+            .with_transactional_id(id.map(transactional_id))
+            .with_acks(self.config.acks)
+            .with_timeout_ms(self.request_timeout_ms)
+            .with_topic_data(vec![topic])
+    }
+
+    fn handle(&mut self, event: Event<ProduceRequest, Vec<Pending<N>>>) {
+        let now = self.opened_at.elapsed();
+        match event {
+            Event::Completed {
+                state: batches,
+                mut response,
+                ..
+            } => {
+                for topic in response.iter_mut().flat_map(|it| &mut it.responses) {
+                    topic.partition_responses.sort_by_key(|it| it.index);
+                }
+                for batch in batches {
+                    let result = result_of(batch.partition(), response.as_ref());
+                    if result.as_ref().is_err_and(|it| it.code.is_retriable()) {
+                        self.lookups.wanted.notify_one();
+                    }
+                    let result = result.map_err(|refusal| Arc::new(refusal.into()));
+                    self.accumulator.complete(batch, result, now);
+                }
+            }
+            Event::Failed { states, error, .. } => {
+                // With `acks=0` a closed connection is the only sign of a new leader.
+                self.lookups.wanted.notify_one();
+                if !states.is_empty() && error.is_away() {
+                    self.outage.note(&error);
+                }
+                let error = Arc::new(error);
+                for batch in states.into_iter().flatten() {
+                    let result = Err(Arc::clone(&error));
+                    self.accumulator.complete(batch, result, now);
+                }
+            }
+        }
+    }
+
+    fn set_leaders(&mut self, leaders: Leaders) {
+        self.accumulator.set_leaders(&leaders.nodes);
+        self.addresses = leaders.addresses;
+    }
+}
+
+impl Throttled for ProduceRequest {
+    fn throttle_time_ms(response: &ProduceResponse) -> i32 {
+        response.throttle_time_ms
+    }
+}
+
+impl Lookups {
+    fn start(mut client: Client, topic: &str, known: &Leaders, max_age: Duration) -> Self {
+        let wanted = Arc::new(Notify::new());
+        let (sender, found) = mpsc::channel(1);
+        let (topic, notified) = (topic.to_owned(), Arc::clone(&wanted));
+        let mut is_complete = !known.nodes.contains(&NO_LEADER);
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            loop {
+                let interval = match is_complete {
+                    true => max_age,
+                    false => max_age.min(LEADERLESS_INTERVAL),
+                };
+                let _ = tokio::time::timeout(interval, notified.notified()).await;
+                // After a failed lookup the producer keeps its leaders. Its batches report the error if it lasts.
+                is_complete = false;
+                if let Ok(leaders) = look_up(&mut client, &topic).await {
+                    is_complete = !leaders.nodes.contains(&NO_LEADER);
+                    let _ = sender.send(leaders).await;
+                }
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        });
+        Self {
+            wanted,
+            found,
+            _task: task,
+        }
+    }
+}
+
+/// The result for one partition in a response whose partitions are sorted. Without a response it is success.
+fn result_of(partition: i32, response: Option<&ProduceResponse>) -> Result<(), Refusal> {
+    let Some(response) = response else {
+        return Ok(());
+    };
+    let results = response.responses.first();
+    let results = results.map_or(&[][..], |topic| &topic.partition_responses);
+    match results.binary_search_by_key(&partition, |it| it.index) {
+        Ok(at) => refused(results[at].error_code, results[at].error_message.as_ref()),
+        Err(_) => Err(Refusal::new(
+            ErrorCode::UnknownServerError,
+            format!("The response lacks partition {partition}."),
+        )),
+    }
+}
+
+async fn wait_for_topic(client: &mut Client, topic: &str) -> Result<Leaders, Error> {
+    client.begin_operation();
+    loop {
+        let (code, message) = match look_up(client, topic).await {
+            Ok(leaders) => return Ok(leaders),
+            Err(err) if err.is_retriable() && client.pause().await => continue,
+            Err(Error::Refused(refusal)) if refusal.code.is_retriable() => (
+                ErrorCode::RequestTimedOut,
+                format!(
+                    "Topic {topic} not present in metadata after {} ms. Does it exist, or may it be created on demand \
+                     (auto.create.topics.enable)?",
+                    client.settings.api_timeout.as_millis()
+                ),
+            ),
+            Err(Error::Refused(refusal)) => (refusal.code, format!("{topic}: {refusal}")),
+            Err(err) => return Err(err),
+        };
+        return Err(Refusal::new(code, message).into());
+    }
+}
+
+/// Fails unless a partition has a leader.
+async fn look_up(client: &mut Client, topic: &str) -> Result<Leaders, Error> {
+    let response = client.metadata_creating(topic).await?;
+    let topic = response.topics.first().ok_or_else(leaderless)?;
+    refused(topic.error_code, None)?;
+    let addresses = client.addresses.clone();
+    let mut nodes = vec![NO_LEADER; topic.partitions.len()];
+    for partition in &topic.partitions {
+        if let Ok(index) = usize::try_from(partition.partition_index)
+            && let Some(node) = nodes.get_mut(index)
+            && addresses.contains_key(&partition.leader_id.0)
+        {
+            *node = partition.leader_id.0;
+        }
+    }
+    match nodes.iter().all(|node| *node == NO_LEADER) {
+        true => Err(leaderless().into()),
+        false => Ok(Leaders { nodes, addresses }),
+    }
+}
