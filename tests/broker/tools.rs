@@ -19,6 +19,7 @@
 
 mod input;
 mod names;
+mod perf;
 mod transactions;
 
 use std::{

@@ -13,6 +13,7 @@ mod cluster;
 mod configs;
 mod console;
 mod consume;
+mod consumer_perf_test;
 mod delegation_tokens;
 mod delete_records;
 mod dump_log;
@@ -23,7 +24,9 @@ mod json_file;
 mod kinds_of_groups;
 mod leader_election;
 mod log_dirs;
+mod perf_test;
 mod produce;
+mod producer_perf_test;
 mod quorum;
 mod reassign_partitions;
 mod share_consume;
@@ -61,6 +64,10 @@ pub enum Tool {
     Consume(consume::Options),
     /// Print records of a share group (kafka-console-share-consumer.sh)
     ShareConsume(share_consume::Options),
+    /// Measure the throughput and latency of writing (kafka-producer-perf-test.sh)
+    ProducerPerfTest(producer_perf_test::Options),
+    /// Measure the throughput of reading (kafka-consumer-perf-test.sh)
+    ConsumerPerfTest(consumer_perf_test::Options),
     /// Print the cluster's id and its brokers (kafka-cluster.sh)
     Cluster(cluster::Options),
     /// Print which requests each broker serves (kafka-broker-api-versions.sh)
@@ -196,6 +203,8 @@ impl Tool {
             Self::Produce(_) => "produce",
             Self::Consume(_) => "consume",
             Self::ShareConsume(_) => "share-consume",
+            Self::ProducerPerfTest(_) => "producer-perf-test",
+            Self::ConsumerPerfTest(_) => "consumer-perf-test",
             Self::Cluster(_) => "cluster",
             Self::ApiVersions(_) => "api-versions",
             Self::GetOffsets(_) => "get-offsets",
@@ -247,6 +256,8 @@ async fn dispatch(tool: Tool, console: &mut Console) -> Result<(), Failure> {
         Tool::Produce(options) => produce::run(options, console).await,
         Tool::Consume(options) => consume::run(options, console).await,
         Tool::ShareConsume(options) => share_consume::run(options, console).await,
+        Tool::ProducerPerfTest(options) => producer_perf_test::run(options, console).await,
+        Tool::ConsumerPerfTest(options) => consumer_perf_test::run(options, console).await,
         Tool::Cluster(options) => cluster::run(options, console).await,
         Tool::ApiVersions(options) => api_versions::run(options, console).await,
         Tool::GetOffsets(options) => get_offsets::run(options, console).await,

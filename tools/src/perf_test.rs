@@ -1,0 +1,57 @@
+//! The common part of `producer-perf-test` and `consumer-perf-test`.
+
+use std::path::PathBuf;
+
+use client::{Metric, Settings};
+
+use crate::{Connection, Failure, console::Console};
+
+/// The "MB" of Kafka's tools.
+pub(super) const MEGABYTE: f64 = 1024.0 * 1024.0;
+
+/// The client properties in the order in which they apply. Unlike the console tools, Kafka's refuse a word without `=`.
+pub(super) fn properties(
+    connection: &Connection,
+    file: Option<&PathBuf>,
+    pairs: &[String],
+) -> Result<Vec<(String, String)>, Failure> {
+    match pairs.iter().find(|pair| !pair.contains('=')) {
+        Some(word) => Err(Failure::Usage(format!("Invalid property: {word}"))),
+        None => connection.properties(file, pairs),
+    }
+}
+
+/// Removes a key from the properties. Returns the value that would have applied.
+pub(super) fn take(properties: &mut Vec<(String, String)>, key: &str) -> Option<String> {
+    let taken = properties.extract_if(.., |(it, _)| it == key).last();
+    taken.map(|(_, value)| value.trim().to_owned())
+}
+
+/// A result must not seem to be that of settings that never applied.
+pub(super) fn warn_of_unused(settings: &Settings, console: &mut Console) -> Result<(), Failure> {
+    for key in settings.unused()? {
+        console.error(&format!("Warning: the property {key} has no effect."));
+    }
+    Ok(())
+}
+
+pub(super) fn print_metrics(
+    group: &str,
+    client_id: &str,
+    metrics: &[Metric],
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let full = |name: &str| format!("{group}:{name}:{{client-id={client_id}}}");
+    let width = metrics.iter().map(|(name, _)| full(name).len()).max();
+    let width = width.unwrap_or(0);
+    console.paragraph(&format!("{:width$}   Value", "Metric Name"))?;
+    for (name, value) in metrics {
+        console.line(&format!("{:width$} : {value:.3}", full(name)))?;
+    }
+    Ok(())
+}
+
+/// `amount / base`, or 0 where there is no base: no time has passed, or no record has been counted.
+pub(super) fn ratio(amount: f64, base: f64) -> f64 {
+    if 0.0 < base { amount / base } else { 0.0 }
+}
