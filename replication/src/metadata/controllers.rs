@@ -15,6 +15,8 @@ pub(super) struct Controllers {
     leader: Option<String>,
     /// The address that was asked last.
     last: Option<String>,
+    /// The address of a controller that was replaced while it was silent. It has no turn: a connection there takes seconds to fail.
+    silent: Option<String>,
     /// How often another than the leader was asked.
     turn: usize,
 }
@@ -35,6 +37,7 @@ impl Controllers {
             listener,
             leader: None,
             last: None,
+            silent: None,
             turn: 0,
         }
     }
@@ -67,8 +70,9 @@ impl Controllers {
         known.filter(|it| it != address).collect()
     }
 
-    /// The controller at `address` is to be asked next.
-    pub(super) fn prefer(&mut self, address: String) {
+    /// The controller that was asked last is silent, and the one at `address` knows its successor.
+    pub(super) fn leave_for(&mut self, address: String) {
+        self.silent = self.last.clone();
         self.leader = Some(address);
     }
 
@@ -79,7 +83,10 @@ impl Controllers {
             .clone()
             .filter(|it| Some(it) != self.last.as_ref());
         let next = leader.or_else(|| {
-            let known = self.known(image);
+            let mut known = self.known(image);
+            if 1 < known.len() {
+                known.retain(|it| Some(&it.address) != self.silent.as_ref());
+            }
             let turn = self.turn;
             self.turn = self.turn.wrapping_add(1);
             known
@@ -147,6 +154,20 @@ mod tests {
         assert!(controllers.leads("c:1") && !controllers.leads("b:1"));
         let asked = asked(&mut controllers, &image, 4);
         assert_eq!(asked, ["c:1", "b:1", "c:1", "a:1"]);
+    }
+
+    /// The successor names no leader until it is active.
+    #[test]
+    fn a_silent_controller_that_was_replaced_is_asked_again_only_when_it_leads() {
+        let image = ClusterImage::empty("cluster");
+        let mut controllers = controllers(&["a:1", "b:1", "c:1"]);
+        assert_eq!(asked(&mut controllers, &image, 1), ["a:1"]);
+        controllers.leave_for("c:1".to_owned());
+        assert_eq!(asked(&mut controllers, &image, 1), ["c:1"]);
+        controllers.lead(&image, &leader(-1), &[]);
+        assert_eq!(asked(&mut controllers, &image, 3), ["c:1", "b:1", "c:1"]);
+        controllers.lead(&image, &leader(1), &[endpoint(1, "a")]);
+        assert_eq!(asked(&mut controllers, &image, 1), ["a:1"]);
     }
 
     #[test]

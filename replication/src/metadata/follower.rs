@@ -350,7 +350,7 @@ impl Following {
             answer = call(peer, version, &request, WAIT_MAX + PATIENCE, &self.monitor) => answer?,
             other = replaced => {
                 tracing::info!("the controller at {address} is silent, and the one at {other} knows its successor");
-                self.controllers.prefer(other);
+                self.controllers.leave_for(other);
                 return Err(peer::Error::Silent { address, waited: OVERDUE }.into());
             }
         };
