@@ -220,7 +220,7 @@ impl Voters {
     }
 
     /// Has this voter probe a leader whose heartbeat is overdue, and give it up before [`Timeouts::fetch`] if it does not respond
-    /// either: after a little more than a second in all. Call it before the controller starts.
+    /// either: after about a second in all. Call it before the controller starts.
     pub fn probe_overdue_leaders(&self) {
         self.shared.probes_leader.store(true, Relaxed);
     }

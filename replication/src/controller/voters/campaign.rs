@@ -39,8 +39,8 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// How long a process may take to answer when the leader's connection has ended.
 const PROBE_MAX: Duration = Duration::from_millis(500);
 
-/// A leader's heartbeat is overdue after this time. By default there is one every 400 ms.
-const OVERDUE: Duration = Duration::from_millis(450);
+/// A leader's heartbeat is overdue after this time. By default there is one every 200 ms.
+const OVERDUE: Duration = Duration::from_millis(275);
 
 /// How long an overdue leader may take to respond to a probe. It outlasts a pause of half a second.
 const RESPONSE_MAX_MS: i64 = 700;

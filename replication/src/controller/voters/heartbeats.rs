@@ -59,6 +59,13 @@ pub(super) async fn run(voters: Voters, member: Member) {
 async fn reassure(voters: Voters, member: Member, id: NodeId) {
     let mut line = None;
     while let Some(vote) = voters.elected(&member).await {
+        // Halfway between Raft's own heartbeats, so that a voter can tell sooner that one is overdue.
+        let answered = voters.shared.lanes[&id].progress().answered;
+        let due = answered.map(|at| at + voters.heartbeat_interval() / 2);
+        if let Some(due) = due.filter(|due| Instant::now() < *due) {
+            tokio::time::sleep_until(due.into()).await;
+            continue;
+        }
         if voters.may_lead(&member, id) {
             line = voters.tell_of_leader(line.take(), id, vote).await.ok();
         }
