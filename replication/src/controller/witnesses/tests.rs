@@ -49,7 +49,8 @@ fn a_broker_that_is_cut_off_is_fenced_and_its_own_reports_are_not() {
 
 #[test]
 fn a_pause_of_half_a_second_fences_nobody() {
-    let pause = |id| Fault::Pause(id, 0..500);
+    // A busy machine takes a while to run the node again.
+    let pause = |id| Fault::Pause(id, 0..500 + 280);
     for controller in [1, APART] {
         for id in [1, 2, controller] {
             check(3, controller, &[pause(id)], &[]);
