@@ -36,6 +36,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread,
+    time::Duration,
 };
 
 use uuid::Uuid;
@@ -214,6 +215,11 @@ impl Directory {
     /// first to ask is served.
     pub fn when_offline(&self, wake: impl Fn() + Send + Sync + 'static) {
         self.volume.when_offline(wake);
+    }
+
+    /// The longest time that an append to a log has taken since the last call. It includes rolls and waiting for the log's lock.
+    pub fn take_longest_append(&self) -> Duration {
+        self.volume.take_longest_append()
     }
 
     pub fn space(&self) -> Result<Space, Error> {

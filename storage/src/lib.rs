@@ -29,3 +29,4 @@ mod read;
 mod recovery;
 pub mod retention;
 mod segment;
+mod tail_cache;

@@ -26,7 +26,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak,
-        atomic::{AtomicI64, AtomicU64, Ordering},
+        atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering},
     },
 };
 
@@ -41,6 +41,7 @@ use crate::{
     producers::{Ongoing, Producers},
     recovery::{self, Opened},
     segment::{Active, Located, Segment},
+    tail_cache::Cached,
 };
 pub use crate::{
     recovery::{Shutdown, Start},
@@ -64,6 +65,8 @@ pub struct Log {
     epochs_file: Mutex<()>,
     /// Bytes appended since the last flush began.
     unflushed: AtomicU64,
+    /// How many more writes go into the tail cache. Each read at the end of the log renews it.
+    writes_to_cache: AtomicU8,
     /// Held by whoever compacts.
     compacting: Mutex<()>,
     /// Copies of what recovery has cut off: when they were made (ms), and their names.
@@ -123,6 +126,8 @@ struct View {
 struct Tail {
     /// Of the active segment, ascending.
     batches: VecDeque<Recent>,
+    /// The last write, if the directory's tail cache has taken it.
+    cached: Option<Cached>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -145,12 +150,10 @@ impl Tail {
     /// The batch that holds `offset`, or the one after it where the leader's compaction has left
     /// none; `None` too if that may lie before what is known here. `size` is the segment's.
     fn locate(&self, offset: i64, size: u64) -> Option<Located> {
-        if offset < self.batches.front()?.base_offset {
-            return None;
-        }
-        let at = self
-            .batches
-            .partition_point(|batch| batch.next_offset <= offset);
+        // From the end, where nearly all readers are.
+        let mut batches = self.batches.iter();
+        let before = batches.rposition(|batch| batch.base_offset <= offset)?;
+        let at = before + usize::from(self.batches[before].next_offset <= offset);
         let position = self.batches.get(at)?.position;
         let end = self.batches.get(at + 1).map_or(size, |next| next.position);
         Some(Located {
@@ -263,6 +266,7 @@ impl Log {
             removing: Mutex::new(()),
             epochs_file: Mutex::new(()),
             unflushed: AtomicU64::new(0),
+            writes_to_cache: AtomicU8::new(0),
             compacting: Mutex::new(()),
             copies: Mutex::new(copies),
             told_postponed: AtomicI64::new(-1),

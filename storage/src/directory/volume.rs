@@ -6,8 +6,9 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard, Once, OnceLock, PoisonError, Weak,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::{Duration, Instant},
 };
 
 use uuid::Uuid;
@@ -20,6 +21,7 @@ use crate::{
     files::{Files, Place, read_small},
     log::Log,
     properties::{self, Identity},
+    tail_cache::TailCache,
 };
 
 /// In the lock file, where the page cache is not to be believed.
@@ -30,6 +32,9 @@ pub(crate) struct Volume {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) root: PathBuf,
     pub(crate) files: Files,
+    pub(crate) tail_cache: TailCache,
+    /// Since the directory was last asked for it (µs).
+    longest_append: AtomicU64,
     offline: AtomicBool,
     lock: OnceLock<Weak<dyn Lock>>,
     on_offline: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -91,6 +96,8 @@ impl Volume {
             disk,
             root,
             files: Files::new(files_max),
+            tail_cache: TailCache::default(),
+            longest_append: AtomicU64::new(0),
             offline: AtomicBool::new(false),
             lock: OnceLock::new(),
             on_offline: OnceLock::new(),
@@ -133,6 +140,22 @@ impl Volume {
             return Err(Error::Offline { dir });
         }
         Ok(())
+    }
+
+    /// Runs an append, and notes how long it takes.
+    pub(crate) fn timed<T>(&self, append: impl FnOnce() -> T) -> T {
+        let began = Instant::now();
+        let appended = append();
+        let micros = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
+        // Nearly all appends only read, so their cores do not contend for the value.
+        if self.longest_append.load(Ordering::Relaxed) < micros {
+            self.longest_append.fetch_max(micros, Ordering::Relaxed);
+        }
+        appended
+    }
+
+    pub(super) fn take_longest_append(&self) -> Duration {
+        Duration::from_micros(self.longest_append.swap(0, Ordering::Relaxed))
     }
 
     /// Opens a file, at the cost of others that are open if there is no descriptor for it: that is not

@@ -14,6 +14,7 @@ use crate::{
     error::Error,
     producers::{Marker, Origin, Verdict},
     segment::Active,
+    tail_cache::Cached,
 };
 
 /// Where a batch went.
@@ -35,6 +36,17 @@ impl Log {
 
     /// Appends as leader what a producer or a coordinator has sent.
     pub fn append_from(
+        &self,
+        batch: &Batch,
+        leader_epoch: i32,
+        origin: Origin,
+        now: i64,
+    ) -> Result<Appended, Error> {
+        let append = || self.append_as_leader(batch, leader_epoch, origin, now);
+        self.place.volume.timed(append)
+    }
+
+    fn append_as_leader(
         &self,
         batch: &Batch,
         leader_epoch: i32,
@@ -85,6 +97,11 @@ impl Log {
     /// Appends batches that have their offsets and leader epochs, as a follower does. A batch that is larger than a
     /// segment may be gets one of its own: the leader took it when segments were larger.
     pub fn append_assigned(&self, batches: &[Batch], now: i64) -> Result<Appended, Error> {
+        let append = || self.append_as_follower(batches, now);
+        self.place.volume.timed(append)
+    }
+
+    fn append_as_follower(&self, batches: &[Batch], now: i64) -> Result<Appended, Error> {
         let config = self.config();
         let mut writer = self.writer()?;
         let mut expected = writer.next_offset;
@@ -177,6 +194,8 @@ impl Log {
             return Ok(());
         };
         let mut position = writer.active.size;
+        // Before the write, which consumes `parts`.
+        let cached = self.cache(position, parts);
         let headers = batches.iter().map(|(header, _)| *header);
         writer.active.append(parts, headers, config)?;
         let appended = writer.active.size - position;
@@ -221,6 +240,7 @@ impl Log {
                 });
                 position += header.size as u64;
             }
+            view.tail.cached = cached;
             writer.active.segment.set_size(writer.active.size);
             view.end_offset = writer.next_offset;
         }
@@ -236,6 +256,20 @@ impl Log {
             self.write_snapshot(writer)?;
         }
         Ok(())
+    }
+
+    /// Keeps a write at `position` of the active segment in memory, if the log has had a reader at its end lately.
+    fn cache(&self, position: u64, parts: &[IoSlice<'_>]) -> Option<Cached> {
+        let left = self
+            .writes_to_cache
+            .load(Ordering::Relaxed)
+            .checked_sub(1)?;
+        self.writes_to_cache.store(left, Ordering::Relaxed);
+        let previous = self.view().tail.cached;
+        self.place
+            .volume
+            .tail_cache
+            .insert(previous, position, parts)
     }
 
     /// Begins a new segment.

@@ -1,16 +1,23 @@
 //! Reading: an offset to the range of a file that holds it.
 
-use std::{os::fd::BorrowedFd, sync::Arc};
+use std::{
+    os::fd::BorrowedFd,
+    sync::{Arc, atomic::Ordering},
+};
 
 use bytes::{Bytes, BytesMut};
 
-use super::{Log, producers::aborted_in};
+use super::{Log, View, producers::aborted_in};
 use crate::{
     aborted::Aborted,
     error::Error,
     read::Walk,
     segment::{Located, Segment},
+    tail_cache::Cached,
 };
+
+/// After a read at the end of a log, so many of its writes go into the tail cache. A log without readers pays for no copy.
+const WRITES_TO_CACHE: u8 = 64;
 
 impl Log {
     /// The range of a file that holds the batches from the one with `offset` on, below the offset
@@ -28,6 +35,16 @@ impl Log {
     ) -> Result<Slice, Error> {
         self.place.volume.check()?;
         self.unless_gone(|| self.read_once(offset, max_bytes, min_one, end))
+    }
+
+    /// Fails as a read at `offset` would: if the offset is outside of the log, or the directory is offline. It looks at no segment.
+    pub fn check_readable(&self, offset: i64) -> Result<(), Error> {
+        self.place.volume.check()?;
+        let view = self.view();
+        match (view.start_offset..=view.end_offset).contains(&offset) {
+            true => Ok(()),
+            false => Err(view.out_of_range(offset)),
+        }
     }
 
     /// As [`Self::read`], up to the last stable offset `end`, with the transactions whose records in what is read are
@@ -120,16 +137,11 @@ impl Log {
     fn plan(&self, from: i64, asked: i64, end: i64) -> Result<Plan, Error> {
         let view = self.view();
         let (start_offset, end_offset) = (view.start_offset, view.end_offset);
-        let outside = Error::OffsetOutOfRange {
-            offset: asked,
-            start: start_offset,
-            end: end_offset,
-        };
         if asked < start_offset || asked > end_offset {
-            return Err(outside);
+            return Err(view.out_of_range(asked));
         }
         let Some((_, segment)) = view.segments.range(..=from).next_back() else {
-            return Err(outside);
+            return Err(view.out_of_range(asked));
         };
         let next_base = view
             .segments
@@ -140,12 +152,18 @@ impl Log {
         let end = end.min(end_offset);
         // Positions are the active segment's.
         let tail = next_base.is_none().then_some(&view.tail);
+        let first = tail.and_then(|tail| tail.locate(from, size));
+        if first.is_some() {
+            self.writes_to_cache
+                .store(WRITES_TO_CACHE, Ordering::Relaxed);
+        }
         Ok(Plan {
             segment: Arc::clone(segment),
             size,
             next_base,
             empty: from >= end,
-            first: tail.and_then(|tail| tail.locate(from, size)),
+            first,
+            cached: tail.and_then(|tail| tail.cached),
             end: if next_base.is_some_and(|next| next <= end) || end == end_offset {
                 Some(size)
             } else {
@@ -153,6 +171,16 @@ impl Log {
                 batch.map(|batch| batch.position)
             },
         })
+    }
+}
+
+impl View {
+    fn out_of_range(&self, offset: i64) -> Error {
+        Error::OffsetOutOfRange {
+            offset,
+            start: self.start_offset,
+            end: self.end_offset,
+        }
     }
 }
 
@@ -164,6 +192,7 @@ struct Plan {
     /// There is nothing to read below the end asked for.
     empty: bool,
     first: Option<Located>,
+    cached: Option<Cached>,
     /// The position of the first batch not to be read, if known without a look at the file.
     end: Option<u64>,
 }
@@ -178,6 +207,7 @@ impl Plan {
     ) -> Result<Slice, Error> {
         let mut slice = Slice {
             segment: self.segment,
+            cached: self.cached,
             position: 0,
             size: 0,
             end_offset,
@@ -237,6 +267,8 @@ impl Plan {
 #[derive(Debug, Clone)]
 pub struct Slice {
     segment: Arc<Segment>,
+    /// The segment's last write when the slice was found.
+    cached: Option<Cached>,
     position: u64,
     size: usize,
     /// No batch in it goes on after this.
@@ -294,9 +326,14 @@ impl Slice {
         Ok(buffer.freeze())
     }
 
-    /// As [`Self::read`] if the bytes are in the page cache: one call where asking first and reading then are several. `None`
-    /// if reading would wait for the disk, or if the log was truncated since.
+    /// As [`Self::read`] if the bytes are in memory. That takes no system call if they were just written, and one otherwise. `None`
+    /// if reading would wait for the disk, or if truncation has taken them from the file.
     pub fn read_now(&self) -> Result<Option<Bytes>, Error> {
+        let cache = &self.segment.place.volume.tail_cache;
+        let cached = |newest| cache.read(newest, self.position, self.size);
+        if let Some(bytes) = self.cached.and_then(cached) {
+            return Ok(Some(bytes));
+        }
         let file = self.segment.log.get(&self.segment.place)?;
         let mut buffer = BytesMut::zeroed(self.size);
         if !self.done(file.read_now_at(&mut buffer, self.position))? {

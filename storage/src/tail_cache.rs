@@ -1,0 +1,238 @@
+//! The newest small writes to the logs of a directory, kept in memory for readers at the end of a log.
+//!
+//! Reading a batch of a kilobyte back from the page cache costs a system call, which is several times as much as keeping a copy. The
+//! cache has a fixed size, and the oldest write makes room for the newest. Every write is in its file too, so a miss is only slower.
+//!
+//! Entries never change. Each names the previous write to its log, so a reader follows them backwards from the newest one it knows.
+
+use std::{
+    collections::VecDeque,
+    io::IoSlice,
+    ops::Range,
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use bytes::Bytes;
+
+/// Logs are spread over rings, so that appends to different logs seldom wait for each other.
+const RING_COUNT: usize = 8;
+
+/// Bytes in a ring. All rings together hold 80 ms of 50 MB/s.
+const RING_SIZE: usize = 512 << 10;
+
+/// Larger writes are not kept: `sendfile` serves them without a copy.
+const WRITE_MAX: usize = 16 << 10;
+
+/// A reader that is further behind than so many writes reads the file.
+const LAG_MAX: usize = 64;
+
+/// Takes no memory until the first write.
+#[derive(Default)]
+pub(crate) struct TailCache {
+    rings: [Mutex<Ring>; RING_COUNT],
+    next_ring: AtomicUsize,
+}
+
+/// Names a write, which may have been evicted since.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Cached {
+    ring: usize,
+    number: u64,
+}
+
+#[derive(Default)]
+struct Ring {
+    entries: VecDeque<Entry>,
+    /// The number of the first entry.
+    first_number: u64,
+    /// The bytes of all entries, in their order.
+    bytes: VecDeque<u8>,
+    /// How many bytes were evicted before those.
+    evicted: u64,
+}
+
+struct Entry {
+    /// Where the bytes are in the segment's file.
+    positions: Range<u64>,
+    /// Where they begin among all bytes that the ring has ever had.
+    start: u64,
+    /// The number of the log's previous write.
+    previous: Option<u64>,
+}
+
+impl TailCache {
+    /// Keeps a write at `position` of a segment. `previous` is the result for the last write to the same segment since it was last
+    /// truncated. `None` if the write is too large.
+    pub(crate) fn insert(
+        &self,
+        previous: Option<Cached>,
+        position: u64,
+        parts: &[IoSlice<'_>],
+    ) -> Option<Cached> {
+        let size: usize = parts.iter().map(|part| part.len()).sum();
+        if WRITE_MAX < size {
+            return None;
+        }
+        let next_ring = || self.next_ring.fetch_add(1, Ordering::Relaxed) % RING_COUNT;
+        let index = previous.map_or_else(next_ring, |previous| previous.ring);
+        let mut ring = self.ring(index);
+        ring.make_room(size);
+        let cached = Cached {
+            ring: index,
+            number: ring.first_number + ring.entries.len() as u64,
+        };
+        let entry = Entry {
+            positions: position..position + size as u64,
+            start: ring.evicted + ring.bytes.len() as u64,
+            previous: previous.map(|previous| previous.number),
+        };
+        ring.entries.push_back(entry);
+        for part in parts {
+            ring.bytes.extend(&**part);
+        }
+        Some(cached)
+    }
+
+    /// The `size` bytes at `position` of a segment, if `newest` and the writes before it still have all of them.
+    pub(crate) fn read(&self, newest: Cached, position: u64, size: usize) -> Option<Bytes> {
+        let mut bytes = vec![0; size];
+        // Invariant: the bytes from this position on are filled.
+        let mut end = position + size as u64;
+        let ring = self.ring(newest.ring);
+        let earlier = |entry: &&Entry| ring.entry(entry.previous?);
+        for entry in std::iter::successors(ring.entry(newest.number), earlier).take(LAG_MAX) {
+            if entry.positions.end < end {
+                return None;
+            }
+            let from = entry.positions.start.max(position);
+            if from < end {
+                let target = &mut bytes[distance(position, from)..distance(position, end)];
+                ring.copy(entry.start + (from - entry.positions.start), target);
+                end = from;
+            }
+            if end == position {
+                return Some(bytes.into());
+            }
+        }
+        None
+    }
+
+    fn ring(&self, index: usize) -> MutexGuard<'_, Ring> {
+        // Only a failed allocation could interrupt a change, and that aborts.
+        self.rings[index]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Ring {
+    fn make_room(&mut self, size: usize) {
+        // At once, because doubling could overshoot.
+        self.bytes.reserve_exact(RING_SIZE - self.bytes.len());
+        while RING_SIZE < self.bytes.len() + size
+            && let Some(oldest) = self.entries.pop_front()
+        {
+            let Range { start, end } = oldest.positions;
+            self.bytes.drain(..distance(start, end));
+            self.evicted += end - start;
+            self.first_number += 1;
+        }
+    }
+
+    fn entry(&self, number: u64) -> Option<&Entry> {
+        let index = number.checked_sub(self.first_number)?;
+        self.entries.get(usize::try_from(index).ok()?)
+    }
+
+    /// Fills `target` with bytes of one entry. `start` counts like [`Entry::start`].
+    fn copy(&self, start: u64, target: &mut [u8]) {
+        let start = distance(self.evicted, start);
+        let (front, back) = self.bytes.as_slices();
+        let in_front = front.get(start..).unwrap_or_default();
+        let (first, second) = target.split_at_mut(in_front.len().min(target.len()));
+        first.copy_from_slice(&in_front[..first.len()]);
+        second.copy_from_slice(&back[start.saturating_sub(front.len())..][..second.len()]);
+    }
+}
+
+/// The size of a range that is in memory.
+fn distance(from: u64, to: u64) -> usize {
+    usize::try_from(to - from).unwrap_or(usize::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    /// A segment's file, and the newest of its writes in the cache.
+    #[derive(Default)]
+    struct Written {
+        file: Vec<u8>,
+        newest: Option<Cached>,
+    }
+
+    impl Written {
+        fn write(&mut self, cache: &TailCache, size: usize, seed: usize) {
+            let position = self.file.len();
+            let byte = |at: usize| ((at + seed) % 251).to_le_bytes()[0];
+            self.file.extend((position..position + size).map(byte));
+            let (header, records) = self.file[position..].split_at(size / 3);
+            let parts = [IoSlice::new(header), IoSlice::new(records)];
+            self.newest = cache.insert(self.newest, position as u64, &parts);
+        }
+
+        fn read(&self, cache: &TailCache, position: usize, size: usize) -> Option<Bytes> {
+            cache.read(self.newest?, position as u64, size)
+        }
+    }
+
+    #[test]
+    fn the_oldest_writes_are_evicted_and_the_size_stays_bounded() {
+        let (cache, mut log) = (TailCache::default(), Written::default());
+        let kept = RING_SIZE / WRITE_MAX;
+        for _ in 0..=kept {
+            log.write(&cache, WRITE_MAX, 0);
+        }
+        assert_eq!(log.read(&cache, WRITE_MAX - 1, 2), None);
+        let rest = log.read(&cache, WRITE_MAX, RING_SIZE).unwrap();
+        assert!(rest == log.file[WRITE_MAX..]);
+        assert_eq!(cache.ring(0).bytes.capacity(), RING_SIZE);
+    }
+
+    #[test]
+    fn a_range_with_a_gap_is_not_served() {
+        let cache = TailCache::default();
+        let first = cache.insert(None, 0, &[IoSlice::new(b"abc")]);
+        let second = cache.insert(first, 4, &[IoSlice::new(b"efg")]).unwrap();
+        assert_eq!(cache.read(second, 2, 3), None);
+        assert_eq!(cache.read(second, 5, 3), None);
+        assert_eq!(cache.read(second, 1, 2).unwrap(), "bc");
+    }
+
+    proptest! {
+        #[test]
+        fn a_hit_has_the_bytes_of_the_file(
+            steps in vec((0..10_usize, 1..WRITE_MAX + 500, 0..3 * WRITE_MAX, 1..WRITE_MAX), 1..300),
+        ) {
+            let cache = TailCache::default();
+            let mut logs: [Written; 4] = Default::default();
+            for (index, size, back, wanted) in steps {
+                // Most writes go to one log, so that its ring wraps around.
+                let index = index.saturating_sub(6);
+                let log = &mut logs[index];
+                log.write(&cache, size, index);
+                let position = log.file.len().saturating_sub(back + 1);
+                let expected = &log.file[position..log.file.len().min(position + wanted)];
+                match log.read(&cache, position, expected.len()) {
+                    Some(read) => prop_assert!(read == expected),
+                    None => prop_assert!(WRITE_MAX < size || size <= back),
+                }
+            }
+        }
+    }
+}
