@@ -8,6 +8,7 @@ use std::{
 };
 
 use config::{Config, Sasl};
+use network::run_queue;
 use security::{quotas::rate::Rate, tls};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
@@ -217,7 +218,7 @@ impl Listener {
         };
         let (server, tls, sasl) = (Arc::clone(broker), self.tls(), self.sasl.clone());
         let (name, role) = (Arc::clone(&self.name), self.role);
-        let task = tokio::spawn(async move {
+        let serve = async move {
             let guest = match door::enter(socket, tls.as_deref(), sasl.is_some()).await {
                 Ok(guest) => guest,
                 Err(failure) => {
@@ -238,7 +239,12 @@ impl Listener {
                 _ => connection.serve().await,
             }
             drop((permit, open));
-        });
+        };
+        let task = match role {
+            Role::Broker => run_queue::spawn(serve),
+            // Votes and heartbeats do not wait behind appends.
+            Role::Controller => tokio::spawn(serve),
+        };
         let name = Arc::clone(&self.name);
         broker.connections().remember(id, name, task.abort_handle());
     }

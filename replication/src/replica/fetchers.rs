@@ -442,7 +442,7 @@ impl State {
             let fetches = Arc::<AtomicU64>::default();
             self.fetches
                 .insert(told.fetcher, (Instant::now(), Arc::clone(&fetches)));
-            tokio::spawn(fetcher::run(
+            network::run_queue::spawn(fetcher::run(
                 Arc::clone(shared),
                 told.fetcher,
                 handover,

@@ -1,0 +1,299 @@
+//! A run queue for the tasks of connections, which wakes a second thread only if one does not keep up.
+//!
+//! tokio wakes a sleeping worker as soon as two tasks are ready. One Produce makes several fetches ready, and each takes less CPU
+//! time than waking a thread does. So the tasks of [`spawn`] wait in this queue, and tokio sees a single task, the runner, that
+//! polls them in turn. A waiting fetch then also runs once for a Produce, and not once for each of its partitions.
+//!
+//! Another runner starts if the queue is saturated, or if no runner has taken a task for a while, for example because an append
+//! waits for the disk. Sockets, timers and threads remain tokio's.
+
+use std::{
+    cell::OnceCell,
+    collections::VecDeque,
+    future::poll_fn,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    task::Poll,
+    time::{Duration, Instant},
+};
+
+use async_task::Runnable;
+use tokio::{runtime::Handle, task::JoinHandle};
+
+/// After this time without a rest the queue is saturated. After this time without progress its runners are held up.
+const DELAY_MAX: Duration = Duration::from_millis(1);
+
+/// A shorter time without runners is no rest: it takes about as long to poll the sockets.
+const REST_MIN: Duration = Duration::from_micros(50);
+
+thread_local! {
+    static CURRENT: OnceCell<Arc<RunQueue>> = const { OnceCell::new() };
+}
+
+/// Like [`tokio::spawn`], for a task that serves or fetches records. It uses the run queue of the current thread, if there is one.
+pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    let Some(queue) = CURRENT.with(|queue| queue.get().cloned()) else {
+        return tokio::spawn(task);
+    };
+    queue.runtime.get_or_init(Handle::current);
+    let builder = async_task::Builder::new().propagate_panic(true);
+    let (runnable, task) = builder.spawn(|()| task, move |runnable| queue.push(runnable));
+    runnable.schedule();
+    // tokio's task only waits for the end. Aborting it drops the other one.
+    tokio::spawn(task)
+}
+
+/// The ready tasks of one runtime. Tasks that are left when the runtime shuts down are not dropped.
+#[derive(Debug)]
+pub struct RunQueue {
+    runtime: OnceLock<Handle>,
+    state: Mutex<State<Runnable>>,
+}
+
+impl RunQueue {
+    /// Saturation starts at most `cores` runners.
+    pub fn new(cores: usize) -> Arc<Self> {
+        Arc::new(Self {
+            runtime: OnceLock::new(),
+            state: Mutex::new(State::new(cores, Instant::now())),
+        })
+    }
+
+    /// Makes this the queue of the current thread. Each thread of the runtime calls it when it starts.
+    pub fn enter(self: &Arc<Self>) {
+        CURRENT.with(|queue| {
+            queue.get_or_init(|| Arc::clone(self));
+        });
+    }
+
+    /// Starts a runner if tasks wait behind one that is held up. A thread outside of the runtime must call this regularly.
+    pub fn check(self: &Arc<Self>) {
+        if self.state().needs_runner(Instant::now()) {
+            self.start_runner();
+        }
+    }
+
+    /// The longest time that a task has waited in the queue since the last call.
+    pub fn take_longest_delay(&self) -> Duration {
+        std::mem::take(&mut self.state().longest_delay)
+    }
+
+    fn push(self: &Arc<Self>, task: Runnable) {
+        if self.state().push(task, Instant::now()) {
+            self.start_runner();
+        }
+    }
+
+    fn start_runner(self: &Arc<Self>) {
+        // `spawn` has set it before the first task.
+        if let Some(runtime) = self.runtime.get() {
+            runtime.spawn(Arc::clone(self).run());
+        }
+    }
+
+    async fn run(self: Arc<Self>) {
+        loop {
+            let step = self.state().step(Instant::now());
+            match step {
+                Step::Poll(task) => {
+                    task.run();
+                    tokio::task::consume_budget().await;
+                }
+                Step::Split => {
+                    self.start_runner();
+                    change_worker().await;
+                }
+                Step::Exit => return,
+            }
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State<Runnable>> {
+        // No task runs under the lock.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// tokio keeps a new task for the worker that has spawned it, but offers a task that wakes itself to the other workers.
+async fn change_worker() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+/// What a runner does next.
+#[derive(Debug, PartialEq, Eq)]
+enum Step<T> {
+    Poll(T),
+    /// Start another runner.
+    Split,
+    Exit,
+}
+
+/// The decisions of the queue. Each one that asks for a runner has counted it already.
+#[derive(Debug)]
+struct State<T> {
+    /// Oldest first, each with the time when it became ready.
+    ready: VecDeque<(T, Instant)>,
+    runners: usize,
+    cores: usize,
+    /// When a runner last started, took a task or exited.
+    progress_at: Instant,
+    /// The end of the last rest.
+    busy_since: Instant,
+    longest_delay: Duration,
+}
+
+impl<T> State<T> {
+    fn new(cores: usize, now: Instant) -> Self {
+        Self {
+            ready: VecDeque::new(),
+            runners: 0,
+            cores,
+            progress_at: now,
+            busy_since: now,
+            longest_delay: Duration::ZERO,
+        }
+    }
+
+    /// Returns whether to start a runner.
+    fn push(&mut self, task: T, now: Instant) -> bool {
+        if self.runners == 0 && REST_MIN <= now - self.progress_at {
+            self.busy_since = now;
+        }
+        self.ready.push_back((task, now));
+        self.needs_runner(now)
+    }
+
+    fn needs_runner(&mut self, now: Instant) -> bool {
+        let is_held_up = DELAY_MAX <= now - self.progress_at;
+        let is_needed = !self.ready.is_empty() && (self.runners == 0 || is_held_up);
+        if is_needed {
+            self.runners += 1;
+            self.progress_at = now;
+        }
+        is_needed
+    }
+
+    fn step(&mut self, now: Instant) -> Step<T> {
+        self.progress_at = now;
+        let is_saturated = DELAY_MAX <= now - self.busy_since;
+        if is_saturated && 1 < self.ready.len() && self.runners < self.cores {
+            self.runners += 1;
+            return Step::Split;
+        }
+        let Some((task, ready_at)) = self.ready.pop_front() else {
+            self.runners -= 1;
+            return Step::Exit;
+        };
+        self.longest_delay = self.longest_delay.max(now - ready_at);
+        Step::Poll(task)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use tokio::{runtime::Builder, sync::oneshot};
+
+    use super::*;
+
+    /// A queue for two cores, and the time in microseconds.
+    fn state() -> (State<char>, impl Fn(u64) -> Instant) {
+        let start = Instant::now();
+        let at = move |micros| start + Duration::from_micros(micros);
+        (State::new(2, start), at)
+    }
+
+    #[test]
+    fn one_runner_polls_short_tasks_in_their_order() {
+        let (mut state, at) = state();
+        assert!(state.push('a', at(5000)));
+        assert!(!state.push('b', at(5000)));
+        assert_eq!(state.step(at(5010)), Step::Poll('a'));
+        assert!(!state.push('c', at(5100)));
+        assert_eq!(state.step(at(5200)), Step::Poll('b'));
+        assert_eq!(state.step(at(5250)), Step::Poll('c'));
+        assert_eq!(state.step(at(5300)), Step::Exit);
+        assert_eq!(state.longest_delay, Duration::from_micros(200));
+        assert!(state.push('d', at(5301)), "the runner has exited");
+    }
+
+    #[test]
+    fn tasks_behind_a_runner_that_is_held_up_get_another_one() {
+        let (mut state, at) = state();
+        state.push('a', at(0));
+        assert_eq!(state.step(at(0)), Step::Poll('a'));
+        assert!(!state.needs_runner(at(5000)), "no task waits");
+        assert!(state.push('b', at(5000)));
+        assert!(!state.push('c', at(5001)), "a runner is on its way");
+        assert_eq!(state.step(at(5002)), Step::Poll('b'));
+        assert!(!state.needs_runner(at(6001)));
+        assert!(state.needs_runner(at(6002)), "also beyond the cores");
+    }
+
+    #[test]
+    fn a_queue_without_a_rest_uses_all_cores() {
+        for (pause, expected) in [(49, Step::Split), (50, Step::Poll('b'))] {
+            let (mut state, at) = state();
+            state.push('a', at(0));
+            state.step(at(0));
+            assert_eq!(state.step(at(990)), Step::Exit);
+            for task in ['b', 'c', 'd'] {
+                state.push(task, at(990 + pause));
+            }
+            assert_eq!(state.step(at(1050)), expected, "after {pause} µs");
+            assert!(matches!(state.step(at(1060)), Step::Poll(_)));
+        }
+    }
+
+    #[test]
+    fn a_task_returns_panics_and_is_aborted_like_one_of_tokio() {
+        let queue = RunQueue::new(2);
+        let entered = Arc::clone(&queue);
+        let mut builder = Builder::new_multi_thread();
+        let runtime = builder.on_thread_start(move || entered.enter());
+        let runtime = runtime.worker_threads(2).build().unwrap();
+        let checked = runtime.spawn(async {
+            assert!(spawn(async { panic!() }).await.unwrap_err().is_panic());
+            spawn(tokio::task::yield_now()).await.unwrap();
+            let (held, dropped) = oneshot::channel::<()>();
+            let waiting = spawn(async move {
+                std::future::pending::<()>().await;
+                drop(held);
+            });
+            waiting.abort();
+            dropped.await.unwrap_err();
+        });
+        runtime.block_on(checked).unwrap();
+        assert!(!queue.take_longest_delay().is_zero(), "the queue was used");
+    }
+
+    #[test]
+    fn a_check_frees_a_task_that_a_blocked_one_has_woken() {
+        let queue = RunQueue::new(1);
+        let entered = Arc::clone(&queue);
+        let mut builder = Builder::new_multi_thread();
+        let runtime = builder.on_thread_start(move || entered.enter());
+        let runtime = runtime.worker_threads(2).build().unwrap();
+        let (release, blocked) = mpsc::channel();
+        let task = runtime.spawn(async move {
+            let blocking = spawn(async move {
+                spawn(async move { release.send(()).unwrap() });
+                blocked.recv_timeout(Duration::from_secs(60)).unwrap();
+            });
+            blocking.await.unwrap();
+        });
+        while !task.is_finished() {
+            queue.check();
+            std::thread::yield_now();
+        }
+        runtime.block_on(task).unwrap();
+    }
+}
