@@ -10,7 +10,7 @@ use kafka_protocol::messages::ResponseKind;
 
 use crate::{
     ApiKey,
-    fetch::FetchResponse,
+    fetch::{FetchResponse, Records},
     frame,
     messages::{DeleteGroupsResponse, DescribeLogDirsResponse, TxnOffsetCommitResponse},
     request::Header,
@@ -39,7 +39,7 @@ impl Encoded {
 /// Fails if the body has a value that the version cannot carry, or more than 2 GiB.
 pub fn encode(header: &Header, body: &ResponseKind) -> Result<Bytes, EncodeError> {
     if let (ResponseKind::DeleteGroups(body), 3) = (body, header.version) {
-        let mut out = start(header);
+        let mut out = start(header, 0);
         DeleteGroupsResponse::from(body).write(&mut out, DeleteGroupsResponse::form(3))?;
         return finish(out).map(|encoded| encoded.head);
     }
@@ -75,7 +75,16 @@ pub fn encode_log_dirs(
 
 /// As [`encode`], for a response to Fetch whose records are in files.
 pub fn encode_fetch(header: &Header, body: &FetchResponse) -> Result<Encoded, EncodeError> {
-    encode_own(header, body, FetchResponse::form(header.version))
+    /// More than a partition usually takes beside its records.
+    const PARTITION_SIZE: usize = 64;
+    let partitions = body.responses.iter().flat_map(|topic| &topic.partitions);
+    let sizes = partitions.map(|partition| match &partition.records {
+        Records::Bytes(bytes) => PARTITION_SIZE + bytes.len(),
+        _ => PARTITION_SIZE,
+    });
+    let mut out = start(header, sizes.sum());
+    body.write(&mut out, FetchResponse::form(header.version))?;
+    finish(out)
 }
 
 /// As [`encode`], for responses that have a table of their own.
@@ -84,16 +93,17 @@ pub(crate) fn encode_own(
     body: &impl Field,
     form: Form,
 ) -> Result<Encoded, EncodeError> {
-    let mut out = start(header);
+    let mut out = start(header, 0);
     body.write(&mut out, form)?;
     finish(out)
 }
 
 const PREFIX_SIZE: usize = 4;
 
-fn start(header: &Header) -> Output {
+/// Has room for `extra` bytes more than a usual response.
+fn start(header: &Header, extra: usize) -> Output {
     let mut out = Output::default();
-    out.bytes.reserve(frame::USUAL_SIZE);
+    out.bytes.reserve(frame::USUAL_SIZE + extra);
     put_header(&mut out.bytes, header);
     out
 }

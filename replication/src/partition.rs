@@ -496,25 +496,27 @@ impl Partition {
             Isolation::ReadCommitted => last_stable_offset,
             Isolation::LogEnd => self.log_end.get(),
         };
-        let (slice, aborted) = match isolation {
-            Isolation::ReadUncommitted | Isolation::LogEnd => {
-                (log.read(offset, max_bytes, min_one, end_offset)?, None)
-            }
-            Isolation::ReadCommitted => {
-                let (slice, aborted) =
-                    log.read_committed(offset, max_bytes, min_one, end_offset, now)?;
-                (slice, Some(aborted))
-            }
+        let lists_aborted = isolation == Isolation::ReadCommitted;
+        let (slice, aborted) = if end_offset <= offset {
+            // Every other read of a fetch session ends here, and touches no segment.
+            log.check_readable(offset)?;
+            (None, Vec::new())
+        } else if lists_aborted {
+            let (slice, aborted) =
+                log.read_committed(offset, max_bytes, min_one, end_offset, now)?;
+            (Some(slice), aborted)
+        } else {
+            let slice = log.read(offset, max_bytes, min_one, end_offset)?;
+            (Some(slice), Vec::new())
         };
-        let slice = (!slice.is_empty()).then_some(slice);
         Ok(Read {
             leader_epoch,
             end_offset,
-            slice,
+            slice: slice.filter(|slice| !slice.is_empty()),
             high_watermark,
             last_stable_offset,
             log_start_offset: log.start_offset(),
-            aborted,
+            aborted: lists_aborted.then_some(aborted),
         })
     }
 

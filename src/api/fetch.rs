@@ -38,10 +38,11 @@ use kafka_protocol::{
 };
 use protocol::{
     error::ErrorCode,
-    fetch::{FetchResponse, FetchableTopicResponse, NodeEndpoint},
+    fetch::{FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData},
 };
 use replication::{
     partition::{Isolation, Partition, Source, readers::News},
+    partitions::TopicPartitions,
     replica::sender::Follower,
     watermark::Waiter,
 };
@@ -58,9 +59,8 @@ use super::{leader_hints, producer_state};
 use crate::{
     broker::{
         Broker,
-        fetch_sessions::{self, Key, Plan, Reader, Wanted},
+        fetch_sessions::{self, Key, Look, Plan, Reader, Wanted},
     },
-    metrics::Counts,
     request::{
         Context, Error,
         quotas::{QuotaUsage, Throttling, Verdict, throttle_time},
@@ -97,13 +97,24 @@ pub(crate) struct Answer {
 pub(crate) struct Waiting {
     broker: Arc<Broker>,
     plan: Plan,
+    /// In the order of their places.
     reads: Vec<One>,
+    progress: Progress,
     limits: Limits,
     deadline: Instant,
     version: i16,
     listener: Arc<str>,
     /// `None` for followers: they have no quotas.
     usage: Option<Arc<QuotaUsage>>,
+}
+
+/// The result of the first read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// Producer state has to be loaded first.
+    NotRead,
+    TooLittle,
+    Enough,
 }
 
 struct Limits {
@@ -150,27 +161,30 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
         Ok(plan) => plan,
         Err(refusal) => return Fetched::Ready(Answer::refused(refusal)),
     };
-    let looks = std::mem::take(&mut plan.looks).into_iter();
-    let reads = looks
-        .map(|look| One::new(find(broker, ctx.version, &limits.readable, &look.key), look))
-        .collect();
+    let looks = std::mem::take(&mut plan.looks);
     let mut waiting = Waiting {
         broker: Arc::clone(broker),
         plan,
-        reads,
+        reads: Vec::new(),
+        progress: Progress::NotRead,
         limits,
         deadline: ctx.received_at + waits,
         version: ctx.version,
         listener: Arc::clone(&ctx.listener),
         usage: ctx.usage.clone().filter(|_| reader.follower.is_none()),
     };
+    waiting.add(looks);
     if waiting.knows_producers() {
-        let enough = waiting.read();
-        if (enough || waits.is_zero()) && waiting.is_at_hand() {
-            return Fetched::Ready(waiting.answer());
-        }
+        let is_enough = waiting.read();
+        waiting.progress = match is_enough || waits.is_zero() {
+            true => Progress::Enough,
+            false => Progress::TooLittle,
+        };
     }
-    Fetched::Waiting(waiting)
+    match waiting.progress == Progress::Enough && waiting.is_at_hand() {
+        true => Fetched::Ready(waiting.answer()),
+        false => Fetched::Waiting(waiting),
+    }
 }
 
 /// Does the sender say that it is a broker?
@@ -264,14 +278,16 @@ fn plan(
             .iter()
             .map(|index| key(&topic.topic, topic.topic_id, *index))
     });
-    let request = fetch_sessions::Request {
+    let count = req.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let mut request = fetch_sessions::Request {
         reader,
         session_id: req.session_id,
         epoch: req.session_epoch,
         by_id,
-        wanted: wanted.collect(),
+        wanted: Vec::with_capacity(count),
         forgotten: forgotten.collect(),
     };
+    request.wanted.extend(wanted);
     let mut sessions = broker.lock_fetch_sessions();
     sessions.plan(request, ctx.now, random_session_id)
 }
@@ -288,21 +304,23 @@ fn name_of(broker: &Broker, id: Uuid) -> TopicName {
     TopicName(topic.map_or_else(StrBytes::default, |topic| topic.name().to_string().into()))
 }
 
-fn find(
+fn find_topic(
     broker: &Broker,
     version: i16,
     readable: &Readable,
     key: &Key,
-) -> Result<Arc<Partition>, Error> {
+) -> Result<Arc<TopicPartitions>, Error> {
+    let partitions = broker.partitions();
     if version < TOPIC_IDS {
         readable.check(&key.topic)?;
-        return Ok(broker.partition(&key.topic, key.index)?);
+        return partitions
+            .topic(&key.topic)
+            .ok_or(Error::UnknownTopicOrPartition);
     }
-    let partitions = broker.partitions();
     match partitions.topic_by_id(key.topic_id) {
         Some(topic) => {
             readable.check(topic.name())?;
-            Ok(topic.get(key.index)?)
+            Ok(topic)
         }
         // A session outlives a topic, and remembers what the id was.
         None if key.topic.is_empty() => Err(Error::UnknownTopicId),
@@ -314,9 +332,11 @@ fn find(
 impl Waiting {
     /// Waits for enough to tell, for the deadline, and for cold data to be in memory.
     pub(crate) async fn wait(mut self) -> Answer {
-        match self.plan.news.clone() {
-            Some(news) => self.hear(&news).await,
-            None => self.listen().await,
+        if self.progress != Progress::Enough {
+            match self.plan.news.clone() {
+                Some(news) => self.hear(&news).await,
+                None => self.listen().await,
+            }
         }
         if !self.is_at_hand() {
             warm(&self.reads).await;
@@ -324,25 +344,37 @@ impl Waiting {
         self.answer()
     }
 
-    /// Waits in a session, which looks only at partitions that have changed.
-    async fn hear(&mut self, news: &Arc<News>) {
-        // Listen first, look then: what comes in between wakes us.
-        self.listen_to_all(news);
-        producer_state::load(self.partitions(), self.limits.now).await;
-        while !self.read() {
-            let waited = tokio::time::timeout_at(self.deadline.into(), news.arrived()).await;
-            self.look_at_changed(news);
-            producer_state::load(self.partitions(), self.limits.now).await;
-            if self.read() || waited.is_err() {
-                return;
-            }
-            self.listen_to_all(news);
+    /// Adds partitions to those that are read. Neighbours of one topic share its look-up and its authorization.
+    fn add(&mut self, looks: Vec<Look>) {
+        self.reads.reserve(looks.len());
+        let mut topic: Option<Arc<TopicPartitions>> = None;
+        for look in looks {
+            let previous = self.reads.last().map(|one| &one.look.key);
+            let is_same = previous.is_some_and(|key| key.has_topic_of(&look.key));
+            let found = match topic.take().filter(|_| is_same) {
+                Some(topic) => Ok(topic),
+                None => find_topic(&self.broker, self.version, &self.limits.readable, &look.key),
+            };
+            let found = found.and_then(|found| Ok(topic.insert(found).get(look.key.index)?));
+            self.reads.push(One::new(found, look));
         }
     }
 
-    fn listen_to_all(&mut self, news: &Arc<News>) {
-        let deaf = self.reads.iter_mut().filter(|one| !one.is_listening);
-        deaf.for_each(|one| one.listen(self.limits.isolation, news));
+    /// Waits in a session, which looks only at partitions that have changed.
+    async fn hear(&mut self, news: &Arc<News>) {
+        let mut is_enough = self.progress == Progress::NotRead && self.load_and_read().await;
+        while !is_enough {
+            let waited = tokio::time::timeout_at(self.deadline.into(), news.arrived()).await;
+            self.look_at_changed(news);
+            is_enough = self.load_and_read().await || waited.is_err();
+        }
+    }
+
+    async fn load_and_read(&mut self) -> bool {
+        let unread = self.reads.iter().filter(|one| !one.is_listening);
+        let unread = unread.filter_map(|one| one.partition.as_ref());
+        producer_state::load(unread, self.limits.now).await;
+        self.read()
     }
 
     /// Adds partitions that have changed meanwhile.
@@ -353,21 +385,16 @@ impl Waiting {
             one.is_listening = false;
             return;
         }
-        let mut sessions = self.broker.lock_fetch_sessions();
-        let changed = sessions.changed(&self.plan);
-        drop(sessions);
-        let known = self.reads.len();
-        for look in changed {
-            match self.reads[..known].binary_search_by_key(&look.place, |one| one.look.place) {
-                Ok(at) => self.reads[at].is_listening = false,
-                Err(_) => {
-                    let readable = &self.limits.readable;
-                    let found = find(&self.broker, self.version, readable, &look.key);
-                    self.reads.push(One::new(found, look));
-                }
-            }
-        }
-        self.reads.sort_unstable_by_key(|one| one.look.place);
+        let mut changed = self.broker.lock_fetch_sessions().changed(&self.plan);
+        changed.retain(|look| {
+            let known = self
+                .reads
+                .binary_search_by_key(&look.place, |one| one.look.place);
+            known.map(|at| self.reads[at].is_listening = false).is_err()
+        });
+        self.add(changed);
+        // Cached keys move each of the large elements once at most.
+        self.reads.sort_by_cached_key(|one| one.look.place);
     }
 
     /// Waits without a session.
@@ -400,8 +427,11 @@ impl Waiting {
         // There is more to read than goes into this answer: waiting adds nothing to it.
         let mut has_more = false;
         for one in &mut self.reads {
-            if one.is_listening && one.is_quiet(&self.limits) {
-                continue;
+            match &self.plan.news {
+                // Listen first, read then: a change in between is not missed.
+                Some(news) if !one.is_listening => one.listen(self.limits.isolation, news),
+                Some(_) if one.is_quiet(&self.limits) => continue,
+                _ => (),
             }
             let max_bytes = usize::try_from(one.look.wanted.max_bytes).unwrap_or(0);
             let found = one.read(&self.broker, max_bytes.min(left), size == 0, &self.limits);
@@ -414,18 +444,6 @@ impl Waiting {
         urgent || has_more || wants_nothing || self.limits.min_bytes <= size
     }
 
-    /// Has the session hear of changes in partitions without news, so that the next request need not look at them.
-    fn settle(&mut self) {
-        let Some(news) = &self.plan.news else { return };
-        for one in &mut self.reads {
-            if !one.is_listening && one.is_quiet(&self.limits) {
-                one.listen(self.limits.isolation, news);
-                // Records that have come meanwhile are for the next answer: this one may have no room for them.
-                one.read(&self.broker, 0, false, &self.limits);
-            }
-        }
-    }
-
     fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
         self.reads.iter().filter_map(|one| one.partition.as_ref())
     }
@@ -433,7 +451,7 @@ impl Waiting {
     /// Whether the last stable offsets are known without a look at the disk.
     fn knows_producers(&self) -> bool {
         self.partitions()
-            .all(|partition| partition.log().knows_producers())
+            .all(|partition| partition.home().log.knows_producers())
     }
 
     /// Whether answering now would not wait for the disk.
@@ -449,57 +467,13 @@ impl Waiting {
             Some(Verdict::Sent(throttling)) => Some(throttling),
             Some(Verdict::Withheld(throttling)) => return self.throttled(throttling),
         };
-        self.settle();
-        let news = self.news();
-        let inline_max = self.broker.config().sendfile_min_bytes;
-        let mut topics: Vec<FetchableTopicResponse> = Vec::new();
+        self.keep_news();
         let mut slices = Vec::new();
-        for (one, news) in self.reads.into_iter().zip(news) {
-            if !news {
-                continue;
-            }
-            let (key, wanted) = (one.look.key.clone(), one.look.wanted);
-            let partition = one.partition.clone();
-            let data = match one.response(key.index, inline_max, &mut slices) {
-                Ok(data) => data,
-                Err(err) => {
-                    if err.is_ours() {
-                        report(
-                            &self.broker,
-                            partition.as_deref(),
-                            &key,
-                            wanted.offset,
-                            &err,
-                        );
-                    }
-                    refused(key.index, &err, self.version, partition.as_deref())
-                }
-            };
-            if let Some(partition) = partition {
-                let (metrics, size) = (self.broker.metrics(), data.records.size());
-                let consumed = match self.limits.follower {
-                    None => size,
-                    Some(_) => {
-                        throttled::sent(&self.broker, &partition, size);
-                        metrics.replicated(size);
-                        0
-                    }
-                };
-                metrics.count(&partition.name().topic, |counts| {
-                    count(counts, data.error_code, consumed);
-                });
-            }
-            match topics.last_mut() {
-                Some(topic) if topic.topic == *key.topic && topic.topic_id == key.topic_id => {
-                    topic.partitions.push(data);
-                }
-                _ => topics.push(FetchableTopicResponse {
-                    topic: key.topic.0,
-                    topic_id: key.topic_id,
-                    partitions: vec![data],
-                }),
-            }
-        }
+        let mut reads = std::mem::take(&mut self.reads);
+        let by_topic = reads.chunk_by_mut(|one, next| one.look.key.has_topic_of(&next.look.key));
+        let topics: Vec<_> = by_topic
+            .map(|reads| self.topic_response(reads, &mut slices))
+            .collect();
         let response = FetchResponse {
             throttle_time_ms: throttling.as_ref().map_or(0, |throttling| {
                 throttle_time::in_ms(throttling.throttle_time)
@@ -548,15 +522,64 @@ impl Waiting {
         }
     }
 
-    /// Which partitions belong in the answer.
-    fn news(&self) -> Vec<bool> {
-        if self.plan.session_id == 0 {
-            return vec![true; self.reads.len()];
+    /// Tells the session what was read, and keeps the partitions that belong in the response.
+    fn keep_news(&mut self) {
+        if self.plan.session_id != 0 {
+            let mut sessions = self.broker.lock_fetch_sessions();
+            let (plan, limits) = (&self.plan, &self.limits);
+            self.reads
+                .retain(|one| sessions.tell(plan, &one.look, one.told(limits)));
         }
-        let mut sessions = self.broker.lock_fetch_sessions();
-        let told = self.reads.iter();
-        told.map(|one| sessions.tell(&self.plan, &one.look, one.told(&self.limits)))
-            .collect()
+    }
+
+    /// The response for partitions of one topic. `reads` is not empty.
+    fn topic_response(&self, reads: &mut [One], slices: &mut Vec<Slice>) -> FetchableTopicResponse {
+        let inline_max = self.broker.config().sendfile_min_bytes;
+        let partitions = reads.iter_mut().map(|one| {
+            one.response(inline_max, slices).unwrap_or_else(|err| {
+                let (partition, Look { key, wanted, .. }) = (one.partition.as_deref(), &one.look);
+                if err.is_ours() {
+                    report(&self.broker, partition, key, wanted.offset, &err);
+                }
+                refused(key.index, &err, self.version, partition)
+            })
+        });
+        let partitions: Vec<_> = partitions.collect();
+        self.count(reads, &partitions);
+        let key = &reads[0].look.key;
+        FetchableTopicResponse {
+            topic: key.topic.0.clone(),
+            topic_id: key.topic_id,
+            partitions,
+        }
+    }
+
+    /// Adds the responses for partitions of one topic to the metrics. Partitions that were not found do not count.
+    fn count(&self, reads: &[One], responses: &[PartitionData]) {
+        let (mut topic, mut requests, mut failures, mut size) = (None, 0, 0, 0);
+        for (one, data) in reads.iter().zip(responses) {
+            let Some(partition) = &one.partition else {
+                continue;
+            };
+            topic = Some(&partition.name().topic);
+            requests += 1;
+            failures += u64::from(data.error_code != 0);
+            size += data.records.size();
+            if self.limits.follower.is_some() {
+                throttled::sent(&self.broker, partition, data.records.size());
+            }
+        }
+        let (Some(topic), metrics) = (topic, self.broker.metrics()) else {
+            return;
+        };
+        if self.limits.follower.is_some() {
+            metrics.replicated(std::mem::take(&mut size));
+        }
+        metrics.count(topic, |counts| {
+            counts.fetch_requests.fetch_add(requests, Relaxed);
+            counts.fetch_failures.fetch_add(failures, Relaxed);
+            counts.bytes_out.fetch_add(size as u64, Relaxed);
+        });
     }
 }
 
@@ -610,16 +633,6 @@ fn leader_endpoints(
         port: endpoint.port.into(),
         rack: leader.rack.clone().map(Into::into),
     })
-}
-
-/// What the metrics of a topic are to know of a partition's part in an answer.
-fn count(counts: &Counts, error_code: i16, consumed_bytes: usize) {
-    counts.fetch_requests.fetch_add(1, Relaxed);
-    if error_code != 0 {
-        counts.fetch_failures.fetch_add(1, Relaxed);
-    } else if 0 < consumed_bytes {
-        counts.bytes_out.fetch_add(consumed_bytes as u64, Relaxed);
-    }
 }
 
 impl Answer {

@@ -10,7 +10,7 @@ use replication::partition::Partition;
 /// Loads what is not known yet, on a thread that may wait for the disk. `now` is in ms.
 pub(super) async fn load<'a>(partitions: impl Iterator<Item = &'a Arc<Partition>>, now: i64) {
     let unknown: Vec<Arc<Partition>> = partitions
-        .filter(|partition| !partition.log().knows_producers())
+        .filter(|partition| !partition.home().log.knows_producers())
         .cloned()
         .collect();
     if unknown.is_empty() {

@@ -15,7 +15,7 @@
 //! there was something to report then. All others would be left out of the response anyway.
 
 use std::{
-    collections::{BTreeMap, HashMap, hash_map::Entry},
+    collections::{HashMap, hash_map::Entry},
     hash::{Hash, Hasher},
     sync::Arc,
 };
@@ -49,6 +49,10 @@ pub(crate) struct Key {
 }
 
 impl Key {
+    pub(crate) fn has_topic_of(&self, other: &Self) -> bool {
+        self.topic_id == other.topic_id && self.topic == other.topic
+    }
+
     fn identity(&self) -> (Uuid, Option<&TopicName>, i32) {
         let name = self.topic_id.is_nil().then_some(&self.topic);
         (self.topic_id, name, self.index)
@@ -156,11 +160,12 @@ struct Session {
     epoch: i32,
     by_id: bool,
     used_at: i64,
-    partitions: HashMap<u64, Cached>,
+    /// By number. The session chooses the numbers, so their hash need not resist a client.
+    partitions: HashMap<u64, Cached, foldhash::fast::FixedState>,
     /// The numbers of `partitions`.
     numbers: HashMap<Key, u64>,
-    /// Partitions to look at in the next request: their places and numbers.
-    to_look: BTreeMap<u64, u64>,
+    /// The numbers of the partitions that are not [`Due::No`], in no order, and maybe of some that are forgotten.
+    listed: Vec<u64>,
     news: Arc<News>,
     /// Greater than every number and place.
     next: u64,
@@ -174,12 +179,23 @@ struct Cached {
     high_watermark: i64,
     log_start_offset: i64,
     interest: Option<Arc<Interest>>,
+    due: Due,
+}
+
+/// Whether the next request reads a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Due {
+    No,
+    Yes,
+    /// No, but it is still in the session's list.
+    Settled,
 }
 
 /// All sessions of a broker.
 #[derive(Debug)]
 pub(crate) struct FetchSessions {
-    sessions: HashMap<i32, Session>,
+    /// By id, which the broker chooses.
+    sessions: HashMap<i32, Session, foldhash::fast::FixedState>,
     /// `max.incremental.fetch.session.cache.slots`.
     sessions_max: usize,
     /// The limit on the partitions of all sessions together, which bounds the memory that clients control.
@@ -191,7 +207,7 @@ pub(crate) struct FetchSessions {
 impl FetchSessions {
     pub(crate) fn new(sessions_max: usize, partitions_max: usize) -> Self {
         Self {
-            sessions: HashMap::new(),
+            sessions: HashMap::default(),
             sessions_max,
             partitions_max,
             partitions: 0,
@@ -220,7 +236,8 @@ impl FetchSessions {
         now: i64,
         random: impl FnMut() -> i32,
     ) -> Result<Plan, Refusal> {
-        if 1 < request.wanted.len() {
+        // An existing session knows each partition once anyway.
+        if 1 < request.wanted.len() && matches!(request.epoch, EPOCH_NEW | EPOCH_NONE) {
             request.wanted = last_of_each(request.wanted);
         }
         // No topic has so long a name, and no session remembers one.
@@ -248,10 +265,11 @@ impl FetchSessions {
         let mut changed = session.news.take();
         changed.sort_unstable();
         changed.dedup();
-        let looks = changed.into_iter();
+        let mut looks = Vec::with_capacity(changed.len());
+        for number in changed {
+            looks.extend(session.make_due(number).map(|cached| cached.look(number)));
+        }
         looks
-            .filter_map(|number| session.look_again(number))
-            .collect()
     }
 
     /// Notes the state that is reported for a partition, and returns whether the partition belongs in the response.
@@ -273,15 +291,16 @@ impl FetchSessions {
             told.high_watermark
         };
         cached.log_start_offset = told.log_start_offset;
-        cached.interest.clone_from(&look.interest);
+        if cached.interest.as_ref().map(Arc::as_ptr) != look.interest.as_ref().map(Arc::as_ptr) {
+            cached.interest.clone_from(&look.interest);
+        }
         if told.has_records && plan.incremental {
-            session.to_look.remove(&cached.place);
             cached.place = session.next;
             session.next += 1;
-            session.to_look.insert(cached.place, look.number);
-        } else if told.is_settled && session.epoch == plan.next_epoch {
+            cached.make_due(look.number, &mut session.listed);
+        } else if told.is_settled && session.epoch == plan.next_epoch && cached.due == Due::Yes {
             // A later request may have seen more already.
-            session.to_look.remove(&cached.place);
+            cached.due = Due::Settled;
         }
         news || !plan.incremental
     }
@@ -315,9 +334,9 @@ impl FetchSessions {
             epoch: 1,
             by_id: request.by_id,
             used_at: now,
-            partitions: HashMap::with_capacity(request.wanted.len()),
+            partitions: HashMap::default(),
             numbers: HashMap::with_capacity(request.wanted.len()),
-            to_look: BTreeMap::new(),
+            listed: Vec::new(),
             news: Arc::default(),
             next: 0,
         };
@@ -342,7 +361,7 @@ impl FetchSessions {
         session.used_at = now;
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
         for number in session.news.take() {
-            session.look_again(number);
+            session.make_due(number);
         }
         if session.reader != request.reader {
             session.reader = request.reader;
@@ -418,14 +437,13 @@ impl Session {
             && let Some(cached) = self.partitions.get_mut(number)
         {
             cached.wanted = wanted;
-            self.to_look.insert(cached.place, *number);
-            return;
+            return cached.make_due(*number, &mut self.listed);
         }
         // The name is a part of the request's frame, and would keep all of it in memory.
         key.topic = TopicName(key.topic.to_string().into());
         let number = self.next;
         self.next += 1;
-        self.to_look.insert(number, number);
+        self.listed.push(number);
         self.numbers.insert(key.clone(), number);
         let cached = Cached {
             key,
@@ -434,37 +452,50 @@ impl Session {
             high_watermark: -1,
             log_start_offset: -1,
             interest: None,
+            due: Due::Yes,
         };
         self.partitions.insert(number, cached);
     }
 
     fn forget(&mut self, key: &Key) {
-        let number = self.numbers.remove(key);
-        if let Some(cached) = number.and_then(|number| self.partitions.remove(&number)) {
-            self.to_look.remove(&cached.place);
+        if let Some(number) = self.numbers.remove(key) {
+            self.partitions.remove(&number);
         }
     }
 
-    /// Notes that a partition has changed. `None` if it is forgotten.
-    fn look_again(&mut self, number: u64) -> Option<Look> {
-        let cached = self.partitions.get(&number)?;
-        self.to_look.insert(cached.place, number);
-        Some(cached.look(number))
+    /// Has the next request read a partition. `None` if it is forgotten.
+    fn make_due(&mut self, number: u64) -> Option<&Cached> {
+        let cached = self.partitions.get_mut(&number)?;
+        cached.make_due(number, &mut self.listed);
+        Some(cached)
     }
 
     fn look_at_all(&mut self) {
-        let all = self.partitions.iter();
-        self.to_look = all.map(|(number, it)| (it.place, *number)).collect();
+        for (number, cached) in &mut self.partitions {
+            cached.make_due(*number, &mut self.listed);
+        }
     }
 
-    fn looks(&self) -> Vec<Look> {
-        let numbers = self.to_look.values();
-        numbers
-            .filter_map(|number| Some(self.partitions.get(number)?.look(*number)))
-            .collect()
+    /// The partitions that are due, in the order of their places. They stay due until a response has settled them.
+    fn looks(&mut self) -> Vec<Look> {
+        let mut looks = Vec::with_capacity(self.listed.len());
+        self.listed
+            .retain(|number| match self.partitions.get_mut(number) {
+                Some(cached) if cached.due == Due::Yes => {
+                    looks.push(cached.look(*number));
+                    true
+                }
+                Some(cached) => {
+                    cached.due = Due::No;
+                    false
+                }
+                None => false,
+            });
+        looks.sort_unstable_by_key(|look| look.place);
+        looks
     }
 
-    fn plan(&self, id: i32, incremental: bool) -> Plan {
+    fn plan(&mut self, id: i32, incremental: bool) -> Plan {
         Plan {
             session_id: id,
             next_epoch: self.epoch,
@@ -476,6 +507,12 @@ impl Session {
 }
 
 impl Cached {
+    fn make_due(&mut self, number: u64, listed: &mut Vec<u64>) {
+        if std::mem::replace(&mut self.due, Due::Yes) == Due::No {
+            listed.push(number);
+        }
+    }
+
     fn look(&self, number: u64) -> Look {
         Look {
             place: self.place,

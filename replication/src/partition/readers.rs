@@ -5,7 +5,7 @@
 
 use std::sync::{
     Arc, Mutex, MutexGuard, PoisonError, Weak,
-    atomic::{AtomicUsize, Ordering},
+    atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
 use tokio::sync::Notify;
@@ -18,21 +18,21 @@ pub struct News {
     changed: Mutex<Vec<u64>>,
     /// There is a partition in which the reader can go on.
     arrived: Notify,
+    /// `arrived` is notified. The other partitions of the same Produce would leave a permit behind, and with it a needless wake-up.
+    is_woken: AtomicBool,
 }
 
 impl News {
     /// Returns when the reader can go on in a partition, if that has happened since the last call.
     pub async fn arrived(&self) {
         self.arrived.notified().await;
+        self.is_woken.store(false, Ordering::SeqCst);
     }
 
     /// The numbers of partitions that have changed since the last call, in no order. One may be there twice.
     pub fn take(&self) -> Vec<u64> {
-        let mut changed = lock(&self.changed);
-        match changed.is_empty() {
-            true => Vec::new(),
-            false => std::mem::take(&mut changed),
-        }
+        // The list keeps its memory, so that appends do not allocate.
+        lock(&self.changed).split_off(0)
     }
 
     /// Takes what has come if it is of this partition alone, or nothing. Returns whether it was.
@@ -134,7 +134,7 @@ impl Readers {
         }
         let mut listening = lock(&self.listening);
         listening.retain_mut(|one| one.hear(change));
-        self.counted(&mut listening);
+        self.counted(&listening);
     }
 
     fn listen(&self, reader: &Arc<Reader>) {
@@ -147,20 +147,18 @@ impl Readers {
                 is_told: false,
             }),
         }
-        self.counted(&mut listening);
+        self.counted(&listening);
     }
 
     fn forget(&self, reader: &Arc<Reader>) {
         let mut listening = lock(&self.listening);
         listening.retain(|one| !Arc::ptr_eq(&one.reader, reader));
-        self.counted(&mut listening);
+        // 10,000 partitions that were once read must not keep their lists.
+        listening.shrink_to_fit();
+        self.counted(&listening);
     }
 
-    fn counted(&self, listening: &mut Vec<Listening>) {
-        if listening.is_empty() {
-            // 10,000 partitions that were once read must not keep their lists.
-            *listening = Vec::new();
-        }
+    fn counted(&self, listening: &[Listening]) {
         self.count.store(listening.len(), Ordering::SeqCst);
     }
 }
@@ -181,7 +179,7 @@ impl Listening {
         if !std::mem::replace(&mut self.is_told, true) {
             lock(&news.changed).push(self.reader.number);
         }
-        if goes_on {
+        if goes_on && !news.is_woken.swap(true, Ordering::SeqCst) {
             news.arrived.notify_one();
         }
         !goes_on

@@ -170,6 +170,9 @@ impl One {
         if inline_max <= slice.size() {
             return slice.resident();
         }
+        if self.inline.is_some() {
+            return true;
+        }
         // What cannot be read is said where the answer is made.
         self.inline = slice.read_now().unwrap_or_default();
         self.inline.is_some()
@@ -204,14 +207,13 @@ impl One {
 
     /// The partition's part of the answer. Records that are sent from their file are added to `slices`.
     pub(super) fn response(
-        self,
-        index: i32,
+        &mut self,
         inline_max: usize,
         slices: &mut Vec<Slice>,
     ) -> Result<PartitionData, Error> {
-        let read = self.outcome?;
+        let read = std::mem::replace(&mut self.outcome, Err(Error::NotReadYet))?;
         let storage = |err| Error::Partition(PartitionError::Storage(err));
-        let records = match (read.slice, self.inline) {
+        let records = match (read.slice, self.inline.take()) {
             (None, _) => Records::Empty,
             (Some(_), Some(bytes)) => Records::Bytes(bytes),
             (Some(slice), None) if slice.size() < inline_max => {
@@ -228,11 +230,11 @@ impl One {
             }
         };
         Ok(PartitionData {
-            partition_index: index,
+            partition_index: self.look.key.index,
             high_watermark: read.high_watermark,
             last_stable_offset: read.last_stable_offset,
             log_start_offset: read.log_start_offset,
-            diverging_epoch: self.divergence.unwrap_or_default(),
+            diverging_epoch: self.divergence.take().unwrap_or_default(),
             preferred_read_replica: self.preferred.unwrap_or(-1),
             // A consumer that is sent elsewhere gets no list.
             aborted_transactions: read.aborted.filter(|_| self.preferred.is_none()).map(
