@@ -431,6 +431,13 @@ metrics! {
     TOPIC_UNDER_REPLICATED = "kafka_topic_partition_under_replicated_partition", Gauge, Count;
         "1 if a replica is not in sync.";
 
+    LONGEST_APPEND = "sordini_log_append_max_seconds", Gauge, Seconds;
+        "The longest append to a log of the directory in the last one to two minutes.";
+    LONGEST_TASK_DELAY = "sordini_task_delay_max_seconds", Gauge, Seconds;
+        "The longest time that a connection or a replica fetcher was ready and waited for a thread, in the last one to two minutes.";
+    LONGEST_PAUSE = "sordini_process_pause_max_seconds", Gauge, Seconds;
+        "The longest time by which the machine woke a sleeping thread too late, in the last one to two minutes.";
+
     PROCESS_CPU_SECONDS = "process_cpu_seconds_total", Counter, Seconds;
         "Processor time used, in user and kernel mode.";
     PROCESS_RESIDENT_MEMORY = "process_resident_memory_bytes", Gauge, Bytes;

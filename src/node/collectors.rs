@@ -9,6 +9,7 @@ mod label;
 mod quorum;
 mod quotas;
 mod shares;
+mod stalls;
 mod transactions;
 mod workers;
 
@@ -25,7 +26,7 @@ use replication::{
 
 use storage::producers::Ongoing;
 
-use self::{fetchers::FetchRates, quorum::Quorum, workers::Workers};
+use self::{fetchers::FetchRates, quorum::Quorum, stalls::Stalls, workers::Workers};
 use crate::{
     broker::Broker,
     metrics::{Scrape, list},
@@ -39,9 +40,11 @@ pub(crate) fn register(broker: &Arc<Broker>) {
     let weak = Arc::downgrade(broker);
     let runtime = tokio::runtime::Handle::current();
     let (workers, fetch_rates) = (Workers::of(&runtime), FetchRates::default());
+    let stalls = Stalls::of(broker);
     broker.metrics().on_scrape(move |to| {
         if let Some(broker) = weak.upgrade() {
             workers.scrape(to);
+            stalls.scrape(&broker, to);
             scrape(&broker, to);
             fetchers::scrape(&broker, &fetch_rates, to);
             groups::scrape(&broker, &runtime, to);

@@ -2,14 +2,22 @@
 //!
 //! Of tokio's idle workers only one waits for sockets and timers. If it finds a single task, it runs that and wakes no other. An
 //! append that waits for the disk would then silence every connection, and the node's heartbeats too. The watchdog notices such a
-//! worker, and wakes another one. Requests pay nothing for this.
+//! worker, and wakes another one. It also frees the tasks that wait behind the append in the run queue. Requests pay nothing for this.
 //!
-//! It does not help the task that the held-up one has woken last: tokio keeps that for the same worker. Nor does it help when every
-//! worker waits for the same disk.
+//! Outside of the run queue it does not help the task that the held-up worker has woken last: tokio keeps that for the same worker. Nor
+//! does it help when every worker waits for the same disk.
 
-use std::{io, thread, time::Duration};
+use std::{
+    io,
+    sync::{Arc, Mutex},
+    thread,
+    time::{Duration, Instant},
+};
 
+use network::run_queue::RunQueue;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
+
+use super::{lock, peak::Peak};
 
 /// A write into the page cache can stall when the kernel throttles dirty pages, so there are more workers than cores.
 const WORKERS_PER_CORE: usize = 2;
@@ -18,19 +26,39 @@ const WORKERS_PER_CORE: usize = 2;
 const BUSY_PAUSE: Duration = Duration::from_millis(5);
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
 
+/// `None` in a process without a watchdog.
+static DELAYS: Mutex<Option<Delays>> = Mutex::new(None);
+
+/// The longest recent delays in this process.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Delays {
+    /// Of a task in the run queue.
+    pub(crate) task: Peak,
+    /// Of the watchdog's own wake-up, for which only the machine can be the reason.
+    pub(crate) watchdog: Peak,
+}
+
+/// `None` if the runtime is that of a program that embeds the broker.
+pub(crate) fn delays() -> Option<Delays> {
+    *lock(&DELAYS)
+}
+
 /// Starts the workers. The watchdog runs until the process exits.
 ///
 /// # Errors
 /// If threads cannot be started.
 pub fn start() -> io::Result<Runtime> {
     let cores = thread::available_parallelism().map_or(1, usize::from);
+    let queue = RunQueue::new(cores);
+    let of_workers = Arc::clone(&queue);
     let runtime = Builder::new_multi_thread()
+        .on_thread_start(move || of_workers.enter())
         .worker_threads(cores * WORKERS_PER_CORE)
         .enable_all()
         .build()?;
     let handle = runtime.handle().clone();
     let watchdog = thread::Builder::new().name("watchdog".to_owned());
-    watchdog.spawn(move || watch(&handle))?;
+    watchdog.spawn(move || watch(&handle, &queue))?;
     Ok(runtime)
 }
 
@@ -43,12 +71,15 @@ pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
-fn watch(runtime: &Handle) {
+fn watch(runtime: &Handle, queue: &Arc<RunQueue>) {
     let metrics = runtime.metrics();
     let mut counts = vec![0; metrics.num_workers()];
     let mut pause = IDLE_PAUSE;
     loop {
+        let due = Instant::now() + pause;
         thread::sleep(pause);
+        queue.check();
+        record_delays(queue, due);
         let (mut is_awake, mut is_held_up, mut changes) = (false, false, 0);
         for (worker, before) in counts.iter_mut().enumerate() {
             let count = metrics.worker_park_unpark_count(worker);
@@ -64,6 +95,17 @@ fn watch(runtime: &Handle) {
         let is_busy = is_awake || pause.as_millis() <= u128::from(changes);
         pause = if is_busy { BUSY_PAUSE } else { IDLE_PAUSE };
     }
+}
+
+fn record_delays(queue: &RunQueue, due: Instant) {
+    let now = Instant::now();
+    let mut delays = lock(&DELAYS);
+    let delays = delays.get_or_insert(Delays {
+        task: Peak::new(now),
+        watchdog: Peak::new(now),
+    });
+    delays.task.record(queue.take_longest_delay(), now);
+    delays.watchdog.record(now - due, now);
 }
 
 /// `count` says how often a worker has fallen asleep or woken up.
@@ -107,11 +149,12 @@ mod tests {
     fn connection(runtime: &Runtime, serve: impl FnOnce() + Send + 'static) -> UnixStream {
         let (client, server) = UnixStream::pair().unwrap();
         server.set_nonblocking(true).unwrap();
-        runtime.spawn(async move {
+        let task = async move {
             let server = tokio::net::UnixStream::from_std(server).unwrap();
             server.readable().await.unwrap();
             serve();
-        });
+        };
+        runtime.spawn(async { network::run_queue::spawn(task).await });
         client
     }
 }

@@ -1,0 +1,40 @@
+//! The longest recent stalls, by their place: in a log directory, in the run queue, or in the whole process.
+
+use std::{sync::Mutex, time::Instant};
+
+use crate::{
+    broker::Broker,
+    metrics::{Scrape, list},
+    process::{lock, peak::Peak, workers},
+};
+
+pub(super) struct Stalls {
+    /// In the order of the broker's log directories.
+    appends: Mutex<Vec<Peak>>,
+}
+
+impl Stalls {
+    pub(super) fn of(broker: &Broker) -> Self {
+        let count = broker.partitions().directories().len();
+        Self {
+            appends: Mutex::new(vec![Peak::new(Instant::now()); count]),
+        }
+    }
+
+    pub(super) fn scrape(&self, broker: &Broker, to: &mut Scrape<'_>) {
+        let directories = broker.partitions().directories().iter();
+        for (directory, peak) in directories.zip(lock(&self.appends).iter_mut()) {
+            peak.record(directory.take_longest_append(), to.now());
+            let labels = [("logDirectory", &*directory.path().to_string_lossy())];
+            to.gauge(&list::LONGEST_APPEND, &labels, peak.longest().as_secs_f64());
+        }
+        if let Some(delays) = workers::delays() {
+            for (metric, peak) in [
+                (&list::LONGEST_TASK_DELAY, delays.task),
+                (&list::LONGEST_PAUSE, delays.watchdog),
+            ] {
+                to.gauge(metric, &[], peak.longest().as_secs_f64());
+            }
+        }
+    }
+}
