@@ -169,7 +169,11 @@ impl<E: Entry> Index<E> {
     }
 
     pub(crate) fn count(&self, place: &Place) -> Result<usize, Error> {
-        Ok(self.written(place)? + self.state().recent.len())
+        let (written, recent) = {
+            let state = self.state();
+            (state.written, state.recent.len())
+        };
+        Ok(written.map_or_else(|| self.written(place), Ok)? + recent)
     }
 
     pub(crate) fn last(&self, place: &Place) -> Result<Option<E>, Error> {

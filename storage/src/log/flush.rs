@@ -79,6 +79,9 @@ impl Log {
     /// Whether `flush.messages` or `flush.ms` ask for a flush.
     pub fn flush_due(&self, now: i64) -> bool {
         let config = self.config();
+        if !config.flushes() {
+            return false;
+        }
         let (flushed, end) = {
             let view = self.view();
             (view.flushed_offset, view.end_offset)

@@ -89,15 +89,18 @@ impl Log {
     /// watermark; the high watermark if there is none before it. Not below the start offset, to which records may have
     /// been deleted since: a consumer is sent there.
     pub fn last_stable_offset(&self, high_watermark: i64, now: i64) -> Result<i64, Error> {
-        self.load_producers(now)?;
         let mut transactions = self.transactions();
+        if !transactions.known {
+            drop(transactions);
+            self.load_producers(now)?;
+            transactions = self.transactions();
+        }
         transactions.forget_ended(high_watermark);
         let ended = transactions.ended.iter().map(|(first, _)| *first);
         let oldest = transactions.oldest.map(|oldest| oldest.first_offset);
         let first = ended.chain(oldest).min();
-        let start_offset = self.start_offset();
         Ok(first.map_or(high_watermark, |first| {
-            first.max(start_offset).min(high_watermark)
+            first.max(self.start_offset()).min(high_watermark)
         }))
     }
 
