@@ -38,6 +38,7 @@ mod sessions;
 mod share_groups;
 mod signed_tokens;
 mod silence;
+mod stalls;
 mod strangers;
 mod streams_groups;
 mod tls;

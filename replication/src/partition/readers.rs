@@ -223,6 +223,26 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_reader_is_woken_once_for_all_partitions_of_a_produce() {
+        let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let partitions = dirs.each_ref().map(|dir| Arc::new(partition(dir.path())));
+        let news = Arc::<News>::default();
+        let interests = partitions.each_ref();
+        let interests = interests.map(|it| Interest::new(it, Isolation::ReadUncommitted, &news, 7));
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        for _ in 0..2 {
+            interests.iter().for_each(Interest::listen);
+            let mut arrived = std::pin::pin!(news.arrived());
+            assert!(arrived.as_mut().poll(&mut context).is_pending());
+            for partition in &partitions {
+                partition.append_marker(&MARKER, 0).unwrap();
+            }
+            arrived.await;
+            assert_eq!(news.take().len(), 3);
+        }
+    }
+
+    #[tokio::test]
     async fn a_reader_is_woken_when_it_can_go_on() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));

@@ -15,3 +15,4 @@ mod log;
 mod model;
 mod readers;
 mod removal;
+mod tail;
