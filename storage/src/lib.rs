@@ -1,6 +1,6 @@
 //! One log on one disk, in Apache Kafka's own file formats, byte for byte.
 //!
-//! Blocking calls, no runtime, no clock (`now` is an argument, in milliseconds since the epoch), no
+//! Blocking calls, no runtime, no clock (`now` is an argument, in milliseconds since the epoch; appends are only timed), no
 //! Kafka API, no cluster. A [`directory::Directory`] holds partitions; each is a [`log::Log`].
 //!
 //! ```text
