@@ -8,6 +8,7 @@ mod statistics;
 mod throttle;
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -36,6 +37,9 @@ const RECORD_OVERHEAD: usize = 16;
 
 /// How soon a signal, the end of a transaction or `max.block.ms` is noticed while nothing happens.
 const WAIT_MAX: Duration = Duration::from_millis(100);
+
+/// How many different errors are printed. A broker's messages may all differ.
+const ERRORS_PRINTED_MAX: usize = 20;
 
 const TRANSACTION_DURATION: Duration = Duration::from_secs(3);
 
@@ -118,6 +122,7 @@ struct Test {
     transaction_since: Option<Duration>,
     /// The error of the last batch that has failed.
     error: Option<Arc<client::Error>>,
+    printed_errors: BTreeSet<String>,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
@@ -156,6 +161,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         blocked_since: None,
         transaction_since: None,
         error: None,
+        printed_errors: BTreeSet::new(),
     };
     let result = test.run(console).await;
     for line in test.statistics.summary(test.now()) {
@@ -281,8 +287,9 @@ impl Test {
                 continue;
             };
             let text = err.with_exception();
-            let before = self.error.replace(err);
-            if before.is_none_or(|it| it.with_exception() != text) {
+            self.error = Some(err);
+            let printed = &mut self.printed_errors;
+            if printed.len() < ERRORS_PRINTED_MAX && printed.insert(text.clone()) {
                 console.error(&text);
             }
         }
