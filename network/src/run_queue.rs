@@ -19,17 +19,19 @@ use std::{
 use async_task::Runnable;
 use tokio::{runtime::Handle, task::JoinHandle};
 
-/// After this time without a rest the queue is saturated. After this time without progress its runners are held up.
+/// A queue that has not been idle for this long is saturated. Runners without progress for this long count as blocked.
 const DELAY_MAX: Duration = Duration::from_millis(1);
 
-/// A shorter time without runners is no rest: it takes about as long to poll the sockets.
-const REST_MIN: Duration = Duration::from_micros(50);
+/// A shorter time without runners does not count as idle: it takes about as long to poll the sockets.
+const IDLE_MIN: Duration = Duration::from_micros(50);
 
 thread_local! {
     static CURRENT: OnceCell<Arc<RunQueue>> = const { OnceCell::new() };
 }
 
 /// Like [`tokio::spawn`], for a task that serves or fetches records. It uses the run queue of the current thread, if there is one.
+///
+/// There a panic while an aborted task is dropped aborts the process.
 pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     let Some(queue) = CURRENT.with(|queue| queue.get().cloned()) else {
         return tokio::spawn(task);
@@ -40,6 +42,14 @@ pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> 
     runnable.schedule();
     // tokio's task only waits for the end. Aborting it drops the other one.
     tokio::spawn(task)
+}
+
+/// Lets another runner take the waiting tasks, because the current thread is about to block.
+pub fn hand_over() {
+    if let Some(queue) = CURRENT.with(|queue| queue.get().cloned()) {
+        queue.state().may_be_blocked = true;
+        queue.check();
+    }
 }
 
 /// The ready tasks of one runtime. Tasks that are left when the runtime shuts down are not dropped.
@@ -65,7 +75,7 @@ impl RunQueue {
         });
     }
 
-    /// Starts a runner if tasks wait behind one that is held up. A thread outside of the runtime must call this regularly.
+    /// Starts a runner if tasks wait behind a blocked one. A thread outside of the runtime must call this regularly.
     pub fn check(self: &Arc<Self>) {
         if self.state().needs_runner(Instant::now()) {
             self.start_runner();
@@ -144,7 +154,9 @@ struct State<T> {
     cores: usize,
     /// When a runner last started, took a task or exited.
     progress_at: Instant,
-    /// The end of the last rest.
+    /// No runner has made progress since another one exited or announced that it blocks.
+    may_be_blocked: bool,
+    /// When the queue was last idle.
     busy_since: Instant,
     longest_delay: Duration,
 }
@@ -156,6 +168,7 @@ impl<T> State<T> {
             runners: 0,
             cores,
             progress_at: now,
+            may_be_blocked: false,
             busy_since: now,
             longest_delay: Duration::ZERO,
         }
@@ -163,7 +176,7 @@ impl<T> State<T> {
 
     /// Returns whether to start a runner.
     fn push(&mut self, task: T, now: Instant) -> bool {
-        if self.runners == 0 && REST_MIN <= now - self.progress_at {
+        if self.runners == 0 && IDLE_MIN <= now - self.progress_at {
             self.busy_since = now;
         }
         self.ready.push_back((task, now));
@@ -171,17 +184,17 @@ impl<T> State<T> {
     }
 
     fn needs_runner(&mut self, now: Instant) -> bool {
-        let is_held_up = DELAY_MAX <= now - self.progress_at;
-        let is_needed = !self.ready.is_empty() && (self.runners == 0 || is_held_up);
+        let is_blocked = self.may_be_blocked || DELAY_MAX <= now - self.progress_at;
+        let is_needed = !self.ready.is_empty() && (self.runners == 0 || is_blocked);
         if is_needed {
             self.runners += 1;
-            self.progress_at = now;
+            (self.progress_at, self.may_be_blocked) = (now, false);
         }
         is_needed
     }
 
     fn step(&mut self, now: Instant) -> Step<T> {
-        self.progress_at = now;
+        (self.progress_at, self.may_be_blocked) = (now, false);
         let is_saturated = DELAY_MAX <= now - self.busy_since;
         if is_saturated && 1 < self.ready.len() && self.runners < self.cores {
             self.runners += 1;
@@ -189,6 +202,7 @@ impl<T> State<T> {
         }
         let Some((task, ready_at)) = self.ready.pop_front() else {
             self.runners -= 1;
+            self.may_be_blocked = true;
             return Step::Exit;
         };
         self.longest_delay = self.longest_delay.max(now - ready_at);
@@ -200,7 +214,10 @@ impl<T> State<T> {
 mod tests {
     use std::sync::mpsc;
 
-    use tokio::{runtime::Builder, sync::oneshot};
+    use tokio::{
+        runtime::{Builder, Runtime},
+        sync::oneshot,
+    };
 
     use super::*;
 
@@ -226,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_behind_a_runner_that_is_held_up_get_another_one() {
+    fn tasks_behind_a_blocked_runner_get_another_one() {
         let (mut state, at) = state();
         state.push('a', at(0));
         assert_eq!(state.step(at(0)), Step::Poll('a'));
@@ -239,7 +256,19 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_without_a_rest_uses_all_cores() {
+    fn a_fast_client_does_not_wait_for_a_runner_that_stays_blocked() {
+        let (mut state, at) = state();
+        state.push('a', at(0));
+        assert_eq!(state.step(at(0)), Step::Poll('a'));
+        for micros in [5000, 5100, 5200] {
+            assert!(state.push('b', at(micros)), "at {micros} µs");
+            assert_eq!(state.step(at(micros + 10)), Step::Poll('b'));
+            assert_eq!(state.step(at(micros + 20)), Step::Exit);
+        }
+    }
+
+    #[test]
+    fn a_saturated_queue_uses_all_cores() {
         for (pause, expected) in [(49, Step::Split), (50, Step::Poll('b'))] {
             let (mut state, at) = state();
             state.push('a', at(0));
@@ -253,13 +282,38 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_task_returns_panics_and_is_aborted_like_one_of_tokio() {
-        let queue = RunQueue::new(2);
+    /// Two workers with a queue that nobody checks.
+    fn runtime() -> (Runtime, Arc<RunQueue>) {
+        let queue = RunQueue::new(1);
         let entered = Arc::clone(&queue);
         let mut builder = Builder::new_multi_thread();
-        let runtime = builder.on_thread_start(move || entered.enter());
-        let runtime = runtime.worker_threads(2).build().unwrap();
+        builder.on_thread_start(move || entered.enter());
+        (builder.worker_threads(2).build().unwrap(), queue)
+    }
+
+    /// Spawns a task that `block`s until another one has run, which it has made ready.
+    fn wait_for_another(runtime: &Runtime, block: fn(&dyn Fn())) -> JoinHandle<()> {
+        let (release, released) = mpsc::channel();
+        let blocking = async move {
+            spawn(async move { release.send(()).unwrap() });
+            block(&|| released.recv_timeout(Duration::from_secs(60)).unwrap());
+        };
+        runtime.spawn(async { spawn(blocking).await.unwrap() })
+    }
+
+    #[test]
+    fn a_runner_that_hands_over_needs_no_check() {
+        let (runtime, _) = runtime();
+        let task = wait_for_another(&runtime, |wait| {
+            hand_over();
+            tokio::task::block_in_place(wait);
+        });
+        runtime.block_on(task).unwrap();
+    }
+
+    #[test]
+    fn a_task_returns_panics_and_is_aborted_like_one_of_tokio() {
+        let (runtime, queue) = runtime();
         let checked = runtime.spawn(async {
             assert!(spawn(async { panic!() }).await.unwrap_err().is_panic());
             spawn(tokio::task::yield_now()).await.unwrap();
@@ -277,19 +331,8 @@ mod tests {
 
     #[test]
     fn a_check_frees_a_task_that_a_blocked_one_has_woken() {
-        let queue = RunQueue::new(1);
-        let entered = Arc::clone(&queue);
-        let mut builder = Builder::new_multi_thread();
-        let runtime = builder.on_thread_start(move || entered.enter());
-        let runtime = runtime.worker_threads(2).build().unwrap();
-        let (release, blocked) = mpsc::channel();
-        let task = runtime.spawn(async move {
-            let blocking = spawn(async move {
-                spawn(async move { release.send(()).unwrap() });
-                blocked.recv_timeout(Duration::from_secs(60)).unwrap();
-            });
-            blocking.await.unwrap();
-        });
+        let (runtime, queue) = runtime();
+        let task = wait_for_another(&runtime, |wait| wait());
         while !task.is_finished() {
             queue.check();
             std::thread::yield_now();

@@ -498,7 +498,7 @@ impl Partition {
         };
         let lists_aborted = isolation == Isolation::ReadCommitted;
         let (slice, aborted) = if end_offset <= offset {
-            // Every other read of a fetch session ends here, and touches no segment.
+            // A reader that has caught up touches no segment.
             log.check_readable(offset)?;
             (None, Vec::new())
         } else if lists_aborted {

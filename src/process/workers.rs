@@ -4,8 +4,8 @@
 //! append that waits for the disk would then silence every connection, and the node's heartbeats too. The watchdog notices such a
 //! worker, and wakes another one. It also frees the tasks that wait behind the append in the run queue. Requests pay nothing for this.
 //!
-//! Outside of the run queue it does not help the task that the held-up worker has woken last: tokio keeps that for the same worker. Nor
-//! does it help when every worker waits for the same disk.
+//! One task outside of the run queue can still wait as long as the append: the last that this worker has woken, because tokio keeps it
+//! for the same worker. Nor does the watchdog help when every worker waits for the same disk.
 
 use std::{
     io,
@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use network::run_queue::RunQueue;
+use network::run_queue::{self, RunQueue};
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 
 use super::{lock, peak::Peak};
@@ -67,7 +67,10 @@ pub fn start() -> io::Result<Runtime> {
 pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::CurrentThread) => work(),
-        _ => tokio::task::block_in_place(work),
+        _ => {
+            run_queue::hand_over();
+            tokio::task::block_in_place(work)
+        }
     }
 }
 
@@ -75,11 +78,12 @@ fn watch(runtime: &Handle, queue: &Arc<RunQueue>) {
     let metrics = runtime.metrics();
     let mut counts = vec![0; metrics.num_workers()];
     let mut pause = IDLE_PAUSE;
+    let mut woken_at = Instant::now();
     loop {
-        let due = Instant::now() + pause;
         thread::sleep(pause);
+        let due = std::mem::replace(&mut woken_at, Instant::now()) + pause;
         queue.check();
-        record_delays(queue, due);
+        record_delays(queue, due, woken_at);
         let (mut is_awake, mut is_held_up, mut changes) = (false, false, 0);
         for (worker, before) in counts.iter_mut().enumerate() {
             let count = metrics.worker_park_unpark_count(worker);
@@ -97,8 +101,7 @@ fn watch(runtime: &Handle, queue: &Arc<RunQueue>) {
     }
 }
 
-fn record_delays(queue: &RunQueue, due: Instant) {
-    let now = Instant::now();
+fn record_delays(queue: &RunQueue, due: Instant, now: Instant) {
     let mut delays = lock(&DELAYS);
     let delays = delays.get_or_insert(Delays {
         task: Peak::new(now),
@@ -154,7 +157,7 @@ mod tests {
             server.readable().await.unwrap();
             serve();
         };
-        runtime.spawn(async { network::run_queue::spawn(task).await });
+        runtime.spawn(async { run_queue::spawn(task).await });
         client
     }
 }

@@ -18,7 +18,7 @@ pub struct News {
     changed: Mutex<Vec<u64>>,
     /// There is a partition in which the reader can go on.
     arrived: Notify,
-    /// `arrived` is notified. The other partitions of the same Produce would leave a permit behind, and with it a needless wake-up.
+    /// Set while a wake-up is pending, so that one Produce wakes the reader once.
     is_woken: AtomicBool,
 }
 
