@@ -164,7 +164,7 @@ struct Session {
     partitions: HashMap<u64, Cached, foldhash::fast::FixedState>,
     /// The numbers of `partitions`.
     numbers: HashMap<Key, u64>,
-    /// The numbers of the partitions that are not [`Due::No`], in no order, and maybe of some that are forgotten.
+    /// The numbers of the partitions that are [`Due::Yes`] or [`Due::Settled`], unordered. It may include forgotten ones.
     listed: Vec<u64>,
     news: Arc<News>,
     /// Greater than every number and place.

@@ -1,13 +1,13 @@
-//! The longest of some times in the last one to two minutes, so that every scraper sees a stall.
+//! The maximum duration of the last one to two minutes, so that every scraper sees a stall.
 
 use std::time::{Duration, Instant};
 
-const TURN: Duration = Duration::from_secs(60);
+const WINDOW: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Peak {
     turned_at: Instant,
-    /// Of the last turn and of this one.
+    /// Of the previous window and of the current one.
     longest: [Duration; 2],
 }
 
@@ -21,7 +21,7 @@ impl Peak {
 
     /// Old times expire only by this call, so the caller records zero if nothing has happened.
     pub(crate) fn record(&mut self, time: Duration, now: Instant) {
-        if TURN <= now - self.turned_at {
+        if WINDOW <= now - self.turned_at {
             self.turned_at = now;
             self.longest = [self.longest[1], Duration::ZERO];
         }

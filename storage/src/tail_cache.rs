@@ -23,10 +23,10 @@ const RING_COUNT: usize = 8;
 /// Bytes in a ring. All rings together hold 80 ms of 50 MB/s.
 const RING_SIZE: usize = 512 << 10;
 
-/// Larger writes are not kept: `sendfile` serves them without a copy.
+/// Larger writes are not kept: copying them costs more than the system call that it would save.
 const WRITE_MAX: usize = 16 << 10;
 
-/// A reader that is further behind than so many writes reads the file.
+/// A reader that is further behind than this many writes reads the file.
 const LAG_MAX: usize = 64;
 
 /// Takes no memory until the first write.

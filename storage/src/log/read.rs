@@ -16,7 +16,7 @@ use crate::{
     tail_cache::Cached,
 };
 
-/// After a read at the end of a log, so many of its writes go into the tail cache. A log without readers pays for no copy.
+/// After a read at the end of a log, this many of its writes go into the tail cache. A log without readers pays for no copy.
 const WRITES_TO_CACHE: u8 = 64;
 
 impl Log {
@@ -327,7 +327,7 @@ impl Slice {
     }
 
     /// As [`Self::read`] if the bytes are in memory. That takes no system call if they were just written, and one otherwise. `None`
-    /// if reading would wait for the disk, or if truncation has taken them from the file.
+    /// if that call would wait for the disk, or finds the file truncated.
     pub fn read_now(&self) -> Result<Option<Bytes>, Error> {
         let cache = &self.segment.place.volume.tail_cache;
         let cached = |newest| cache.read(newest, self.position, self.size);
