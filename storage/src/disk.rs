@@ -103,6 +103,10 @@ pub trait File: Send + Sync + fmt::Debug {
     fn sync(&self) -> io::Result<()>;
     /// Start writing out dirty data without waiting for it.
     fn start_writeback(&self) -> io::Result<()>;
+    /// The same for the first `size` bytes only.
+    fn start_writeback_below(&self, _size: NonZero<u64>) -> io::Result<()> {
+        Ok(())
+    }
     /// Takes the first `size` bytes out of the page cache. Those that are not on the disk stay, and begin to be written.
     fn release(&self, _size: NonZero<u64>) -> io::Result<()> {
         Ok(())
@@ -268,11 +272,11 @@ impl File for RealFile {
     }
 
     fn start_writeback(&self) -> io::Result<()> {
-        // SAFETY: a call on a descriptor we own; no memory is passed.
-        let result =
-            unsafe { libc::sync_file_range(self.0.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
-        Errno::result(result)?;
-        Ok(())
+        start_writeback(self.0.as_fd(), 0)
+    }
+
+    fn start_writeback_below(&self, size: NonZero<u64>) -> io::Result<()> {
+        start_writeback(self.0.as_fd(), offset(size.get())?)
     }
 
     fn release(&self, size: NonZero<u64>) -> io::Result<()> {
@@ -311,6 +315,15 @@ impl File for RealFile {
             size,
         )?)
     }
+}
+
+/// Of the first `size` bytes, or of the whole file if that is 0.
+fn start_writeback(file: BorrowedFd<'_>, size: i64) -> io::Result<()> {
+    // SAFETY: a call on a descriptor we own; no memory is passed.
+    let result =
+        unsafe { libc::sync_file_range(file.as_raw_fd(), 0, size, libc::SYNC_FILE_RANGE_WRITE) };
+    Errno::result(result)?;
+    Ok(())
 }
 
 fn offset(position: u64) -> io::Result<i64> {

@@ -6,6 +6,7 @@
 mod aborted;
 mod active;
 mod unseen;
+mod writeback;
 
 use std::sync::{
     Arc, Mutex, PoisonError,
@@ -60,6 +61,8 @@ pub(crate) struct Segment {
     txns_end: Mutex<Option<(usize, i64)>>,
     /// Bytes that readers may see.
     size: AtomicU64,
+    /// It is in the queue of the thread that writes back.
+    awaits_writeback: AtomicBool,
     /// Batches of which nobody knows whether they are as they were written.
     pub(crate) unseen: Unseen,
     /// The largest timestamp and the last offset of the batch that has it; unknown until asked.
@@ -85,6 +88,7 @@ impl Segment {
             txns_changed: AtomicBool::new(has_txns),
             txns_end: Mutex::new(None),
             size: AtomicU64::new(size),
+            awaits_writeback: AtomicBool::new(false),
             unseen: Unseen::of_size(size),
             newest: Mutex::new(None),
         }

@@ -2,20 +2,20 @@
 //!
 //! Whoever needs an offset to be durable asks and is called back; all that came while one sync was under way share
 //! the next. What is unflushed in all logs together is kept below a bound by the other thread, so that a restart
-//! after a power cut has little to check; that is gigabytes at a time, for which nobody who asked shall wait.
+//! after a power cut has little to check; that is gigabytes at a time, for which nobody who asked shall wait. That
+//! thread also starts the steady write-back of segments with small batches.
 
 use std::sync::{
-    Arc, Condvar, Mutex, MutexGuard, PoisonError,
+    Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak,
     atomic::{AtomicU64, Ordering},
 };
 
 use super::Volume;
-use crate::{error::Error, log::Log};
+use crate::{error::Error, log::Log, segment::Segment};
 
 /// What may be unflushed in all logs of a directory before we step in. Checking it after a power cut
 /// takes about as long as reading it from the disk: Kafka has up to a segment of each partition to
-/// check, 1 GiB by default. Until then the kernel writes at its own pace, and what retention deletes
-/// before its turn comes is never written at all.
+/// check, 1 GiB by default.
 const UNFLUSHED_MAX: u64 = 2 << 30;
 
 /// Called when a flush is done, with the offset below which the log is now durable: it is less than
@@ -34,6 +34,8 @@ pub(super) struct Flusher {
 #[derive(Default)]
 struct Queue {
     waiting: Vec<Request>,
+    /// Segments to write back, each once at most.
+    grown: Vec<Weak<Segment>>,
     /// Too much is unflushed.
     pressure: bool,
     closed: bool,
@@ -56,6 +58,12 @@ impl Volume {
 
     pub(crate) fn flushed(&self, bytes: u64) {
         self.flusher.unflushed.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// Has another thread call [`Segment::write_back_steps`].
+    pub(crate) fn write_back(&self, segment: Weak<Segment>) {
+        self.flusher.queue().grown.push(segment);
+        self.flusher.pressed.notify_all();
     }
 
     pub(super) fn ask(&self, request: Request) {
@@ -92,15 +100,21 @@ impl Volume {
     pub(super) fn run_writeback(&self) {
         loop {
             let mut queue = self.flusher.queue();
-            while !queue.pressure && !queue.closed {
+            while !queue.pressure && queue.grown.is_empty() && !queue.closed {
                 queue = wait(&self.flusher.pressed, queue);
             }
             if queue.closed {
                 return;
             }
-            queue.pressure = false;
+            let has_pressure = std::mem::take(&mut queue.pressure);
+            let grown = std::mem::take(&mut queue.grown);
             drop(queue);
-            self.relieve();
+            for segment in grown.iter().filter_map(Weak::upgrade) {
+                segment.write_back_steps();
+            }
+            if has_pressure {
+                self.relieve();
+            }
         }
     }
 

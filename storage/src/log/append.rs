@@ -247,6 +247,8 @@ impl Log {
         if new_epoch {
             self.write_epochs(writer)?;
         }
+        let end = writer.active.size;
+        writer.active.segment.has_written(end - appended..end);
         self.unflushed.fetch_add(appended, Ordering::Relaxed);
         self.place.volume.add_unflushed(appended);
         writer.since_snapshot.add(appended, batches.len());

@@ -16,3 +16,4 @@ mod model;
 mod readers;
 mod removal;
 mod tail;
+mod writeback;

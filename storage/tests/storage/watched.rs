@@ -4,6 +4,7 @@
 use std::{
     fmt,
     io::{self, IoSlice},
+    num::NonZero,
     os::fd::BorrowedFd,
     path::{Path, PathBuf},
     sync::Arc,
@@ -22,6 +23,8 @@ pub(crate) enum Call {
     Resize,
     Sync,
     SyncDir,
+    /// Of so many bytes from the start of the file.
+    Writeback(u64),
 }
 
 type Watch = dyn Fn(Call, &Path) -> io::Result<()> + Send + Sync;
@@ -183,6 +186,11 @@ impl File for WatchedFile {
 
     fn start_writeback(&self) -> io::Result<()> {
         self.file.start_writeback()
+    }
+
+    fn start_writeback_below(&self, size: NonZero<u64>) -> io::Result<()> {
+        (self.watch)(Call::Writeback(size.get()), &self.path)?;
+        self.file.start_writeback_below(size)
     }
 
     fn resident(&self, position: u64, size: usize) -> bool {

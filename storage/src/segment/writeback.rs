@@ -1,0 +1,41 @@
+//! Steady write-back of segments that grow by small batches.
+//!
+//! Left alone, the kernel writes gigabytes at once, and keeps a page locked while it waits for room in the disk's queue. A small append
+//! continues the last page of its file, so it waits too, and a Produce does so for each of its partitions. Full pages are therefore
+//! sent to the disk a step at a time, which leaves the kernel little to do. This makes nothing durable.
+
+use std::{
+    num::NonZero,
+    ops::Range,
+    sync::{Arc, atomic::Ordering},
+};
+
+use super::Segment;
+
+/// Bytes that a segment grows by between two write-backs.
+const STEP: u64 = 1 << 20;
+
+/// Larger writes seldom meet a locked page. The kernel writes them at its own pace, or never if retention deletes them first.
+const WRITE_MAX: u64 = 64 << 10;
+
+impl Segment {
+    /// Queues the segment for write-back if the write at these positions is small and completes a step.
+    pub(crate) fn has_written(self: &Arc<Self>, positions: Range<u64>) {
+        let Range { start, end } = positions;
+        let is_due = start / STEP < end / STEP && end - start <= WRITE_MAX;
+        if is_due && !self.awaits_writeback.swap(true, Ordering::AcqRel) {
+            self.place.volume.write_back(Arc::downgrade(self));
+        }
+    }
+
+    /// Starts writing all complete steps to the disk. Waits while the disk's queue is full.
+    pub(crate) fn write_back_steps(&self) {
+        self.awaits_writeback.store(false, Ordering::Release);
+        if let Some(size) = NonZero::new(self.size() / STEP * STEP)
+            && let Ok(file) = self.log.get(&self.place)
+        {
+            // A hint. A write that fails is reported by the next sync.
+            let _ = file.start_writeback_below(size);
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Logs of small batches go to the disk steadily, and appends do not wait for that.
+
+use std::{
+    sync::{Mutex, mpsc},
+    time::Duration,
+};
+
+use protocol::batch::Builder;
+use storage::{config::Config, directory::Directory, log::Log};
+
+use crate::{
+    common::{NOW, identity},
+    watched::{Call, watched},
+};
+
+const MIB: u64 = 1 << 20;
+
+#[test]
+fn full_megabytes_of_small_batches_are_written_back_by_another_thread() {
+    let root = tempfile::tempdir().unwrap();
+    let (started, starts) = mpsc::channel();
+    let (release, released) = mpsc::channel::<()>();
+    let released = Mutex::new(released);
+    let disk = watched(move |call, path| {
+        if let Call::Writeback(size) = call {
+            started.send((path.to_owned(), size)).unwrap();
+            // The disk's queue is full until the sender is dropped.
+            let _ = released
+                .lock()
+                .unwrap()
+                .recv_timeout(Duration::from_secs(60));
+        }
+        Ok(())
+    });
+    let directory = Directory::open(disk, root.path(), &identity(), 64, NOW).unwrap();
+    let open = |name| directory.open_log(name, Config::default(), NOW).unwrap();
+    let (large, small) = (open("large-0"), open("small-0"));
+    let file = root.path().join("small-0/00000000000000000000.log");
+    let next = || starts.recv_timeout(Duration::from_secs(60)).unwrap();
+
+    fill(&large, 100 << 10, 2 * MIB);
+    fill(&small, 10 << 10, MIB);
+    assert_eq!(next(), (file.clone(), MIB));
+    fill(&small, 10 << 10, 4 * MIB);
+    drop(release);
+    assert_eq!(next(), (file, 4 * MIB));
+}
+
+fn fill(log: &Log, value_size: usize, log_size: u64) {
+    let mut builder = Builder::new();
+    builder.push(NOW, None, Some(&vec![0; value_size]), &[]);
+    let batch = builder.build().unwrap();
+    while log.size() < log_size {
+        log.append(&batch, 0, NOW).unwrap();
+    }
+}
