@@ -11,32 +11,31 @@ mod broker;
 mod map;
 mod replay;
 mod resource;
+mod tables;
 mod topic;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::records::{
     control::{KRaftVersionRecord, VotersRecord},
-    metadata::{
-        DelegationTokenRecord, ProducerIdsRecord, RegisterControllerRecord,
-        UserScramCredentialRecord,
-    },
+    metadata::{ProducerIdsRecord, RegisterControllerRecord},
 };
 use security::acl::list::Acls;
 use uuid::Uuid;
 
-use self::replay::Transaction;
 pub(crate) use self::topic::{LEADER_UNCHANGED, RECOVERED, RECOVERING};
 pub use self::{
     broker::{Broker, Endpoint},
     map::{Difference, Map},
     replay::ReplayError,
     resource::{Resource, ResourceKind},
+    tables::PlainTables,
     topic::{
         LOST_DIRECTORY, NO_LEADER, PartitionInfo, Topic, UNASSIGNED_DIRECTORY, is_assigned,
         may_be_online,
     },
 };
+use self::{replay::Transaction, tables::Tables};
 
 /// The feature that says which metadata records may be written.
 pub const METADATA_VERSION: &str = "metadata.version";
@@ -57,10 +56,7 @@ pub struct ClusterImage {
     /// The newest allocation: its `next_producer_id` is the first of the next block.
     pub producer_ids: Option<ProducerIdsRecord>,
     pub acls: Arc<Acls>,
-    pub client_quotas: Map<QuotaEntity, BTreeMap<String, f64>>,
-    /// By user name and mechanism.
-    pub scram_credentials: Map<(String, i8), UserScramCredentialRecord>,
-    pub delegation_tokens: Map<String, DelegationTokenRecord>,
+    tables: Tables,
     topics: Map<Uuid, Arc<Topic>>,
     topic_ids: Map<Arc<str>, Uuid>,
     /// The topic names that contain a period, by their [`metric_name`].
@@ -96,9 +92,7 @@ impl ClusterImage {
             features: BTreeMap::new(),
             producer_ids: None,
             acls: Arc::default(),
-            client_quotas: Map::default(),
-            scram_credentials: Map::default(),
-            delegation_tokens: Map::default(),
+            tables: Tables::default(),
             topics: Map::default(),
             topic_ids: Map::default(),
             dotted_names: Map::default(),

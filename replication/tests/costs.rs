@@ -87,13 +87,8 @@ fn check(record: fn(u128) -> MetadataRecord) {
             let before = image.clone();
             add(&mut image, number);
             assert_eq!(image.topics_gone_since(&before).count(), 0);
-            let quotas = &image.client_quotas;
-            assert!(
-                quotas
-                    .changes_since(&before.client_quotas, BTreeMap::eq)
-                    .count()
-                    <= 1
-            );
+            let quotas = image.quotas();
+            assert!(quotas.changes_since(before.quotas(), BTreeMap::eq).count() <= 1);
         }
         ALLOCATED.get() - start
     };

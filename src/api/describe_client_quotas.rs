@@ -47,7 +47,7 @@ pub(crate) fn handle(
         }
     };
     let image = broker.image();
-    let quotas = image.client_quotas.iter();
+    let quotas = image.quotas().iter();
     let found = quotas.filter(|(entity, _)| filter.fits(entity));
     DescribeClientQuotasResponse::default()
         .with_error_message(None)

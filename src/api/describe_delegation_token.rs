@@ -33,7 +33,7 @@ pub(crate) fn handle(
         text.collect()
     });
     let image = broker.image();
-    let described = image.delegation_tokens.values();
+    let described = image.tokens().values();
     let described = described
         .filter(|token| {
             owners

@@ -31,7 +31,7 @@ pub(crate) fn handle(
     }
     let image = broker.image();
     let mut known: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
-    for record in image.scram_credentials.values() {
+    for record in image.credentials().values() {
         let info = CredentialInfo::default()
             .with_mechanism(record.mechanism)
             .with_iterations(record.iterations);

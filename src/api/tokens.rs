@@ -38,7 +38,7 @@ pub(super) fn find(
     hmac: &[u8],
 ) -> Result<String, ErrorCode> {
     let image = broker.image();
-    let ids = image.delegation_tokens.keys().map(String::as_str);
+    let ids = image.tokens().keys().map(String::as_str);
     let found = tokens.key.find(hmac, ids).map(str::to_owned);
     found.ok_or(ErrorCode::DelegationTokenNotFound)
 }

@@ -86,13 +86,9 @@ impl Quotas {
 
     /// From now on the quotas of this image hold.
     pub(crate) fn follow(&self, image: &ClusterImage) {
-        let (quotas, followed) = (&image.client_quotas, self.followed.load_full());
-        let mut changes = quotas
-            .changes_since(&followed.quotas, BTreeMap::eq)
-            .peekable();
-        if changes.peek().is_none() {
-            return;
-        }
+        let (quotas, followed) = (image.quotas(), self.followed.load_full());
+        // An image that was read from a snapshot shares nothing with the last one. It is kept even if its quotas are the same.
+        let changes = quotas.changes_since(&followed.quotas, BTreeMap::eq);
         let mut rules = followed.rules.clone();
         for (entity, _, limits) in changes {
             rules.set(entity, limits.unwrap_or(&BTreeMap::new()));

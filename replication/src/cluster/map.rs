@@ -1,13 +1,6 @@
 //! A sorted map whose copies share their entries.
 
-use std::{
-    borrow::Borrow,
-    cmp::Ordering,
-    collections::BTreeMap,
-    fmt,
-    ops::{Deref, Index},
-    sync::OnceLock,
-};
+use std::{borrow::Borrow, cmp::Ordering, collections::BTreeMap, fmt};
 
 use immutable_chunkmap::map::{self, NodeRef};
 
@@ -16,12 +9,9 @@ const CHUNK: usize = 16;
 
 /// A persistent map. A clone takes constant time. A lookup, a change, and finding that change by comparing two copies take
 /// logarithmic time.
-///
-/// Methods of [`BTreeMap`] that are not defined here work through `Deref`, whose first use copies all entries.
+#[derive(Clone)]
 pub struct Map<K: Ord + Clone, V: Clone> {
     tree: map::Map<K, V, CHUNK>,
-    /// The target of `Deref`.
-    copy: OnceLock<BTreeMap<K, V>>,
 }
 
 /// A key, its value in the earlier map, and its value in the later one.
@@ -77,51 +67,37 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
 
     /// Returns the value that the key had.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        self.tree_mut().insert_cow(key, value)
+        self.tree.insert_cow(key, value)
     }
 
     /// Returns the value that the key had.
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        self.tree_mut().remove_cow(key)
+        self.tree.remove_cow(key)
     }
 
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        self.tree_mut().get_mut_cow(key)
+        self.tree.get_mut_cow(key)
     }
 
     pub(crate) fn or_default(&mut self, key: K) -> &mut V
     where
         V: Default,
     {
-        self.tree_mut().get_or_default_cow(key)
+        self.tree.get_or_default_cow(key)
     }
 
-    fn tree_mut(&mut self) -> &mut map::Map<K, V, CHUNK> {
-        self.copy.take();
-        &mut self.tree
-    }
-
-    fn of(tree: map::Map<K, V, CHUNK>) -> Self {
-        let copy = OnceLock::new();
-        Self { tree, copy }
+    pub(super) fn to_btree_map(&self) -> BTreeMap<K, V> {
+        self.iter()
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect()
     }
 }
 
 impl<K: Ord + Clone, V: Clone> Default for Map<K, V> {
     fn default() -> Self {
-        Self::of(map::Map::new())
-    }
-}
-
-impl<K: Ord + Clone, V: Clone> Clone for Map<K, V> {
-    fn clone(&self) -> Self {
-        Self::of(self.tree.clone())
-    }
-}
-
-impl<K: Ord + Clone, V: Clone + PartialEq> PartialEq for Map<K, V> {
-    fn eq(&self, other: &Self) -> bool {
-        self.tree == other.tree
+        Self {
+            tree: map::Map::new(),
+        }
     }
 }
 
@@ -133,27 +109,9 @@ impl<K: Ord + Clone + fmt::Debug, V: Clone + fmt::Debug> fmt::Debug for Map<K, V
 
 impl<K: Ord + Clone, V: Clone> From<BTreeMap<K, V>> for Map<K, V> {
     fn from(entries: BTreeMap<K, V>) -> Self {
-        Self::of(entries.into_iter().collect())
-    }
-}
-
-impl<K: Ord + Clone + Borrow<Q>, V: Clone, Q: Ord + ?Sized> Index<&Q> for Map<K, V> {
-    type Output = V;
-
-    /// # Panics
-    /// If the map does not have the key.
-    fn index(&self, key: &Q) -> &V {
-        self.get(key).expect("the map has the key")
-    }
-}
-
-/// For programs that use the public fields of a cluster image as `BTreeMap`s.
-impl<K: Ord + Clone, V: Clone> Deref for Map<K, V> {
-    type Target = BTreeMap<K, V>;
-
-    fn deref(&self) -> &BTreeMap<K, V> {
-        let entries = self.iter().map(|(key, value)| (key.clone(), value.clone()));
-        self.copy.get_or_init(|| entries.collect())
+        Self {
+            tree: entries.into_iter().collect(),
+        }
     }
 }
 
@@ -257,7 +215,8 @@ mod tests {
                     assert_eq!(map.insert(key, value), model.insert(key, value));
                 }
             }
-            assert_eq!((&*map, &*before), (&model, &model_before));
+            assert_eq!(map.to_btree_map(), model);
+            assert_eq!(before.to_btree_map(), model_before);
             assert_eq!(map.len(), model.len());
             let keys: BTreeSet<_> = model.keys().chain(model_before.keys()).collect();
             let keys = keys.into_iter();

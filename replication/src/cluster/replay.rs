@@ -133,7 +133,7 @@ impl ClusterImage {
                 }));
             }
         }
-        for (entity, limits) in self.client_quotas.iter() {
+        for (entity, limits) in self.quotas().iter() {
             for (key, value) in limits {
                 let entity = entity.iter().map(|(entity_type, entity_name)| EntityData {
                     entity_type: entity_type.clone(),
@@ -152,9 +152,9 @@ impl ClusterImage {
         records.extend(acls.map(|(id, acl)| {
             MetadataRecord::AccessControlEntry(acls::record(Uuid::from_u128(id), acl))
         }));
-        let scram = self.scram_credentials.values().cloned();
+        let scram = self.credentials().values().cloned();
         records.extend(scram.map(MetadataRecord::UserScramCredential));
-        let tokens = self.delegation_tokens.values().cloned();
+        let tokens = self.tokens().values().cloned();
         records.extend(tokens.map(MetadataRecord::DelegationToken));
         records
     }
@@ -219,7 +219,7 @@ impl ClusterImage {
                     .iter()
                     .map(|e| (e.entity_type.clone(), e.entity_name.clone()))
                     .collect();
-                let quotas = &mut self.client_quotas;
+                let quotas = &mut self.tables.shared_mut().quotas;
                 let limits = quotas.or_default(entity.clone());
                 if r.remove {
                     limits.remove(&r.key);
@@ -240,21 +240,28 @@ impl ClusterImage {
                 None
             }
             R::UserScramCredential(r) => {
-                self.scram_credentials
+                self.tables
+                    .shared_mut()
+                    .credentials
                     .insert((r.name.clone(), r.mechanism), r.clone());
                 None
             }
             R::RemoveUserScramCredential(r) => {
-                self.scram_credentials
+                self.tables
+                    .shared_mut()
+                    .credentials
                     .remove(&(r.name.clone(), r.mechanism));
                 None
             }
             R::DelegationToken(r) => {
-                self.delegation_tokens.insert(r.token_id.clone(), r.clone());
+                self.tables
+                    .shared_mut()
+                    .tokens
+                    .insert(r.token_id.clone(), r.clone());
                 None
             }
             R::RemoveDelegationToken(r) => {
-                self.delegation_tokens.remove(&r.token_id);
+                self.tables.shared_mut().tokens.remove(&r.token_id);
                 None
             }
             // ZooKeeper is gone: what is left of the migration is a record in every old log.

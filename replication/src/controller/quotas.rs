@@ -60,7 +60,7 @@ fn changes(
     entity: &QuotaEntity,
     limits: &[(String, Option<f64>)],
 ) -> impl Iterator<Item = MetadataRecord> {
-    let known = image.client_quotas.get(entity);
+    let known = image.quotas().get(entity);
     let is_news = move |(key, limit): &&(String, Option<f64>)| {
         known.and_then(|known| known.get(key)) != limit.as_ref()
     };

@@ -95,7 +95,7 @@ fn record(image: &ClusterImage, change: &Change) -> Result<MetadataRecord, Refus
     let hash = hash.ok_or_else(unknown)?;
     let Some(new) = &change.new else {
         let key = (change.user.clone(), change.mechanism);
-        if !image.scram_credentials.contains_key(&key) {
+        if !image.credentials().contains_key(&key) {
             let why = "Attempt to delete a user credential that does not exist";
             return Err(refusal(Reason::ResourceNotFound, why));
         }

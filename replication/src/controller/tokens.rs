@@ -148,7 +148,7 @@ fn expire(
 /// Removes tokens that have expired. Answers how many.
 fn sweep(image: &ClusterImage, now: i64) -> Decision<usize> {
     let expired = image
-        .delegation_tokens
+        .tokens()
         .values()
         .filter(|token| has_expired(token, now));
     let records: Vec<_> = expired.take(REMOVED_MAX).map(removal).collect();
@@ -168,7 +168,7 @@ pub fn is_owner_or_renewer(token: &DelegationTokenRecord, principal: &str) -> bo
 }
 
 fn found<'a>(image: &'a ClusterImage, id: &str) -> Result<&'a DelegationTokenRecord, Refusal> {
-    let token = image.delegation_tokens.get(id);
+    let token = image.tokens().get(id);
     token.ok_or_else(|| Refusal::bare(Reason::DelegationTokenNotFound))
 }
 

@@ -286,9 +286,7 @@ impl Accounts<'_> {
     fn find(&self, hash: scram::Hash, user: &str) -> Option<Credential> {
         match self {
             Self::Metadata(image, _) => {
-                let record = image
-                    .scram_credentials
-                    .get(&(user.to_owned(), hash.code()))?;
+                let record = image.credentials().get(&(user.to_owned(), hash.code()))?;
                 Some(Credential {
                     salt: record.salt.to_vec(),
                     stored_key: record.stored_key.to_vec(),
@@ -313,7 +311,7 @@ impl Accounts<'_> {
         let Self::Metadata(image, Some(key)) = self else {
             return None;
         };
-        let token = image.delegation_tokens.get(id)?;
+        let token = image.tokens().get(id)?;
         if tokens::has_expired(token, now_ms) {
             return None;
         }
@@ -338,7 +336,7 @@ impl Accounts<'_> {
             image.cluster_id,
             directory.copied().unwrap_or_default()
         );
-        let mut accounts = image.scram_credentials.iter();
+        let mut accounts = image.credentials().iter();
         let usual = accounts.find(|((_, code), _)| *code == hash.code());
         let iterations = usual.and_then(|(_, account)| u32::try_from(account.iterations).ok());
         let iterations = iterations.unwrap_or(*scram::ITERATIONS.start());
