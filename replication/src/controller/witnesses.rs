@@ -9,6 +9,8 @@
 //! - The controller has had no sign of life from the broker meanwhile. A live broker that is cut off from its witnesses reports them in
 //!   turn, so its heartbeats are frequent too.
 //!
+//! Even then the session decides where records are at stake: see [`fence_witnessed`](super::brokers::fence_witnessed).
+//!
 //! An observer that was paused has no evidence: the response may lie unread in its socket. A witness therefore measures by a
 //! [`Wait`], and the controller counts only reports that keep coming.
 //!
@@ -103,10 +105,11 @@ pub struct Verdict {
 
 /// The witnesses of broker `id`, which are also the brokers that it probes: two at most, and none if it is not in the ring.
 ///
-/// Racks take turns in the ring, so that the brokers of a failed rack have witnesses outside of it.
+/// Racks take turns in the ring, so that the brokers of a failed rack have witnesses outside of it. Fenced brokers keep their turns:
+/// otherwise a fencing would move the rest of the rack to new witnesses, which cannot connect to them and so have no evidence.
 pub fn neighbours(image: &ClusterImage, id: i32) -> Vec<&Broker> {
     let brokers = image.brokers.values().map(|broker| &**broker);
-    let members = brokers.filter(|it| !it.fenced && it.features.contains_key(FEATURE));
+    let members = brokers.filter(|it| it.features.contains_key(FEATURE));
     let mut counts = BTreeMap::new();
     let mut ring = BTreeMap::new();
     for broker in members {
@@ -114,7 +117,7 @@ pub fn neighbours(image: &ClusterImage, id: i32) -> Vec<&Broker> {
         *turn += 1;
         ring.insert((*turn, &broker.rack), broker);
     }
-    let ring: Vec<&Broker> = ring.into_values().collect();
+    let ring: Vec<&Broker> = ring.into_values().filter(|it| !it.fenced).collect();
     let Some(at) = ring.iter().position(|it| it.id == id) else {
         return Vec::new();
     };
@@ -232,9 +235,11 @@ impl Evidence {
         let (found, others) = self.findings(image, id, now);
         let is_witness = |id| found.contains_key(&id);
         // A witness that hears neither of its neighbours is more likely at fault itself, so its word excuses nobody.
+        // An excuse takes as long as a verdict, so that two silent neighbours are fenced together. The one that was left would have a
+        // new witness, which cannot connect to it.
         let is_excused = |other: &i32| {
             let (found, _) = self.findings(image, *other, now);
-            found.keys().any(|by| !is_witness(*by) && *by != id)
+            (found.iter()).any(|(by, it)| !is_witness(*by) && *by != id && it.has_lasted(LISTEN_MS))
         };
         let listen_ms = match found.len() == 2 && !self.heard_at.contains_key(&id) {
             true => LISTEN_UNHEARD_MS,
@@ -242,7 +247,7 @@ impl Evidence {
         };
         let is_proven = found.keys().any(|by| *by != controller_id)
             && others.iter().all(is_excused)
-            && (found.values()).all(|it| listen_ms <= it.last_at - it.first_at);
+            && (found.values()).all(|it| it.has_lasted(listen_ms));
         let verdict = Verdict {
             broker_id: id,
             broker_epoch: image.brokers.get(&id)?.epoch,
@@ -281,5 +286,9 @@ impl Evidence {
 impl Testimony {
     fn is_current(&self, now: i64) -> bool {
         now - self.last_at <= REPORT_GAP_MAX_MS
+    }
+
+    fn has_lasted(&self, time_ms: i64) -> bool {
+        time_ms <= self.last_at - self.first_at
     }
 }

@@ -1,6 +1,8 @@
 use std::ops::Range;
 
-use protocol::records::metadata::{BrokerFeature, RegisterBrokerRecord};
+use protocol::records::metadata::{
+    BrokerFeature, BrokerRegistrationChangeRecord, RegisterBrokerRecord,
+};
 
 use super::*;
 
@@ -103,6 +105,33 @@ fn of_two_brokers_one_is_a_witness_and_a_controller_on_a_third_node_the_other() 
 #[test]
 fn two_neighbours_that_freeze_together_are_both_fenced() {
     check(5, APART, &[frozen(2), frozen(3)], &[(2, &[1]), (3, &[4])]);
+}
+
+/// Once one of them is fenced, the other has a new witness that cannot connect to it.
+#[test]
+fn neither_of_two_silent_neighbours_is_fenced_before_the_other() {
+    let (image, mut evidence) = (cluster(5, |_| ()), Evidence::default());
+    evidence.take(&image, 1, &[report(2)], 0);
+    for (now, expected) in [(200, &[][..]), (400, &[]), (600, &[2, 3])] {
+        evidence.take(&image, 1, &[report(2)], now);
+        evidence.take(&image, 4, &[report(3)], now);
+        let verdicts = evidence.verdicts(&image, APART, now);
+        let ids: Vec<i32> = verdicts.iter().map(|it| it.broker_id).collect();
+        assert_eq!(ids, expected, "at {now}");
+    }
+}
+
+#[test]
+fn all_brokers_of_a_failed_rack_are_fenced_in_any_order() {
+    let rack = |id: i32| (id - 1) / 2;
+    let image = cluster(6, |it| it.rack = Some(rack(it.broker_id).to_string()));
+    let expected = [(1, &[3, 6][..]), (2, &[4, 5])];
+    for (first, second) in [(1, 2), (2, 1)] {
+        let faults = [frozen(first), Fault::Pause(second, 100..EVER)];
+        check_on(&image, APART, &faults, &expected);
+    }
+    let cut_off = [3, 4, 5, 6].map(|id| [cut(1, id), cut(2, id)].concat());
+    check_on(&image, 3, &cut_off.concat(), &expected);
 }
 
 #[test]
@@ -221,9 +250,13 @@ fn cluster(count: i32, change: impl Fn(&mut RegisterBrokerRecord)) -> ClusterIma
 /// `expected` are the brokers that are fenced, in time, with their witnesses.
 #[track_caller]
 fn check(count: i32, controller: i32, faults: &[Fault], expected: &[(i32, &[i32])]) {
-    let image = cluster(count, |_| ());
+    check_on(&cluster(count, |_| ()), controller, faults, expected);
+}
+
+#[track_caller]
+fn check_on(image: &ClusterImage, controller: i32, faults: &[Fault], expected: &[(i32, &[i32])]) {
     for fault_at in (FAULT_AT..FAULT_AT + HEARTBEAT_INTERVAL_MS).step_by(70) {
-        let fenced = play(&image, controller, faults, fault_at);
+        let fenced = play(image.clone(), controller, faults, fault_at);
         let found = fenced.iter().map(|(id, (_, by))| (*id, &by[..]));
         assert_eq!(found.collect::<Vec<_>>(), expected, "from {fault_at}");
         let is_in_time = |(after, _): &(i64, _)| *after <= DETECTION_MAX_MS;
@@ -231,25 +264,23 @@ fn check(count: i32, controller: i32, faults: &[Fault], expected: &[(i32, &[i32]
     }
 }
 
-/// Runs the brokers' probes and heartbeats. Returns when each broker is first to be fenced, and its witnesses.
+/// Runs the brokers' probes and heartbeats, and applies the verdicts. Returns when each broker was fenced, and its witnesses.
 fn play(
-    image: &ClusterImage,
+    mut image: ClusterImage,
     controller: i32,
     faults: &[Fault],
     fault_at: i64,
 ) -> BTreeMap<i32, (i64, Vec<i32>)> {
     #[derive(Default)]
     struct Probe {
+        is_connected: bool,
         due_at: i64,
         wait: Option<Wait>,
         report: Option<Report>,
     }
-    let rings = image.brokers.values().map(|broker| {
-        let probes = ids(image, broker.id).into_iter();
-        let probes: Vec<_> = probes.map(|id| (id, Probe::default())).collect();
-        (broker.id, probes, 0)
-    });
-    let mut brokers: Vec<_> = rings.collect();
+    let brokers = image.brokers.keys();
+    let brokers = brokers.map(|id| (*id, BTreeMap::<i32, Probe>::new(), None, 0));
+    let mut brokers: Vec<_> = brokers.collect();
     let (mut evidence, mut fenced) = (Evidence::default(), BTreeMap::new());
     for now in (0..fault_at + EVER).step_by(STEP_MS) {
         let after = now - fault_at;
@@ -259,13 +290,19 @@ fn play(
                 Fault::Block(one, other) => (*one, *other) != (from, to) || after < 0,
             })
         };
-        for (id, probes, heartbeat_at) in brokers.iter_mut().filter(|it| reaches(it.0, it.0)) {
+        let running = brokers.iter_mut().filter(|it| reaches(it.0, it.0));
+        for (id, probes, offset, heartbeat_at) in running {
+            if offset.replace(image.offset) != Some(image.offset) {
+                let kept = |other| (other, probes.remove(&other).unwrap_or_default());
+                *probes = ids(&image, *id).into_iter().map(kept).collect();
+            }
             for (other, probe) in probes.iter_mut() {
                 let before = probe.report;
                 if (probe.due_at <= now || probe.wait.is_some()) && reaches(*id, *other) {
                     *probe = Probe::default();
+                    probe.is_connected = true;
                     probe.due_at = now + PROBE_INTERVAL_MS as i64;
-                } else if probe.due_at <= now {
+                } else if probe.due_at <= now && probe.is_connected {
                     let silent_ms = probe.wait.get_or_insert(Wait::begin(now)).look(now);
                     probe.due_at = now + LOOK_INTERVAL_MS as i64;
                     probe.report = (OVERDUE_MS <= silent_ms).then_some(Report {
@@ -281,15 +318,21 @@ fn play(
                 continue;
             }
             *heartbeat_at = now + HEARTBEAT_INTERVAL_MS;
-            let reports: Vec<Report> = probes.iter().filter_map(|(_, it)| it.report).collect();
-            for suspect in evidence.take(image, *id, &reports, now) {
+            let reports: Vec<Report> = probes.values().filter_map(|it| it.report).collect();
+            for suspect in evidence.take(&image, *id, &reports, now) {
                 if reaches(controller, suspect.id) {
                     evidence.hear(suspect.id, now);
                 }
             }
-            for verdict in evidence.verdicts(image, controller, now) {
-                let first = (after, verdict.witnesses);
-                fenced.entry(verdict.broker_id).or_insert(first);
+            for verdict in evidence.verdicts(&image, controller, now) {
+                let fencing = BrokerRegistrationChangeRecord {
+                    broker_id: verdict.broker_id,
+                    broker_epoch: verdict.broker_epoch,
+                    fenced: 1,
+                    ..BrokerRegistrationChangeRecord::default()
+                };
+                image.replay(image.offset + 1, &fencing.into()).unwrap();
+                fenced.insert(verdict.broker_id, (after, verdict.witnesses));
             }
         }
     }
