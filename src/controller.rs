@@ -314,13 +314,18 @@ impl ActiveController {
         cause: Cause,
         id: i32,
         epoch: i64,
-    ) -> Result<(), replication::error::Error> {
+    ) -> Result<Result<(), Refusal>, replication::error::Error> {
         let served = self.image().brokers.get(&id).is_some_and(|it| !it.fenced);
-        let fenced = self.controller.fence_broker(id, epoch).await?;
+        let fenced = match cause {
+            Cause::Witnessed(_) => self.controller.fence_witnessed(id, epoch).await?,
+            Cause::ProcessEnded | Cause::SessionExpired => {
+                self.controller.fence_broker(id, epoch).await?
+            }
+        };
         if served && fenced.is_ok() {
             lock(&self.fencings).note(&self.image(), id, cause, clock::now());
         }
-        Ok(())
+        Ok(fenced)
     }
 
     /// While this controller is active: fences brokers that have ended before, or that fall silent.

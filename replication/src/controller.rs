@@ -533,6 +533,11 @@ impl Controller {
             .await
     }
 
+    pub async fn fence_witnessed(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| brokers::fence_witnessed(scene, id, epoch))
+            .await
+    }
+
     /// Notes where replicas of a broker are.
     pub async fn assign_directories(
         &self,

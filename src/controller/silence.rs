@@ -60,19 +60,26 @@ impl ActiveController {
             let verdicts = lock(&reports.evidence).verdicts(&image, self.node_id, now);
             for verdict in verdicts {
                 let (broker, epoch) = (verdict.broker_id, verdict.broker_epoch);
-                warn!(
-                    target: LOG,
-                    broker,
-                    epoch,
-                    "a broker has not responded to its witnesses {:?} for {} ms, nor to this controller; other brokers lead its \
-                     partitions where they are in sync. Set broker.session.timeout.ms to tolerate longer pauses",
-                    verdict.witnesses,
-                    verdict.silent_ms
-                );
-                let cause = Cause::Witnessed(verdict.witnesses);
-                if let Err(err) = self.fence_for(cause, broker, epoch).await {
-                    warn!(target: LOG, broker, %err, "cannot fence a silent broker");
-                    break;
+                let cause = Cause::Witnessed(verdict.witnesses.clone());
+                match self.fence_for(cause, broker, epoch).await {
+                    Ok(Ok(())) => warn!(
+                        target: LOG,
+                        broker,
+                        epoch,
+                        "a broker has not responded to its witnesses {:?} for {} ms, nor to this controller; other brokers lead its \
+                         partitions where they are in sync. Set broker.session.timeout.ms to tolerate longer pauses",
+                        verdict.witnesses,
+                        verdict.silent_ms
+                    ),
+                    // The verdict is repeated with each report.
+                    Ok(Err(refusal)) => self.complain(format!(
+                        "broker {broker} is silent, but is not fenced before its session expires: {}",
+                        refusal.message.unwrap_or_default()
+                    )),
+                    Err(err) => {
+                        warn!(target: LOG, broker, %err, "cannot fence a silent broker");
+                        break;
+                    }
                 }
             }
         }

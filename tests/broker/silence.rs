@@ -46,6 +46,26 @@ fn a_frozen_broker_is_fenced_by_its_witnesses_and_returns() {
 }
 
 #[test]
+fn the_last_in_sync_replica_of_a_topic_with_unclean_elections_keeps_its_session() {
+    let mut nodes = with_default_timeouts();
+    nodes.start_all();
+    let victim = 1 + nodes.active() % 3;
+    let others = [1 + victim % 3, 1 + (victim + 1) % 3];
+    for id in others {
+        nodes.until_told(&[id], &format!("is a witness of broker {victim}"));
+    }
+    let unclean = [("unclean.leader.election.enable", "true")];
+    nodes
+        .client(victim)
+        .create_topic_replicated("t", &[victim], &unclean);
+    nodes.signal(victim, SIGSTOP);
+    nodes.until_told(
+        &others,
+        "before its session expires: t-0 allows unclean elections",
+    );
+}
+
+#[test]
 fn a_frozen_active_controller_is_replaced_before_the_fetch_timeout_also_with_tls() {
     // A pause of the whole machine voids the voters' probes, and leaves the election to the fetch timeout.
     let is_probed = (0..5).any(|_| {

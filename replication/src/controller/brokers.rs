@@ -253,6 +253,20 @@ pub fn fence(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refu
     })
 }
 
+/// Fences a broker that may only be pausing, before its session has expired.
+///
+/// Refused with [`Reason::EligibleLeadersNotAvailable`] if that would expose a partition to an unclean election. The broker then stays
+/// unfenced, so no later election passes it over either, whichever controller is active.
+pub fn fence_witnessed(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
+    let Some((topic, index)) = leaders::needed_by(scene, id) else {
+        return fence(scene, id, epoch);
+    };
+    Decision::refused(Err(Refusal::new(
+        Reason::EligibleLeadersNotAvailable,
+        format!("{topic}-{index} allows unclean elections, and has too few other in-sync replicas"),
+    )))
+}
+
 /// A broker wants to stop: what it leads moves to others before it does. Whoever has applied the offset in the answer knows
 /// that.
 pub fn begin_controlled_shutdown(
@@ -380,6 +394,67 @@ mod tests {
              unregister 2
              broker 2
              show orders-0 => leader -1 epoch 1 isr [] eligible [1] last [1]",
+        );
+    }
+
+    const NEEDED: &str = "EligibleLeadersNotAvailable: orders-0 allows unclean elections, and has too few other in-sync replicas";
+
+    #[test]
+    fn witnesses_cause_no_unclean_election() {
+        check(&format!(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders unclean.leader.election.enable=true
+             witness 2
+             show orders-0 => leader 1 epoch 0 isr [1]
+             witness 1 => {NEEDED}
+             unfence 2
+             witness 1 => {NEEDED}
+             balance
+             show orders-0 => leader 1 epoch 0 isr [1]
+             fence 1
+             show orders-0 => leader 2 epoch 1 isr [2] recovering"
+        ));
+    }
+
+    #[test]
+    fn witnesses_leave_an_eligible_replica_to_a_partition_that_allows_unclean_elections() {
+        check(&format!(
+            "broker 1
+             broker 2
+             broker 3
+             create orders 0:1,3,2 => 1x3
+             set topic:orders unclean.leader.election.enable=true
+             set topic:orders min.insync.replicas=2
+             witness 3
+             unfence 3
+             witness 2 => {NEEDED}
+             fence 2
+             unfence 2
+             witness 2 => {NEEDED}
+             witness 3
+             unfence 3
+             fence 1
+             show orders-0 => leader 2 epoch 1 isr [2] eligible [1]"
+        ));
+    }
+
+    #[test]
+    fn without_unclean_elections_a_partition_waits_for_its_witnessed_last_replica() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             create single 0:1 => 1x1
+             fence 2
+             unfence 2
+             witness 1
+             balance
+             show orders-0 => leader -1 epoch 1 isr [] eligible [1] last [1]
+             unfence 1
+             show orders-0 => leader 1 epoch 2 isr [1]
+             show single-0 => leader 1 epoch 2 isr [1]",
         );
     }
 

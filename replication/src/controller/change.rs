@@ -83,11 +83,17 @@ impl<'a> Change<'a> {
     }
 
     pub(super) fn unclean_if_configured(mut self) -> Change<'a> {
-        let allowed = self.topic_config("unclean.leader.election.enable");
-        if allowed.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+        if allows_unclean(self.scene, self.topic) {
             self.election = Election::Unclean;
         }
         self
+    }
+
+    /// Whether `broker` has all committed records, and fewer than `min.insync.replicas` other live brokers are in the ISR.
+    pub(super) fn needs(&self, broker: i32) -> bool {
+        let is_other = |id: &&i32| **id != broker && self.is_alive(**id);
+        (self.isr.contains(&broker) || self.eligible.contains(&broker))
+            && self.isr.iter().filter(is_other).count() < self.min_isr()
     }
 
     pub(super) fn record(mut self) -> Option<PartitionChangeRecord> {
@@ -301,22 +307,20 @@ impl<'a> Change<'a> {
     }
 
     fn min_isr(&self) -> usize {
-        let configured = self
-            .topic_config("min.insync.replicas")
+        let configured = topic_config(self.scene, self.topic, "min.insync.replicas")
             .and_then(|value| value.trim().parse().ok())
             .unwrap_or(1);
         self.replicas.len().min(configured)
     }
+}
 
-    fn topic_config(&self, name: &str) -> Option<String> {
-        config::effective(
-            self.scene.image,
-            self.scene.rules,
-            self.scene.node_id,
-            &self.topic.name,
-            name,
-        )
-    }
+pub(super) fn allows_unclean(scene: &Scene<'_>, topic: &Topic) -> bool {
+    let allowed = topic_config(scene, topic, "unclean.leader.election.enable");
+    allowed.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+fn topic_config(scene: &Scene<'_>, topic: &Topic, name: &str) -> Option<String> {
+    config::effective(scene.image, scene.rules, scene.node_id, &topic.name, name)
 }
 
 pub(super) fn unchanged(topic_id: Uuid, partition_id: i32) -> PartitionChangeRecord {

@@ -11,7 +11,7 @@ use uuid::Uuid;
 pub use super::change::Election;
 use super::{
     Decision, Scene,
-    change::{Change, unchanged},
+    change::{Change, allows_unclean, unchanged},
 };
 use crate::{
     cluster::{LOST_DIRECTORY, PartitionInfo, Topic, UNASSIGNED_DIRECTORY, may_be_online},
@@ -127,6 +127,20 @@ pub(super) fn after_departure(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRec
         }
         .unclean_if_configured()
         .record()
+    })
+}
+
+/// The first partition that allows unclean elections and [needs](Change::needs) `broker`.
+///
+/// A single replica is no exception, because a reassignment can add an empty one.
+pub(super) fn needed_by<'a>(scene: &Scene<'a>, broker: i32) -> Option<(&'a str, i32)> {
+    let topics = scene.image.topics();
+    let mut topics = topics.filter(|topic| allows_unclean(scene, topic));
+    topics.find_map(|topic| {
+        let mut partitions = topic.partitions.iter();
+        let (index, _) =
+            partitions.find(|(index, it)| Change::of(scene, topic, **index, it).needs(broker))?;
+        Some((&*topic.name, *index))
     })
 }
 

@@ -12,6 +12,7 @@
 //! delete NAME | grow NAME COUNT [2,1 ...]  (replicas of each new partition)
 //! set|append|subtract|unset RESOURCE KEY[=VALUE], replace RESOURCE [KEY=VALUE]
 //! fence|unfence|stop|kill|unregister ID
+//! witness ID                               its witnesses find a broker silent
 //! elect preferred|unclean NAME-INDEX
 //! balance                                  what the controller elects without being asked
 //! offline                                  what it logs of partitions without a leader
@@ -178,6 +179,7 @@ impl Cluster {
                 directories::cordon(scene, id, epoch, &cordoned)
             }),
             ["fence", id] => self.broker(id, brokers::fence),
+            ["witness", id] => self.broker(id, brokers::fence_witnessed),
             ["unfence", id] => self.broker(id, brokers::unfence),
             ["stop", id] => {
                 let id = number(id);
