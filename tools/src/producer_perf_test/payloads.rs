@@ -1,4 +1,4 @@
-//! The values of the records (pure). A value costs no allocation.
+//! The values of the records (pure).
 
 use std::{io::Write, ops::Range};
 
@@ -11,8 +11,8 @@ const PERIOD_MAX: usize = 64 << 20;
 
 #[derive(Debug)]
 pub(super) enum Payloads {
-    /// Random letters from A to Z. Kafka's tool draws each letter anew, which takes most of its CPU time. Here the values are
-    /// consecutive parts of a ring that is longer than a batch, so they compress no better.
+    /// Random letters from A to Z. The values are consecutive parts of a ring that is longer than a batch, so they compress no
+    /// better than letters that are drawn anew.
     Letters {
         ring: Vec<u8>,
         size: usize,
