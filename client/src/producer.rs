@@ -1,7 +1,7 @@
 //! A producer for one topic, which batches, pipelines and retries as Kafka's Java producer does.
 //!
 //! The caller drives it: [`Producer::append`] puts records into batches, [`Producer::advance`] sends those that are due and takes
-//! the responses, and [`Producer::outcome`] reports complete batches. A record costs no allocation of its own.
+//! the responses, and [`Producer::outcome`] reports complete batches.
 
 mod accumulator;
 mod config;
@@ -100,13 +100,17 @@ struct Lookups {
 }
 
 impl<N: Default> Producer<N> {
-    /// Waits for the topic, which the cluster may create on demand, and gets a producer id. Each may take `max.block.ms`.
+    /// Waits for the topic, which the cluster may create on demand, and gets a producer id. `max.block.ms` limits the wait for the
+    /// topic, and for the coordinator of transactions.
     ///
     /// # Errors
     /// If the topic does not appear, or the cluster refuses the topic or the producer.
     pub async fn open(mut client: Client, topic: &str, config: Config) -> Result<Self, Error> {
-        client.settings.api_timeout = config.max_block;
+        let api_timeout = std::mem::replace(&mut client.settings.api_timeout, config.max_block);
         let leaders = wait_for_topic(&mut client, topic).await?;
+        if config.transactional_id.is_none() {
+            client.settings.api_timeout = api_timeout;
+        }
         let lookups = Lookups::start(client.fork(), topic, &leaders, config.metadata_max_age);
         let request_timeout_ms = client.timeout_ms();
         let template = client.fork();

@@ -122,10 +122,11 @@ impl Settings {
         if key.starts_with("ssl.") || key.starts_with("sasl.") {
             self.doubtful.insert(key.to_owned());
         }
-        let property = Property { key, value };
+        let size = Property { key, value }.buffer_size();
         match key {
-            "send.buffer.bytes" => self.send_buffer_size = property.buffer_size()?,
-            "receive.buffer.bytes" => self.receive_buffer_size = property.buffer_size()?,
+            // Most tools have no use for these, so an invalid size only counts as unused.
+            "send.buffer.bytes" if size.is_ok() => self.send_buffer_size = size?,
+            "receive.buffer.bytes" if size.is_ok() => self.receive_buffer_size = size?,
             "client.id" => self.client_id = value.trim().to_owned(),
             "default.api.timeout.ms" => self.api_timeout = ms()?,
             "request.timeout.ms" => self.request_timeout = ms()?,

@@ -25,7 +25,30 @@ use client::{
 pub(super) use printer::Printer;
 use protocol::{batch::TimestampType, record::Headers};
 
-use crate::{Connection, Failure, console::Console, topic_filter::TopicFilter};
+use crate::{
+    Connection, Failure,
+    console::Console,
+    topic_filter::TopicFilter,
+    tuning::{self, Properties},
+};
+
+/// The properties whose invalid values are ignored.
+const TUNING: [&str; 7] = [
+    "auto.commit.interval.ms",
+    "check.crcs",
+    "fetch.max.bytes",
+    "fetch.max.wait.ms",
+    "fetch.min.bytes",
+    "max.partition.fetch.bytes",
+    "metadata.max.age.ms",
+];
+
+/// These keep their defaults. The tool sends no heartbeat while its output blocks, so it needs a long session.
+const GROUP_TIMES: [&str; 3] = [
+    "heartbeat.interval.ms",
+    "max.poll.interval.ms",
+    "session.timeout.ms",
+];
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -120,7 +143,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let servers = options.connection.servers()?;
     check(&options)?;
     let mut settings = options.connection.settings("sordini-consume")?;
-    let config = config(&options, &mut settings)?;
+    let config = config(&options, &mut settings, console)?;
     let printer = Printer::new(&options.formatting)?;
     let subscription = match (options.topic.clone(), options.partition) {
         (Some(topic), Some(index)) => Subscription::Partition((topic, index)),
@@ -219,11 +242,32 @@ fn timeout(options: &Options) -> Option<Duration> {
     Some(Duration::from_millis(ms))
 }
 
-fn config(options: &Options, settings: &mut Settings) -> Result<Config, Failure> {
+/// Makes the properties acceptable to the consumer wherever it can still print the intended records. Returns warnings.
+fn adapt(properties: &mut Properties) -> Vec<String> {
+    tuning::keep_last(properties);
+    properties.retain(|(key, value)| match key.as_str() {
+        "group.protocol" => value.eq_ignore_ascii_case("consumer"),
+        key => !GROUP_TIMES.contains(&key),
+    });
+    let mut warnings = tuning::drop_invalid(properties, &TUNING, |property| {
+        Config::read(&[property], &mut Settings::new("")).err()
+    });
+    warnings.extend(tuning::false_if_invalid(properties, "enable.auto.commit"));
+    warnings
+}
+
+fn config(
+    options: &Options,
+    settings: &mut Settings,
+    console: &mut Console,
+) -> Result<Config, Failure> {
     let (file, pairs) = (options.consumer_config.as_ref(), &options.command_property);
     let mut properties = options.connection.properties(file, pairs)?;
     if let Some(level) = &options.isolation_level {
         properties.push(("isolation.level".to_owned(), level.clone()));
+    }
+    for warning in adapt(&mut properties) {
+        console.error(&warning);
     }
     let mut config = Config::read(&properties, settings)?;
     if let (Some(named), Some(given)) = (&options.group, &config.group)
@@ -329,4 +373,26 @@ pub(super) fn stop_on_signal() -> Arc<AtomicBool> {
         });
     }
     stopping
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_properties_that_decide_about_the_records_are_refused() {
+        for (line, expected) in [
+            ("fetch.max.bytes=50m check.crcs=1", Some(2)),
+            ("enable.auto.commit=no", Some(1)),
+            ("session.timeout.ms=soon group.protocol=", Some(0)),
+            ("auto.offset.reset=none auto.offset.reset=latest", Some(0)),
+            ("auto.offset.reset=none", None),
+            ("group.protocol=consumer", None),
+        ] {
+            let mut properties = tuning::of(line);
+            let warnings = adapt(&mut properties).len();
+            let config = Config::read(&properties, &mut Settings::new("test"));
+            assert_eq!(config.ok().map(|_| warnings), expected, "{line}");
+        }
+    }
 }

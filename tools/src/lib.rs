@@ -37,6 +37,7 @@ mod table;
 mod topic_filter;
 mod topics;
 mod transactions;
+mod tuning;
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
@@ -227,7 +228,7 @@ pub fn run(tool: Tool) -> ExitCode {
     let mut console = Console::new();
     let manner = tool.manner();
     let name = tool.name();
-    // One thread starts fastest, and leaves the other cores to a broker that is being measured.
+    // One thread leaves the other cores to a broker that is being measured.
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

@@ -15,7 +15,7 @@ use std::{
 
 use clap::Args;
 use client::{
-    Client, literal_properties,
+    Client, Settings, literal_properties,
     producer::{Config, Producer, Record},
 };
 use input::Input;
@@ -26,7 +26,12 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{Connection, Failure, console::Console, required};
+use crate::{
+    Connection, Failure,
+    console::Console,
+    required,
+    tuning::{self, Properties},
+};
 
 /// Lines that have been read and not been taken yet.
 const LINES_WAITING: usize = 1024;
@@ -39,6 +44,25 @@ const LINE_SIZE_MAX: usize = 32 << 20;
 
 /// How long the producer may wait for an event. A line ends the wait too.
 const WAIT: Duration = Duration::from_secs(60);
+
+/// The tool waits for all responses after so many batches of input. `delivery.timeout.ms` includes a batch's time in the buffer,
+/// so a full buffer would expire behind a slow or throttling broker.
+const BATCHES_AHEAD: usize = 64;
+
+/// The bytes of a record besides its key, value and headers, at least.
+const RECORD_OVERHEAD: usize = 7;
+
+/// The properties whose invalid values are ignored.
+const TUNING: [&str; 8] = [
+    "buffer.memory",
+    "compression.gzip.level",
+    "compression.lz4.level",
+    "compression.zstd.level",
+    "metadata.max.age.ms",
+    "partitioner.adaptive.partitioning.enable",
+    "retry.backoff.max.ms",
+    "retry.backoff.ms",
+];
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -110,6 +134,9 @@ struct Writer<'a> {
     producer: Producer<Sizes>,
     topic: &'a str,
     has_lost: bool,
+    /// The bytes that were added since the last flush, and their limit.
+    ahead: usize,
+    ahead_max: usize,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
@@ -124,7 +151,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
     let format = format(&options)?;
     let mut settings = options.connection.settings("sordini-produce")?;
-    let properties = properties(&options)?;
+    let mut properties = properties(&options)?;
+    for warning in adapt(&mut properties) {
+        console.error(&warning);
+    }
     let config = Config::read(&properties, &mut settings)?;
     if let Some(id) = &config.transactional_id {
         return Err(Failure::Refused(format!(
@@ -153,7 +183,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let mut writer = Writer::open(client, &topic, config).await?;
     for number in 2.. {
         writer.add(&record, console).await?;
-        if options.sync {
+        if options.sync || writer.ahead_max <= writer.ahead {
             writer.flush(console).await?;
         }
         let line = loop {
@@ -182,6 +212,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 impl<'a> Writer<'a> {
     async fn open(client: Client, topic: &'a str, config: Config) -> Result<Self, Failure> {
         Ok(Self {
+            ahead: 0,
+            ahead_max: config.batch_size.saturating_mul(BATCHES_AHEAD),
             producer: Producer::open(client, topic, config).await?,
             topic,
             has_lost: false,
@@ -198,6 +230,9 @@ impl<'a> Writer<'a> {
             value: record.value.as_deref(),
             headers: &headers,
         };
+        let parts = headers.iter().flat_map(|&(key, value)| [Some(key), value]);
+        let parts = parts.chain([record.key, record.value]).flatten();
+        self.ahead += RECORD_OVERHEAD + parts.map(<[u8]>::len).sum::<usize>();
         loop {
             if let Some(sizes) = self.producer.append(&record, Instant::now()) {
                 sizes.push([record.key, record.value].map(|part| part.map(<[u8]>::len)));
@@ -208,6 +243,7 @@ impl<'a> Writer<'a> {
     }
 
     async fn flush(&mut self, console: &mut Console) -> Result<(), Failure> {
+        self.ahead = 0;
         self.producer.flush();
         while !self.producer.is_empty() {
             self.advance(console).await?;
@@ -306,7 +342,7 @@ fn format(options: &Options) -> Result<Format, Failure> {
 }
 
 /// The producer's properties. The options have names of their own for some, and count for less, as with Kafka's tool.
-fn properties(options: &Options) -> Result<Vec<(String, String)>, Failure> {
+fn properties(options: &Options) -> Result<Properties, Failure> {
     fn text(value: Option<impl ToString>) -> Option<String> {
         value.map(|value| value.to_string())
     }
@@ -332,4 +368,60 @@ fn properties(options: &Options) -> Result<Vec<(String, String)>, Failure> {
     let (file, pairs) = (options.producer_config.as_ref(), &options.command_property);
     let properties = options.connection.properties(file, pairs)?;
     Ok(named.chain(properties).collect())
+}
+
+/// Makes the properties acceptable to the producer wherever the lines can still be written as intended. Returns warnings.
+fn adapt(properties: &mut Properties) -> Vec<String> {
+    // With several requests in flight a retry can land behind a later batch, and the lines would lose their order.
+    properties.push(("max.in.flight.requests.per.connection".into(), "1".into()));
+    tuning::keep_last(properties);
+    let mut warnings = tuning::drop_invalid(properties, &TUNING, |property| {
+        // A level is checked only together with its codec.
+        let codec = property.0.strip_prefix("compression.");
+        let codec = codec.and_then(|it| it.strip_suffix(".level"));
+        let codec = ("compression.type".into(), codec.unwrap_or("none").into());
+        Config::read(&[codec, property], &mut Settings::new("")).err()
+    });
+    warnings.extend(tuning::false_if_invalid(properties, "enable.idempotence"));
+    let mut has_retries = true;
+    for (key, value) in properties.iter_mut() {
+        if matches!(key.as_str(), "batch.size" | "max.request.size" | "retries")
+            && let Ok(number) = value.trim().parse::<u32>()
+        {
+            *value = i32::try_from(number).unwrap_or(i32::MAX).to_string();
+            has_retries &= key != "retries" || 0 < number;
+        }
+    }
+    // Without the key the producer is idempotent if it can be. Only a plain `true` conflicts with `acks`.
+    properties.retain(|(key, value)| {
+        let is_on = key == "enable.idempotence" && value.trim().eq_ignore_ascii_case("true");
+        !is_on || (has_retries && value == "true")
+    });
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_properties_that_decide_about_the_records_are_refused() {
+        for (line, expected) in [
+            ("max.in.flight.requests.per.connection=10", Some(0)),
+            ("enable.idempotence=true retries=0", Some(0)),
+            ("enable.idempotence=TRUE acks=1", Some(0)),
+            ("enable.idempotence=no acks=1", Some(1)),
+            ("retries=4294967295 max.request.size=3000000000", Some(0)),
+            ("buffer.memory=32m retry.backoff.ms=-1", Some(2)),
+            ("compression.type=gzip compression.gzip.level=12", Some(1)),
+            ("send.buffer.bytes=1m receive.buffer.bytes=-2", Some(0)),
+            ("enable.idempotence=true acks=1", None),
+            ("acks=2", None),
+        ] {
+            let mut properties = tuning::of(line);
+            let warnings = adapt(&mut properties).len();
+            let config = Config::read(&properties, &mut Settings::new("test"));
+            assert_eq!(config.ok().map(|_| warnings), expected, "{line}");
+        }
+    }
 }

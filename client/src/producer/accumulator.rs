@@ -1,7 +1,7 @@
 //! The producer's batches, from their first record to their acknowledgement (pure). `now` counts from any fixed moment.
 //!
-//! Batches form as in Kafka's Java producer, so that a broker gets the same load from both. A leader's request is due when one of
-//! its batches is full or has lingered. It then carries the oldest batch of each of that leader's partitions.
+//! Batches form by the rules of Kafka's Java producer. A leader's request is due when one of its batches is full or has lingered.
+//! It then carries the oldest batch of each of that leader's partitions.
 //!
 //! A broker detects duplicates among the last five batches of a producer, and refuses a gap. So that a retry neither loses nor
 //! doubles a record:
@@ -425,10 +425,11 @@ impl<N: Default> Accumulator<N> {
                 let is_fatal = pending.follows_gap && self.config.transactional_id.is_some();
                 (!is_fatal, pending.follows_gap)
             }
-            // Nothing was written, and there will be a leader soon. Only `retries=0` forbids the retry.
-            Some(ErrorCode::NotLeaderOrFollower | ErrorCode::LeaderNotAvailable) => {
-                (true, self.config.retries == 0)
-            }
+            // Nothing was written, and there will be a leader soon. `retries=0` forbids the retry only if it could change the order.
+            Some(ErrorCode::NotLeaderOrFollower | ErrorCode::LeaderNotAvailable) => (
+                true,
+                self.config.retries == 0 && 1 < self.config.in_flight_max,
+            ),
             Some(_) => (error.is_retriable(), true),
             // A broker that was never at its advertised address is rather misconfigured than restarting.
             None => (
