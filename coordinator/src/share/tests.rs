@@ -209,6 +209,25 @@ fn a_state_begins_and_a_later_leader_fences_an_earlier_one() {
 }
 
 #[test]
+fn a_late_proposal_of_a_start_offset_skips_no_records() {
+    let mut world = World::new();
+    world.call(initialize(5, -1)).expect("a state");
+    for start_offset in [2, 7] {
+        let write = Write {
+            state_epoch: 5,
+            leader_epoch: 0,
+            start_offset,
+            delivery_complete_count: 0,
+            batches: Vec::new(),
+        };
+        world
+            .call(Request::Write(key(), write))
+            .expect("it is stored");
+        assert_eq!(world.read(0).expect("a state").start_offset, 2);
+    }
+}
+
+#[test]
 fn the_newer_outcome_of_a_record_holds_and_snapshots_have_all_of_them() {
     let mut world = World::new();
     world.call(initialize(5, 0)).expect("a state");

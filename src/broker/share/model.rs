@@ -47,6 +47,8 @@ use super::{
 };
 
 const SEEDS: u64 = 400;
+/// 24682: a late write of the start offset skipped records that members held.
+const FAILED_SEEDS: [u64; 1] = [24_682];
 const STEPS: usize = 400;
 const MEMBERS: usize = 3;
 const ATTEMPTS: usize = 3;
@@ -66,7 +68,7 @@ fn every_record_is_accepted_or_given_up_by_one_member_at_a_time() {
     };
     let config = config();
     let (mut accepted_count, count) = (0, seeds.end - seeds.start);
-    for seed in seeds {
+    for seed in seeds.chain(FAILED_SEEDS) {
         match run(seed, None, &config) {
             Ok(accepted) => accepted_count += accepted,
             Err(fault) => panic!("SEED={seed}: {fault}"),
