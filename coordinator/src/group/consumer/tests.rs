@@ -1904,7 +1904,7 @@ proptest! {
             consumer.subscription = at % 3;
         }
         let mut grown = 5;
-        let mut epoch = 0;
+        let (mut epoch, started_at) = (0, world.now);
         for (step, at) in steps {
             match step {
                 0..=7 => {
@@ -1939,8 +1939,11 @@ proptest! {
                 _ => (),
             }
             check_readers(&world, &consumers);
-            let now = world.consumer_group().map_or(epoch, |group| group.epoch);
-            prop_assert!(epoch <= now, "the group's epoch only grows");
+            // The check of offset retention deletes an empty group without offsets. The next group of that name begins anew.
+            let group = world.consumer_group();
+            let may_be_deleted = group.is_none() && 600_000 <= world.now - started_at;
+            let now = group.map_or(0, |group| group.epoch);
+            prop_assert!(epoch <= now || may_be_deleted, "the group's epoch only grows");
             epoch = now;
         }
         // Live consumers continue, and the sessions of dead ones expire.
