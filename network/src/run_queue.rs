@@ -2,7 +2,7 @@
 //!
 //! tokio wakes a sleeping worker as soon as two tasks are ready. One Produce makes several fetches ready, and each takes less CPU
 //! time than waking a thread does. So the tasks of [`spawn`] wait in this queue, and tokio sees a single task, the runner, that
-//! polls them in turn. A waiting fetch then also runs once for a Produce, and not once for each of its partitions.
+//! polls them in turn. With one runner a waiting fetch runs once for a Produce, after all of its appends.
 //!
 //! Another runner starts if the queue is saturated, or if no runner has taken a task for a while, for example because an append
 //! waits for the disk. Sockets, timers and threads remain tokio's.
