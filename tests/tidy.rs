@@ -95,11 +95,12 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// The directories of the crates below `src/`.
-const CRATES: [&str; 10] = [
+const CRATES: [&str; 11] = [
     "protocol",
     "security",
     "storage",
     "tiered",
+    "registry",
     "network",
     "replication",
     "config",

@@ -21,6 +21,7 @@ pub mod records;
 pub mod request;
 pub mod response;
 pub mod schema;
+pub mod schema_validation;
 pub mod share;
 pub mod streams;
 pub mod topic_name;

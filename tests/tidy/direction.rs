@@ -5,11 +5,12 @@ use std::path::Path;
 use super::{CRATES, code, is_in_word, name, read, root, sources};
 
 /// A crate may use every crate that a path of arrows leads to.
-const CRATE_ARROWS: [&str; 4] = [
+const CRATE_ARROWS: [&str; 5] = [
     "src -> tools -> client -> config -> replication -> network -> security -> protocol",
     "src -> coordinator -> config",
     "replication -> storage -> protocol",
     "config -> tiered -> storage",
+    "tools -> registry -> protocol",
 ];
 
 /// The same for the modules of `src/`. Modules between the same two arrows do not use each other.
@@ -25,7 +26,14 @@ const EXCEPTIONS: [(&str, &str); 2] = [
 ];
 
 /// These crates work without a runtime.
-const WITHOUT_TOKIO: [&str; 5] = ["protocol", "security", "storage", "config", "coordinator"];
+const WITHOUT_TOKIO: [&str; 6] = [
+    "protocol",
+    "security",
+    "storage",
+    "config",
+    "coordinator",
+    "registry",
+];
 
 #[test]
 fn crates_use_only_the_crates_below_them() {

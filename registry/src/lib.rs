@@ -1,0 +1,3 @@
+//! The schema registry, without its IO: it reads no clock, file or socket.
+
+pub mod source;
