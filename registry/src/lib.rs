@@ -1,3 +1,4 @@
 //! The schema registry, without its IO: it reads no clock, file or socket.
 
+pub mod json;
 pub mod source;
