@@ -1,10 +1,11 @@
 //! Connections to other nodes and to issuers of tokens.
 //!
-//! A [`stream`] is a socket with or without TLS. A [`peer`] sends Kafka's requests over one. [`oauth`] reads keys and tokens from
-//! their issuers. The tasks of connections share a [`run_queue`].
+//! A [`stream`] is a socket with or without TLS. A [`peer`] sends Kafka's requests over one. [`http`] sends an HTTP request.
+//! [`oauth`] reads keys and tokens from their issuers. The tasks of connections share a [`run_queue`].
 //! [`clock`] and [`text_file`] are here because OAuth is the lowest code that needs them.
 
 pub mod clock;
+pub mod http;
 pub mod oauth;
 pub mod peer;
 pub mod run_queue;

@@ -16,7 +16,12 @@ const SIZE_MAX: usize = 64 << 20;
 
 /// Reads a file in UTF-8. Other bytes are an error that names their line, because their meaning would be a guess.
 pub fn read(path: &Path) -> io::Result<String> {
-    let bytes = read_bytes(path)?;
+    read_from(fs::File::open(path)?)
+}
+
+/// Like [`read`], for a file that is open, such as standard input.
+pub fn read_from(file: impl Read) -> io::Result<String> {
+    let bytes = read_bytes(file)?;
     refuse_utf16(&bytes)?;
     match std::str::from_utf8(&bytes) {
         Ok(text) => Ok(text.split_inclusive('\n').map(without_mark).collect()),
@@ -33,7 +38,7 @@ pub fn read(path: &Path) -> io::Result<String> {
 /// Java reads such files as ISO 8859-1, and editors save them as UTF-8. A line that is valid UTF-8 is read as that, any
 /// other as Java does.
 pub fn read_properties(path: &Path) -> io::Result<String> {
-    let bytes = read_bytes(path)?;
+    let bytes = read_bytes(fs::File::open(path)?)?;
     refuse_utf16(&bytes)?;
     let mut text = String::with_capacity(bytes.len());
     for line in lines(&bytes) {
@@ -51,11 +56,9 @@ pub fn utf8_or_latin1(bytes: &[u8]) -> String {
     }
 }
 
-fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
+fn read_bytes(file: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    fs::File::open(path)?
-        .take(SIZE_MAX as u64 + 1)
-        .read_to_end(&mut bytes)?;
+    file.take(SIZE_MAX as u64 + 1).read_to_end(&mut bytes)?;
     if SIZE_MAX < bytes.len() {
         let why = format!("the file is larger than {} MiB", SIZE_MAX >> 20);
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
