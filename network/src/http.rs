@@ -33,7 +33,11 @@ impl Url {
         if authority.as_str().contains('@') {
             return Err("it has a user's name, which is not sent".to_owned());
         }
-        let port = authority.port_u16().unwrap_or(port);
+        let port = match authority.port_u16() {
+            Some(port) => port,
+            None if authority.as_str().trim_end_matches(':') == authority.host() => port,
+            None => return Err("its port is not a number up to 65535".to_owned()),
+        };
         Ok(Self {
             address: format!("{}:{port}", authority.host()),
             is_https,

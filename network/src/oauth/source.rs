@@ -158,6 +158,7 @@ mod tests {
             "https:///keys",
             "https://user:password@issuer.example/keys",
             "https://issuer example/keys",
+            "https://issuer.example:84430/keys",
             "file:keys.json",
             "file://keys.json",
         ] {
