@@ -130,7 +130,10 @@ fn checked(bytes: Bytes) {
         record_max: limit,
         decompressed_max: limit,
     };
-    match validate::client_batch(&batch, &rules) {
+    let walked = validate::client_batch(&batch, &rules);
+    let inspected = validate::inspected_batch(&batch, &rules, Some(&mut |_| ()));
+    assert_eq!(walked.as_ref().ok(), inspected.as_ref().ok());
+    match walked {
         Ok(summary) => {
             let records = read.expect("a batch that may be appended can be read");
             let deltas = records.iter().map(|record| record.offset_delta);

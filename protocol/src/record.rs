@@ -72,6 +72,7 @@ pub struct View<'a> {
 
 impl<'a> View<'a> {
     /// Name and value of each header, in the order written; names may repeat.
+    #[inline]
     pub fn headers(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
         headers(self.header_count, self.headers)
     }
@@ -96,11 +97,51 @@ impl<'a> View<'a> {
 
 /// What a batch says of all its records.
 #[derive(Debug, Clone, Copy)]
-struct Base {
+pub(crate) struct Base {
     offset: i64,
     timestamp: i64,
     /// The one time all records have, under log append time.
     append_time: Option<i64>,
+}
+
+impl Base {
+    pub(crate) fn of(header: &Header) -> Base {
+        Base {
+            offset: header.base_offset,
+            timestamp: header.base_timestamp,
+            append_time: (header.timestamp_type() == TimestampType::LogAppendTime)
+                .then_some(header.max_timestamp),
+        }
+    }
+
+    /// Reads one record. `body` is what follows its size.
+    #[inline]
+    pub(crate) fn view<'a>(&self, mut body: &'a [u8]) -> Result<View<'a>, BatchError> {
+        byte(&mut body)?;
+        let timestamp_delta = varint::signed_long(varint::unsigned_long(|| byte(&mut body))?);
+        let offset_delta = varint::signed(unsigned(&mut body)?);
+        let key = nullable(&mut body)?;
+        let value = nullable(&mut body)?;
+        let header_count = usize::try_from(varint::signed(unsigned(&mut body)?))
+            .map_err(|_| BatchError::Record("a record has a negative number of headers"))?;
+        check_headers(header_count, body)?;
+        let Base {
+            offset,
+            timestamp,
+            append_time,
+        } = *self;
+        Ok(View {
+            offset: offset.saturating_add(i64::from(offset_delta)),
+            offset_delta,
+            // Wraps as Java's does; a client's nonsense must not stop a consumer of the rest.
+            timestamp: append_time.unwrap_or_else(|| timestamp.wrapping_add(timestamp_delta)),
+            timestamp_delta,
+            key,
+            value,
+            header_count,
+            headers: body,
+        })
+    }
 }
 
 /// The records of one batch; ends after the first error.
@@ -114,12 +155,7 @@ pub struct Records {
 impl Records {
     pub(crate) fn new(header: &Header, records: Bytes) -> Records {
         Records {
-            base: Base {
-                offset: header.base_offset,
-                timestamp: header.base_timestamp,
-                append_time: (header.timestamp_type() == TimestampType::LogAppendTime)
-                    .then_some(header.max_timestamp),
-            },
+            base: Base::of(header),
             left: header.record_count,
             rest: records,
         }
@@ -170,32 +206,9 @@ impl<'a> Views<'a> {
         let size = usize::try_from(size)
             .map_err(|_| BatchError::Record("a record has a negative size"))?;
         let too_long = BatchError::Record("a record is longer than its batch");
-        let (mut body, rest) = self.rest.split_at_checked(size).ok_or(too_long)?;
+        let (body, rest) = self.rest.split_at_checked(size).ok_or(too_long)?;
         self.rest = rest;
-        byte(&mut body)?;
-        let timestamp_delta = varint::signed_long(varint::unsigned_long(|| byte(&mut body))?);
-        let offset_delta = varint::signed(unsigned(&mut body)?);
-        let key = nullable(&mut body)?;
-        let value = nullable(&mut body)?;
-        let header_count = usize::try_from(varint::signed(unsigned(&mut body)?))
-            .map_err(|_| BatchError::Record("a record has a negative number of headers"))?;
-        check_headers(header_count, body)?;
-        let Base {
-            offset,
-            timestamp,
-            append_time,
-        } = self.base;
-        Ok(View {
-            offset: offset.saturating_add(i64::from(offset_delta)),
-            offset_delta,
-            // Wraps as Java's does; a client's nonsense must not stop a consumer of the rest.
-            timestamp: append_time.unwrap_or_else(|| timestamp.wrapping_add(timestamp_delta)),
-            timestamp_delta,
-            key,
-            value,
-            header_count,
-            headers: body,
-        })
+        self.base.view(body)
     }
 }
 
@@ -223,6 +236,7 @@ impl<'a> Iterator for Views<'a> {
     }
 }
 
+#[inline]
 fn byte(bytes: &mut &[u8]) -> Result<u8, BatchError> {
     let (first, rest) = bytes
         .split_first()
@@ -231,11 +245,13 @@ fn byte(bytes: &mut &[u8]) -> Result<u8, BatchError> {
     Ok(*first)
 }
 
+#[inline]
 fn unsigned(bytes: &mut &[u8]) -> Result<u32, BatchError> {
     varint::unsigned(|| byte(bytes))
 }
 
 /// Bytes with their size in front; any negative size is null, as in Kafka.
+#[inline]
 fn nullable<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>, BatchError> {
     let size = varint::signed(unsigned(bytes)?);
     let Ok(size) = usize::try_from(size) else {
@@ -247,6 +263,7 @@ fn nullable<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>, BatchError> {
     Ok(Some(field))
 }
 
+#[inline]
 fn check_headers(count: usize, mut encoded: &[u8]) -> Result<(), BatchError> {
     for _ in 0..count {
         nullable(&mut encoded)?.ok_or(BatchError::Record("a record header has no key"))?;
@@ -259,6 +276,7 @@ fn check_headers(count: usize, mut encoded: &[u8]) -> Result<(), BatchError> {
 }
 
 /// Headers that have been checked.
+#[inline]
 fn headers(count: usize, mut encoded: &[u8]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
     (0..count).map_while(move |_| {
         let name = nullable(&mut encoded).ok()??;

@@ -12,7 +12,8 @@ use std::{fmt, ops::RangeInclusive};
 use crate::{
     batch::{Batch, BatchError, TimestampType},
     compression::Compression,
-    walk::{self, InMemory, Source, Streamed},
+    record::{Base, View},
+    walk::{self, InMemory, Seen, Source, Streamed},
 };
 
 /// What a topic asks of its records.
@@ -29,6 +30,9 @@ pub struct Rules {
     /// The most that all records of a compressed batch may take, in bytes.
     pub decompressed_max: usize,
 }
+
+/// A caller's look at the key, the value and the headers of each record, in the order of the batch.
+pub type Inspect<'a> = &'a mut dyn FnMut(&View<'_>);
 
 /// What the walk has seen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -175,6 +179,17 @@ impl From<BatchError> for Refusal {
 
 /// Checks a batch as a client sent it against the format and the topic's rules.
 pub fn client_batch(batch: &Batch, rules: &Rules) -> Result<Summary, Refusal> {
+    inspected_batch(batch, rules, None)
+}
+
+/// As [`client_batch`], and the same walk shows each record to `inspect`, even if the batch is refused afterwards.
+///
+/// Inspecting a compressed batch holds one record in memory at a time: up to [`Rules::record_max`] bytes.
+pub fn inspected_batch(
+    batch: &Batch,
+    rules: &Rules,
+    inspect: Option<Inspect<'_>>,
+) -> Result<Summary, Refusal> {
     let header = batch.header();
     if header.base_offset != 0 {
         return Err(Refusal::BaseOffset(header.base_offset));
@@ -195,12 +210,13 @@ pub fn client_batch(batch: &Batch, rules: &Rules) -> Result<Summary, Refusal> {
 
     let records = &batch.bytes()[crate::batch::HEADER_SIZE..];
     match header.compression() {
-        Compression::None => walk(batch, rules, InMemory::new(records), usize::MAX),
+        Compression::None => walk(batch, rules, InMemory::new(records), usize::MAX, inspect),
         codec => walk(
             batch,
             rules,
             Streamed::new(codec, records, rules.decompressed_max)?,
             rules.record_max,
+            inspect,
         ),
     }
 }
@@ -208,8 +224,29 @@ pub fn client_batch(batch: &Batch, rules: &Rules) -> Result<Summary, Refusal> {
 fn walk(
     batch: &Batch,
     rules: &Rules,
-    mut source: impl Source,
+    source: impl Source,
     record_max: usize,
+    inspect: Option<Inspect<'_>>,
+) -> Result<Summary, Refusal> {
+    // Each arm compiles to a loop of its own, so a batch that is not inspected pays nothing for each record.
+    match inspect {
+        None => check_records(batch, rules, source, |source| {
+            walk::record(source, record_max)
+        }),
+        Some(inspect) => {
+            let base = Base::of(batch.header());
+            check_records(batch, rules, source, |source| {
+                walk::inspected_record(source, record_max, &base, inspect)
+            })
+        }
+    }
+}
+
+fn check_records<S: Source>(
+    batch: &Batch,
+    rules: &Rules,
+    mut source: S,
+    mut next: impl FnMut(&mut S) -> Result<Seen, BatchError>,
 ) -> Result<Summary, Refusal> {
     let header = batch.header();
     let append_time = match header.timestamp_type() {
@@ -223,7 +260,7 @@ fn walk(
     };
     let mut max_timestamp = -1;
     for index in 0..header.record_count {
-        let record = walk::record(&mut source, record_max)?;
+        let record = next(&mut source)?;
         // Wraps as Java's does; where times are checked, what has wrapped is out of range.
         let timestamp = append_time
             .unwrap_or_else(|| header.base_timestamp.wrapping_add(record.timestamp_delta));
@@ -290,6 +327,20 @@ mod tests {
             assert_eq!(summary.max_timestamp, 1999);
             let plain = batch.records(1 << 20).unwrap();
             assert_eq!(plain.map(Result::unwrap).count(), 1000);
+        }
+    }
+
+    /// The batch has 500 kB, so many of its records lie across the end of the decompressor's window.
+    #[test]
+    fn an_inspection_sees_every_record_as_a_consumer_does() {
+        for codec in Compression::ALL {
+            let batch = batch(codec, 1000);
+            let records = batch.records(1 << 20).unwrap();
+            let mut expected = records.views();
+            let mut inspect = |view: &View<'_>| assert_eq!(Some(Ok(*view)), expected.next());
+            let summary = inspected_batch(&batch, &RULES, Some(&mut inspect));
+            assert_eq!(summary, client_batch(&batch, &RULES), "{codec}");
+            assert_eq!(expected.next(), None, "{codec}");
         }
     }
 

@@ -1,13 +1,15 @@
 //! One pass over a batch's records that keeps nothing of them, on the produce hot path (pure).
 //!
 //! An uncompressed batch is read where it lies. A compressed one streams through a fixed buffer, so a batch that
-//! decompresses to gigabytes costs time up to the limit but no memory.
+//! decompresses to gigabytes costs time up to the limit but no memory. Only a walk that inspects records holds one of them
+//! whole.
 
 use std::io::Read;
 
 use crate::{
     batch::{BatchError, Header, TimestampType},
     compression::{Compression, Reader},
+    record::{Base, View},
     varint,
 };
 
@@ -20,16 +22,7 @@ pub(crate) struct Seen {
 
 /// `size_max`: the most bytes that a record may take, its size not counted.
 pub(crate) fn record(source: &mut impl Source, size_max: usize) -> Result<Seen, BatchError> {
-    let size = varint::signed(source.unsigned()?);
-    let Ok(size) = usize::try_from(size) else {
-        return Err(BatchError::Record("a record has a negative size"));
-    };
-    if size_max < size {
-        return Err(BatchError::RecordTooLarge {
-            size,
-            limit: size_max,
-        });
-    }
+    let size = size(source, size_max)?;
     let start = source.position();
     source.byte()?;
     let timestamp_delta = varint::signed_long(varint::unsigned_long(|| source.byte())?);
@@ -60,6 +53,24 @@ pub(crate) fn record(source: &mut impl Source, size_max: usize) -> Result<Seen, 
     })
 }
 
+/// As [`record`], and shows the record to `inspect`.
+#[inline]
+pub(crate) fn inspected_record(
+    source: &mut impl Source,
+    size_max: usize,
+    base: &Base,
+    inspect: &mut dyn FnMut(&View<'_>),
+) -> Result<Seen, BatchError> {
+    let size = size(source, size_max)?;
+    let view = base.view(source.take(size)?)?;
+    inspect(&view);
+    Ok(Seen {
+        timestamp_delta: view.timestamp_delta,
+        offset_delta: view.offset_delta,
+        has_key: view.key.is_some(),
+    })
+}
+
 /// See [`crate::batch::Batch::find_record`].
 pub(crate) fn find(
     header: &Header,
@@ -82,6 +93,22 @@ pub(crate) fn find(
     Ok(None)
 }
 
+/// Reads the size in front of a record.
+#[inline]
+fn size(source: &mut impl Source, size_max: usize) -> Result<usize, BatchError> {
+    let size = varint::signed(source.unsigned()?);
+    let Ok(size) = usize::try_from(size) else {
+        return Err(BatchError::Record("a record has a negative size"));
+    };
+    if size_max < size {
+        return Err(BatchError::RecordTooLarge {
+            size,
+            limit: size_max,
+        });
+    }
+    Ok(size)
+}
+
 /// Skips bytes with their size in front; false if they are null.
 #[inline]
 fn field(source: &mut impl Source) -> Result<bool, BatchError> {
@@ -98,6 +125,8 @@ const ENDS_EARLY: BatchError = BatchError::Record("the batch ends inside a recor
 pub(crate) trait Source {
     fn byte(&mut self) -> Result<u8, BatchError>;
     fn skip(&mut self, count: usize) -> Result<(), BatchError>;
+    /// The next `count` bytes, in one piece.
+    fn take(&mut self, count: usize) -> Result<&[u8], BatchError>;
     /// Bytes taken and skipped so far.
     fn position(&self) -> usize;
     fn at_end(&mut self) -> Result<bool, BatchError>;
@@ -136,6 +165,12 @@ impl Source for InMemory<'_> {
         Ok(())
     }
 
+    #[inline]
+    fn take(&mut self, count: usize) -> Result<&[u8], BatchError> {
+        self.skip(count)?;
+        Ok(&self.bytes[self.at - count..self.at])
+    }
+
     fn position(&self) -> usize {
         self.at
     }
@@ -155,6 +190,8 @@ pub(crate) struct Streamed<'a> {
     filled: usize,
     /// Bytes that went through the window before its present contents.
     passed: usize,
+    /// The last bytes that were taken across the end of the window.
+    joined: Vec<u8>,
 }
 
 impl<'a> Streamed<'a> {
@@ -175,6 +212,7 @@ impl<'a> Streamed<'a> {
             at: 0,
             filled: 0,
             passed: 0,
+            joined: Vec::new(),
         })
     }
 
@@ -215,6 +253,24 @@ impl Source for Streamed<'_> {
         }
         self.at += count;
         Ok(())
+    }
+
+    fn take(&mut self, count: usize) -> Result<&[u8], BatchError> {
+        if count <= self.filled - self.at {
+            self.at += count;
+            return Ok(&self.window[self.at - count..self.at]);
+        }
+        // `count` is only the client's claim, so the buffer grows as the bytes arrive.
+        self.joined.clear();
+        while self.joined.len() < count {
+            if self.at_end()? {
+                return Err(ENDS_EARLY);
+            }
+            let end = self.filled.min(self.at + (count - self.joined.len()));
+            self.joined.extend_from_slice(&self.window[self.at..end]);
+            self.at = end;
+        }
+        Ok(&self.joined)
     }
 
     fn position(&self) -> usize {

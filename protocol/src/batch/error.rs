@@ -79,7 +79,8 @@ impl fmt::Display for BatchError {
             BatchError::RecordTooLarge { size, limit } => {
                 write!(
                     f,
-                    "a record decompresses to {size} bytes, and max.decompressed.message.bytes is {limit}"
+                    "a record decompresses to {size} bytes, and the limit is {limit} \
+                     (max.decompressed.message.bytes, or the limit of schema validation)"
                 )
             }
             BatchError::Record(reason) => f.write_str(reason),
