@@ -11,7 +11,7 @@ use crate::{
     dynamic::{Ignored, Layer},
     key::{Key, Update, Value},
     open_listeners::{CHANGEABLE, JUDGED_BY_THE_BROKER},
-    table, tiering,
+    schema_validation, table, tiering,
 };
 
 /// Why a change of configuration is refused.
@@ -90,6 +90,7 @@ impl Config {
             ));
         }
         let topic = self.resolve(table::TOPIC, proposed);
+        schema_validation::check(&topic).map_err(Refused::InvalidConfig)?;
         tiering::topics::check(&self.settings, &topic).map_err(Refused::InvalidConfig)
     }
 

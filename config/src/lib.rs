@@ -33,6 +33,7 @@ pub mod properties;
 mod providers;
 mod quotas;
 mod sasl;
+mod schema_validation;
 mod settings;
 mod share;
 mod sockets;

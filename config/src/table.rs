@@ -11,11 +11,14 @@
 //! A key of Kafka that has no meaning here is in the table too: it is accepted, checked and described. Setting it logs a warning
 //! that says so, if it is one of the broker's and not the default of a topic's.
 
-use crate::key::{
-    Key,
-    Kind::*,
-    Update::{self, *},
-    Valid::*,
+use crate::{
+    key::{
+        Key,
+        Kind::*,
+        Update::{self, *},
+        Valid::*,
+    },
+    schema_validation::STRATEGIES,
 };
 
 macro_rules! keys {
@@ -836,7 +839,7 @@ pub(super) static DYNAMIC_ONLY: &[Key] = keys! {
         "Bytes a second that moves between log directories may use.";
 };
 
-/// The keys that a topic may override.
+/// The keys that a topic may override. Those of schema validation are not Apache Kafka's.
 pub(super) static TOPIC: &[Key] = keys! {
     "cleanup.policy": List = "delete", ListOf(&["compact", "delete"]) => "log.cleanup.policy";
         "What happens to old segments: delete, compact, both, or neither.";
@@ -848,6 +851,14 @@ pub(super) static TOPIC: &[Key] = keys! {
         "How batches are compressed on disk; producer keeps what the client sent.";
     "compression.zstd.level": Int = "3", Between(-131_072, 22) => "compression.zstd.level";
         "The level the broker compresses with when compression.type is zstd.";
+    "confluent.key.schema.validation": Boolean = "false", Any;
+        "Whether a record's key must carry the id of a schema that is registered under its subject.";
+    "confluent.key.subject.name.strategy": String = "TopicNameStrategy", OneOf(STRATEGIES);
+        "How the subject of a record's key is named.";
+    "confluent.value.schema.validation": Boolean = "false", Any;
+        "Whether a record's value must carry the id of a schema that is registered under its subject.";
+    "confluent.value.subject.name.strategy": String = "TopicNameStrategy", OneOf(STRATEGIES);
+        "How the subject of a record's value is named.";
     "delete.retention.ms": Long = "86400000", AtLeast(0) => "log.cleaner.delete.retention.ms";
         "How long compaction keeps tombstones.";
     "errors.deadletterqueue.group.enable": Boolean = "false", Any;
@@ -891,6 +902,14 @@ pub(super) static TOPIC: &[Key] = keys! {
         "Replicas that must have a record before acks=all is answered.";
     "preallocate": Boolean = "false", Any => "log.preallocate";
         "Whether a new segment's file is allocated at its full size.";
+    "redpanda.key.schema.id.validation": Boolean = "false", Any;
+        "Another name of confluent.key.schema.validation.";
+    "redpanda.key.subject.name.strategy": String = "TopicNameStrategy", OneOf(STRATEGIES);
+        "Another name of confluent.key.subject.name.strategy.";
+    "redpanda.value.schema.id.validation": Boolean = "false", Any;
+        "Another name of confluent.value.schema.validation.";
+    "redpanda.value.subject.name.strategy": String = "TopicNameStrategy", OneOf(STRATEGIES);
+        "Another name of confluent.value.subject.name.strategy.";
     "remote.copy.lag.bytes": Long = "-1", AtLeast(-1) => "log.remote.copy.lag.bytes";
         "How many bytes a segment may lag before it is copied to remote storage.";
     "remote.copy.lag.ms": Long = "0", AtLeast(-1) => "log.remote.copy.lag.ms";
@@ -913,6 +932,10 @@ pub(super) static TOPIC: &[Key] = keys! {
         "The largest random time by which segment.ms is shortened.";
     "segment.ms": Long = "604800000", AtLeast(1) => "log.roll.ms";
         "The age at which a new segment is begun.";
+    "sordini.key.payload.validation": Boolean = "false", Any;
+        "Whether a record's key must also be valid by its schema. It implies confluent.key.schema.validation.";
+    "sordini.value.payload.validation": Boolean = "false", Any;
+        "Whether a record's value must also be valid by its schema. It implies confluent.value.schema.validation.";
     "unclean.leader.election.enable": Boolean = "false", Any => "unclean.leader.election.enable";
         "Whether a replica that is not in sync may become the leader if no other can. Records can be lost.";
 };
@@ -1007,12 +1030,13 @@ pub(super) fn broker(name: &str) -> Option<&'static Key> {
         .or_else(|| find(DYNAMIC_ONLY, name))
 }
 
-/// Whether Apache Kafka leaves this key of a topic or a group out of DescribeConfigs unless it is set.
+/// Whether DescribeConfigs leaves out this key of a topic or a group unless it is set: Apache Kafka does so, or lacks the key.
 pub(super) fn is_internal(key: &Key) -> bool {
     let has_internal_default = key
         .broker
         .is_some_and(|name| find(INTERNAL, name).is_some());
-    has_internal_default || key.name.starts_with("internal.")
+    let prefixes = ["internal.", "confluent.", "redpanda.", "sordini."];
+    has_internal_default || prefixes.iter().any(|prefix| key.name.starts_with(prefix))
 }
 
 /// The prefix of the keys that are set for one listener.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use protocol::batch::TimestampType;
+use protocol::{batch::TimestampType, schema_validation::Validation};
 
 use crate::{
     Config,
     key::{Key, Value},
+    schema_validation,
     settings::{Reader, Settings},
     table, tiering,
 };
@@ -23,6 +24,8 @@ pub struct TopicConfig {
     pub message_timestamp_before_max_ms: i64,
     pub message_timestamp_after_max_ms: i64,
     pub min_insync_replicas: usize,
+    /// The checks of records against the schema registry.
+    pub schema_validation: Validation,
     /// Share groups may have their dead letters here (`errors.deadletterqueue.group.enable`).
     pub takes_dead_letters: bool,
     pub unclean_leader_election_enable: bool,
@@ -78,6 +81,7 @@ impl Config {
             message_timestamp_before_max_ms: topic.long("message.timestamp.before.max.ms"),
             message_timestamp_after_max_ms: topic.long("message.timestamp.after.max.ms"),
             min_insync_replicas: topic.size("min.insync.replicas"),
+            schema_validation: schema_validation::resolve(&topic),
             takes_dead_letters: topic.boolean("errors.deadletterqueue.group.enable"),
             unclean_leader_election_enable: topic.boolean("unclean.leader.election.enable"),
         }
@@ -110,6 +114,11 @@ impl<'a> Resolved<'a> {
             settings,
             overrides,
         }
+    }
+
+    /// Whether the topic or group has a value of its own.
+    pub(super) fn is_set(&self, name: &str) -> bool {
+        self.overrides.contains_key(name)
     }
 
     fn value(&self, name: &str) -> Option<Value> {

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use protocol::{
     batch::{Batch, BatchError, TimestampType},
     compression::Compression,
-    validate,
+    schema_validation::Validation,
+    validate::{self, Inspect},
 };
 
 /// The part of a topic's configuration that judges batches.
@@ -29,6 +30,8 @@ pub struct Rules {
     pub compression: Option<(Compression, Option<i32>)>,
     /// A compacted topic keeps the newest record of each key, so each must have one.
     pub keys_required: bool,
+    /// The checks against the schema registry. The caller makes them, with [`admit_inspecting`].
+    pub schema_validation: Validation,
 }
 
 /// Why a batch was turned away. Nothing of it was stored.
@@ -95,6 +98,10 @@ impl Admitted {
 /// such a batch to have it read: compaction and consumers decompress a batch as a whole.
 const DECOMPRESSED_MAX: usize = 1 << 30;
 
+/// The largest record of a compressed batch that is inspected, in bytes, unless `max.message.bytes` is larger. Such a record is
+/// held in memory whole.
+const INSPECTED_RECORD_MAX: usize = 16 << 20;
+
 /// What may still be decompressed for a request without holding up others, in bytes.
 #[derive(Debug)]
 pub struct Quick(usize);
@@ -113,7 +120,18 @@ impl Quick {
         rules: &Rules,
         now: i64,
     ) -> Option<Result<Admitted, Refusal>> {
-        let judged = admit_within(self.0, bytes, rules, now);
+        self.admit_inspecting(bytes, rules, now, None)
+    }
+
+    /// Judges a batch as [`admit_inspecting`] does, unless that may take long: then it is `None`.
+    pub fn admit_inspecting(
+        &mut self,
+        bytes: Bytes,
+        rules: &Rules,
+        now: i64,
+        inspect: Option<Inspect<'_>>,
+    ) -> Option<Result<Admitted, Refusal>> {
+        let judged = admit_within(self.0, bytes, rules, now, inspect);
         match &judged {
             Ok(admitted) => self.0 = self.0.saturating_sub(admitted.decompressed_size),
             Err(Refusal::Records(validate::Refusal::Malformed(
@@ -128,7 +146,17 @@ impl Quick {
 
 /// Judges a batch as it came from a client at `now` (ms).
 pub fn admit(bytes: Bytes, rules: &Rules, now: i64) -> Result<Admitted, Refusal> {
-    admit_within(DECOMPRESSED_MAX, bytes, rules, now)
+    admit_inspecting(bytes, rules, now, None)
+}
+
+/// As [`admit`], and shows each record to `inspect` in the same pass: see [`validate::inspected_batch`].
+pub fn admit_inspecting(
+    bytes: Bytes,
+    rules: &Rules,
+    now: i64,
+    inspect: Option<Inspect<'_>>,
+) -> Result<Admitted, Refusal> {
+    admit_within(DECOMPRESSED_MAX, bytes, rules, now, inspect)
 }
 
 fn admit_within(
@@ -136,6 +164,7 @@ fn admit_within(
     bytes: Bytes,
     rules: &Rules,
     now: i64,
+    inspect: Option<Inspect<'_>>,
 ) -> Result<Admitted, Refusal> {
     let bytes = Batch::only(bytes).map_err(Refusal::Malformed)?;
     // Kafka looks at the size before it reads the batch, and again if it has recompressed.
@@ -147,14 +176,19 @@ fn admit_within(
         now.saturating_add(rules.timestamp_after_max_ms),
     );
     let append_time = rules.timestamp_type == TimestampType::LogAppendTime;
-    let summary = validate::client_batch(
+    let record_max = match inspect {
+        Some(_) => INSPECTED_RECORD_MAX.max(rules.max_message_bytes),
+        None => usize::MAX,
+    };
+    let summary = validate::inspected_batch(
         &batch,
         &validate::Rules {
             keyed: rules.keys_required,
             timestamps: (!append_time).then_some(range.0..=range.1),
-            record_max: rules.max_decompressed_bytes,
+            record_max: record_max.min(rules.max_decompressed_bytes),
             decompressed_max,
         },
+        inspect,
     )
     .map_err(|refusal| match refusal {
         validate::Refusal::Records(errors) if errors.any_timestamp => {
@@ -223,6 +257,7 @@ mod tests {
             timestamp_after_max_ms: 3_600_000,
             compression: None,
             keys_required: false,
+            schema_validation: Validation::default(),
         }
     }
 
@@ -329,6 +364,24 @@ mod tests {
             Refusal::Records(validate::Refusal::Malformed(too_large))
         );
         assert!(quick.admit(zeros(1, 10), &rules, NOW).is_none());
+    }
+
+    #[test]
+    fn an_inspected_record_has_a_limit_that_max_message_bytes_raises() {
+        let is_admitted = |batch: &Bytes, max_message_bytes| {
+            let rules = Rules {
+                max_message_bytes,
+                max_decompressed_bytes: 1 << 30,
+                ..rules()
+            };
+            assert!(admit(batch.clone(), &rules, NOW).is_ok());
+            admit_inspecting(batch.clone(), &rules, NOW, Some(&mut |_| ())).is_ok()
+        };
+        // The record's other fields take 9 bytes.
+        let [largest, larger] = [9, 8].map(|less| zeros(1, INSPECTED_RECORD_MAX - less));
+        assert!(is_admitted(&largest, 1 << 20));
+        assert!(!is_admitted(&larger, 1 << 20));
+        assert!(is_admitted(&larger, INSPECTED_RECORD_MAX + 1));
     }
 
     /// A compressed batch of so many records of so many bytes.

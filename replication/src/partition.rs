@@ -780,6 +780,7 @@ pub(crate) mod tests {
             timestamp_after_max_ms: i64::MAX,
             compression: None,
             keys_required: false,
+            schema_validation: Default::default(),
         };
         let name = Name {
             topic: Arc::from("t"),

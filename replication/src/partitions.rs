@@ -702,6 +702,7 @@ mod tests {
                 timestamp_after_max_ms: i64::MAX,
                 compression: None,
                 keys_required: false,
+                schema_validation: Default::default(),
             },
             min_insync_replicas: min_isr(overrides),
         };

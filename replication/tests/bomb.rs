@@ -27,6 +27,7 @@ fn what_decompresses_to_a_lot_is_never_in_memory_at_once() {
             timestamp_after_max_ms: 3_600_000,
             compression: Some((codec, None)),
             keys_required: false,
+            schema_validation: Default::default(),
         };
         let before = begin();
         let admitted = admission::admit(bomb.clone(), &rules, NOW);

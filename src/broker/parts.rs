@@ -178,6 +178,7 @@ fn partition_config(config: TopicConfig) -> partition::Config {
                 Compression::Codec(codec, level) => Some((codec, level)),
             },
             keys_required: config.log.compact,
+            schema_validation: config.schema_validation,
         },
         min_insync_replicas: config.min_insync_replicas,
         log: config.log,

@@ -364,6 +364,7 @@ fn rules() -> Rules {
         timestamp_after_max_ms: i64::MAX,
         compression: None,
         keys_required: false,
+        schema_validation: Default::default(),
     }
 }
 

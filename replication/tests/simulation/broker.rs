@@ -963,6 +963,7 @@ fn config(min_isr: usize, overrides: &BTreeMap<String, String>) -> Config {
             timestamp_after_max_ms: i64::MAX,
             compression: None,
             keys_required: false,
+            schema_validation: Default::default(),
         },
         min_insync_replicas: number(overrides.get(MIN_ISR), min_isr),
     }

@@ -1,0 +1,170 @@
+//! A topic's settings for checking its records against the schema registry.
+//!
+//! Confluent and Redpanda have different names for the same settings. A topic may use either, or both if they agree.
+
+use protocol::schema_validation::{Check, Strategy, Validation};
+
+use crate::topic::Resolved;
+
+/// Confluent writes the name of the Java class, and Redpanda leaves out its package.
+pub(super) const STRATEGIES: &[&str] = &[
+    "TopicNameStrategy",
+    "RecordNameStrategy",
+    "TopicRecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+];
+
+/// The settings of keys, or of values. A pair is Confluent's name, then Redpanda's.
+struct Names {
+    id: [&'static str; 2],
+    strategy: [&'static str; 2],
+    payload: &'static str,
+}
+
+const KEY: Names = Names {
+    id: [
+        "confluent.key.schema.validation",
+        "redpanda.key.schema.id.validation",
+    ],
+    strategy: [
+        "confluent.key.subject.name.strategy",
+        "redpanda.key.subject.name.strategy",
+    ],
+    payload: "sordini.key.payload.validation",
+};
+
+const VALUE: Names = Names {
+    id: [
+        "confluent.value.schema.validation",
+        "redpanda.value.schema.id.validation",
+    ],
+    strategy: [
+        "confluent.value.subject.name.strategy",
+        "redpanda.value.subject.name.strategy",
+    ],
+    payload: "sordini.value.payload.validation",
+};
+
+pub(super) fn resolve(topic: &Resolved<'_>) -> Validation {
+    let [key, value] = [KEY, VALUE].map(|names| {
+        let includes_payload = topic.boolean(names.payload);
+        let is_on = includes_payload || names.id.iter().any(|name| topic.boolean(name));
+        let set = names.strategy.into_iter().find(|name| topic.is_set(name));
+        is_on.then(|| Check {
+            strategy: strategy(topic, set.unwrap_or(names.strategy[0])),
+            includes_payload,
+        })
+    });
+    Validation { key, value }
+}
+
+/// Refuses two names of one setting with different values.
+pub(super) fn check(topic: &Resolved<'_>) -> Result<(), String> {
+    for names in [KEY, VALUE] {
+        agree(topic, names.id, |name| topic.boolean(name))?;
+        agree(topic, names.strategy, |name| strategy(topic, name))?;
+    }
+    Ok(())
+}
+
+fn agree<T: PartialEq>(
+    topic: &Resolved<'_>,
+    [one, other]: [&str; 2],
+    value: impl Fn(&str) -> T,
+) -> Result<(), String> {
+    if topic.is_set(one) && topic.is_set(other) && value(one) != value(other) {
+        return Err(format!(
+            "{one} and {other} are the same setting, and have different values"
+        ));
+    }
+    Ok(())
+}
+
+fn strategy(topic: &Resolved<'_>, name: &str) -> Strategy {
+    match topic.text(name).rsplit('.').next() {
+        Some("RecordNameStrategy") => Strategy::RecordName,
+        Some("TopicRecordNameStrategy") => Strategy::TopicRecordName,
+        _ => Strategy::TopicName,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::Config;
+
+    /// `settings` is `name=value`, separated by spaces.
+    fn validation(settings: &str) -> Option<Validation> {
+        let pairs = settings
+            .split_whitespace()
+            .filter_map(|it| it.split_once('='));
+        let overrides: BTreeMap<String, String> = pairs
+            .map(|(name, value)| (name.into(), value.into()))
+            .collect();
+        let config = Config::single_node(&[]).expect("a configuration");
+        config.check_topic(&overrides).ok()?;
+        let described = config.describe_topic(&overrides);
+        assert_eq!(described.len(), 37 + overrides.len(), "{settings}");
+        Some(config.topic(&overrides).schema_validation)
+    }
+
+    #[test]
+    fn each_setting_works_under_each_of_its_names() {
+        use Strategy::{RecordName, TopicName, TopicRecordName};
+        let check = |strategy, includes_payload| {
+            Some(Check {
+                strategy,
+                includes_payload,
+            })
+        };
+        let cases = [
+            ("", None),
+            (
+                "confluent.PART.subject.name.strategy=RecordNameStrategy",
+                None,
+            ),
+            (
+                "confluent.PART.schema.validation=true",
+                check(TopicName, false),
+            ),
+            (
+                "redpanda.PART.schema.id.validation=TRUE",
+                check(TopicName, false),
+            ),
+            (
+                "sordini.PART.payload.validation=true",
+                check(TopicName, true),
+            ),
+            (
+                "confluent.PART.schema.validation=true redpanda.PART.subject.name.strategy=TopicRecordNameStrategy",
+                check(TopicRecordName, false),
+            ),
+            (
+                "sordini.PART.payload.validation=true redpanda.PART.subject.name.strategy=RecordNameStrategy \
+                 confluent.PART.subject.name.strategy=io.confluent.kafka.serializers.subject.RecordNameStrategy",
+                check(RecordName, true),
+            ),
+        ];
+        for (settings, check) in cases {
+            let of =
+                |part| validation(&settings.replace("PART", part)).map(|it| (it.key, it.value));
+            assert_eq!(of("key"), Some((check, None)), "{settings}");
+            assert_eq!(of("value"), Some((None, check)), "{settings}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_strategy_and_names_that_disagree_are_refused() {
+        for settings in [
+            "confluent.value.subject.name.strategy=com.example.RecordNameStrategy",
+            "confluent.key.schema.validation=false redpanda.key.schema.id.validation=true",
+            "confluent.value.subject.name.strategy=TopicNameStrategy redpanda.value.subject.name.strategy=RecordNameStrategy",
+        ] {
+            assert_eq!(validation(settings), None, "{settings}");
+        }
+    }
+}
