@@ -1,4 +1,5 @@
 //! The schema registry, without its IO: it reads no clock, file or socket.
 
+pub mod avro;
 pub mod json;
 pub mod source;

@@ -1,0 +1,218 @@
+//! The defaults of fields.
+//!
+//! Java is laxer than the specification: a union's default may fit any branch, and any string will do for an enum or a fixed.
+
+use std::collections::HashMap;
+
+use super::{
+    bounds::{DEPTH_MAX, cost, spend, too_deep},
+    model::{Body, Definition, Field, Kind, Type},
+    number,
+};
+use crate::{json::Json, source::Invalid};
+
+/// For all defaults of a schema. A default is tried on each branch of a union, and takes missing fields from further defaults.
+const STEPS_MAX: u64 = 1_000_000;
+
+/// A default as Java keeps it. That of a `float` or a `double` may be given as a string.
+pub(super) fn parse(default: &Json, ty: &Type) -> Json {
+    if let (Kind::Float | Kind::Double, Json::String(text)) = (&ty.kind, default)
+        && let Ok(value) = text.trim().parse::<f64>()
+        && value.is_finite()
+    {
+        return number::float(value);
+    }
+    number::respelled(default)
+}
+
+/// Checks that each default in the definitions from `first` on has its field's type.
+pub(super) fn check(definitions: &[Definition], first: usize) -> Result<(), Invalid> {
+    let mut defaults = Defaults::new(definitions);
+    for definition in &definitions[first..] {
+        let Body::Record { fields, .. } = &definition.body else {
+            continue;
+        };
+        for field in fields {
+            if let Some(default) = &field.default
+                && !defaults.has_fitting_default(field, 0)?
+            {
+                return Err(Invalid::new(format_args!(
+                    "invalid default for the field {} of {}: expected {}, found {default}",
+                    field.name,
+                    definition.name.full(),
+                    field.ty.kind.label(definitions),
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Matches the defaults of one schema with their types, in a bounded number of steps.
+pub(super) struct Defaults<'a> {
+    definitions: &'a [Definition],
+    steps: u64,
+}
+
+impl<'a> Defaults<'a> {
+    pub(super) fn new(definitions: &'a [Definition]) -> Self {
+        Self {
+            definitions,
+            steps: STEPS_MAX,
+        }
+    }
+
+    /// `value` with each number written as its type has it: `1.0` for the `double` 1. A value that does not fit stays as it is.
+    pub(super) fn normalize(&mut self, value: &Json, ty: &Type) -> Json {
+        let definitions = self.definitions;
+        let normalized = match (&ty.kind, value) {
+            (Kind::Float, Json::Number(text)) => text
+                .parse()
+                .ok()
+                .filter(|value: &f32| value.is_finite())
+                .map(number::float),
+            (Kind::Double, Json::Number(text)) => text
+                .parse()
+                .ok()
+                .filter(|value: &f64| value.is_finite())
+                .map(number::float),
+            (Kind::Array(item), Json::Array(items)) => Some(Json::Array(
+                items
+                    .iter()
+                    .map(|value| self.normalize(value, item))
+                    .collect(),
+            )),
+            (Kind::Map(item), Json::Object(members)) => {
+                Some(self.normalize_members(members, |_| Some(item)))
+            }
+            (Kind::Union(branches), _) => {
+                let branch = self.first_fitting(value, branches, 0).ok().flatten();
+                branch.map(|branch| self.normalize(value, branch))
+            }
+            (Kind::Named(index), Json::Object(members)) => match &definitions[*index].body {
+                Body::Record { fields, .. }
+                    if fields
+                        .iter()
+                        .all(|field| spend(&mut self.steps, cost(&field.name))) =>
+                {
+                    let types: HashMap<_, _> = fields
+                        .iter()
+                        .map(|field| (&*field.name, &field.ty))
+                        .collect();
+                    Some(self.normalize_members(members, |key| types.get(key).copied()))
+                }
+                _ => None,
+            },
+            _ => None,
+        };
+        normalized.unwrap_or_else(|| value.clone())
+    }
+
+    fn normalize_members<'t>(
+        &mut self,
+        members: &[(String, Json)],
+        type_of: impl Fn(&str) -> Option<&'t Type>,
+    ) -> Json {
+        let members = members.iter().map(|(key, value)| {
+            let value = type_of(key).map_or_else(|| value.clone(), |ty| self.normalize(value, ty));
+            (key.clone(), value)
+        });
+        Json::Object(members.collect())
+    }
+
+    fn has_fitting_default(&mut self, field: &Field, depth: usize) -> Result<bool, Invalid> {
+        match (&field.default, &field.ty.kind) {
+            (None, _) => Ok(false),
+            (Some(Json::String(text)), Kind::Float | Kind::Double) => {
+                Ok(number::is_non_finite(text))
+            }
+            (Some(default), _) => self.fits(default, &field.ty, depth),
+        }
+    }
+
+    fn fits(&mut self, value: &Json, ty: &Type, depth: usize) -> Result<bool, Invalid> {
+        if DEPTH_MAX < depth {
+            return Err(too_deep());
+        }
+        self.spend(1)?;
+        let definitions = self.definitions;
+        Ok(match (&ty.kind, value) {
+            (Kind::Null, Json::Null)
+            | (Kind::Boolean, Json::Bool(_))
+            | (Kind::Float | Kind::Double, Json::Number(_))
+            | (Kind::Bytes | Kind::String, Json::String(_)) => true,
+            (Kind::Int, _) => number::integer::<i32>(value).is_some(),
+            (Kind::Long, _) => number::integer::<i64>(value).is_some(),
+            (Kind::Array(item), Json::Array(items)) => {
+                self.all_fit(items.iter(), item, depth + 1)?
+            }
+            (Kind::Map(item), Json::Object(members)) => {
+                self.all_fit(members.iter().map(|(_, value)| value), item, depth + 1)?
+            }
+            (Kind::Union(branches), _) => self.first_fitting(value, branches, depth + 1)?.is_some(),
+            (Kind::Named(index), _) => match &definitions[*index].body {
+                Body::Record { fields, .. } => self.fits_record(value, fields, depth + 1)?,
+                Body::Enum { .. } | Body::Fixed { .. } => value.as_str().is_some(),
+            },
+            _ => false,
+        })
+    }
+
+    fn all_fit<'v>(
+        &mut self,
+        values: impl Iterator<Item = &'v Json>,
+        ty: &Type,
+        depth: usize,
+    ) -> Result<bool, Invalid> {
+        for value in values {
+            if !self.fits(value, ty, depth)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn first_fitting<'t>(
+        &mut self,
+        value: &Json,
+        branches: &'t [Type],
+        depth: usize,
+    ) -> Result<Option<&'t Type>, Invalid> {
+        for branch in branches {
+            if self.fits(value, branch, depth)? {
+                return Ok(Some(branch));
+            }
+        }
+        Ok(None)
+    }
+
+    fn fits_record(
+        &mut self,
+        value: &Json,
+        fields: &[Field],
+        depth: usize,
+    ) -> Result<bool, Invalid> {
+        let Some(members) = value.as_object() else {
+            return Ok(false);
+        };
+        for field in fields {
+            // The search for the member is linear.
+            self.spend(1 + members.len() / 16)?;
+            let fits = match value.get(&field.name) {
+                Some(value) => self.fits(value, &field.ty, depth)?,
+                None => self.has_fitting_default(field, depth)?,
+            };
+            if !fits {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn spend(&mut self, cost: usize) -> Result<(), Invalid> {
+        let is_paid = spend(&mut self.steps, cost);
+        is_paid
+            .then_some(())
+            .ok_or_else(|| Invalid::new("the schema's defaults take too many steps to check"))
+    }
+}

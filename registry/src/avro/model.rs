@@ -1,0 +1,171 @@
+//! A parsed schema: a tree of anonymous types, whose leaves point into a table of named ones.
+
+use crate::json::Json;
+
+#[derive(Debug)]
+pub(super) struct Model {
+    pub(super) root: Type,
+    /// The named types of the schema and of its references.
+    pub(super) definitions: Vec<Definition>,
+    /// The definitions that are the root of a reference.
+    pub(super) referenced: Vec<usize>,
+}
+
+/// The members of an object that Avro gives no meaning, in their order.
+pub(super) type Properties = Vec<(String, Json)>;
+
+#[derive(Debug, PartialEq)]
+pub(super) struct Type {
+    pub(super) kind: Kind,
+    /// Empty for a union, and for a named type, whose definition has them.
+    pub(super) properties: Properties,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Kind {
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    Array(Box<Type>),
+    Map(Box<Type>),
+    /// No branch is a union, and no two have the same [`Kind::label`].
+    Union(Vec<Type>),
+    /// An index into [`Model::definitions`].
+    Named(usize),
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) struct Definition {
+    pub(super) name: Name,
+    pub(super) doc: Option<String>,
+    pub(super) aliases: Vec<Name>,
+    pub(super) properties: Properties,
+    pub(super) body: Body,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Body {
+    Record {
+        fields: Vec<Field>,
+        is_error: bool,
+    },
+    Enum {
+        symbols: Vec<String>,
+        default: Option<String>,
+    },
+    Fixed {
+        size: usize,
+    },
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) struct Field {
+    pub(super) name: String,
+    pub(super) ty: Type,
+    pub(super) doc: Option<String>,
+    pub(super) default: Option<Json>,
+    /// `None` is ascending.
+    pub(super) order: Option<&'static str>,
+    pub(super) aliases: Vec<String>,
+    pub(super) properties: Properties,
+}
+
+/// A full name. It has no dot if its namespace is empty.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Name(String);
+
+impl From<Kind> for Type {
+    fn from(kind: Kind) -> Self {
+        Self {
+            kind,
+            properties: Vec::new(),
+        }
+    }
+}
+
+impl Kind {
+    pub(super) fn primitive(name: &str) -> Option<Self> {
+        Some(match name {
+            "null" => Self::Null,
+            "boolean" => Self::Boolean,
+            "int" => Self::Int,
+            "long" => Self::Long,
+            "float" => Self::Float,
+            "double" => Self::Double,
+            "bytes" => Self::Bytes,
+            "string" => Self::String,
+            _ => return None,
+        })
+    }
+
+    /// Avro's word for this kind of type.
+    pub(super) fn keyword(&self, definitions: &[Definition]) -> &'static str {
+        match self {
+            Self::Null => "null",
+            Self::Boolean => "boolean",
+            Self::Int => "int",
+            Self::Long => "long",
+            Self::Float => "float",
+            Self::Double => "double",
+            Self::Bytes => "bytes",
+            Self::String => "string",
+            Self::Array(_) => "array",
+            Self::Map(_) => "map",
+            Self::Union(_) => "union",
+            Self::Named(index) => match definitions[*index].body {
+                Body::Record { .. } => "record",
+                Body::Enum { .. } => "enum",
+                Body::Fixed { .. } => "fixed",
+            },
+        }
+    }
+
+    /// The name of this type as a union's branch: its full name, or else its keyword.
+    pub(super) fn label<'a>(&self, definitions: &'a [Definition]) -> &'a str {
+        match self {
+            Self::Named(index) => definitions[*index].name.full(),
+            _ => self.keyword(definitions),
+        }
+    }
+}
+
+impl Name {
+    /// A `name` with a dot has its own namespace.
+    pub(super) fn new(name: &str, namespace: &str) -> Self {
+        match name.rsplit_once('.').unwrap_or((namespace, name)) {
+            ("", short) => Self(short.to_owned()),
+            (namespace, short) => Self(format!("{namespace}.{short}")),
+        }
+    }
+
+    pub(super) fn full(&self) -> &str {
+        &self.0
+    }
+
+    pub(super) fn short(&self) -> &str {
+        self.0.rsplit_once('.').map_or(&self.0, |(_, short)| short)
+    }
+
+    pub(super) fn namespace(&self) -> &str {
+        self.0
+            .rsplit_once('.')
+            .map_or("", |(namespace, _)| namespace)
+    }
+
+    /// The name as Java writes it inside `namespace`.
+    pub(super) fn within(&self, namespace: &str) -> &str {
+        let short = self.short();
+        let is_keyword = Kind::primitive(short).is_some()
+            || ["record", "enum", "fixed", "array", "map", "union"].contains(&short);
+        if self.namespace() == namespace && !is_keyword {
+            short
+        } else {
+            self.full()
+        }
+    }
+}

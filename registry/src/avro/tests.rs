@@ -1,0 +1,58 @@
+//! Schemas and JSON are written with `'` for `"` here.
+
+mod bounds;
+mod compatibility;
+mod payloads;
+mod random;
+mod texts;
+
+use super::Schema;
+use crate::source::{Invalid, Source};
+
+fn json(text: &str) -> String {
+    text.replace('\'', "\"")
+}
+
+/// The last text is the schema, and the others are its references.
+fn parse_all(texts: &[impl AsRef<str>]) -> Result<Schema, Invalid> {
+    let texts: Vec<_> = texts.iter().map(|text| json(text.as_ref())).collect();
+    let (text, references) = texts.split_last().unwrap();
+    let references: Vec<_> = references
+        .iter()
+        .map(|text| Source {
+            name: "other",
+            text,
+        })
+        .collect();
+    Schema::parse(text, &references)
+}
+
+#[track_caller]
+fn schema(text: &str) -> Schema {
+    parse_all(&[text]).unwrap()
+}
+
+fn record(name: &str, fields: &str) -> String {
+    format!("{{'type':'record','name':'{name}','fields':[{fields}]}}")
+}
+
+/// A record `R` with the one field `a`. `ty` may go on with further keys of the field.
+fn field(ty: &str) -> String {
+    record("R", &format!("{{'name':'a','type':{ty}}}"))
+}
+
+fn array(item: &str) -> String {
+    format!("{{'type':'array','items':{item}}}")
+}
+
+fn compare(reader: &Schema, writer: &Schema) -> Result<Vec<String>, Invalid> {
+    reader.incompatibilities(writer, &mut 2_000_000)
+}
+
+#[track_caller]
+fn assert_refused<T>(result: Result<T, Invalid>, reason: &str) {
+    let actual = result
+        .err()
+        .map_or("accepted".to_owned(), |why| why.to_string());
+    assert!(actual.contains(reason), "{actual}, and not: {reason}");
+}
