@@ -30,10 +30,4 @@ impl Validation {
     pub fn is_on(&self) -> bool {
         self.key.is_some() || self.value.is_some()
     }
-
-    /// Whether the payloads of keys or of values are checked.
-    pub fn includes_payload(&self) -> bool {
-        let mut checks = self.key.iter().chain(&self.value);
-        checks.any(|check| check.includes_payload)
-    }
 }
