@@ -13,7 +13,7 @@ use crate::source::Invalid;
 pub const DEPTH_MAX: usize = 100;
 
 /// A JSON value. `{}` prints it without spaces, and `{:#}` indents it by two.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Json {
     Null,
     Bool(bool),

@@ -2,4 +2,5 @@
 
 pub mod avro;
 pub mod json;
+pub mod json_schema;
 pub mod source;

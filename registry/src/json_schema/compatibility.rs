@@ -1,0 +1,200 @@
+//! Compares two graphs, which may have cycles.
+//!
+//! A pair of subschemas counts as compatible until `rules` finds a fault in it. Every pair that
+//! relied on it is then checked again. What remains is the greatest fixed point, so a cycle is
+//! compatible unless a fault can be reached from it.
+
+mod rules;
+mod term;
+
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    mem,
+};
+
+use serde_json::json;
+
+use self::{rules::Rules, term::Term};
+use super::{Policy, graph::Subschema, pattern};
+use crate::source::Invalid;
+
+const MESSAGES_MAX: usize = 100;
+
+/// In bytes. A longer path in a message loses its beginning.
+const PATH_SIZE_MAX: usize = 500;
+
+/// Pairs nested deeper than this wait in the queue and not on the stack.
+const DEPTH_MAX: usize = 32;
+
+/// The steps that the check of a pair costs, without its lists.
+const PAIR_STEPS: usize = 10;
+
+/// The steps that compiling a pattern costs, and the bytes that the result may take.
+const PATTERN_STEPS: usize = 20_000;
+const PATTERN_SIZE_MAX: usize = 1 << 20;
+
+pub(super) fn incompatibilities(
+    writer: Subschema<'_>,
+    reader: Subschema<'_>,
+    policy: Policy,
+    steps: &mut u64,
+) -> Result<Vec<String>, Invalid> {
+    let mut comparison = Comparison {
+        policy,
+        steps,
+        pairs: Vec::new(),
+        ids: HashMap::new(),
+        queue: VecDeque::new(),
+        depth: 0,
+        patterns: HashMap::new(),
+    };
+    let root = comparison.pair(Term::from(writer), Term::from(reader))?;
+    while let Some(pair) = comparison.queue.pop_front() {
+        comparison.pairs[pair].queued = false;
+        comparison.check(pair)?;
+    }
+    Ok(comparison.messages(root))
+}
+
+struct Comparison<'a> {
+    policy: Policy,
+    steps: &'a mut u64,
+    pairs: Vec<Pair<'a>>,
+    ids: HashMap<(Term<'a>, Term<'a>), PairId>,
+    queue: VecDeque<PairId>,
+    depth: usize,
+    patterns: HashMap<&'a str, jsonschema::Validator>,
+}
+
+type PairId = usize;
+
+struct Pair<'a> {
+    writer: Term<'a>,
+    reader: Term<'a>,
+    /// Empty while the pair counts as compatible. A fault is final.
+    faults: Vec<Fault>,
+    /// The pairs that rely on this one being compatible.
+    dependents: Vec<PairId>,
+    queued: bool,
+}
+
+struct Fault {
+    /// From the pair to the fault: empty, or segments that each begin with a slash.
+    path: String,
+    cause: Cause,
+}
+
+enum Cause {
+    /// Confluent's `errorType`, and what the reader's schema does.
+    Change(&'static str, &'static str),
+    Nested(PairId),
+}
+
+impl<'a> Comparison<'a> {
+    /// Finds a pair, or adds and checks it.
+    fn pair(&mut self, writer: Term<'a>, reader: Term<'a>) -> Result<PairId, Invalid> {
+        self.spend(1)?;
+        let next = self.pairs.len();
+        let id = *self.ids.entry((writer, reader)).or_insert(next);
+        if id == next {
+            self.pairs.push(Pair {
+                writer,
+                reader,
+                faults: Vec::new(),
+                dependents: Vec::new(),
+                queued: false,
+            });
+            if self.depth < DEPTH_MAX {
+                self.check(id)?;
+            } else {
+                self.enqueue(id);
+            }
+        }
+        Ok(id)
+    }
+
+    fn check(&mut self, id: PairId) -> Result<(), Invalid> {
+        if !self.pairs[id].faults.is_empty() {
+            return Ok(());
+        }
+        self.spend(PAIR_STEPS)?;
+        self.depth += 1;
+        let faults = Rules::apply(self, id)?;
+        self.depth -= 1;
+        if !faults.is_empty() {
+            self.pairs[id].faults = faults;
+            for dependent in mem::take(&mut self.pairs[id].dependents) {
+                self.enqueue(dependent);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a pair counts as compatible. `dependent` is checked again if that changes.
+    fn holds(&mut self, id: PairId, dependent: PairId) -> bool {
+        let pair = &mut self.pairs[id];
+        if pair.faults.is_empty() {
+            pair.dependents.push(dependent);
+        }
+        pair.faults.is_empty()
+    }
+
+    fn enqueue(&mut self, id: PairId) {
+        if !mem::replace(&mut self.pairs[id].queued, true) {
+            self.queue.push_back(id);
+        }
+    }
+
+    fn matches(&mut self, pattern: &'a str, name: &str) -> Result<bool, Invalid> {
+        self.spend(PAIR_STEPS + pattern.len() + name.len())?;
+        if !self.patterns.contains_key(pattern) {
+            self.spend(PATTERN_STEPS)?;
+            pattern::check(pattern)?;
+            let options = jsonschema::options().offline();
+            let options = options.with_pattern_options(pattern::options(PATTERN_SIZE_MAX));
+            let compiled = options.build(&json!({ "pattern": pattern }));
+            self.patterns
+                .insert(pattern, compiled.map_err(Invalid::new)?);
+        }
+        Ok(self.patterns[pattern].is_valid(&json!(name)))
+    }
+
+    fn spend(&mut self, steps: usize) -> Result<(), Invalid> {
+        let left = self.steps.checked_sub(steps as u64);
+        *self.steps = left.unwrap_or(0);
+        left.map(drop)
+            .ok_or_else(|| Invalid::new("the comparison of the schemas takes too many steps"))
+    }
+
+    /// Reports the faults of a shared subschema once, at the shortest path to it.
+    fn messages(&self, root: PairId) -> Vec<String> {
+        let mut messages = Vec::new();
+        let mut seen = HashSet::from([root]);
+        let mut queue = VecDeque::from([(root, String::new())]);
+        while let Some((id, parent)) = queue.pop_front() {
+            for Fault { path, cause } in &self.pairs[id].faults {
+                let path = shortened([parent.as_str(), path].concat());
+                match *cause {
+                    Cause::Nested(id) if seen.insert(id) => queue.push_back((id, path)),
+                    Cause::Nested(_) => {}
+                    Cause::Change(kind, change) => messages.push(format!(
+                        "{{errorType:\"{kind}\", description:\"At path '#{path:/<1}' the reader's \
+                         schema {change}\"}}"
+                    )),
+                }
+                if messages.len() == MESSAGES_MAX {
+                    return messages;
+                }
+            }
+        }
+        messages
+    }
+}
+
+fn shortened(path: String) -> String {
+    let mut starts = path.len().saturating_sub(PATH_SIZE_MAX)..;
+    match starts.find(|start| path.is_char_boundary(*start)) {
+        Some(0) | None => path,
+        Some(start) => format!("/...{}", &path[start..]),
+    }
+}

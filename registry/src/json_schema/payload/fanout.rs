@@ -1,0 +1,74 @@
+//! How far a schema spreads without moving on to a member of the value: through `$ref`, `allOf`
+//! and the like.
+
+use crate::{
+    json_schema::graph::{Graph, Id, Operand},
+    source::Invalid,
+};
+
+/// With `unevaluatedProperties`, a link takes up to 50 KiB of stack in an unoptimized library.
+const DEPTH_MAX: usize = 24;
+const COUNT_MAX: usize = 20_000;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Fanout {
+    /// The longest chain of subschemas that apply to one value. At least 1.
+    pub(super) depth: usize,
+    /// The most subschemas that apply to one value, each counted as often as it is reached.
+    pub(super) count: usize,
+}
+
+impl Fanout {
+    const LEAF: Fanout = Fanout { depth: 1, count: 1 };
+
+    /// The largest of any subschema. A cycle counts as a chain that is too long.
+    pub(super) fn of(graph: &Graph) -> Result<Fanout, Invalid> {
+        let mut known = vec![None; graph.nodes().len()];
+        let mut largest = Fanout::LEAF;
+        for id in 0..known.len() {
+            let Fanout { depth, count } = measure(graph, id, DEPTH_MAX, &mut known)?;
+            largest.depth = largest.depth.max(depth);
+            largest.count = largest.count.max(count);
+        }
+        Ok(largest)
+    }
+}
+
+/// `room` is the length that the chain from `id` may have.
+fn measure(
+    graph: &Graph,
+    id: Id,
+    room: usize,
+    known: &mut [Option<Fanout>],
+) -> Result<Fanout, Invalid> {
+    if room < known[id].unwrap_or(Fanout::LEAF).depth {
+        return Err(Invalid::new(format_args!(
+            "a cycle, or a chain of more than {DEPTH_MAX} subschemas, applies to one value"
+        )));
+    }
+    if let Some(fanout) = known[id] {
+        return Ok(fanout);
+    }
+    let mut fanout = Fanout::LEAF;
+    let keywords = graph.nodes()[id].keywords.iter();
+    let in_place = keywords.filter(|(keyword, operand)| applies_in_place(keyword, operand));
+    for next in in_place.flat_map(|(_, operand)| operand.edges()) {
+        let next = measure(graph, next, room - 1, known)?;
+        fanout.depth = fanout.depth.max(1 + next.depth);
+        fanout.count += next.count;
+        if COUNT_MAX < fanout.count {
+            let reason = format!("more than {COUNT_MAX} subschemas apply to one value");
+            return Err(Invalid::new(reason));
+        }
+    }
+    known[id] = Some(fanout);
+    Ok(fanout)
+}
+
+fn applies_in_place(keyword: &str, operand: &Operand) -> bool {
+    matches!(operand, Operand::Reference(_))
+        || matches!(
+            keyword,
+            "allOf" | "anyOf" | "oneOf" | "not" | "if" | "then" | "else" | "dependentSchemas"
+        )
+}

@@ -1,0 +1,203 @@
+//! Each bound from both sides. Tests run on stacks of 2 MiB, as the broker's threads do.
+
+use super::{Policy, Schema, faults, parse, schema, validate};
+
+fn list(count: usize, entry: impl Fn(usize) -> String) -> String {
+    (0..count).map(entry).collect::<Vec<_>>().join(",")
+}
+
+fn nested(depth: usize, open: &str, middle: &str, close: &str) -> String {
+    [&open.repeat(depth), middle, &close.repeat(depth)].concat()
+}
+
+/// A `$ref` to `count` definitions, each `link` with the next one for `NEXT`, and then `last`.
+fn chain(count: usize, link: &str, last: &str) -> Schema {
+    let links = list(count, |index| {
+        let next = format!("{{'$ref':'#/{}'}}", index + 1);
+        format!("'{index}':{}", link.replace("NEXT", &next))
+    });
+    schema(&format!("{{MODERN,'$ref':'#/0',{links},'{count}':{last}}}"))
+}
+
+#[track_caller]
+fn assert_refused(schema: &Schema, payload: &str, reason: &str) {
+    let error = validate(schema, payload).unwrap_err();
+    assert!(error.contains(reason), "{error}");
+}
+
+#[test]
+fn the_deepest_schema_is_compared_and_compiled() {
+    let with = |last| schema(&nested(99, "{'items':", last, "}"));
+    let (writer, reader) = (with("{'type':'number'}"), with("{'type':'integer'}"));
+    assert_eq!(faults(&writer, &reader, Policy::Strict).len(), 1);
+    assert_eq!(validate(&writer, &nested(99, "[", "0.5", "]")), Ok(()));
+    assert_refused(&reader, &nested(99, "[", "0.5", "]"), "not of type");
+    assert!(parse(&nested(100, "{'items':", "{}", "}"), &[]).is_err());
+}
+
+#[test]
+fn a_long_path_through_definitions_needs_no_stack() {
+    let with = |last| chain(1500, "{'items':NEXT}", last);
+    let (writer, reader) = (with("{'type':'null'}"), with("{'type':'string'}"));
+    let faults = faults(&writer, &reader, Policy::Strict);
+    assert!(faults.len() == 1 && faults[0].len() < 700, "{faults:?}");
+    assert_refused(&reader, "[]", "more than 500 subschemas");
+}
+
+/// Each property refers to the one before, so the last one owns all others in the library.
+#[test]
+fn the_longest_path_is_compiled_and_dropped() {
+    let with = |count, first| {
+        let properties = list(count, |index| {
+            let items = format!("{{'$ref':'#/properties/{index:03}'}}");
+            format!("'{:03}':{{'items':{items}}}", index + 1)
+        });
+        schema(&format!("{{'properties':{{'000':{first},{properties}}}}}"))
+    };
+    for first in ["{}", "{'$ref':'#'}"] {
+        assert_eq!(validate(&with(249, first), "{}"), Ok(()));
+        assert_refused(&with(250, first), "{}", "more than 500 subschemas");
+    }
+}
+
+#[test]
+fn a_comparison_ends_with_its_steps() {
+    let constants = |order: fn(usize) -> usize| {
+        let branches = list(60, |index| format!("{{'const':{}}}", order(index)));
+        schema(&format!("{{'oneOf':[{branches}]}}"))
+    };
+    let (ascending, descending) = (constants(|i| i), constants(|i| 59 - i));
+    let compare =
+        |writer, steps: &mut u64| ascending.incompatibilities(writer, Policy::Strict, steps);
+    assert_eq!(compare(&ascending, &mut 1000), Ok(vec![]));
+    let mut left = 100_000;
+    assert_eq!(compare(&descending, &mut left), Ok(vec![]));
+    assert_eq!(compare(&descending, &mut (100_000 - left)), Ok(vec![]));
+    assert!(compare(&descending, &mut (99_999 - left)).is_err());
+}
+
+#[test]
+fn there_are_at_most_100_messages() {
+    let properties = list(101, |index| format!("'{index}':{{'type':'null'}}"));
+    let reader = schema(&format!("{{'properties':{{{properties}}}}}"));
+    let faults = faults(&schema("{'type':'object'}"), &reader, Policy::Strict);
+    assert_eq!(faults.len(), 100);
+}
+
+#[test]
+fn a_cycle_without_progress_is_compared_but_checks_no_payload() {
+    for text in [
+        "{'$ref':'#'}",
+        "{'anyOf':[{'type':'null'},{'$ref':'#'}]}",
+        "{'not':{'$ref':'#'}}",
+        "{'items':{'dependencies':{'a':{'$ref':'#/items'}}}}",
+    ] {
+        assert!(faults(&schema(text), &schema(text), Policy::Strict).is_empty());
+        assert_refused(&schema(text), "null", "cannot check payloads: a cycle");
+    }
+}
+
+#[test]
+fn a_chain_on_one_value_is_bounded() {
+    assert_eq!(validate(&chain(22, "NEXT", "{}"), "1"), Ok(()));
+    assert_refused(&chain(23, "NEXT", "{}"), "1", "more than 24 subschemas");
+    let open = "{MODERN,'unevaluatedProperties':false,'anyOf':[";
+    assert_eq!(
+        validate(&schema(&nested(23, open, "{}", "]}")), "1"),
+        Ok(())
+    );
+}
+
+#[test]
+fn tripling_is_compared_in_linear_time_and_bounded_for_payloads() {
+    let tripling = |count| chain(count, "{'allOf':[NEXT,NEXT,NEXT]}", "{'type':'null'}");
+    assert_eq!(validate(&tripling(8), "null"), Ok(()));
+    assert_refused(&tripling(9), "null", "more than 20000 subschemas");
+    let faults = tripling(100).incompatibilities(&tripling(100), Policy::Strict, &mut 10_000);
+    assert_eq!(faults, Ok(vec![]));
+}
+
+#[test]
+fn doubling_with_each_level_of_the_payload_ends_soon() {
+    for keyword in ["allOf", "anyOf", "oneOf"] {
+        let branch = "{'type':'array','items':{'$ref':'#'},'unevaluatedItems':false}";
+        let schema = schema(&format!("{{MODERN,'{keyword}':[{branch},{branch}]}}"));
+        assert!(validate(&schema, &nested(90, "[", "1", "]")).is_err());
+    }
+}
+
+#[test]
+fn the_steps_of_a_check_are_linear_in_the_payload() {
+    let with = |count| {
+        let branches = list(count, |_| "false".to_owned());
+        schema(&format!("{{'items':{{'not':{{'anyOf':[{branches}]}}}}}}"))
+    };
+    let payload = format!("[{}]", list(100, |_| "1".to_owned()));
+    assert_eq!(validate(&with(100), &payload), Ok(()));
+    assert_refused(&with(1000), &payload, "too many steps");
+}
+
+#[test]
+fn the_longer_the_chains_the_shallower_the_payload() {
+    // The keywords with the largest stack frames in the library.
+    for link in [
+        "{'allOf':[NEXT,{}]}",
+        "{'oneOf':[NEXT,false]}",
+        "{'anyOf':[NEXT],'unevaluatedItems':false}",
+        "{'anyOf':[NEXT],'unevaluatedProperties':false}",
+    ] {
+        let schema = chain(9, link, "{'type':'array','items':{'$ref':'#/0'}}");
+        assert!(validate(&schema, &nested(19, "[", "1", "]")).is_err());
+        assert!(validate(&schema, &nested(99, "[", "", "]")).is_err());
+    }
+    let schema = chain(18, "NEXT", "{'items':{'$ref':'#/0'}}");
+    assert_eq!(validate(&schema, &nested(20, "[", "", "]")), Ok(()));
+    assert_refused(&schema, &nested(21, "[", "", "]"), "deeper than 20");
+}
+
+#[test]
+fn patterns_are_bounded() {
+    let with = |pattern: &str| schema(&format!("{{'pattern':'{pattern}'}}"));
+    for (within, beyond, reason) in [
+        (
+            nested(32, "(", "a", ")*"),
+            nested(33, "(", "a", ")*"),
+            "deeper than 32",
+        ),
+        (
+            format!("[{}]", "a".repeat(9998)),
+            "a".repeat(10_001),
+            "longer than 10000",
+        ),
+        (
+            "(ab{9}){9}|a".into(),
+            "^((a|bc){0,999}d){0,999}$".into(),
+            "cannot check",
+        ),
+    ] {
+        assert_eq!(validate(&with(&within), "'a'"), Ok(()));
+        assert_refused(&with(&beyond), "'a'", reason);
+    }
+    assert_eq!(validate(&with("((?=a)b{0}){900}"), "'a'"), Ok(()));
+    assert_refused(&with("(((?=a)b{0}){900}){900}"), "'a'", "its repeats");
+    let backtracking = with(r"^(a|a?)+(?=b)\\1");
+    assert_refused(&backtracking, &format!("'{}'", "a".repeat(50)), "backtrack");
+
+    let many = |count| {
+        let branches = list(count, |index| format!("{{'pattern':'^{index}'}}"));
+        schema(&format!("{{'anyOf':[{branches}]}}"))
+    };
+    assert_eq!(validate(&many(500), "'7'"), Ok(()));
+    assert_refused(&many(501), "'7'", "more than 500 patterns");
+}
+
+#[test]
+fn a_long_base_resolves_no_relative_ref() {
+    let with = |size| {
+        let base = format!("https://a.invalid/{}/", "a".repeat(size));
+        let text = format!("{{'$id':'{base}','not':{{'$ref':'b'}}}}");
+        parse(&text, &[(&format!("{base}b"), "{}")])
+    };
+    assert!(with(2000).is_ok());
+    assert!(with(2048).is_err());
+}
