@@ -3,4 +3,5 @@
 pub mod avro;
 pub mod json;
 pub mod json_schema;
+pub mod protobuf;
 pub mod source;

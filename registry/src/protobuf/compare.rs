@@ -1,0 +1,282 @@
+//! Whether one schema reads the data of another, by Confluent's rules. Messages match by name, fields by number.
+//!
+//! The messages of imports count as far as fields lead to them. The walk has a work list, because a chain of types has no bounded length.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::fmt::Display;
+
+use super::Schema;
+use super::syntax::{Label, Scalar};
+use super::types::{Field, Id, Kind, Presence, Role, Scope, Types};
+use super::wire::WireType;
+use crate::source::Invalid;
+
+const MESSAGES_MAX: usize = 100;
+
+pub(super) fn schemas(
+    reader: &Schema,
+    writer: &Schema,
+    steps: &mut u64,
+) -> Result<Vec<String>, Invalid> {
+    let (reader, writer) = (&reader.types, &writer.types);
+    let mut comparison = Comparison {
+        reader,
+        writer,
+        seen: HashSet::new(),
+        pending: VecDeque::new(),
+        found: Vec::new(),
+    };
+    if reader[reader.package()].name != writer[writer.package()].name {
+        comparison.report(Change::Package, "");
+    }
+    for old in writer.own_messages() {
+        spend(steps, 1 + writer[old].name.len() / 8)?;
+        let name = writer.local_name(old);
+        match reader
+            .descend(reader.package(), name)
+            .filter(|&new| reader[new].role == Role::Message)
+        {
+            Some(new) => comparison.schedule(new, old),
+            None => comparison.report(Change::MessageRemoved, name.replace('.', "/")),
+        }
+    }
+    while let Some((new, old)) = comparison.pending.pop_front() {
+        let path = writer.local_name(old).replace('.', "/");
+        let (new, old) = (&reader[new], &writer[old]);
+        spend(
+            steps,
+            1 + new.fields.len() + old.fields.len() + new.oneofs.len(),
+        )?;
+        comparison.fields(new, old, &path);
+        comparison.oneofs(new, old, &path);
+    }
+    Ok(comparison.found)
+}
+
+fn spend(steps: &mut u64, count: usize) -> Result<(), Invalid> {
+    let left = steps.checked_sub(count as u64);
+    *steps = left.unwrap_or(0);
+    left.map(drop)
+        .ok_or_else(|| Invalid::new("the schemas are too complex to compare"))
+}
+
+/// "New" is the reader's side, "old" the writer's.
+struct Comparison<'a> {
+    reader: &'a Types,
+    writer: &'a Types,
+    seen: HashSet<(Id, Id)>,
+    pending: VecDeque<(Id, Id)>,
+    found: Vec<String>,
+}
+
+#[derive(Clone, Copy)]
+enum Change {
+    Package,
+    MessageRemoved,
+    Kind,
+    ScalarKind,
+    NamedType,
+    NumericLabel,
+    RequiredAdded,
+    RequiredRemoved,
+    OneofFieldRemoved,
+    SeveralMovedToOneof,
+    MovedToExistingOneof,
+}
+
+impl Comparison<'_> {
+    fn schedule(&mut self, new: Id, old: Id) {
+        if self.seen.insert((new, old)) {
+            self.pending.push_back((new, old));
+        }
+    }
+
+    fn fields(&mut self, new: &Scope, old: &Scope, path: &str) {
+        let is_required = |it: &Field| matches!(it.presence, Presence::Required(_));
+        for field in members(old) {
+            let change = match member(new, field.number) {
+                Some(read) => self.field(read, field),
+                None => is_required(field).then_some(Change::RequiredRemoved),
+            };
+            if let Some(change) = change {
+                self.report(change, format_args!("{path}/{}", field.number));
+            }
+        }
+        for field in members(new).filter(|it| is_required(it) && member(old, it.number).is_none()) {
+            self.report(
+                Change::RequiredAdded,
+                format_args!("{path}/{}", field.number),
+            );
+        }
+    }
+
+    fn field(&mut self, new: &Field, old: &Field) -> Option<Change> {
+        match (class(new.kind), class(old.kind)) {
+            (Kind::Scalar(read), Kind::Scalar(written)) if read != written => {
+                Some(Change::ScalarKind)
+            }
+            (Kind::Scalar(_), Kind::Scalar(_)) => {
+                // Confluent compares labels only if both fields have one, so it lets `int32` become `repeated int32`.
+                let differ = label(new).zip(label(old)).is_some_and(|(a, b)| a != b);
+                (differ && WireType::of(new.kind).is_number()).then_some(Change::NumericLabel)
+            }
+            (Kind::Message(read), Kind::Message(written))
+            | (Kind::Group(read), Kind::Group(written)) => {
+                let (new, old) = (&self.reader[read], &self.writer[written]);
+                if new.role != old.role {
+                    return Some(Change::Kind);
+                }
+                // An entry message is named after its field, which may be renamed.
+                if new.role != Role::MapEntry
+                    && self.reader.local_name(read) != self.writer.local_name(written)
+                {
+                    return Some(Change::NamedType);
+                }
+                self.schedule(read, written);
+                None
+            }
+            _ => Some(Change::Kind),
+        }
+    }
+
+    /// A reader keeps only one field of a oneof, so it must not join fields that a writer could set together.
+    fn oneofs(&mut self, new: &Scope, old: &Scope, path: &str) {
+        // For each oneof of the reader: how many of its fields the writer has outside of oneofs, and inside.
+        let mut origins = vec![(0, 0); new.oneofs.len()];
+        for field in members(new) {
+            if let (Presence::Oneof(index), Some(written)) =
+                (field.presence, member(old, field.number))
+            {
+                let (outside, inside) = &mut origins[index];
+                *if matches!(written.presence, Presence::Oneof(_)) {
+                    inside
+                } else {
+                    outside
+                } += 1;
+            }
+        }
+        for (name, origin) in new.oneofs.iter().zip(origins) {
+            match origin {
+                (2.., _) => self.report(Change::SeveralMovedToOneof, format_args!("{path}/{name}")),
+                (1, 1..) => {
+                    self.report(Change::MovedToExistingOneof, format_args!("{path}/{name}"))
+                }
+                _ => {}
+            }
+        }
+        let kept: HashMap<_, _> = new.oneofs.iter().zip(0..).collect();
+        for field in members(old) {
+            if let Presence::Oneof(index) = field.presence
+                && let Some(&kept) = kept.get(&old.oneofs[index])
+                && member(new, field.number).is_none_or(|it| it.presence != Presence::Oneof(kept))
+            {
+                self.report(
+                    Change::OneofFieldRemoved,
+                    format_args!("{path}/{}/{}", old.oneofs[index], field.number),
+                );
+            }
+        }
+    }
+
+    fn report(&mut self, change: Change, path: impl Display) {
+        let (code, subject, predicate) = match change {
+            Change::Package => (
+                "PACKAGE_CHANGED",
+                "The package",
+                "differs between the reader's schema and the writer's",
+            ),
+            Change::MessageRemoved => (
+                "MESSAGE_REMOVED",
+                "The message",
+                "is missing in the reader's schema",
+            ),
+            Change::Kind => (
+                "FIELD_KIND_CHANGED",
+                "The field",
+                "has another kind of type in the reader's schema",
+            ),
+            Change::ScalarKind => (
+                "FIELD_SCALAR_KIND_CHANGED",
+                "The field",
+                "has a scalar type of another encoding in the reader's schema",
+            ),
+            Change::NamedType => (
+                "FIELD_NAMED_TYPE_CHANGED",
+                "The field",
+                "has another message type in the reader's schema",
+            ),
+            Change::NumericLabel => (
+                "FIELD_NUMERIC_LABEL_CHANGED",
+                "The numeric field",
+                "is repeated in only one of the schemas",
+            ),
+            Change::RequiredAdded => (
+                "REQUIRED_FIELD_ADDED",
+                "The required field",
+                "is missing in the writer's schema",
+            ),
+            Change::RequiredRemoved => (
+                "REQUIRED_FIELD_REMOVED",
+                "The required field",
+                "is missing in the reader's schema",
+            ),
+            Change::OneofFieldRemoved => (
+                "ONEOF_FIELD_REMOVED",
+                "The field",
+                "is missing in the reader's oneof",
+            ),
+            Change::SeveralMovedToOneof => (
+                "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
+                "The oneof",
+                "joins several fields that the writer's schema has outside of it",
+            ),
+            Change::MovedToExistingOneof => (
+                "FIELD_MOVED_TO_EXISTING_ONEOF",
+                "The oneof",
+                "gains a field that the writer's schema has outside of it",
+            ),
+        };
+        if self.found.len() < MESSAGES_MAX {
+            self.found.push(format!(
+                "{{errorType:\"{code}\", description:\"{subject} at path '#/{path}' {predicate}\"}}"
+            ));
+        }
+    }
+}
+
+/// The fields that the comparison sees: no extensions, and one field for each number.
+fn members(message: &Scope) -> impl Iterator<Item = &Field> {
+    let firsts = message
+        .fields
+        .chunk_by(|a, b| a.number == b.number)
+        .map(|same| &same[0]);
+    firsts.filter(|it| !it.is_extension)
+}
+
+fn member(message: &Scope, number: i32) -> Option<&Field> {
+    message.field(number).filter(|it| !it.is_extension)
+}
+
+fn label(field: &Field) -> Option<Label> {
+    match field.presence {
+        Presence::Implicit | Presence::Oneof(_) => None,
+        Presence::Optional => Some(Label::Optional),
+        Presence::Required(_) => Some(Label::Required),
+        Presence::Repeated => Some(Label::Repeated),
+    }
+}
+
+/// One type stands for all that read each other's values.
+fn class(kind: Kind) -> Kind {
+    Kind::Scalar(match kind {
+        Kind::Enum(_)
+        | Kind::Scalar(Scalar::Int64 | Scalar::Uint32 | Scalar::Uint64 | Scalar::Bool) => {
+            Scalar::Int32
+        }
+        Kind::Scalar(Scalar::Sint64) => Scalar::Sint32,
+        Kind::Scalar(Scalar::Sfixed32) => Scalar::Fixed32,
+        Kind::Scalar(Scalar::Sfixed64) => Scalar::Fixed64,
+        Kind::Scalar(Scalar::Bytes) => Scalar::String,
+        _ => return kind,
+    })
+}

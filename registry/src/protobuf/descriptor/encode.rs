@@ -1,0 +1,226 @@
+//! From the syntax tree to a descriptor.
+
+use std::collections::BTreeSet;
+
+use super::{
+    ConstantProto, EnumProto, FieldProto, FileProto, MessageProto, MethodProto, OneofProto,
+    RangeProto, ServiceProto,
+};
+use crate::protobuf::options::{self, Target};
+use crate::protobuf::print::escaped;
+use crate::protobuf::syntax::{
+    Enum, Field, File, ImportKind, Label, Message, Reserved, Scalar, Service, Setting, Value,
+};
+use crate::protobuf::types::{Id, Kind, Types};
+use crate::source::Invalid;
+
+/// `file` is one of those in `types`. Also returns the indexes of the files whose types it uses.
+pub(in crate::protobuf) fn encode(
+    path: &str,
+    file: &File,
+    types: &Types,
+) -> Result<(FileProto, BTreeSet<usize>), Invalid> {
+    let mut encoder = Encoder {
+        types,
+        is_proto3: file.is_proto3(),
+        used: BTreeSet::new(),
+    };
+    let package = types.by_full_name(&file.package).unwrap_or_default();
+    let top = encoder.message(package, &file.top)?;
+    let indexes = |kind| {
+        (0..)
+            .zip(&file.imports)
+            .filter(|(_, it)| it.0 == kind)
+            .map(|(index, _)| index)
+            .collect()
+    };
+    let proto = FileProto {
+        name: path.to_owned(),
+        package: file.package.clone(),
+        dependency: file.imports.iter().map(|(_, path)| path.clone()).collect(),
+        message_type: top.nested_type,
+        enum_type: top.enum_type,
+        service: file
+            .services
+            .iter()
+            .map(|it| encoder.service(package, it))
+            .collect::<Result<_, _>>()?,
+        extension: top.extension,
+        options: encoder.options(package, Target::File, &file.top.options),
+        public_dependency: indexes(ImportKind::Public),
+        weak_dependency: indexes(ImportKind::Weak),
+        syntax: if file.is_proto3() { "proto3" } else { "" }.to_owned(),
+    };
+    Ok((proto, encoder.used))
+}
+
+struct Encoder<'a> {
+    types: &'a Types,
+    is_proto3: bool,
+    used: BTreeSet<usize>,
+}
+
+impl Encoder<'_> {
+    fn message(&mut self, id: Id, message: &Message) -> Result<MessageProto, Invalid> {
+        let mut proto = MessageProto {
+            name: message.name.clone(),
+            enum_type: message
+                .enums
+                .iter()
+                .map(|it| self.enumeration(id, it))
+                .collect(),
+            extension_range: ranges(&message.extensions, 1),
+            options: self.options(id, Target::Message, &message.options),
+            reserved_range: ranges(&message.reserved, 1),
+            reserved_name: names(&message.reserved),
+            ..MessageProto::default()
+        };
+        for oneof in &message.oneofs {
+            let options = self.options(id, Target::Oneof, &oneof.options);
+            proto.oneof_decl.push(OneofProto {
+                name: oneof.name.clone(),
+                options,
+            });
+        }
+        for (field, mut oneof) in message.members() {
+            let field = self.field(id, field)?;
+            if field.proto3_optional {
+                oneof = Some(proto.oneof_decl.len());
+                proto.oneof_decl.push(OneofProto {
+                    name: format!("_{}", field.name),
+                    options: Vec::new(),
+                });
+            }
+            proto.field.push(FieldProto {
+                oneof_index: oneof.and_then(|it| it.try_into().ok()),
+                ..field
+            });
+        }
+        for block in &message.extends {
+            let extendee = self.message_name(id, &block.name)?;
+            for field in &block.fields {
+                proto.extension.push(FieldProto {
+                    extendee: extendee.clone(),
+                    ..self.field(id, field)?
+                });
+            }
+        }
+        for nested in message.nested() {
+            proto
+                .nested_type
+                .push(self.message(self.types.child(id, &nested.name), &nested)?);
+        }
+        Ok(proto)
+    }
+
+    fn field(&mut self, scope: Id, field: &Field) -> Result<FieldProto, Invalid> {
+        let kind = self.types.kind_of(scope, field)?;
+        let ty = match kind {
+            Kind::Scalar(scalar) => scalar,
+            Kind::Enum(_) => Scalar::Enum,
+            Kind::Message(_) => Scalar::Message,
+            Kind::Group(_) => Scalar::Group,
+        };
+        let text = |value: &Value, ty| match value {
+            Value::Text(bytes) if ty == Scalar::Bytes => Some(escaped(bytes).into_bytes()),
+            Value::Text(bytes) => Some(bytes.clone()),
+            Value::Word(word) => Some(
+                options::respelled(ty, word)
+                    .unwrap_or_else(|| word.clone())
+                    .into_bytes(),
+            ),
+            Value::Message(_) | Value::List(_) => None,
+        };
+        let label = if field.is_repeated() {
+            Label::Repeated
+        } else {
+            field.label.unwrap_or(Label::Optional)
+        };
+        Ok(FieldProto {
+            name: field.name.clone(),
+            number: field.number,
+            label: label.into(),
+            r#type: ty.into(),
+            type_name: kind.id().map(|id| self.type_name(id)).unwrap_or_default(),
+            default_value: field.option("default").and_then(|it| text(it, ty)),
+            options: self.options(scope, Target::Field, &field.options),
+            json_name: field
+                .option("json_name")
+                .and_then(|it| text(it, Scalar::String)),
+            proto3_optional: self.is_proto3 && field.label == Some(Label::Optional),
+            ..FieldProto::default()
+        })
+    }
+
+    fn enumeration(&self, scope: Id, item: &Enum) -> EnumProto {
+        let mut constants: Vec<_> = item.constants.iter().collect();
+        // Normalized text has negative constants first, but a descriptor of proto3 must begin with zero.
+        if self.is_proto3 && constants.first().is_some_and(|it| it.number != 0) {
+            constants.sort_by_key(|it| it.number != 0);
+        }
+        let constants = constants.into_iter().map(|it| ConstantProto {
+            name: it.name.clone(),
+            number: Some(it.number),
+            options: self.options(scope, Target::EnumValue, &it.options),
+        });
+        EnumProto {
+            name: item.name.clone(),
+            value: constants.collect(),
+            options: self.options(scope, Target::Enum, &item.options),
+            reserved_range: ranges(&item.reserved, 0),
+            reserved_name: names(&item.reserved),
+        }
+    }
+
+    fn service(&mut self, scope: Id, service: &Service) -> Result<ServiceProto, Invalid> {
+        let mut methods = Vec::new();
+        for method in &service.methods {
+            methods.push(MethodProto {
+                name: method.name.clone(),
+                input_type: self.message_name(scope, &method.request.message)?,
+                output_type: self.message_name(scope, &method.response.message)?,
+                options: self.options(scope, Target::Method, &method.options),
+                client_streaming: method.request.is_stream,
+                server_streaming: method.response.is_stream,
+            });
+        }
+        Ok(ServiceProto {
+            name: service.name.clone(),
+            method: methods,
+            options: self.options(scope, Target::Service, &service.options),
+        })
+    }
+
+    fn options(&self, scope: Id, target: Target, options: &[Setting]) -> Vec<u8> {
+        options::encode(self.types, scope, target, options).0
+    }
+
+    fn message_name(&mut self, scope: Id, name: &str) -> Result<String, Invalid> {
+        Ok(self.type_name(self.types.resolve_message(scope, name)?))
+    }
+
+    fn type_name(&mut self, id: Id) -> String {
+        self.used.insert(self.types[id].file);
+        format!(".{}", self.types[id].name)
+    }
+}
+
+/// `excess` is how far a range's `end` lies beyond its last number.
+fn ranges(statements: &[Vec<Reserved>], excess: i32) -> Vec<RangeProto> {
+    let range = |item: &Reserved| match *item {
+        Reserved::Range(first, last) => Some(RangeProto {
+            start: Some(first),
+            end: Some(last.saturating_add(excess)),
+        }),
+        Reserved::Name(_) => None,
+    };
+    statements.iter().flatten().filter_map(range).collect()
+}
+
+fn names(statements: &[Vec<Reserved>]) -> Vec<String> {
+    let name = |item: &Reserved| match item {
+        Reserved::Name(name) => Some(name.clone()),
+        Reserved::Range(..) => None,
+    };
+    statements.iter().flatten().filter_map(name).collect()
+}

@@ -1,0 +1,321 @@
+//! Options as a descriptor has them: an encoded message such as `FieldOptions`, in which custom options are extensions.
+
+use std::collections::BTreeMap;
+
+use super::builtin;
+use super::syntax::{Key, NESTING_MAX, Scalar, Setting, Value, integer};
+use super::types::{Field, Id, Kind, Presence, Role, Types};
+use super::wire::{self, Datum, Malformed, WireType};
+
+/// The declaration that has the options.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Target {
+    File,
+    Message,
+    Field,
+    Oneof,
+    Enum,
+    EnumValue,
+    Service,
+    Method,
+}
+
+/// The field `uninterpreted_option`, which only a compiler sets.
+const UNINTERPRETED: i32 = 999;
+
+impl Target {
+    fn message_name(self) -> String {
+        format!("google.protobuf.{self:?}Options")
+    }
+}
+
+/// Returns the message, and the options that are not in it: unknown ones, and those with a value of the wrong type.
+pub(super) fn encode(
+    types: &Types,
+    scope: Id,
+    target: Target,
+    options: &[Setting],
+) -> (Vec<u8>, Vec<Setting>) {
+    let (mut bytes, mut others) = (Vec::new(), Vec::new());
+    for option in options {
+        let encoder = match option.path.first() {
+            Some(Key::Extension(_)) => Encoder { types, scope },
+            _ => Encoder {
+                types: builtin::standard_options(),
+                scope: 0,
+            },
+        };
+        let message = encoder.types.by_full_name(&target.message_name());
+        match message.and_then(|message| encoder.path(message, &option.path, &option.value)) {
+            Some(field) => bytes.extend(field),
+            None => others.push(option.clone()),
+        }
+    }
+    (bytes, others)
+}
+
+/// Each value has one spelling, whichever way it was encoded. Extensions that `types` lacks are skipped.
+pub(super) fn decode(
+    types: &Types,
+    target: Target,
+    bytes: &[u8],
+) -> Result<Vec<Setting>, Malformed> {
+    let mut options = Vec::new();
+    if bytes.is_empty() {
+        return Ok(options);
+    }
+    for (types, are_custom) in [(builtin::standard_options(), false), (types, true)] {
+        let Some(message) = types.by_full_name(&target.message_name()) else {
+            continue;
+        };
+        let is_wanted =
+            |field: &Field| field.is_extension == are_custom && field.number != UNINTERPRETED;
+        for (key, values) in entries(types, message, bytes, 0, &is_wanted)? {
+            options.extend(values.into_iter().map(|value| Setting {
+                path: vec![key.clone()],
+                value,
+            }));
+        }
+    }
+    Ok(options)
+}
+
+/// The one spelling of a number of this type: `16` for `0x10`, `1` for `1.0`.
+pub(super) fn respelled(scalar: Scalar, word: &str) -> Option<String> {
+    Some(word_of(scalar, bits_of(scalar, word)?))
+}
+
+struct Encoder<'a> {
+    types: &'a Types,
+    /// Where the names of extensions are resolved.
+    scope: Id,
+}
+
+impl Encoder<'_> {
+    fn path(&self, message: Id, path: &[Key], value: &Value) -> Option<Vec<u8>> {
+        let (key, inner) = path.split_first()?;
+        let field = self.field(message, key)?;
+        let mut out = Vec::new();
+        match (inner, value, field.kind) {
+            ([], Value::List(values), _) if field.presence == Presence::Repeated => {
+                values
+                    .iter()
+                    .try_for_each(|value| self.value(&mut out, field, value))?;
+            }
+            ([], ..) => self.value(&mut out, field, value)?,
+            (_, _, Kind::Message(id) | Kind::Group(id)) => {
+                write(&mut out, field, 0, &self.path(id, inner, value)?)
+            }
+            _ => return None,
+        }
+        Some(out)
+    }
+
+    fn field(&self, message: Id, key: &Key) -> Option<&Field> {
+        match key {
+            Key::Field(name) => {
+                let scope = &self.types[message];
+                // The text format calls a group by the name of its type.
+                let group = || {
+                    scope
+                        .field_named(&name.to_ascii_lowercase())
+                        .filter(|it| matches!(it.kind, Kind::Group(_)))
+                };
+                scope
+                    .field_named(name)
+                    .or_else(group)
+                    .filter(|it| !it.is_extension && name != "uninterpreted_option")
+            }
+            Key::Extension(name) => {
+                let (extended, field) = self.types.resolve_extension(self.scope, name)?;
+                (*extended == message).then_some(field)
+            }
+        }
+    }
+
+    fn value(&self, out: &mut Vec<u8>, field: &Field, value: &Value) -> Option<()> {
+        match (field.kind, value) {
+            (Kind::Scalar(Scalar::String | Scalar::Bytes), Value::Text(bytes)) => {
+                write(out, field, 0, bytes)
+            }
+            (Kind::Scalar(scalar), Value::Word(word)) => {
+                write(out, field, bits_of(scalar, word)?, &[])
+            }
+            (Kind::Enum(id), Value::Word(word)) => {
+                let constant = self.types[id]
+                    .field_named(word)
+                    .map(|it| i64::from(it.number).cast_unsigned());
+                write(
+                    out,
+                    field,
+                    constant.or_else(|| bits_of(Scalar::Int32, word))?,
+                    &[],
+                );
+            }
+            (Kind::Message(id) | Kind::Group(id), Value::Message(entries)) => {
+                let fields = entries
+                    .iter()
+                    .map(|(key, value)| self.path(id, std::slice::from_ref(key), value));
+                write(out, field, 0, &fields.collect::<Option<Vec<_>>>()?.concat());
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+fn write(out: &mut Vec<u8>, field: &Field, bits: u64, bytes: &[u8]) {
+    wire::write(
+        out,
+        field.number,
+        Datum {
+            wire_type: WireType::of(field.kind),
+            bits,
+            bytes,
+        },
+    );
+}
+
+/// The fields of a message that have values, by number.
+fn entries(
+    types: &Types,
+    message: Id,
+    mut input: &[u8],
+    depth: usize,
+    is_wanted: &dyn Fn(&Field) -> bool,
+) -> Result<Vec<(Key, Vec<Value>)>, Malformed> {
+    if NESTING_MAX < depth {
+        return Err("an option is nested too deep");
+    }
+    let mut found: BTreeMap<i32, (&Field, Vec<Datum<'_>>)> = BTreeMap::new();
+    while !input.is_empty() {
+        let (number, mut datum) = wire::field(&mut input)?;
+        let Some(field) = types[message].field(number).filter(|it| is_wanted(it)) else {
+            continue;
+        };
+        let (_, data) = found.entry(number).or_insert((field, Vec::new()));
+        let expected = WireType::of(field.kind);
+        if datum.wire_type == expected {
+            data.push(datum);
+        } else if expected.is_number() {
+            while !datum.bytes.is_empty() {
+                data.push(wire::value(&mut datum.bytes, expected)?);
+            }
+        }
+    }
+    let mut entries = Vec::new();
+    for (field, data) in found.into_values() {
+        let key = if field.is_extension {
+            Key::Extension
+        } else {
+            Key::Field
+        };
+        entries.push((key(field.name.clone()), values(types, field, &data, depth)?));
+    }
+    Ok(entries)
+}
+
+fn values(
+    types: &Types,
+    field: &Field,
+    data: &[Datum<'_>],
+    depth: usize,
+) -> Result<Vec<Value>, Malformed> {
+    let value = |bits, bytes: &[u8]| match field.kind {
+        Kind::Scalar(Scalar::String | Scalar::Bytes) => Ok(Value::Text(bytes.to_vec())),
+        Kind::Scalar(scalar) => Ok(Value::Word(word_of(scalar, bits))),
+        Kind::Enum(id) => {
+            let name = types[id]
+                .field(low(bits).cast_signed())
+                .map(|it| it.name.clone());
+            Ok(Value::Word(
+                name.unwrap_or_else(|| word_of(Scalar::Int32, bits)),
+            ))
+        }
+        Kind::Message(id) | Kind::Group(id) => {
+            let entries = entries(types, id, bytes, depth + 1, &|_| true)?.into_iter();
+            let entries = entries.filter_map(|(key, mut values)| match values.len() {
+                0 | 1 => Some((key, values.pop()?)),
+                _ => Some((key, Value::List(values))),
+            });
+            Ok::<_, Malformed>(Value::Message(entries.collect()))
+        }
+    };
+    let mut values = match (field.presence, field.kind, data.last()) {
+        (Presence::Repeated, ..) => data
+            .iter()
+            .map(|it| value(it.bits, it.bytes))
+            .collect::<Result<_, _>>()?,
+        (_, _, None) => Vec::new(),
+        // The parts of a message are merged: `(a).b = 1` and `(a).c = 2` are two parts.
+        (_, Kind::Message(_) | Kind::Group(_), _) => vec![value(
+            0,
+            &data
+                .iter()
+                .flat_map(|it| it.bytes)
+                .copied()
+                .collect::<Vec<_>>(),
+        )?],
+        (Presence::Implicit, _, Some(last)) if last.bits == 0 && last.bytes.is_empty() => {
+            Vec::new()
+        }
+        (_, _, Some(last)) => vec![value(last.bits, last.bytes)?],
+    };
+    if field
+        .kind
+        .id()
+        .is_some_and(|id| types[id].role == Role::MapEntry)
+    {
+        values.sort();
+    }
+    Ok(values)
+}
+
+/// The number on the wire. None if `word` is no value of this type.
+fn bits_of(scalar: Scalar, word: &str) -> Option<u64> {
+    // The text format allows `1.5f`.
+    let float = if word.ends_with("inf") {
+        word
+    } else {
+        word.trim_end_matches(['f', 'F'])
+    };
+    let signed = || i64::try_from(integer(word)?).ok();
+    let narrow = || signed().filter(|it| i32::try_from(*it).is_ok());
+    let zigzag = |it: i64| ((it << 1) ^ (it >> 63)).cast_unsigned();
+    match scalar {
+        Scalar::Double => float.parse().ok().map(f64::to_bits),
+        Scalar::Float => float.parse().ok().map(|it| f32::to_bits(it).into()),
+        Scalar::Int32 | Scalar::Sfixed32 => narrow().map(i64::cast_unsigned),
+        Scalar::Int64 | Scalar::Sfixed64 => signed().map(i64::cast_unsigned),
+        Scalar::Sint32 => narrow().map(zigzag),
+        Scalar::Sint64 => signed().map(zigzag),
+        Scalar::Uint32 | Scalar::Fixed32 => u32::try_from(integer(word)?).ok().map(u64::from),
+        Scalar::Uint64 | Scalar::Fixed64 => u64::try_from(integer(word)?).ok(),
+        Scalar::Bool => word.parse::<bool>().ok().map(u64::from),
+        _ => None,
+    }
+}
+
+fn word_of(scalar: Scalar, bits: u64) -> String {
+    let unzigzag = |it: u64| (it >> 1).cast_signed() ^ -(it & 1).cast_signed();
+    let float = |it: String| it.trim_end_matches(".0").to_ascii_lowercase();
+    match scalar {
+        Scalar::Double => float(format!("{:?}", f64::from_bits(bits))),
+        Scalar::Float => float(format!("{:?}", f32::from_bits(low(bits)))),
+        Scalar::Int32 | Scalar::Sfixed32 => low(bits).cast_signed().to_string(),
+        Scalar::Int64 | Scalar::Sfixed64 => bits.cast_signed().to_string(),
+        Scalar::Sint32 => unzigzag(low(bits).into()).to_string(),
+        Scalar::Sint64 => unzigzag(bits).to_string(),
+        Scalar::Uint32 | Scalar::Fixed32 => low(bits).to_string(),
+        Scalar::Bool => (bits != 0).to_string(),
+        _ => bits.to_string(),
+    }
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "Protobuf cuts a varint to the width of its field"
+)]
+fn low(bits: u64) -> u32 {
+    bits as u32
+}

@@ -1,0 +1,427 @@
+//! The grammar of proto2 and proto3, by recursive descent. `depth` counts the messages around a position.
+
+use super::lexer::Lexer;
+use super::syntax::{
+    Argument, Block, Constant, Enum, FIELD_NUMBER_MAX, Field, File, ImportKind, Key, Label,
+    Message, Method, NESTING_MAX, Reserved, Service, Setting, Syntax, Type, Value,
+};
+use crate::source::Invalid;
+
+pub(super) fn file(text: &str) -> Result<File, Invalid> {
+    Parser {
+        tokens: Lexer::new(text),
+        syntax: None,
+    }
+    .file()
+}
+
+struct Parser<'a> {
+    tokens: Lexer<'a>,
+    syntax: Option<Syntax>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Place {
+    Message,
+    Oneof,
+    Extend,
+}
+
+impl Parser<'_> {
+    fn file(mut self) -> Result<File, Invalid> {
+        if self.tokens.accept("syntax") {
+            self.tokens.expect("=")?;
+            self.syntax = Some(match &*self.tokens.string()? {
+                "proto2" => Syntax::Proto2,
+                "proto3" => Syntax::Proto3,
+                other => return Err(self.tokens.error(format_args!("unknown syntax '{other}'"))),
+            });
+            self.tokens.expect(";")?;
+        }
+        let mut file = File {
+            syntax: self.syntax,
+            ..File::default()
+        };
+        while !self.tokens.peek().is_empty() {
+            if file.package.is_empty() && self.tokens.accept("package") {
+                if self.tokens.peek() == "." {
+                    return Err(self.tokens.expected("a name"));
+                }
+                file.package = self.tokens.name()?;
+                self.tokens.expect(";")?;
+            } else if self.tokens.accept("import") {
+                file.imports.push(self.import()?);
+            } else if self.tokens.accept("service") {
+                file.services.push(self.service()?);
+            } else if self.tokens.peek() == "edition" {
+                return Err(self.tokens.error("editions are not supported"));
+            } else if !self.tokens.accept(";") && !self.declaration(&mut file.top, 0)? {
+                return Err(self.tokens.expected("a declaration"));
+            }
+        }
+        Ok(file)
+    }
+
+    fn import(&mut self) -> Result<(ImportKind, String), Invalid> {
+        let kinds = [("public", ImportKind::Public), ("weak", ImportKind::Weak)];
+        let kind = self.one_of(kinds).unwrap_or(ImportKind::Plain);
+        let path = self.tokens.string()?;
+        self.tokens.expect(";")?;
+        Ok((kind, path))
+    }
+
+    /// Reads a statement that both a file and a message can have, if one is next.
+    fn declaration(&mut self, parent: &mut Message, depth: usize) -> Result<bool, Invalid> {
+        if self.tokens.accept("option") {
+            parent.options.push(self.option_statement()?);
+        } else if self.tokens.accept("message") {
+            let name = self.tokens.identifier()?;
+            parent.messages.push(self.message(name, depth + 1)?);
+        } else if self.tokens.accept("enum") {
+            parent.enums.push(self.enumeration()?);
+        } else if self.tokens.accept("extend") {
+            let name = self.tokens.name()?;
+            parent.extends.push(self.block(name, Place::Extend, depth)?);
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    fn message(&mut self, name: String, depth: usize) -> Result<Message, Invalid> {
+        self.check_depth(depth)?;
+        let mut message = Message {
+            name,
+            ..Message::default()
+        };
+        self.tokens.expect("{")?;
+        while self.has_statement() {
+            if self.tokens.accept("reserved") {
+                message.reserved.push(self.reserved(FIELD_NUMBER_MAX)?);
+            } else if self.tokens.accept("extensions") {
+                message
+                    .extensions
+                    .push(self.separated(|it| it.range(FIELD_NUMBER_MAX))?);
+                // These options instruct protoc alone, and the descriptors of generated code lack them.
+                self.option_list()?;
+            } else if self.tokens.accept("oneof") {
+                let name = self.tokens.identifier()?;
+                message.oneofs.push(self.block(name, Place::Oneof, depth)?);
+            } else if !self.declaration(&mut message, depth)? {
+                message.fields.push(self.field(Place::Message, depth)?);
+            }
+        }
+        Ok(message)
+    }
+
+    fn block(&mut self, name: String, place: Place, depth: usize) -> Result<Block, Invalid> {
+        let mut block = Block {
+            name,
+            ..Block::default()
+        };
+        self.tokens.expect("{")?;
+        while self.has_statement() {
+            if place == Place::Oneof && self.tokens.accept("option") {
+                block.options.push(self.option_statement()?);
+            } else {
+                block.fields.push(self.field(place, depth)?);
+            }
+        }
+        Ok(block)
+    }
+
+    fn field(&mut self, place: Place, depth: usize) -> Result<Field, Invalid> {
+        let label = self.one_of([
+            ("optional", Label::Optional),
+            ("required", Label::Required),
+            ("repeated", Label::Repeated),
+        ]);
+        let is_map = self.tokens.peek() == "map" && self.tokens.peek_second() == "<";
+        let is_proto3 = self.syntax == Some(Syntax::Proto3);
+        let refusal = match label {
+            _ if is_map && place != Place::Message => {
+                Some("a map cannot be in a oneof or be an extension")
+            }
+            Some(_) if is_map || place == Place::Oneof => {
+                Some("a map or a field of a oneof takes no label")
+            }
+            Some(Label::Required) if is_proto3 => Some("proto3 has no required fields"),
+            None if !is_proto3 && !is_map && place != Place::Oneof => {
+                Some("expected 'optional', 'required' or 'repeated' in proto2")
+            }
+            _ => None,
+        };
+        if let Some(reason) = refusal {
+            return Err(self.tokens.error(reason));
+        }
+        // A group's type follows its options.
+        let ty = if is_map {
+            Some(self.map()?)
+        } else if !is_proto3 && self.tokens.accept("group") {
+            None
+        } else {
+            Some(Type::Named(self.tokens.name()?))
+        };
+        let name = self.tokens.identifier()?;
+        self.tokens.expect("=")?;
+        let number = self.tokens.integer()?;
+        if !(1..=FIELD_NUMBER_MAX).contains(&number) {
+            return Err(self.tokens.error(format_args!(
+                "a field number must be from 1 to {FIELD_NUMBER_MAX}"
+            )));
+        }
+        let (name, ty, mut options) = match ty {
+            Some(ty) => (name, ty, self.option_list()?),
+            None if name.starts_with(|it: char| it.is_ascii_uppercase()) => {
+                let options = self.bracketed_options()?;
+                (
+                    name.to_ascii_lowercase(),
+                    Type::Group(Box::new(self.message(name, depth + 1)?)),
+                    options,
+                )
+            }
+            None => {
+                return Err(self
+                    .tokens
+                    .error("the name of a group must begin with a capital letter"));
+            }
+        };
+        options.sort_by_key(|it| (it.is("json_name"), it.is("default")));
+        Ok(Field {
+            label,
+            ty,
+            name,
+            number,
+            options,
+        })
+    }
+
+    fn map(&mut self) -> Result<Type, Invalid> {
+        self.tokens.expect("map")?;
+        self.tokens.expect("<")?;
+        let key = self.tokens.name()?;
+        self.tokens.expect(",")?;
+        let value = self.tokens.name()?;
+        self.tokens.expect(">")?;
+        Ok(Type::Map(key, value))
+    }
+
+    fn reserved(&mut self, max: i32) -> Result<Vec<Reserved>, Invalid> {
+        let item = |it: &mut Self| {
+            if it.tokens.is_at_string() {
+                it.tokens.string().map(Reserved::Name)
+            } else {
+                it.range(max)
+            }
+        };
+        let items = self.separated(item)?;
+        self.tokens.expect(";")?;
+        Ok(items)
+    }
+
+    fn range(&mut self, max: i32) -> Result<Reserved, Invalid> {
+        let first = self.tokens.integer()?;
+        let last = if !self.tokens.accept("to") {
+            first
+        } else if self.tokens.accept("max") {
+            max
+        } else {
+            self.tokens.integer()?
+        };
+        Ok(Reserved::Range(first, last))
+    }
+
+    fn enumeration(&mut self) -> Result<Enum, Invalid> {
+        let mut result = Enum {
+            name: self.tokens.identifier()?,
+            ..Enum::default()
+        };
+        self.tokens.expect("{")?;
+        while self.has_statement() {
+            let is_constant = self.tokens.peek_second() == "=";
+            if !is_constant && self.tokens.accept("option") {
+                result.options.push(self.option_statement()?);
+            } else if !is_constant && self.tokens.accept("reserved") {
+                result.reserved.push(self.reserved(i32::MAX)?);
+            } else {
+                let name = self.tokens.identifier()?;
+                self.tokens.expect("=")?;
+                result.constants.push(Constant {
+                    name,
+                    number: self.tokens.integer()?,
+                    options: self.option_list()?,
+                });
+            }
+        }
+        Ok(result)
+    }
+
+    fn service(&mut self) -> Result<Service, Invalid> {
+        let mut service = Service {
+            name: self.tokens.identifier()?,
+            ..Service::default()
+        };
+        self.tokens.expect("{")?;
+        while self.has_statement() {
+            if self.tokens.accept("option") {
+                service.options.push(self.option_statement()?);
+            } else {
+                service.methods.push(self.method()?);
+            }
+        }
+        Ok(service)
+    }
+
+    fn method(&mut self) -> Result<Method, Invalid> {
+        self.tokens.expect("rpc")?;
+        let name = self.tokens.identifier()?;
+        let request = self.argument()?;
+        self.tokens.expect("returns")?;
+        let response = self.argument()?;
+        let mut options = Vec::new();
+        if !self.tokens.accept(";") {
+            self.tokens.expect("{")?;
+            while self.has_statement() {
+                self.tokens.expect("option")?;
+                options.push(self.option_statement()?);
+            }
+        }
+        Ok(Method {
+            name,
+            request,
+            response,
+            options,
+        })
+    }
+
+    fn argument(&mut self) -> Result<Argument, Invalid> {
+        self.tokens.expect("(")?;
+        let argument = Argument {
+            is_stream: self.tokens.accept("stream"),
+            message: self.tokens.name()?,
+        };
+        self.tokens.expect(")")?;
+        Ok(argument)
+    }
+
+    fn option_statement(&mut self) -> Result<Setting, Invalid> {
+        let option = self.option()?;
+        self.tokens.expect(";")?;
+        Ok(option)
+    }
+
+    /// The end of a statement: perhaps options in brackets, then the semicolon.
+    fn option_list(&mut self) -> Result<Vec<Setting>, Invalid> {
+        let options = self.bracketed_options()?;
+        self.tokens.expect(";")?;
+        Ok(options)
+    }
+
+    fn bracketed_options(&mut self) -> Result<Vec<Setting>, Invalid> {
+        if self.tokens.accept("[") {
+            self.list(Self::option)
+        } else {
+            Ok(Vec::new())
+        }
+    }
+
+    fn option(&mut self) -> Result<Setting, Invalid> {
+        let mut path = vec![self.key("(", ")")?];
+        while self.tokens.accept(".") {
+            self.check_depth(path.len())?;
+            path.push(self.key("(", ")")?);
+        }
+        self.tokens.expect("=")?;
+        Ok(Setting {
+            value: self.value(path.len() - 1)?,
+            path,
+        })
+    }
+
+    fn key(&mut self, open: &str, close: &str) -> Result<Key, Invalid> {
+        if !self.tokens.accept(open) {
+            return self.tokens.identifier().map(Key::Field);
+        }
+        let mut name = self.tokens.name()?;
+        // The text format spells an `Any` as `[host/full.Name]`.
+        if self.tokens.accept("/") {
+            name = format!("{name}/{}", self.tokens.name()?);
+        }
+        self.tokens.expect(close)?;
+        Ok(Key::Extension(name))
+    }
+
+    fn value(&mut self, depth: usize) -> Result<Value, Invalid> {
+        if self.tokens.accept("[") {
+            self.list(|it| it.element(depth)).map(Value::List)
+        } else {
+            self.element(depth)
+        }
+    }
+
+    fn element(&mut self, depth: usize) -> Result<Value, Invalid> {
+        if self.tokens.is_at_string() {
+            return self.tokens.bytes().map(Value::Text);
+        }
+        let Some(close) = self.one_of([("{", "}"), ("<", ">")]) else {
+            return self.tokens.word().map(Value::Word);
+        };
+        self.check_depth(depth + 1)?;
+        let mut entries = Vec::new();
+        while !self.tokens.accept(close) {
+            let key = self.key("[", "]")?;
+            self.tokens.accept(":");
+            entries.push((key, self.value(depth + 1)?));
+            self.one_of([(",", ()), (";", ())]);
+        }
+        Ok(Value::Message(entries))
+    }
+
+    /// The items after a `[`, and the `]`.
+    fn list<T>(
+        &mut self,
+        item: impl Fn(&mut Self) -> Result<T, Invalid>,
+    ) -> Result<Vec<T>, Invalid> {
+        let mut items = Vec::new();
+        while !self.tokens.accept("]") {
+            items.push(item(self)?);
+            if self.tokens.peek() != "]" {
+                self.tokens.expect(",")?;
+            }
+        }
+        Ok(items)
+    }
+
+    fn separated<T>(
+        &mut self,
+        item: impl Fn(&mut Self) -> Result<T, Invalid>,
+    ) -> Result<Vec<T>, Invalid> {
+        let mut items = vec![item(self)?];
+        while self.tokens.accept(",") {
+            items.push(item(self)?);
+        }
+        Ok(items)
+    }
+
+    fn one_of<T, const N: usize>(&mut self, choices: [(&str, T); N]) -> Option<T> {
+        choices
+            .into_iter()
+            .find(|(token, _)| self.tokens.accept(token))
+            .map(|(_, choice)| choice)
+    }
+
+    /// Skips empty statements, and the `}` if no statement is left.
+    fn has_statement(&mut self) -> bool {
+        while self.tokens.accept(";") {}
+        !self.tokens.accept("}")
+    }
+
+    fn check_depth(&self, depth: usize) -> Result<(), Invalid> {
+        if NESTING_MAX < depth {
+            return Err(self
+                .tokens
+                .error(format_args!("nested deeper than {NESTING_MAX} levels")));
+        }
+        Ok(())
+    }
+}

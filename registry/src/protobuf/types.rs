@@ -1,0 +1,383 @@
+//! The types of a set of files, with every name resolved. They form a tree of scopes, kept in one vector.
+
+use std::collections::BTreeMap;
+use std::iter::successors;
+use std::ops::Index;
+
+use super::syntax::{self, File, Label, Message, NAME_SIZE_MAX, Scalar, Type};
+use crate::source::Invalid;
+
+/// A position in [`Types`].
+pub(super) type Id = usize;
+
+const ROOT: Id = 0;
+
+#[derive(Debug)]
+pub(super) struct Types {
+    scopes: Vec<Scope>,
+    /// The package of the first file.
+    package: Id,
+}
+
+/// A package, a message or an enum.
+#[derive(Debug, Default)]
+pub(super) struct Scope {
+    /// The full name, without a leading dot.
+    pub name: String,
+    pub role: Role,
+    /// The index of the declaring file.
+    pub file: usize,
+    parent: Option<Id>,
+    children: BTreeMap<String, Id>,
+    /// By message index. A package lists only the messages of the first file.
+    messages: Vec<Id>,
+    /// The extensions that are declared here, by their short names, with the extended message.
+    extensions: BTreeMap<String, (Id, Field)>,
+    /// A message's fields and extensions, or an enum's constants. Sorted by number, which may repeat.
+    pub fields: Vec<Field>,
+    /// Indexes of `fields`, sorted by name.
+    by_name: Vec<usize>,
+    pub oneofs: Vec<String>,
+    pub required_count: usize,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Role {
+    #[default]
+    Package,
+    Message,
+    MapEntry,
+    Enum,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Field {
+    /// An extension has its full name.
+    pub name: String,
+    pub number: i32,
+    pub kind: Kind,
+    pub presence: Presence,
+    pub is_extension: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Scalar(Scalar),
+    Enum(Id),
+    Message(Id),
+    Group(Id),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// No label: a zero is the same as no value.
+    Implicit,
+    Optional,
+    /// With its rank among the message's required fields.
+    Required(usize),
+    Repeated,
+    /// With the index of the oneof.
+    Oneof(usize),
+}
+
+impl Types {
+    /// Fails for a type that is unknown or declared twice. Each file sees the types of all.
+    pub(super) fn link(files: &[&File]) -> Result<Self, Invalid> {
+        let mut types = Self::default();
+        let mut packages = Vec::new();
+        for (index, file) in files.iter().enumerate() {
+            let mut package = ROOT;
+            for name in file.package.split_terminator('.') {
+                package = match types[package].children.get(name) {
+                    Some(&known) if types[known].role == Role::Package => known,
+                    _ => types.add(package, name, Role::Package, index)?,
+                };
+            }
+            types.declare(package, &file.top, index)?;
+            packages.push(package);
+        }
+        for (file, &package) in files.iter().zip(&packages) {
+            types.define(package, &file.top)?;
+            for method in file.services.iter().flat_map(|it| &it.methods) {
+                types.resolve_message(package, &method.request.message)?;
+                types.resolve_message(package, &method.response.message)?;
+            }
+        }
+        types.package = packages.first().copied().unwrap_or(ROOT);
+        types.scopes.iter_mut().for_each(Scope::sort);
+        Ok(types)
+    }
+
+    /// The package of the first file.
+    pub(super) fn package(&self) -> Id {
+        self.package
+    }
+
+    /// The messages of the first file, at every depth.
+    pub(super) fn own_messages(&self) -> impl Iterator<Item = Id> {
+        (0..self.scopes.len()).filter(|&id| self[id].file == 0 && self[id].role == Role::Message)
+    }
+
+    pub(super) fn at(&self, indexes: &[u32]) -> Option<Id> {
+        let nested = |id: Id, index: &u32| self[id].messages.get(*index as usize).copied();
+        indexes
+            .iter()
+            .try_fold(self.package, nested)
+            .filter(|_| !indexes.is_empty())
+    }
+
+    pub(super) fn indexes_of(&self, name: &str) -> Option<Vec<u32>> {
+        let mut id = self.resolve_message(self.package, name).ok()?;
+        let mut indexes = Vec::new();
+        while id != self.package {
+            let parent = self[id].parent?;
+            let index = self[parent].messages.iter().position(|it| *it == id)?;
+            indexes.insert(0, u32::try_from(index).ok()?);
+            id = parent;
+        }
+        Some(indexes)
+    }
+
+    /// The name without the package.
+    pub(super) fn local_name(&self, id: Id) -> &str {
+        let package = self.outwards(id).find(|&it| self[it].role == Role::Package);
+        self[id].name[self[package.unwrap_or(ROOT)].name.len()..].trim_start_matches('.')
+    }
+
+    pub(super) fn by_full_name(&self, name: &str) -> Option<Id> {
+        self.descend(ROOT, name)
+    }
+
+    /// The scope that a linked file declares as `name` in `parent`.
+    pub(super) fn child(&self, parent: Id, name: &str) -> Id {
+        self.descend(parent, name).unwrap_or(parent)
+    }
+
+    /// The type that `name` means in `scope`.
+    pub(super) fn resolve(&self, scope: Id, name: &str) -> Result<Kind, Invalid> {
+        let named = |outer, name: &str| {
+            let id = self.descend(outer, name)?;
+            match self[id].role {
+                Role::Package => None,
+                Role::Enum => Some(Kind::Enum(id)),
+                Role::Message | Role::MapEntry => Some(Kind::Message(id)),
+            }
+        };
+        let kind = syntax::scalar(name)
+            .map(Kind::Scalar)
+            .or_else(|| self.search(scope, name, named));
+        kind.ok_or_else(|| {
+            Invalid::new(format_args!(
+                "unknown type '{name}' in '{}'",
+                self[scope].name
+            ))
+        })
+    }
+
+    pub(super) fn resolve_message(&self, scope: Id, name: &str) -> Result<Id, Invalid> {
+        match self.resolve(scope, name)? {
+            Kind::Message(id) => Ok(id),
+            _ => Err(Invalid::new(format_args!("'{name}' is not a message"))),
+        }
+    }
+
+    /// The extension that `name` means in `scope`, with the extended message.
+    pub(super) fn resolve_extension(&self, scope: Id, name: &str) -> Option<&(Id, Field)> {
+        self.search(scope, name, |outer, name| {
+            let (path, last) = name.rsplit_once('.').unwrap_or(("", name));
+            self[self.descend(outer, path)?].extensions.get(last)
+        })
+    }
+
+    pub(super) fn kind_of(&self, scope: Id, field: &syntax::Field) -> Result<Kind, Invalid> {
+        Ok(
+            match (self.resolve(scope, &field.type_name())?, &field.ty) {
+                (Kind::Message(id), Type::Group(_)) => Kind::Group(id),
+                (kind, _) => kind,
+            },
+        )
+    }
+
+    /// Tries `scope`, then each scope around it. A leading dot skips to the root.
+    fn search<T>(&self, scope: Id, name: &str, find: impl Fn(Id, &str) -> Option<T>) -> Option<T> {
+        let (start, name) = name
+            .strip_prefix('.')
+            .map_or((scope, name), |name| (ROOT, name));
+        self.outwards(start).find_map(|id| find(id, name))
+    }
+
+    fn outwards(&self, scope: Id) -> impl Iterator<Item = Id> {
+        successors(Some(scope), |&id| self[id].parent)
+    }
+
+    pub(super) fn descend(&self, scope: Id, path: &str) -> Option<Id> {
+        path.split_terminator('.')
+            .try_fold(scope, |id, name| self[id].children.get(name).copied())
+    }
+
+    fn declare(&mut self, scope: Id, body: &Message, file: usize) -> Result<(), Invalid> {
+        for message in body.nested() {
+            let role = if message.claims_map_entry() {
+                Role::MapEntry
+            } else {
+                Role::Message
+            };
+            let id = self.add(scope, &message.name, role, file)?;
+            if role == Role::MapEntry && message.as_map_entry().is_none() {
+                let name = &self[id].name;
+                return Err(Invalid::new(format_args!(
+                    "the map '{name}' needs a key that is an integer, a bool or a string, and a value"
+                )));
+            }
+            if file == 0 {
+                self.scopes[scope].messages.push(id);
+            }
+            self.declare(id, &message, file)?;
+        }
+        for item in &body.enums {
+            let id = self.add(scope, &item.name, Role::Enum, file)?;
+            self.scopes[id]
+                .fields
+                .extend(item.constants.iter().map(|constant| Field {
+                    name: constant.name.clone(),
+                    number: constant.number,
+                    kind: Kind::Enum(id),
+                    presence: Presence::Optional,
+                    is_extension: false,
+                }));
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, parent: Id, name: &str, role: Role, file: usize) -> Result<Id, Invalid> {
+        let (id, full_name) = (self.scopes.len(), self.full_name(parent, name)?);
+        if self.scopes[parent]
+            .children
+            .insert(name.to_owned(), id)
+            .is_some()
+        {
+            return Err(Invalid::new(format_args!(
+                "'{full_name}' is declared twice"
+            )));
+        }
+        self.scopes.push(Scope {
+            name: full_name,
+            role,
+            file,
+            parent: Some(parent),
+            ..Scope::default()
+        });
+        Ok(id)
+    }
+
+    fn full_name(&self, parent: Id, name: &str) -> Result<String, Invalid> {
+        let name = if parent == ROOT {
+            name.to_owned()
+        } else {
+            format!("{}.{name}", self[parent].name)
+        };
+        if NAME_SIZE_MAX < name.len() {
+            return Err(Invalid::new(format_args!(
+                "a name is longer than {NAME_SIZE_MAX} bytes: {name}"
+            )));
+        }
+        Ok(name)
+    }
+
+    fn define(&mut self, id: Id, body: &Message) -> Result<(), Invalid> {
+        for (field, oneof) in body.members() {
+            let kind = self.kind_of(id, field)?;
+            let scope = &mut self.scopes[id];
+            let presence = match (oneof, field.label) {
+                (Some(index), _) => Presence::Oneof(index),
+                _ if field.is_repeated() => Presence::Repeated,
+                (_, Some(Label::Required)) => Presence::Required(scope.required_count),
+                (_, Some(_)) => Presence::Optional,
+                (_, None) => Presence::Implicit,
+            };
+            scope.required_count += usize::from(matches!(presence, Presence::Required(_)));
+            scope.fields.push(Field {
+                name: field.name.clone(),
+                number: field.number,
+                kind,
+                presence,
+                is_extension: false,
+            });
+        }
+        self.scopes[id]
+            .oneofs
+            .extend(body.oneofs.iter().map(|it| it.name.clone()));
+        for block in &body.extends {
+            let extended = self.resolve_message(id, &block.name)?;
+            for field in &block.fields {
+                let extension = Field {
+                    name: self.full_name(id, &field.name)?,
+                    number: field.number,
+                    kind: self.kind_of(id, field)?,
+                    presence: if field.is_repeated() {
+                        Presence::Repeated
+                    } else {
+                        Presence::Optional
+                    },
+                    is_extension: true,
+                };
+                self.scopes[extended].fields.push(extension.clone());
+                self.scopes[id]
+                    .extensions
+                    .insert(field.name.clone(), (extended, extension));
+            }
+        }
+        body.nested()
+            .try_for_each(|message| self.define(self.child(id, &message.name), &message))
+    }
+}
+
+impl Default for Types {
+    fn default() -> Self {
+        Self {
+            scopes: vec![Scope::default()],
+            package: ROOT,
+        }
+    }
+}
+
+impl Index<Id> for Types {
+    type Output = Scope;
+
+    fn index(&self, id: Id) -> &Scope {
+        &self.scopes[id]
+    }
+}
+
+impl Scope {
+    /// The first field with this number.
+    pub(super) fn field(&self, number: i32) -> Option<&Field> {
+        let index = self.fields.partition_point(|it| it.number < number);
+        self.fields.get(index).filter(|it| it.number == number)
+    }
+
+    pub(super) fn field_named(&self, name: &str) -> Option<&Field> {
+        let rank = self
+            .by_name
+            .binary_search_by_key(&name, |&index| &self.fields[index].name);
+        Some(&self.fields[self.by_name[rank.ok()?]])
+    }
+
+    fn sort(&mut self) {
+        // The names decide among aliases, so that the order of declarations does not.
+        self.fields
+            .sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
+        self.by_name = (0..self.fields.len()).collect();
+        self.by_name.sort_by_key(|&index| &self.fields[index].name);
+    }
+}
+
+impl Kind {
+    /// The message or the enum.
+    pub(super) fn id(self) -> Option<Id> {
+        match self {
+            Self::Scalar(_) => None,
+            Self::Enum(id) | Self::Message(id) | Self::Group(id) => Some(id),
+        }
+    }
+}
