@@ -4,4 +4,8 @@ pub mod avro;
 pub mod json;
 pub mod json_schema;
 pub mod protobuf;
+pub mod record;
+pub mod rest;
+pub mod schema;
 pub mod source;
+pub mod state;

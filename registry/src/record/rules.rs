@@ -1,0 +1,157 @@
+//! The rule set of a schema (pure). Only clients run rules; the registry stores and returns them.
+//!
+//! Unknown fields are kept, because a client that misses part of an encryption rule may write clear text.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use md5::{Digest, Md5};
+
+use super::{
+    fields::{self, Fields, ToJson},
+    metadata::names,
+};
+use crate::{json::Json, source::Invalid};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RuleSet {
+    /// In the order of [`PHASES`].
+    phases: [Vec<Rule>; 3],
+    unknown: Fields,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Rule {
+    name: String,
+    doc: Option<String>,
+    kind: Option<String>,
+    mode: Option<String>,
+    executor: Option<String>,
+    tags: BTreeSet<String>,
+    params: BTreeMap<String, String>,
+    expr: Option<String>,
+    on_success: Option<String>,
+    on_failure: Option<String>,
+    is_disabled: bool,
+    unknown: Fields,
+}
+
+/// Each list of rules, with the modes that its rules may have.
+const PHASES: [(&str, [&str; 3]); 3] = [
+    ("migrationRules", ["UPGRADE", "DOWNGRADE", "UPDOWN"]),
+    ("domainRules", ["WRITE", "READ", "WRITEREAD"]),
+    ("encodingRules", ["WRITE", "READ", "WRITEREAD"]),
+];
+
+const KINDS: [&str; 2] = ["TRANSFORM", "CONDITION"];
+
+impl RuleSet {
+    pub(crate) fn parse(json: Json) -> Result<Self, Invalid> {
+        let mut unknown = Fields::of(json)?;
+        let mut phases = <[Vec<Rule>; 3]>::default();
+        for (rules, (phase, _)) in phases.iter_mut().zip(PHASES) {
+            let items = unknown.array(phase)?.into_iter();
+            *rules = items.map(Rule::parse).collect::<Result<_, _>>()?;
+        }
+        Ok(Self { phases, unknown })
+    }
+
+    /// Refuses rules that Java clients and Confluent's registry could not read back.
+    pub(crate) fn validate(&self) -> Result<(), Invalid> {
+        for (rules, (phase, modes)) in self.phases.iter().zip(PHASES) {
+            let mut seen = HashSet::new();
+            for rule in rules {
+                let fault = if !seen.insert(&rule.name) {
+                    "appears twice".to_owned()
+                } else if rule.kind.as_deref().is_some_and(|it| !KINDS.contains(&it)) {
+                    format!("must have one of the kinds {}", KINDS.join(", "))
+                } else if rule.mode.as_deref().is_some_and(|it| !modes.contains(&it)) {
+                    format!("must have one of the modes {}", modes.join(", "))
+                } else {
+                    continue;
+                };
+                let name = &rule.name;
+                return Err(Invalid::new(format_args!("{name:?} in {phase} {fault}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// The rules of `over` come last, and replace those with their names.
+    pub(crate) fn merge(self, mut over: Self) -> Self {
+        for (mut rules, later) in self.phases.into_iter().zip(&mut over.phases) {
+            let replaced: HashSet<_> = later.iter().map(|rule| &rule.name).collect();
+            rules.retain(|rule| !replaced.contains(&rule.name));
+            later.splice(..0, rules);
+        }
+        if over.unknown.is_empty() {
+            over.unknown = self.unknown;
+        }
+        over
+    }
+
+    pub(super) fn hash(&self, md5: &mut Md5) {
+        for rule in self.phases.iter().flatten() {
+            let head = [&rule.doc, &rule.kind, &rule.mode, &rule.executor];
+            let params = rule.params.iter().flat_map(|(name, value)| [name, value]);
+            let tail = [&rule.expr, &rule.on_success, &rule.on_failure];
+            md5.update(&rule.name);
+            let texts = head.into_iter().flatten().chain(&rule.tags).chain(params);
+            let texts = texts.chain(tail.into_iter().flatten());
+            texts.for_each(|text| md5.update(text));
+            if rule.is_disabled {
+                md5.update([1]);
+            }
+        }
+    }
+}
+
+impl Rule {
+    fn parse(json: Json) -> Result<Self, Invalid> {
+        let mut fields = Fields::of(json)?;
+        let params = fields.object("params")?.into_iter();
+        let params = params.map(|(name, value)| Ok((name, fields::string("params", value)?)));
+        Ok(Self {
+            name: fields.required("name", Fields::string)?,
+            doc: fields.string("doc")?,
+            kind: fields.string("kind")?,
+            mode: fields.string("mode")?,
+            executor: fields.string("type")?,
+            tags: names("tags", fields.array("tags")?)?,
+            params: params.collect::<Result<_, Invalid>>()?,
+            expr: fields.string("expr")?,
+            on_success: fields.string("onSuccess")?,
+            on_failure: fields.string("onFailure")?,
+            is_disabled: fields.boolean("disabled")?.unwrap_or(false),
+            unknown: fields,
+        })
+    }
+}
+
+impl ToJson for RuleSet {
+    fn to_json(&self) -> Json {
+        let mut fields = Fields::default();
+        for (rules, (phase, _)) in self.phases.iter().zip(PHASES) {
+            fields = fields.with_any(phase, rules);
+        }
+        fields.and(self.unknown.clone()).into()
+    }
+}
+
+impl ToJson for Rule {
+    fn to_json(&self) -> Json {
+        Fields::default()
+            .with("name", &self.name)
+            .with("doc", &self.doc)
+            .with("kind", &self.kind)
+            .with("mode", &self.mode)
+            .with("type", &self.executor)
+            .with_any("tags", &self.tags)
+            .with_any("params", &self.params)
+            .with("expr", &self.expr)
+            .with("onSuccess", &self.on_success)
+            .with("onFailure", &self.on_failure)
+            .with("disabled", self.is_disabled)
+            .and(self.unknown.clone())
+            .into()
+    }
+}

@@ -1,0 +1,144 @@
+//! The authorization of requests (pure).
+//!
+//! Kafka's ACLs know no subjects, so a subject counts as the topic that it is named after, with its context. A request for an alias is
+//! authorized on the subject that the alias stands for. A schema that may be read makes the versions that it refers to readable, because
+//! a deserializer needs them.
+
+use std::collections::{HashSet, VecDeque};
+
+use super::{Call, Error, error::Code};
+use crate::{
+    record::subject,
+    state::{Stored, Version},
+};
+
+/// The most versions that a search for a readable referrer visits.
+const SEARCH_MAX: usize = 10_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Operation {
+    Describe,
+    Write,
+    Delete,
+    AlterConfigs,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Resource<'a> {
+    /// The subject less `-key` or `-value`.
+    Topic(&'a str),
+    /// For the config and the mode of a context.
+    Cluster,
+}
+
+/// The permissions of a request's principal.
+pub trait Authorizer {
+    /// The decision is audited.
+    fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool;
+
+    /// Whether the principal may describe the topic. It filters lists, so it is not audited.
+    fn shows(&self, topic: &str) -> bool;
+}
+
+/// A version, and the subject whose permission makes it readable.
+pub(super) struct Grant<'a> {
+    pub(super) subject: &'a str,
+    pub(super) version: &'a Version,
+    through: &'a str,
+}
+
+impl<'a> Call<'a> {
+    /// `name` is a subject or a context.
+    pub(super) fn authorize(&self, operation: Operation, name: &str) -> Result<(), Error> {
+        let resource = match subject::is_context(name) {
+            true => Resource::Cluster,
+            false => Resource::Topic(topic(name)),
+        };
+        if self.authorizer.allows(operation, resource) {
+            return Ok(());
+        }
+        Err(Code::Forbidden.because(match resource {
+            Resource::Cluster => format!("User is denied operation {operation:?} on the cluster"),
+            Resource::Topic(_) => {
+                format!("User is denied operation {operation:?} on Subject: {name}")
+            }
+        }))
+    }
+
+    pub(super) fn shows(&self, name: &str) -> bool {
+        self.authorizer.shows(topic(name))
+    }
+
+    /// Authorizes reading one version, which need not exist.
+    pub(super) fn authorize_version(&self, name: &str, number: i32) -> Result<(), Error> {
+        let version = self.state.version(name, number);
+        let grant = self.search(version.map(|version| (name, version)).into_iter());
+        self.authorize(Operation::Describe, grant.map_or(name, |it| it.through))
+    }
+
+    /// Authorizes reading a schema that `ids` stand for. The refusal names no subject.
+    pub(super) fn authorize_schema(&self, ids: &[&'a Stored]) -> Result<Grant<'a>, Error> {
+        let grant = self.grant(ids);
+        let first = || Some(self.state.uses(&ids.first()?.id).next()?.0);
+        let audited = grant.as_ref().map(|it| it.through).or_else(first);
+        let is_allowed = audited.is_some_and(|it| self.authorize(Operation::Describe, it).is_ok());
+        let denied = || Code::Forbidden.because("User is denied operation Describe on the schema");
+        grant.filter(|_| is_allowed).ok_or_else(denied)
+    }
+
+    /// A readable version that has one of the ids, preferably in the subject of the request. Nothing is audited.
+    pub(super) fn grant(&self, ids: &[&'a Stored]) -> Option<Grant<'a>> {
+        let state = self.state;
+        let named = state.follow_alias(&self.query.subject);
+        let preferred = ids
+            .iter()
+            .filter_map(|it| Some((named, state.use_in(&it.id, named)?)));
+        self.search(preferred.chain(ids.iter().flat_map(|it| state.uses(&it.id))))
+    }
+
+    /// The first of the versions that is readable itself, or else one that a readable schema refers to.
+    fn search<'b>(
+        &self,
+        versions: impl Iterator<Item = (&'b str, &'b Version)>,
+    ) -> Option<Grant<'b>>
+    where
+        'a: 'b,
+    {
+        let mut queue = VecDeque::new();
+        for (subject, version) in versions {
+            let grant = Grant {
+                subject,
+                version,
+                through: subject,
+            };
+            if self.shows(subject) {
+                return Some(grant);
+            }
+            queue.push_back((grant, version.number));
+        }
+        let (mut seen, mut visited_count) = (HashSet::new(), 0);
+        while let Some((grant, number)) = queue.pop_front() {
+            let ids = self.state.referrers(grant.through, number);
+            for (through, referrer) in ids
+                .filter(|id| seen.insert(*id))
+                .flat_map(|id| self.state.uses(id))
+            {
+                let grant = Grant { through, ..grant };
+                if self.shows(through) {
+                    return Some(grant);
+                }
+                visited_count += 1;
+                if SEARCH_MAX <= visited_count {
+                    return None;
+                }
+                queue.push_back((grant, referrer.number));
+            }
+        }
+        None
+    }
+}
+
+fn topic(subject: &str) -> &str {
+    let topic = subject.strip_suffix("-key");
+    topic.or(subject.strip_suffix("-value")).unwrap_or(subject)
+}

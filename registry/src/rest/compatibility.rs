@@ -1,0 +1,171 @@
+//! Whether a schema may follow the versions of a subject (pure).
+
+use std::collections::BTreeSet;
+
+use super::{
+    Call, Error, Level, Operation, Reply,
+    proposal::Proposal,
+    route::{Body, Selector},
+};
+use crate::{
+    json_schema,
+    record::{config::Policy, content::Content, fields::Fields},
+    state::Version,
+};
+
+/// For all comparisons of a request. A step takes about 100 ns.
+const STEPS_MAX: u64 = 2_000_000;
+
+/// The property with the names that no field may have, separated by commas. `validateFields` enforces it.
+const RESERVED: &str = "confluent:reserved";
+
+impl<'a> Call<'a> {
+    /// With a version, compares with that one alone. Without, decides as a registration would.
+    pub(super) fn check(
+        &self,
+        name: &'a str,
+        selector: Option<Selector>,
+        body: &Body,
+    ) -> Result<Reply, Error> {
+        self.authorize(Operation::Describe, name)?;
+        let only = match selector {
+            None => None,
+            Some(Selector::Latest) => self.state.latest(name),
+            Some(Selector::Number(number)) => {
+                let version = self.state.version(name, number).filter(|it| !it.is_deleted);
+                Some(version.ok_or_else(|| Error::version_not_found(number))?)
+            }
+        };
+        let mut proposal = self.proposal(name, body)?;
+        let messages = match proposal.settle(body)? {
+            Some(_) if selector.is_none() => Vec::new(),
+            _ => self.incompatibilities(&proposal, only)?,
+        };
+        let verdict = Fields::default().with("is_compatible", messages.is_empty());
+        Ok(Reply::of(
+            verdict.with("messages", self.query.verbose.then_some(messages)),
+        ))
+    }
+
+    /// The differences from the newest version that the proposal does not fit: empty if it fits all that its level requires.
+    pub(super) fn incompatibilities(
+        &self,
+        proposal: &Proposal<'_>,
+        only: Option<&Version>,
+    ) -> Result<Vec<String>, Error> {
+        let (config, new) = (&proposal.config, proposal.schema()?);
+        let level = config.level.unwrap_or(self.server.compatibility);
+        let policy = match config.policy {
+            Some(Policy::Lenient) => json_schema::Policy::Lenient,
+            Some(Policy::Strict) | None => json_schema::Policy::Strict,
+        };
+        let validates_fields = config.validate_fields == Some(true);
+        let mut messages = Vec::new();
+        if validates_fields {
+            let previous = only.or(self.state.latest(proposal.subject));
+            messages = reserved_field_faults(proposal, previous)?;
+        }
+        let (parser, mut steps) = (self.state.parser(), STEPS_MAX);
+        for version in self.predecessors(proposal, level, only) {
+            let failed = |reason: &dyn std::fmt::Display| {
+                let number = version.number;
+                Error::invalid_schema(format_args!(
+                    "it cannot be compared with version {number}: {reason}"
+                ))
+            };
+            let old = parser.parse(&version.schema);
+            let old = old.ok_or_else(|| failed(&"the versions are too large together"))?;
+            let old = old.map_err(|reason| failed(&reason))?;
+            let directions = [
+                (is_backward(level), new, &old),
+                (is_forward(level), &old, new),
+            ];
+            for (_, reader, writer) in directions.into_iter().filter(|it| it.0) {
+                let found = reader.incompatibilities(writer, policy, &mut steps);
+                messages.extend(found.map_err(|reason| failed(&reason))?);
+            }
+            if !messages.is_empty() {
+                messages.push(format!("{{oldSchemaVersion: {}}}", version.number));
+                break;
+            }
+        }
+        if !messages.is_empty() {
+            messages.push(format!(
+                "{{validateFields: '{validates_fields}', compatibility: '{level}'}}"
+            ));
+        }
+        Ok(messages)
+    }
+
+    /// The versions to compare with, the newest first.
+    fn predecessors<'b>(
+        &'b self,
+        proposal: &Proposal<'_>,
+        level: Level,
+        only: Option<&'b Version>,
+    ) -> Vec<&'b Version> {
+        let count = match level {
+            Level::None => 0,
+            Level::Backward | Level::Forward | Level::Full => 1,
+            Level::BackwardTransitive | Level::ForwardTransitive | Level::FullTransitive => {
+                usize::MAX
+            }
+        };
+        let group = proposal.config.group.as_deref();
+        let own_group = group.and_then(|name| proposal.content.property(name));
+        let versions = self
+            .state
+            .versions(proposal.subject)
+            .rev()
+            .filter(|version| {
+                !version.is_deleted
+                    && only.is_none_or(|only| only.number == version.number)
+                    && (own_group.is_none()
+                        || own_group == group.and_then(|it| version.schema.content.property(it)))
+            });
+        versions.take(count).collect()
+    }
+}
+
+fn is_backward(level: Level) -> bool {
+    !matches!(
+        level,
+        Level::None | Level::Forward | Level::ForwardTransitive
+    )
+}
+
+fn is_forward(level: Level) -> bool {
+    !matches!(
+        level,
+        Level::None | Level::Backward | Level::BackwardTransitive
+    )
+}
+
+/// A reserved name must stay reserved, and no field may have it.
+fn reserved_field_faults(
+    proposal: &Proposal<'_>,
+    previous: Option<&Version>,
+) -> Result<Vec<String>, Error> {
+    const MESSAGES_MAX: usize = 100;
+    let own = reserved(&proposal.content);
+    let earlier = previous
+        .map(|it| reserved(&it.schema.content))
+        .unwrap_or_default();
+    let removed = earlier.difference(&own).map(|name| {
+        format!("The new schema has reserved field {name} removed from its metadata which is present in the old schema's metadata.")
+    });
+    let fields = proposal.schema()?.field_names().unwrap_or_default();
+    let used = fields.iter().filter(|name| own.contains(name.as_str()));
+    let used = used.map(|name| {
+        format!("The new schema has field that conflicts with the reserved field {name}.")
+    });
+    Ok(removed.chain(used).take(MESSAGES_MAX).collect())
+}
+
+fn reserved(content: &Content) -> BTreeSet<&str> {
+    let names = content.property(RESERVED).unwrap_or_default().split(',');
+    names
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
+        .collect()
+}

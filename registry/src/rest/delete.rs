@@ -1,0 +1,108 @@
+//! Soft and hard deletes of subjects and versions (pure).
+
+use super::{Call, Error, Operation, Reply, error::Code, route::Selector};
+use crate::{
+    record::{Item, Key, Record, fields::Fields},
+    state::Version,
+};
+
+impl<'a> Call<'a> {
+    pub(super) fn delete_subject(&self, name: &'a str) -> Result<Reply, Error> {
+        self.authorize(Operation::Delete, name)?;
+        self.check_writable(name)?;
+        let Some(highest) = self.state.versions(name).next_back() else {
+            return Err(Error::subject_not_found(name));
+        };
+        match (self.query.permanent, self.state.latest(name)) {
+            (false, None) => {
+                let message = format!("Subject '{name}' was soft deleted.");
+                return Err(Code::SubjectSoftDeleted.because(message));
+            }
+            (true, Some(_)) => {
+                return Err(Code::SubjectNotSoftDeleted.because(format_args!(
+                    "Subject '{name}' was not deleted first before being permanently deleted"
+                )));
+            }
+            _ => {}
+        }
+        let versions = self.state.versions(name).filter(|it| self.is_affected(it));
+        let numbers: Vec<i32> = versions.map(|it| it.number).collect();
+        for number in &numbers {
+            self.check_unreferenced(name, *number, |referrer| referrer != name)?;
+        }
+        let mut batch = self.batch(name);
+        if self.query.permanent {
+            batch.remove(|_| true);
+        } else {
+            // Compaction puts this record in the place of the subject's last one, so it must cover the versions of that one too.
+            let value = Fields::default().with("subject", name);
+            let value = value.with("version", highest.number);
+            batch.push(Record::new(&Key::DeleteSubject(name.into()), &value));
+        }
+        batch.reply(numbers)
+    }
+
+    pub(super) fn delete_version(&self, name: &'a str, selector: Selector) -> Result<Reply, Error> {
+        self.authorize(Operation::Delete, name)?;
+        self.check_writable(name)?;
+        if self.state.versions(name).next().is_none() {
+            return Err(Error::subject_not_found(name));
+        }
+        let version = match selector {
+            Selector::Latest => self.state.versions(name).rfind(|it| self.is_affected(it)),
+            Selector::Number(number) => self.state.version(name, number),
+        };
+        let version = version.ok_or_else(|| Error::version_not_found(selector))?;
+        let number = version.number;
+        match (self.query.permanent, version.is_deleted) {
+            (false, true) => {
+                return Err(Code::VersionSoftDeleted.because(format_args!(
+                    "Subject '{name}' Version {number} was soft deleted."
+                )));
+            }
+            (true, false) => {
+                return Err(Code::VersionNotSoftDeleted.because(format_args!(
+                    "Subject '{name}' Version {number} was not deleted first before being permanently deleted"
+                )));
+            }
+            _ => self.check_unreferenced(name, number, |_| true)?,
+        }
+        let mut batch = self.batch(name);
+        if self.query.permanent {
+            // The config and the mode go with the last version.
+            let is_last = self.state.versions(name).nth(1).is_none();
+            batch.remove(|item| is_last || item == Item::Version(number));
+        } else {
+            batch.soft_delete(version);
+        }
+        batch.reply(number)
+    }
+
+    /// A hard delete also minds soft-deleted referrers. Their ids still decode records, and would change their meaning if the version's
+    /// number were used again.
+    fn check_unreferenced(
+        &self,
+        name: &str,
+        number: i32,
+        stays: impl Fn(&str) -> bool,
+    ) -> Result<(), Error> {
+        let mut uses = self
+            .state
+            .referrers(name, number)
+            .flat_map(|id| self.state.uses(id));
+        match uses.find(|(referrer, version)| stays(referrer) && self.is_affected(version)) {
+            None => Ok(()),
+            Some((_, referrer)) => Err(Code::Referenced.because(format_args!(
+                "One or more references exist to the schema of subject '{name}', version {number}: one is from the {}schema with \
+                 id {}",
+                if referrer.is_deleted { "soft-deleted " } else { "" },
+                referrer.schema.id.number,
+            ))),
+        }
+    }
+
+    /// A soft delete concerns live versions, a hard delete all.
+    fn is_affected(&self, version: &Version) -> bool {
+        self.query.permanent || !version.is_deleted
+    }
+}

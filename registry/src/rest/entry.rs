@@ -1,0 +1,52 @@
+//! A version of a subject, as responses show it (pure).
+
+use super::{Call, Error};
+use crate::{
+    json::Json,
+    record::fields::Fields,
+    schema::Schema,
+    state::{Stored, Version},
+};
+
+/// With the stored text.
+pub(super) fn entry(name: &str, version: &Version) -> Fields {
+    Fields::default()
+        .with("subject", name)
+        .with("version", version.number)
+        .with("id", version.schema.id.number)
+        .with("guid", version.schema.guid)
+        .and(version.schema.content.fields())
+        .with("ts", version.timestamp)
+        .with("deleted", version.is_deleted)
+}
+
+impl Call<'_> {
+    /// With the text in the request's `format`.
+    pub(super) fn entry(&self, name: &str, version: &Version) -> Result<Fields, Error> {
+        let mut entry = entry(name, version);
+        if self.is_formatted(&version.schema) {
+            entry.set("schema", Json::String(self.text(&version.schema)?));
+        }
+        Ok(entry)
+    }
+
+    /// In the request's `format`. The stored text needs no parser, so it is served even if it does not parse.
+    pub(super) fn text(&self, schema: &Stored) -> Result<String, Error> {
+        let mut text = None;
+        if self.is_formatted(schema) {
+            let parsed = self.state.parsed(schema).map_err(Error::invalid_schema)?;
+            text = self.formatted(&parsed)?;
+        }
+        Ok(text.unwrap_or_else(|| schema.content.text.clone()))
+    }
+
+    pub(super) fn formatted(&self, schema: &Schema) -> Result<Option<String>, Error> {
+        schema
+            .formatted(&self.query.format)
+            .map_err(Error::invalid_schema)
+    }
+
+    pub(super) fn is_formatted(&self, schema: &Stored) -> bool {
+        schema.format().has_form(&self.query.format)
+    }
+}

@@ -1,0 +1,285 @@
+//! The schema in a request's body, and the versions that are the same schema (pure).
+//!
+//! Across subjects a schema is found by the hash of its stored text. Within a subject it is also found if another registry spelled the
+//! text differently: the stored text is then parsed once, and the digests of its printed forms are kept.
+
+use md5::{Digest, Md5};
+
+use super::{
+    Call, Error, Operation,
+    error::Code,
+    route::{Body, Selector},
+};
+use crate::{
+    record::{
+        config::{Config, Mode},
+        content::{Content, Reference},
+        metadata::{self, Metadata},
+        rules::RuleSet,
+        subject,
+    },
+    schema::{Format, Schema},
+    source::Invalid,
+    state::{
+        Digests, State, Stored, Version,
+        references::{self, COUNT_MAX, Parser},
+    },
+};
+
+pub(super) struct Proposal<'a> {
+    state: &'a State,
+    pub(super) subject: &'a str,
+    pub(super) config: Config,
+    /// With the text as it would be stored, or as it was sent if it does not parse.
+    pub(super) content: Content,
+    /// A text that does not parse may still be one that another registry has stored.
+    schema: Result<Schema, Invalid>,
+    spelling: Spelling,
+    parser: Parser<'a>,
+}
+
+/// The form in which two texts are compared.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Spelling {
+    Printed,
+    Normalized,
+}
+
+impl<'a> Call<'a> {
+    /// A body without a text stands for the latest schema, with other metadata or rules.
+    pub(super) fn proposal(&self, subject: &'a str, body: &Body) -> Result<Proposal<'a>, Error> {
+        let mut content = body.content.clone();
+        if content.text.trim().is_empty() {
+            let is_update = content.metadata.is_some() || content.rules.is_some();
+            let latest = self.state.latest(subject).filter(|_| is_update);
+            let latest = latest.ok_or_else(|| Error::invalid_schema("Empty schema"))?;
+            content = Content {
+                metadata: content.metadata,
+                rules: content.rules,
+                ..latest.schema.content.clone()
+            };
+        }
+        let context = subject::context(subject);
+        let count = content.references.len();
+        references::at_most(COUNT_MAX, count, "references").map_err(Error::invalid_schema)?;
+        for reference in &mut content.references {
+            self.pin(context, reference)?;
+        }
+        // An import brings what another registry has accepted.
+        let is_import = self.state.mode(subject) == Mode::Import;
+        let closure = self.state.closure(context, &content);
+        let schema = closure.and_then(|it| {
+            if is_import {
+                it.parse_stored()
+            } else {
+                it.parse()
+            }
+        });
+        let config = self.state.config(subject);
+        let spelling = match self.query.normalize || config.normalize == Some(true) {
+            true => Spelling::Normalized,
+            false => Spelling::Printed,
+        };
+        if let Ok(schema) = &schema {
+            content.text = spelling.of(schema);
+        }
+        Ok(Proposal {
+            state: self.state,
+            subject,
+            config,
+            content,
+            schema,
+            spelling,
+            parser: self.state.parser(),
+        })
+    }
+
+    /// Authorizes a reference, which would otherwise let any writer read any schema, and replaces version -1 by the latest number.
+    fn pin(&self, context: &str, reference: &mut Reference) -> Result<(), Error> {
+        let name = subject::qualify(context, &reference.subject);
+        if reference.version != -1 {
+            return self.authorize_version(&name, reference.version);
+        }
+        self.authorize(Operation::Describe, &name)?;
+        reference.version = self.state.latest(&name).map_or(-1, |it| it.number);
+        Ok(())
+    }
+}
+
+impl<'a> Proposal<'a> {
+    pub(super) fn schema(&self) -> Result<&Schema, Error> {
+        self.schema.as_ref().map_err(Error::invalid_schema)
+    }
+
+    /// The live version that a registration returns instead of adding one. Adds the metadata and rules that a new version gets.
+    pub(super) fn settle(&mut self, body: &Body) -> Result<Option<&'a Version>, Error> {
+        let latest = self.state.latest(self.subject);
+        let is_wanted = |version: &Version| {
+            let number = match body.version {
+                None => version.number,
+                Some(Selector::Number(number)) => number,
+                Some(Selector::Latest) => latest.map_or(0, |it| it.number),
+            };
+            !version.is_deleted
+                && version.number == number
+                && body.id.is_none_or(|id| id == version.schema.id.number)
+        };
+        // An import keeps a schema as it is.
+        if self.state.mode(self.subject) == Mode::Import {
+            return self.find(is_wanted);
+        }
+        if !self.config.adds_to_schemas()
+            && let Some(version) = self.find(is_wanted)?
+        {
+            return Ok(Some(version));
+        }
+        let is_numbered = self.inherit(latest) || matches!(body.version, Some(Selector::Latest));
+        let version = self.find(is_wanted)?;
+        if is_numbered && version.is_none() {
+            let number = self.next_version()?.to_string();
+            let properties = &mut self.content.metadata.get_or_insert_default().properties;
+            properties.insert(metadata::VERSION.into(), number);
+        }
+        Ok(version)
+    }
+
+    /// One more than the highest version, deleted or not.
+    pub(super) fn next_version(&self) -> Result<i32, Error> {
+        let highest = self.state.versions(self.subject).next_back();
+        let next = highest.map_or(0, |it| it.number).checked_add(1);
+        next.ok_or_else(|| {
+            Code::NotPermitted.because("The subject has used up its version numbers")
+        })
+    }
+
+    /// The newest of the wanted versions that is this schema.
+    pub(super) fn find(
+        &self,
+        is_wanted: impl Fn(&Version) -> bool,
+    ) -> Result<Option<&'a Version>, Error> {
+        self.find_as(self.spelling, is_wanted)
+    }
+
+    pub(super) fn find_as(
+        &self,
+        spelling: Spelling,
+        is_wanted: impl Fn(&Version) -> bool,
+    ) -> Result<Option<&'a Version>, Error> {
+        let own = &self.content;
+        let versions = self.state.versions(self.subject).rev();
+        let versions =
+            versions.filter(|it| is_wanted(it) && self.agrees_beside_text(&it.schema.content));
+        let versions: Vec<_> = versions.collect();
+        let is_equal =
+            |other: &Content| other.references == own.references && other.text == own.text;
+        if let Some(version) = versions.iter().find(|it| is_equal(&it.schema.content)) {
+            return Ok(Some(version));
+        }
+        let schema = self.schema()?;
+        let digest = match spelling == self.spelling {
+            true => digest(&own.text),
+            false => digest(&spelling.of(schema)),
+        };
+        for version in versions {
+            let is_alike = version.schema.content.references == own.references;
+            let may_be_inlined = own.format == Format::Avro && own.references.is_empty();
+            if (is_alike || may_be_inlined)
+                && let Some(digests) = self.digests(&version.schema)?
+            {
+                let other = match spelling {
+                    _ if !is_alike => digests.resolved,
+                    Spelling::Printed => Some(digests.printed),
+                    Spelling::Normalized => Some(digests.normalized),
+                };
+                if other == Some(digest) {
+                    return Ok(Some(version));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Merges the config's defaults, the own or else the latest version's metadata and rules, and the config's overrides. Returns
+    /// whether the result had the number of a version, which is removed.
+    fn inherit(&mut self, latest: Option<&Version>) -> bool {
+        fn merge<T: Clone>(layers: [Option<&T>; 3], merge: fn(T, T) -> T) -> Option<Box<T>> {
+            layers
+                .into_iter()
+                .flatten()
+                .cloned()
+                .reduce(merge)
+                .map(Box::new)
+        }
+        let (config, own) = (&self.config, &mut self.content);
+        let latest = latest.map(|it| &it.schema.content);
+        let inherited = latest.and_then(|it| it.metadata.as_deref());
+        let specific = own.metadata.as_deref().or(inherited);
+        let layers = [
+            config.default_metadata.as_ref(),
+            specific,
+            config.override_metadata.as_ref(),
+        ];
+        own.metadata = merge(layers, Metadata::merge);
+        let inherited = latest.and_then(|it| it.rules.as_deref());
+        let specific = own.rules.as_deref().or(inherited);
+        let layers = [
+            config.default_rules.as_ref(),
+            specific,
+            config.override_rules.as_ref(),
+        ];
+        own.rules = merge(layers, RuleSet::merge);
+        let properties = own.metadata.as_mut().map(|it| &mut it.properties);
+        properties.is_some_and(|it| it.remove(metadata::VERSION).is_some())
+    }
+
+    /// A client does not know the number that the registry put into the metadata.
+    fn agrees_beside_text(&self, other: &Content) -> bool {
+        let (own, none) = (&self.content, Metadata::default());
+        let is_numbered = |other| {
+            own.metadata
+                .as_deref()
+                .unwrap_or(&none)
+                .is_unversioned(other)
+        };
+        (own.format, &own.rules) == (other.format, &other.rules)
+            && (own.metadata == other.metadata
+                || other.metadata.as_deref().is_some_and(is_numbered))
+    }
+
+    /// `None` if the stored text does not parse.
+    fn digests<'b>(&self, stored: &'b Stored) -> Result<Option<&'b Digests>, Error> {
+        if let Some(digests) = stored.digests.get() {
+            return Ok(digests.as_deref());
+        }
+        // Clients retry this code, and the digests so far are kept.
+        let busy = || Code::Timeout.because("The versions of the subject are still being indexed");
+        let digests = self
+            .parser
+            .parse(stored)
+            .ok_or_else(busy)?
+            .ok()
+            .map(|schema| {
+                let has_references = !stored.content.references.is_empty();
+                let resolved = has_references.then(|| schema.formatted("resolved").ok()?);
+                Box::new(Digests {
+                    printed: digest(&schema.print()),
+                    normalized: digest(&schema.normalized()),
+                    resolved: resolved.flatten().as_deref().map(digest),
+                })
+            });
+        Ok(stored.digests.get_or_init(|| digests).as_deref())
+    }
+}
+
+impl Spelling {
+    fn of(self, schema: &Schema) -> String {
+        match self {
+            Self::Printed => schema.print(),
+            Self::Normalized => schema.normalized(),
+        }
+    }
+}
+
+fn digest(text: &str) -> [u8; 16] {
+    Md5::digest(text).into()
+}

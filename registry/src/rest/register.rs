@@ -1,0 +1,187 @@
+//! Registering a schema under a subject, and looking one up (pure).
+
+use super::{
+    Call, Error, Operation, Reply,
+    error::Code,
+    proposal::{Proposal, Spelling},
+    route::{Body, Selector},
+    settings::{check_name, invalid_subject, wrong_mode},
+};
+use crate::{
+    json::Json,
+    record::{
+        self, Item, Key, Record, SchemaValue, config::Mode, content::Content, fields::Fields,
+        subject,
+    },
+    state::{Version, references},
+};
+
+impl<'a> Call<'a> {
+    pub(super) fn look_up(&self, name: &'a str, body: &Body) -> Result<Reply, Error> {
+        self.authorize(Operation::Describe, name)?;
+        self.subject(name)?;
+        let proposal = self.proposal(name, body)?;
+        let is_seen = |version: &Version| self.query.sees(version);
+        let version = match proposal.find(is_seen)? {
+            // Generated code spells a Protobuf file differently from its source.
+            None => proposal.find_as(Spelling::Normalized, is_seen)?,
+            found => found,
+        };
+        self.entry(name, version.ok_or_else(Error::schema_not_found)?)
+            .map(Reply::of)
+    }
+
+    pub(super) fn register(&self, name: &'a str, body: &Body) -> Result<Reply, Error> {
+        if subject::is_context(name) {
+            return Err(invalid_subject(name));
+        }
+        self.authorize(Operation::Write, name)?;
+        let mut proposal = self.proposal(name, body)?;
+        if let Some(version) = proposal.settle(body)? {
+            let mut entry = self.entry(name, version)?;
+            entry.take("subject");
+            return Ok(Reply::of(entry));
+        }
+        proposal.schema()?;
+        check_name(name)?;
+        self.check_writable(name)?;
+        let (number, value) = match (self.state.mode(name) == Mode::Import, body.id) {
+            (false, None) => self.admit(&proposal, body)?,
+            (true, Some(id)) => self.import(&proposal, body, id)?,
+            (false, Some(_)) => return Err(wrong_mode(name, "not in import")),
+            (true, None) => return Err(wrong_mode(name, "not in read-write")),
+        };
+        self.add_version(&proposal, number, value)
+    }
+
+    /// The number and the value of a new version. A schema that the context has, even soft-deleted, keeps its id.
+    fn admit(&self, proposal: &Proposal<'_>, body: &Body) -> Result<(i32, SchemaValue), Error> {
+        let (name, content) = (proposal.subject, &proposal.content);
+        let (context, number) = (subject::context(name), proposal.next_version()?);
+        if matches!(body.version, Some(Selector::Number(wanted)) if wanted != number) {
+            return Err(Error::invalid_schema(format_args!(
+                "Version is not one more than previous version: the next is {number}"
+            )));
+        }
+        for reference in &content.references {
+            let target = subject::qualify(context, &reference.subject);
+            if self
+                .state
+                .version(&target, reference.version)
+                .is_none_or(|it| it.is_deleted)
+            {
+                return Err(Error::invalid_schema(references::missing(
+                    &target,
+                    reference.version,
+                )));
+            }
+        }
+        let messages = self.incompatibilities(proposal, None)?;
+        if !messages.is_empty() {
+            return Err(Code::Incompatible.because(format_args!(
+                "Schema being registered is incompatible with an earlier schema for subject \"{name}\", details: [{}]",
+                messages.join(", ")
+            )));
+        }
+        let deleted =
+            proposal.find(|it| it.is_deleted && it.schema.content.metadata == content.metadata)?;
+        let mut equal = self.state.with_guid(content.guid());
+        let equal = equal.find(|it| &*it.id.context == context && it.content == *content);
+        if let Some(known) = deleted.map(|it| &it.schema).or(equal) {
+            return Ok((number, known.value()));
+        }
+        let id = self.state.highest_id(context).checked_add(1);
+        let id = id.ok_or_else(|| Code::NotPermitted.because("The context has used up its ids"))?;
+        Ok((number, SchemaValue::new(id, content.clone())))
+    }
+
+    /// As [`Self::admit`], with the client's id and version, and without a check of compatibility.
+    fn import(
+        &self,
+        proposal: &Proposal<'_>,
+        body: &Body,
+        id: i32,
+    ) -> Result<(i32, SchemaValue), Error> {
+        let (name, context) = (proposal.subject, subject::context(proposal.subject));
+        // The other registry's printer may differ from ours, so the text also counts as it was sent.
+        let sent = Content {
+            text: body.content.text.clone(),
+            ..proposal.content.clone()
+        };
+        let mut spellings = [&proposal.content, &sent].into_iter();
+        let value = match (
+            self.state.schema(context, id),
+            self.state.retired(context, id),
+        ) {
+            (Some(known), _) => spellings
+                .any(|it| *it == known.content)
+                .then(|| known.value()),
+            (None, retired) => spellings
+                .find(|it| retired.is_none_or(|guid| guid == it.guid()))
+                .map(|content| SchemaValue::new(id, content.clone())),
+        };
+        let value = value.ok_or_else(|| {
+            Code::NotPermitted.because(format_args!(
+                "Overwrite new schema with id {id} is not permitted: the id stands for another schema in this context, or did so \
+                 before a hard delete"
+            ))
+        })?;
+        let number = match body.version {
+            Some(Selector::Number(number)) => number,
+            Some(Selector::Latest) | None => proposal.next_version()?,
+        };
+        if let Some(old) = self.state.version(name, number)
+            && old.schema.id.number != id
+            && (!old.is_deleted || self.is_referenced(name, old))
+        {
+            return Err(Code::NotPermitted.because(format_args!(
+                "Version {number} of subject '{name}' is another schema"
+            )));
+        }
+        Ok((number, value))
+    }
+
+    /// The new version replaces the soft-deleted ones that have its id or its number.
+    fn add_version(
+        &self,
+        proposal: &Proposal<'a>,
+        number: i32,
+        value: SchemaValue,
+    ) -> Result<Reply, Error> {
+        let (name, context) = (proposal.subject, subject::context(proposal.subject));
+        let mut entry = Fields::default()
+            .with("id", value.id)
+            .with("version", number)
+            .with("guid", value.guid)
+            .and(value.content.fields());
+        if let Some(text) = self.formatted(proposal.schema()?)? {
+            entry.set("schema", Json::String(text));
+        }
+        let mut batch = self.batch(name);
+        if !context.is_empty() && !self.state.has_context_record(context) {
+            let key = Key::Context(context.into());
+            batch.push(Record::new(&key, &record::context_fields(context)));
+        }
+        let id = value.id;
+        let replaced = self.state.versions(name).filter(|it| {
+            it.is_deleted
+                && it.schema.id.number == id
+                && it.number != number
+                && !self.is_referenced(name, it)
+        });
+        let replaced: Vec<_> = replaced.map(|it| Item::Version(it.number)).collect();
+        if self.state.version(name, number).is_some() {
+            batch.remove(|item| item == Item::Version(number));
+        }
+        // The new record precedes these tombstones, so that the id is never without a version.
+        batch.push(value.into_record(name, number));
+        if !replaced.is_empty() {
+            batch.remove(|item| replaced.contains(&item));
+        }
+        batch.reply(entry)
+    }
+
+    fn is_referenced(&self, name: &str, version: &Version) -> bool {
+        self.state.referrers(name, version.number).next().is_some()
+    }
+}

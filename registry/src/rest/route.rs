@@ -1,0 +1,297 @@
+//! The routes of the REST API, and their bodies (pure).
+
+use std::{borrow::Cow, fmt};
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use percent_encoding::percent_decode_str;
+use uuid::Uuid;
+
+use super::{Error, Level, error::Code, media, query::Query};
+use crate::{
+    json::Json,
+    record::{
+        config::{Config, Mode},
+        content::Content,
+        fields::Fields,
+        rules::RuleSet,
+        subject,
+    },
+};
+
+/// Subjects have their context.
+#[derive(Debug)]
+pub(super) enum Route {
+    Constant(&'static str),
+    ClusterId,
+    ServerVersion,
+    Contexts,
+    Subjects,
+    Schemas,
+    Schema(SchemaKey, View),
+    Subject(String, SubjectRoute),
+    /// Of a subject or a context.
+    Config(String, Action<Box<Config>>),
+    Mode(String, Action<Mode>),
+}
+
+#[derive(Debug)]
+pub(super) enum SubjectRoute {
+    Versions,
+    Version(Selector),
+    Text(Selector),
+    ReferencedBy(Selector),
+    WithMetadata,
+    LookUp(Body),
+    Register(Body),
+    Check(Option<Selector>, Body),
+    Delete,
+    DeleteVersion(Selector),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum SchemaKey {
+    Id(i32),
+    Guid(Uuid),
+}
+
+/// The part of a schema that is requested.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum View {
+    Entry,
+    Text,
+    Subjects,
+    Versions,
+    Ids,
+}
+
+/// The version in a path.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Selector {
+    Latest,
+    Number(i32),
+}
+
+#[derive(Debug)]
+pub(super) enum Action<T> {
+    Get,
+    Put(T),
+    Delete,
+}
+
+/// The body of a registration, a lookup or a compatibility check.
+#[derive(Debug)]
+pub(super) struct Body {
+    /// Its text is empty if the body has none.
+    pub(super) content: Content,
+    /// 0 or more.
+    pub(super) id: Option<i32>,
+    /// `Latest` is -1, which stands for the next version.
+    pub(super) version: Option<Selector>,
+}
+
+pub(super) fn parse(request: &http::Request<Bytes>) -> Result<(Route, Query), Error> {
+    let path = request.uri().path().trim_matches('/');
+    let segments = path
+        .split('/')
+        .map(|it| percent_decode_str(it).decode_utf8());
+    let segments: Vec<Cow<'_, str>> = segments
+        .collect::<Result<_, _>>()
+        .map_err(Error::bad_request)?;
+    let segments: Vec<&str> = segments.iter().map(|it| &**it).collect();
+    let (context, path) = match segments.as_slice() {
+        ["contexts", name, path @ ..] if !path.is_empty() => {
+            (Some(subject::context_named(name)), path)
+        }
+        path => (None, path),
+    };
+    let query = Query::parse(request.uri().query().unwrap_or_default(), context)?;
+    let method = match request.method() {
+        &Method::HEAD => "GET",
+        method => method.as_str(),
+    };
+    let body = || {
+        media::check_content_type(request.headers())?;
+        Fields::parse(request.body()).map_err(Error::bad_request)
+    };
+    Ok((route(method, path, &query, body)?, query))
+}
+
+fn route(
+    method: &str,
+    path: &[&str],
+    query: &Query,
+    body: impl Fn() -> Result<Fields, Error>,
+) -> Result<Route, Error> {
+    let scope = || query.qualify(path.get(1).unwrap_or(&""));
+    let read_only = match path {
+        ["subjects", name, rest @ ..] => {
+            let route = subject_route(method, rest, body)?;
+            return Ok(Route::Subject(query.qualify(name), route));
+        }
+        ["compatibility", "subjects", name, "versions", version @ ..] if version.len() < 2 => {
+            if method != "POST" {
+                return Err(wrong_method());
+            }
+            let version = version.first().map(|it| Selector::parse(it)).transpose()?;
+            let route = SubjectRoute::Check(version, Body::parse(body()?)?);
+            return Ok(Route::Subject(query.qualify(name), route));
+        }
+        ["config"] | ["config", _] => {
+            return Ok(Route::Config(scope(), action(method, || config(body()?))?));
+        }
+        ["mode"] | ["mode", _] => {
+            return Ok(Route::Mode(scope(), action(method, || mode(body()?))?));
+        }
+        [""] if method == "POST" => return Ok(Route::Constant("{}")),
+        [""] => Route::Constant("{}"),
+        ["schemas", "types"] => Route::Constant(r#"["JSON","PROTOBUF","AVRO"]"#),
+        // Serializers request this first, and stop at any response but an empty list or 404.
+        ["associations", "resources", _, _] => Route::Constant("[]"),
+        ["v1", "metadata", "id"] => Route::ClusterId,
+        ["v1", "metadata", "version"] => Route::ServerVersion,
+        ["contexts"] => Route::Contexts,
+        ["subjects"] => Route::Subjects,
+        ["schemas"] => Route::Schemas,
+        ["schemas", "ids", id, view @ ..] => {
+            let view = match view {
+                [] => View::Entry,
+                ["schema"] => View::Text,
+                ["subjects"] => View::Subjects,
+                ["versions"] => View::Versions,
+                _ => return Err(no_route()),
+            };
+            Route::Schema(SchemaKey::Id(id.parse().map_err(|_| no_route())?), view)
+        }
+        ["schemas", "guids", guid, view @ ..] => {
+            let view = match view {
+                [] => View::Entry,
+                ["ids"] => View::Ids,
+                _ => return Err(no_route()),
+            };
+            let guid = guid.parse().map_err(|_| Error::schema_not_found())?;
+            Route::Schema(SchemaKey::Guid(guid), view)
+        }
+        _ => return Err(no_route()),
+    };
+    (method == "GET")
+        .then_some(read_only)
+        .ok_or_else(wrong_method)
+}
+
+/// `path` is the part after the subject.
+fn subject_route(
+    method: &str,
+    path: &[&str],
+    body: impl Fn() -> Result<Fields, Error>,
+) -> Result<SubjectRoute, Error> {
+    Ok(match (method, path) {
+        ("POST", []) => SubjectRoute::LookUp(Body::parse(body()?)?),
+        ("DELETE", []) => SubjectRoute::Delete,
+        ("GET", ["metadata"]) => SubjectRoute::WithMetadata,
+        ("GET", ["versions"]) => SubjectRoute::Versions,
+        ("POST", ["versions"]) => SubjectRoute::Register(Body::parse(body()?)?),
+        ("GET", ["versions", it]) => SubjectRoute::Version(Selector::parse(it)?),
+        ("DELETE", ["versions", it]) => SubjectRoute::DeleteVersion(Selector::parse(it)?),
+        ("GET", ["versions", it, "schema"]) => SubjectRoute::Text(Selector::parse(it)?),
+        ("GET", ["versions", it, "referencedby"]) => {
+            SubjectRoute::ReferencedBy(Selector::parse(it)?)
+        }
+        (
+            _,
+            []
+            | ["metadata" | "versions"]
+            | ["versions", _]
+            | ["versions", _, "schema" | "referencedby"],
+        ) => {
+            return Err(wrong_method());
+        }
+        _ => return Err(no_route()),
+    })
+}
+
+fn action<T>(method: &str, value: impl Fn() -> Result<T, Error>) -> Result<Action<T>, Error> {
+    match method {
+        "GET" => Ok(Action::Get),
+        "PUT" => value().map(Action::Put),
+        "DELETE" => Ok(Action::Delete),
+        _ => Err(wrong_method()),
+    }
+}
+
+fn config(mut fields: Fields) -> Result<Box<Config>, Error> {
+    let level = fields.string("compatibility").map_err(Error::bad_request)?;
+    let level = level
+        .map(|name| name.parse::<Level>())
+        .transpose()
+        .map_err(|reason| {
+            Code::InvalidLevel.because(format_args!("Invalid compatibility level: {reason}"))
+        })?;
+    // As at Confluent, a PUT ignores the name that GET gives the level.
+    fields.set(Config::LEVEL, Json::Null);
+    let config = Config::take(&mut fields).map_err(Error::bad_request)?;
+    let mut rules = config.default_rules.iter().chain(&config.override_rules);
+    rules
+        .try_for_each(RuleSet::validate)
+        .map_err(Error::invalid_rules)?;
+    Ok(Box::new(Config { level, ..config }))
+}
+
+fn mode(mut fields: Fields) -> Result<Mode, Error> {
+    let mode = fields
+        .required("mode", Fields::string)
+        .and_then(|name| name.parse());
+    mode.map_err(|reason| Code::InvalidMode.because(format_args!("Invalid mode: {reason}")))
+}
+
+fn no_route() -> Error {
+    Error::of_status(StatusCode::NOT_FOUND)
+}
+
+fn wrong_method() -> Error {
+    Error::of_status(StatusCode::METHOD_NOT_ALLOWED)
+}
+
+impl Body {
+    fn parse(mut fields: Fields) -> Result<Self, Error> {
+        let text = fields.string("schema").map_err(Error::bad_request)?;
+        let id: Option<i32> = fields.integer("id").map_err(Error::bad_request)?;
+        let version = fields.string("version").map_err(Error::bad_request)?;
+        let content = Content::take(text.unwrap_or_default(), &mut fields);
+        let content = content.map_err(Error::invalid_schema)?;
+        let rules = content.rules.as_deref();
+        rules
+            .map_or(Ok(()), RuleSet::validate)
+            .map_err(Error::invalid_rules)?;
+        // Java clients send 0 for no version.
+        let version = version.filter(|it| it != "0");
+        Ok(Self {
+            content,
+            id: id.filter(|id| 0 <= *id),
+            version: version.map(|it| Selector::parse(&it)).transpose()?,
+        })
+    }
+}
+
+impl Selector {
+    fn parse(text: &str) -> Result<Self, Error> {
+        match text.parse() {
+            Ok(number @ 1..) => Ok(Self::Number(number)),
+            Ok(-1) => Ok(Self::Latest),
+            _ if text.eq_ignore_ascii_case("latest") => Ok(Self::Latest),
+            _ => Err(Code::InvalidVersion.because(format_args!(
+                "The specified version '{text:.100}' is not a valid version id. Allowed values are between [1, 2^31-1] and the \
+                 string \"latest\""
+            ))),
+        }
+    }
+}
+
+impl fmt::Display for Selector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Latest => f.write_str("latest"),
+            Self::Number(number) => write!(f, "{number}"),
+        }
+    }
+}

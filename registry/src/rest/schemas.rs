@@ -1,0 +1,111 @@
+//! The routes under `/schemas` (pure).
+
+use super::{
+    Call, Error, Reply,
+    entry::entry,
+    error::Code,
+    query::Contexts,
+    route::{Route, SchemaKey, View},
+};
+use crate::{
+    record::{fields::Fields, subject},
+    state::Stored,
+};
+
+/// The most entries of `/schemas`.
+const LIST_MAX: usize = 1000;
+
+impl<'a> Call<'a> {
+    pub(super) fn schemas(&self) -> Reply {
+        let has_prefix = self.query.prefix(Contexts::Default);
+        let subjects = self.state.subjects();
+        let subjects = subjects.filter(|(name, _)| has_prefix(name) && self.shows(name));
+        let versions = subjects.flat_map(|(name, subject)| {
+            let seen = || subject.versions().filter(|it| self.query.sees(it));
+            let latest = seen().next_back().filter(|_| self.query.latest_only);
+            let lowest = latest.map_or(0, |it| it.number);
+            seen()
+                .filter(move |it| lowest <= it.number)
+                .map(move |it| (name, it))
+        });
+        let page = self.query.page(versions).take(LIST_MAX);
+        Reply::of(page.map(|(name, it)| entry(name, it)).collect::<Vec<_>>())
+    }
+
+    pub(super) fn schema(&self, key: SchemaKey, view: View) -> Result<Reply, Error> {
+        let ids = self.ids(key);
+        if ids.is_empty() {
+            return Err(match key {
+                SchemaKey::Id(id) => {
+                    Code::SchemaNotFound.because(format_args!("Schema {id} not found"))
+                }
+                SchemaKey::Guid(_) => Error::schema_not_found(),
+            });
+        }
+        let grant = self.authorize_schema(&ids)?;
+        let schema = &*grant.version.schema;
+        let uses = self.state.uses(&schema.id);
+        let uses = uses.filter(|(name, version)| self.query.sees(version) && self.shows(name));
+        Ok(match view {
+            View::Entry => {
+                let mut entry = self.entry(grant.subject, grant.version)?;
+                entry.take("id");
+                let highest = self.state.highest_id(&schema.id.context);
+                Reply::of(entry.with("maxId", self.query.fetch_max_id.then_some(highest)))
+            }
+            View::Text => Reply::text(self.text(schema)?),
+            View::Subjects => {
+                let mut names: Vec<_> = uses.map(|(name, _)| name).collect();
+                names.dedup();
+                self.page(names.into_iter())
+            }
+            View::Versions => self.page(uses.map(|(name, version)| {
+                let fields = Fields::default().with("subject", name);
+                fields.with("version", version.number)
+            })),
+            View::Ids => {
+                let readable = ids.iter().filter(|it| self.grant(&[**it]).is_some());
+                self.page(readable.map(|it| {
+                    let context = subject::context_name(&it.id.context);
+                    Fields::default()
+                        .with("context", context)
+                        .with("id", it.id.number)
+                }))
+            }
+        })
+    }
+
+    /// Whether the route requests a schema that the state has, and that the principal may read.
+    pub(super) fn is_known(&self, route: &Route) -> bool {
+        self.known_schema(route).is_some()
+    }
+
+    /// Whether the schema is known, needs no parser, and would be the same in a newer state.
+    pub(super) fn is_settled(&self, route: &Route) -> bool {
+        self.known_schema(route).is_some_and(|schema| {
+            // A subject without a context may yet turn out to have the id in another context.
+            let name = self.state.follow_alias(&self.query.subject);
+            let is_certain = name.is_empty()
+                || !subject::context(name).is_empty()
+                || self.state.use_in(&schema.id, name).is_some();
+            is_certain && !self.is_formatted(schema)
+        })
+    }
+
+    fn known_schema(&self, route: &Route) -> Option<&'a Stored> {
+        let Route::Schema(key, View::Entry | View::Text) = route else {
+            return None;
+        };
+        Some(&self.grant(&self.ids(*key))?.version.schema)
+    }
+
+    /// A GUID may have several ids, in one context or in several.
+    fn ids(&self, key: SchemaKey) -> Vec<&'a Stored> {
+        match key {
+            SchemaKey::Id(id) => {
+                Vec::from_iter(self.state.by_id(id, &self.query.subject).map(|it| &**it))
+            }
+            SchemaKey::Guid(guid) => self.state.with_guid(guid).map(|it| &**it).collect(),
+        }
+    }
+}

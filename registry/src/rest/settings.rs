@@ -1,0 +1,153 @@
+//! The routes under `/config` and `/mode` (pure). A scope is a subject or a context.
+
+use super::{Call, Error, Operation, Reply, error::Code, route::Action};
+use crate::record::{
+    Item,
+    config::{Config, Mode},
+    fields::Fields,
+    subject::{self, DEFAULT_CONTEXT, GLOBAL_CONTEXT},
+};
+
+/// Of a subject's name with its context, in bytes.
+const NAME_SIZE_MAX: usize = 2048;
+
+impl<'a> Call<'a> {
+    pub(super) fn config(
+        &self,
+        scope: &'a str,
+        action: &Action<Box<Config>>,
+    ) -> Result<Reply, Error> {
+        self.authorize_setting(scope, action)?;
+        let own = self
+            .state
+            .subject(scope)
+            .and_then(|it| it.config.as_deref());
+        // Clients expect a level in every config.
+        let shown = |mut config: Config| {
+            let level = self.state.config(scope).level;
+            config.level = level.or(Some(self.server.compatibility));
+            config.fields(Config::LEVEL)
+        };
+        match action {
+            Action::Get if self.inherits(scope) => Ok(Reply::of(shown(self.state.config(scope)))),
+            Action::Get => match own {
+                Some(own) => Ok(Reply::of(shown(own.known.clone()))),
+                None => Err(Code::NoConfig.because(format_args!(
+                    "Subject '{scope}' does not have subject-level compatibility configured"
+                ))),
+            },
+            Action::Put(change) => {
+                check_name(scope)?;
+                self.check_writable(scope)?;
+                let old = own.map(|it| (it.known.clone(), it.unknown.clone()));
+                let (known, unknown) = old.unwrap_or_default();
+                let merged = Config::clone(change).or(&known).fields(Config::LEVEL);
+                let mut batch = self.batch(scope);
+                batch.set(Item::Config, merged.and(unknown));
+                batch.reply(change.fields("compatibility"))
+            }
+            Action::Delete => {
+                self.check_writable(scope)?;
+                let old = shown(own.map(|it| it.known.clone()).unwrap_or_default());
+                self.unset(scope, Item::Config, own.is_some(), old)
+            }
+        }
+    }
+
+    pub(super) fn mode(&self, scope: &'a str, action: &Action<Mode>) -> Result<Reply, Error> {
+        self.authorize_setting(scope, action)?;
+        let own = self.state.subject(scope).and_then(|it| it.mode);
+        let shown = |mode: Mode| Fields::default().with("mode", mode.to_string());
+        match action {
+            Action::Get if self.inherits(scope) => Ok(Reply::of(shown(self.state.mode(scope)))),
+            Action::Get => own.map(shown).map(Reply::of).ok_or_else(|| {
+                Code::NoMode.because(format_args!(
+                    "Subject '{scope}' does not have subject-level mode configured"
+                ))
+            }),
+            Action::Put(mode) => {
+                check_name(scope)?;
+                let starts_import = *mode == Mode::Import && self.state.mode(scope) != Mode::Import;
+                if starts_import && !self.query.force && self.has_live_versions(scope) {
+                    return Err(
+                        Code::NotPermitted.because("Cannot import since found existing subjects")
+                    );
+                }
+                let mut batch = self.batch(scope);
+                batch.set(Item::Mode, shown(*mode));
+                batch.reply(shown(*mode))
+            }
+            Action::Delete => {
+                let old = shown(own.unwrap_or(self.state.mode(scope)));
+                self.unset(scope, Item::Mode, own.is_some(), old)
+            }
+        }
+    }
+
+    pub(super) fn check_writable(&self, scope: &str) -> Result<(), Error> {
+        match self.state.mode(scope) {
+            Mode::ReadWrite | Mode::Import => Ok(()),
+            Mode::ReadOnly | Mode::ReadOnlyOverride => Err(wrong_mode(scope, "in read-only")),
+        }
+    }
+
+    fn authorize_setting<T>(&self, scope: &str, action: &Action<T>) -> Result<(), Error> {
+        match action {
+            Action::Get => self.authorize(Operation::Describe, scope),
+            Action::Put(_) | Action::Delete => self.authorize(Operation::AlterConfigs, scope),
+        }
+    }
+
+    /// Whether a GET shows the setting that holds, rather than the scope's own.
+    fn inherits(&self, scope: &str) -> bool {
+        self.query.default_to_global || scope == DEFAULT_CONTEXT
+    }
+
+    fn unset(&self, scope: &'a str, item: Item, is_set: bool, old: Fields) -> Result<Reply, Error> {
+        match is_set {
+            true => {
+                let mut batch = self.batch(scope);
+                batch.remove(|it| it == item);
+                batch.reply(old)
+            }
+            false if scope == DEFAULT_CONTEXT => Ok(Reply::of(old)),
+            false => Err(Error::subject_not_found(scope)),
+        }
+    }
+
+    fn has_live_versions(&self, scope: &str) -> bool {
+        if !subject::is_context(scope) {
+            return self.state.latest(scope).is_some();
+        }
+        let is_inside = |name| scope == GLOBAL_CONTEXT || subject::context(name) == scope;
+        self.state
+            .subjects()
+            .any(|(name, it)| it.is_live() && is_inside(name))
+    }
+}
+
+/// Refuses a name that nothing may be stored under. Names that another registry has stored can still be read and deleted.
+pub(super) fn check_name(scope: &str) -> Result<(), Error> {
+    let (context, rest) = subject::split(scope);
+    let is_reserved = matches!(rest, "__GLOBAL" | "__EMPTY")
+        || rest.starts_with(":*:")
+        || context == GLOBAL_CONTEXT && !rest.is_empty();
+    if is_reserved || NAME_SIZE_MAX < scope.len() || scope.contains(char::is_control) {
+        return Err(invalid_subject(scope));
+    }
+    Ok(())
+}
+
+pub(super) fn invalid_subject(name: &str) -> Error {
+    Code::InvalidSubject.because(format_args!(
+        "The specified subject '{name:.200}' is not valid."
+    ))
+}
+
+/// `state` completes "Subject S is ... mode".
+pub(super) fn wrong_mode(scope: &str, state: &str) -> Error {
+    Code::NotPermitted.because(match subject::is_context(scope) {
+        true => format!("Context {} is {state} mode", subject::context_name(scope)),
+        false => format!("Subject {scope} is {state} mode"),
+    })
+}

@@ -1,0 +1,112 @@
+//! The routes that read subjects and contexts (pure).
+
+use std::collections::BTreeSet;
+
+use super::{Call, Error, Operation, Reply, query::Contexts, route::Selector};
+use crate::{
+    record::subject,
+    state::{Subject, Version},
+};
+
+impl<'a> Call<'a> {
+    /// A context is listed if the principal may describe its prefix or one of its subjects.
+    pub(super) fn contexts(&self) -> Reply {
+        let is_open = |context: &str| context.is_empty() || self.shows(context);
+        let mut shown = BTreeSet::new();
+        if !self.state.contexts().all(is_open) {
+            let names = self.state.subjects().map(|(name, _)| name);
+            shown.extend(names.filter(|name| self.shows(name)).map(subject::context));
+        }
+        let contexts = self
+            .state
+            .contexts()
+            .filter(|it| is_open(it) || shown.contains(it));
+        let names: BTreeSet<_> = contexts.map(subject::context_name).collect();
+        self.page(names.into_iter())
+    }
+
+    pub(super) fn subjects(&self) -> Reply {
+        let has_prefix = self.query.prefix(Contexts::All);
+        let is_listed = |subject: &Subject| match (self.query.deleted_only, self.query.deleted) {
+            (true, _) => subject.has_versions() && !subject.is_live(),
+            (false, true) => subject.has_versions(),
+            (false, false) => subject.is_live(),
+        };
+        let subjects = self.state.subjects().filter(|(_, it)| is_listed(it));
+        let names = subjects.map(|(name, _)| name);
+        self.page(names.filter(|name| has_prefix(name) && self.shows(name)))
+    }
+
+    pub(super) fn versions(&self, name: &str) -> Result<Reply, Error> {
+        self.authorize(Operation::Describe, name)?;
+        let is_listed = |version: &&Version| match self.query.deleted_only {
+            true => version.is_deleted,
+            false => self.query.sees(version),
+        };
+        let versions = self.subject(name)?.versions().filter(is_listed);
+        Ok(self.page(versions.map(|version| version.number)))
+    }
+
+    pub(super) fn version(&self, name: &str, selector: Selector) -> Result<Reply, Error> {
+        self.entry(name, self.select(name, selector)?)
+            .map(Reply::of)
+    }
+
+    pub(super) fn version_text(&self, name: &str, selector: Selector) -> Result<Reply, Error> {
+        self.text(&self.select(name, selector)?.schema)
+            .map(Reply::text)
+    }
+
+    pub(super) fn referenced_by(&self, name: &str, selector: Selector) -> Result<Reply, Error> {
+        let referrers = self
+            .state
+            .referrers(name, self.select(name, selector)?.number);
+        let referrers = referrers.filter(|id| {
+            let mut uses = self.state.uses(id);
+            uses.any(|(name, version)| self.query.sees(version) && self.shows(name))
+        });
+        let ids: BTreeSet<_> = referrers.map(|id| id.number).collect();
+        Ok(self.page(ids.into_iter()))
+    }
+
+    /// The newest version that has all the properties of the request.
+    pub(super) fn with_metadata(&self, name: &str) -> Result<Reply, Error> {
+        self.authorize(Operation::Describe, name)?;
+        let version = self.subject(name)?.versions().rfind(|version| {
+            let (content, mut wanted) = (&version.schema.content, self.query.properties.iter());
+            self.query.sees(version)
+                && content.metadata.is_some()
+                && wanted.all(|(key, value)| content.property(key) == Some(value))
+        });
+        self.entry(name, version.ok_or_else(Error::schema_not_found)?)
+            .map(Reply::of)
+    }
+
+    /// The subject, if it has a version that the request sees.
+    pub(super) fn subject(&self, name: &str) -> Result<&'a Subject, Error> {
+        let with_deleted = self.query.deleted || self.query.deleted_only;
+        let subject = self.state.subject(name);
+        let subject = subject.filter(|it| it.is_live() || with_deleted && it.has_versions());
+        subject.ok_or_else(|| Error::subject_not_found(name))
+    }
+
+    /// Authorizes reading the version, then finds it.
+    fn select(&self, name: &str, selector: Selector) -> Result<&'a Version, Error> {
+        let version = match selector {
+            Selector::Latest => {
+                self.authorize(Operation::Describe, name)?;
+                self.subject(name)?
+                    .versions()
+                    .rfind(|it| self.query.sees(it))
+            }
+            Selector::Number(number) => {
+                self.authorize_version(name, number)?;
+                self.subject(name)?;
+                self.state
+                    .version(name, number)
+                    .filter(|it| self.query.sees(it))
+            }
+        };
+        version.ok_or_else(|| Error::version_not_found(selector))
+    }
+}
