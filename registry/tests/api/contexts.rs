@@ -1,0 +1,88 @@
+//! Contexts.
+
+use crate::*;
+
+fn with_three_contexts() -> Registry {
+    let mut registry = Registry::default();
+    assert_eq!(registry.register(":.:a", &avro("\"int\"")), Ok((1, 1)));
+    assert_eq!(registry.register(":.c:b", &avro("\"long\"")), Ok((1, 1)));
+    let entry = registry.ok(r#"POST /contexts/d/subjects/a/versions {"schema":"\"string\""}"#);
+    assert_eq!(numbers(entry), (1, 1));
+    registry
+}
+
+#[test]
+fn lists_are_of_one_context_or_of_all() {
+    let mut registry = with_three_contexts();
+    registry.check(
+        r#"
+        GET /contexts => [".",".c",".d"]
+        GET /subjects => [":.c:b",":.d:a","a"]
+        GET /subjects?subjectPrefix= => ["a"]
+        GET /subjects?subjectPrefix=:.c: => [":.c:b"]
+        GET /subjects?subjectPrefix=:*:a => [":.d:a","a"]
+        GET /contexts/.d/subjects => [":.d:a"]
+        GET /contexts/./subjects => ["a"]
+        GET /contexts/.c/subjects/b/versions => [1]
+        GET /subjects/b/versions => error 40401
+        "#,
+    );
+    assert_eq!(registry.ok("GET /schemas").as_array().unwrap().len(), 1);
+    assert_eq!(
+        registry
+            .ok("GET /schemas?subjectPrefix=:*:")
+            .as_array()
+            .unwrap()
+            .len(),
+        3
+    );
+}
+
+#[test]
+fn the_subject_picks_the_context_of_an_id() {
+    with_three_contexts().check(
+        r#"
+        GET /schemas/ids/1/schema => "int"
+        GET /schemas/ids/1/schema?subject=a => "int"
+        GET /schemas/ids/1/schema?subject=b => "long"
+        GET /schemas/ids/1/schema?subject=unknown => "int"
+        GET /schemas/ids/1/schema?subject=:.d:a => "string"
+        GET /schemas/ids/1/schema?subject=:.c => "long"
+        GET /contexts/.c/schemas/ids/1/schema => "long"
+        GET /schemas/ids/1/schema?subject=:.e: => error 40403
+        "#,
+    );
+}
+
+#[test]
+fn a_guid_is_the_same_in_all_contexts() {
+    let mut registry = with_three_contexts();
+    let entry = registry.ok(r#"POST /subjects/:.c:e/versions {"schema":"\"int\""}"#);
+    let guid = entry["guid"].as_str().unwrap();
+    let ids = registry.ok(&format!("GET /schemas/guids/{guid}/ids"));
+    assert_eq!(
+        ids,
+        json!([{"context": ".", "id": 1}, {"context": ".c", "id": 2}])
+    );
+    let schema = registry.state.by_guid(guid.parse().unwrap()).unwrap();
+    assert!(registry.state.is_registered(schema, ":.c:e"));
+}
+
+#[test]
+fn a_reference_is_in_the_context_of_its_referrer() {
+    let mut registry = Registry::default();
+    registry.register(":.c:base", &record("Base", &[])).unwrap();
+    assert_eq!(
+        registry.register("s", &referrer("R", "Base", "base")),
+        Err(42201)
+    );
+    assert_eq!(
+        registry.register(":.c:s", &referrer("R", "Base", "base")),
+        Ok((2, 1))
+    );
+    assert_eq!(
+        registry.register("s", &referrer("R", "Base", ":.c:base")),
+        Ok((1, 1))
+    );
+    registry.check("GET /subjects/:.c:base/versions/1/referencedby => [1,2]");
+}
