@@ -1,6 +1,7 @@
 //! The schema registry, without its IO: it reads no clock, file or socket.
 
 pub mod avro;
+pub mod framing;
 pub mod json;
 pub mod json_schema;
 pub mod protobuf;

@@ -1,0 +1,201 @@
+//! How a record's key or value names its schema, as Confluent's serializers write it.
+//!
+//! ```text
+//! 00, the id (4 bytes, big-endian)   or   01, the GUID (16 bytes)
+//! message indexes                         Protobuf only: zigzag varints, their count first; 00 alone is [0]
+//! ```
+//!
+//! These bytes are the value of the last header `__key_schema_id` or `__value_schema_id`. Without such a header they are a prefix
+//! of the payload.
+
+use std::{fmt, ops::Deref};
+
+use prost::encoding::{decode_varint, encode_varint};
+use uuid::Uuid;
+
+use crate::{schema::Format, source::Invalid};
+
+const MAGIC_ID: u8 = 0;
+const MAGIC_GUID: u8 = 1;
+
+/// The part of a record that has a schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    Key,
+    Value,
+}
+
+/// A record's reference to its schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum SchemaId {
+    /// Unique within a context.
+    Id(i32),
+    Guid(Uuid),
+}
+
+/// A key or a value whose schema id has been read. The meaning of the rest depends on the schema's format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Framed<'a> {
+    pub id: SchemaId,
+    /// The bytes after the id, in the header or in the data.
+    rest: &'a [u8],
+    /// The whole data, if the id is in a header.
+    bare_payload: Option<&'a [u8]>,
+}
+
+/// The path to a Protobuf message: its index among the file's messages, then among the nested ones of each level.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Indexes {
+    count: usize,
+    path: [u32; Indexes::COUNT_MAX],
+}
+
+/// The bytes in front of a payload. `indexes` is empty unless the schema is Protobuf.
+pub fn prefix(id: i32, indexes: &[u32]) -> Vec<u8> {
+    let mut prefix = vec![MAGIC_ID];
+    prefix.extend(id.to_be_bytes());
+    match indexes {
+        [] => (),
+        [0] => prefix.push(0),
+        _ => {
+            encode_varint((indexes.len() as u64) << 1, &mut prefix);
+            for index in indexes {
+                encode_varint(u64::from(*index) << 1, &mut prefix);
+            }
+        }
+    }
+    prefix
+}
+
+impl<'a> Framed<'a> {
+    /// Reads the schema id from the record's headers, or else from the front of `data`. As in Confluent's deserializers, only the
+    /// last header of the name counts, and one whose value is null counts as none.
+    ///
+    /// # Errors
+    /// If there is no id. A malformed header is an error, whatever `data` begins with.
+    #[inline]
+    pub fn parse(
+        part: Part,
+        data: &'a [u8],
+        headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    ) -> Result<Self, Invalid> {
+        let named = headers.filter(|(name, _)| *name == part.header().as_bytes());
+        let header = named.last().and_then(|(_, value)| value);
+        let Some((id, rest)) = split_id(header.unwrap_or(data)) else {
+            return Err(no_id(header.map(|_| part.header()), header.unwrap_or(data)));
+        };
+        Ok(Self {
+            id,
+            rest,
+            bare_payload: header.map(|_| data),
+        })
+    }
+
+    /// The message indexes, which are empty unless `format` is Protobuf, and the payload.
+    ///
+    /// # Errors
+    /// If the indexes are malformed.
+    #[inline]
+    pub fn split(&self, format: Format) -> Result<(Indexes, &'a [u8]), Invalid> {
+        let mut rest = self.rest;
+        let indexes = match format {
+            Format::Avro | Format::Json => Indexes::default(),
+            Format::Protobuf => Indexes::take(&mut rest).ok_or_else(|| {
+                Invalid::new("the Protobuf message indexes after the schema id are malformed")
+            })?,
+        };
+        Ok((indexes, self.bare_payload.unwrap_or(rest)))
+    }
+}
+
+#[inline]
+fn split_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
+    match bytes.split_first()? {
+        (&MAGIC_ID, rest) => {
+            let (id, rest) = rest.split_first_chunk()?;
+            Some((SchemaId::Id(i32::from_be_bytes(*id)), rest))
+        }
+        (&MAGIC_GUID, rest) => {
+            let (guid, rest) = rest.split_first_chunk()?;
+            Some((SchemaId::Guid(Uuid::from_bytes(*guid)), rest))
+        }
+        _ => None,
+    }
+}
+
+#[cold]
+fn no_id(header: Option<&str>, bytes: &[u8]) -> Invalid {
+    let place = header.map_or(String::new(), |name| format!(" in the header {name}"));
+    match bytes.first() {
+        None | Some(&(MAGIC_ID | MAGIC_GUID)) => Invalid::new(format_args!(
+            "no schema id{place}: too short, with a size of {}",
+            bytes.len()
+        )),
+        Some(magic) => Invalid::new(format_args!(
+            "no schema id{place}: unknown magic byte {magic:#04x}"
+        )),
+    }
+}
+
+impl Part {
+    /// The name of the header that may hold the schema id.
+    pub fn header(self) -> &'static str {
+        match self {
+            Self::Key => "__key_schema_id",
+            Self::Value => "__value_schema_id",
+        }
+    }
+}
+
+impl Indexes {
+    /// Messages do not nest deeper in a schema that can be parsed.
+    const COUNT_MAX: usize = 32;
+
+    fn take(bytes: &mut &[u8]) -> Option<Self> {
+        let mut number = || {
+            let zigzag = u32::try_from(decode_varint(bytes).ok()?).ok()?;
+            // The lowest bit is the sign.
+            (zigzag & 1 == 0).then_some(zigzag >> 1)
+        };
+        let count = number()? as usize;
+        let mut path = [0; Self::COUNT_MAX];
+        for index in path.get_mut(..count)? {
+            *index = number()?;
+        }
+        Some(Self {
+            count: count.max(1),
+            path,
+        })
+    }
+}
+
+impl Deref for Indexes {
+    type Target = [u32];
+
+    fn deref(&self) -> &[u32] {
+        &self.path[..self.count]
+    }
+}
+
+/// `key` or `value`, as at the end of a subject.
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Key => "key",
+            Self::Value => "value",
+        })
+    }
+}
+
+/// The bare number or GUID.
+impl fmt::Display for SchemaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Id(id) => id.fmt(f),
+            Self::Guid(guid) => guid.fmt(f),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
