@@ -10,3 +10,4 @@ pub mod rest;
 pub mod schema;
 pub mod source;
 pub mod state;
+pub mod validation;

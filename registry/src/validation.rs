@@ -1,0 +1,221 @@
+//! The check of a topic's records against the registry's state, on the produce hot path.
+//!
+//! A key or a value passes if it is null, or if it carries the id of a schema that is registered under the subject that the
+//! topic's strategy names. A run of records with the same id is looked up once.
+//!
+//! The subject is in the default context, unless its `alias` leads to another. If any context counted, a producer could evade
+//! the subject's compatibility level by registering in a new one.
+
+use std::{fmt, sync::Arc};
+
+use protocol::{
+    record::View,
+    schema_validation::{Check, Strategy, Validation},
+};
+
+use crate::{
+    framing::{Framed, Indexes, Part, SchemaId},
+    schema::{Format, Schema},
+    source::Invalid,
+    state::{State, Stored},
+};
+
+/// The largest payload that [`Effort::Quick`] checks, in bytes.
+const QUICK_PAYLOAD_SIZE_MAX: usize = 256 << 10;
+
+/// Checks records of one topic against one state.
+pub struct Validator<'a> {
+    key: Option<PartValidator<'a>>,
+    value: Option<PartValidator<'a>>,
+}
+
+/// How long the check of one record may take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Effort {
+    /// For a thread that serves other clients too. It parses no schema, and checks no large payload. Nor does it check JSON,
+    /// where patterns and combinators can make a small payload costly.
+    Quick,
+    Unlimited,
+}
+
+/// Why a record does not pass.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Fault {
+    /// The record is malformed, or its payload does not fit its schema.
+    Invalid(Part, Invalid),
+    /// The state does not have the record's schema under its subject. A newer state may.
+    Unregistered(Part, Invalid),
+    /// The check takes more than [`Effort::Quick`].
+    Costly,
+}
+
+struct PartValidator<'a> {
+    state: &'a State,
+    topic: &'a str,
+    part: Part,
+    check: Check,
+    effort: Effort,
+    last: Option<Known<'a>>,
+}
+
+/// The result of looking up an id.
+struct Known<'a> {
+    id: SchemaId,
+    stored: &'a Stored,
+    /// `None` if the id alone decides.
+    schema: Option<Arc<Schema>>,
+    /// The last message whose name gave a subject that has the schema.
+    named: Option<Indexes>,
+}
+
+impl<'a> Validator<'a> {
+    pub fn new(state: &'a State, topic: &'a str, validation: Validation, effort: Effort) -> Self {
+        let of = |part, check: Option<Check>| {
+            check.map(|check| PartValidator {
+                state,
+                topic,
+                part,
+                check,
+                effort,
+                last: None,
+            })
+        };
+        Self {
+            key: of(Part::Key, validation.key),
+            value: of(Part::Value, validation.value),
+        }
+    }
+
+    /// # Errors
+    /// The fault of the key, or else that of the value.
+    #[inline]
+    pub fn check(&mut self, record: &View<'_>) -> Result<(), Fault> {
+        if let (Some(validator), Some(key)) = (&mut self.key, record.key) {
+            validator.check(key, record)?;
+        }
+        if let (Some(validator), Some(value)) = (&mut self.value, record.value) {
+            validator.check(value, record)?;
+        }
+        Ok(())
+    }
+}
+
+impl<'a> PartValidator<'a> {
+    #[inline]
+    fn check(&mut self, data: &[u8], record: &View<'_>) -> Result<(), Fault> {
+        let framed = Framed::parse(self.part, data, record.headers());
+        let framed = framed.map_err(|reason| self.invalid(reason))?;
+        match &self.last {
+            Some(last) if last.id == framed.id && last.schema.is_none() => Ok(()),
+            _ => self.check_with_schema(&framed),
+        }
+    }
+
+    fn check_with_schema(&mut self, framed: &Framed<'_>) -> Result<(), Fault> {
+        let mut known = match self.last.take() {
+            Some(last) if last.id == framed.id => last,
+            _ => self.look_up(framed.id)?,
+        };
+        let checked = self.check_message(&mut known, framed);
+        self.last = Some(known);
+        checked
+    }
+
+    fn look_up(&self, id: SchemaId) -> Result<Known<'a>, Fault> {
+        // With the other strategies, only the schema tells the subject.
+        let subject = (self.check.strategy == Strategy::TopicName)
+            .then(|| format!("{}-{}", self.topic, self.part));
+        let stored = match id {
+            SchemaId::Id(id) => self.state.by_id(id, subject.as_deref().unwrap_or_default()),
+            SchemaId::Guid(guid) => self.state.by_guid(guid),
+        };
+        let Some(stored) = stored else {
+            return Err(self.unregistered(format_args!("schema {id} is not registered")));
+        };
+        if let Some(subject) = &subject {
+            self.check_subject(id, stored, subject)?;
+        }
+        let needs_schema = subject.is_none() || self.check.includes_payload;
+        Ok(Known {
+            id,
+            stored,
+            schema: needs_schema.then(|| self.parsed(id, stored)).transpose()?,
+            named: None,
+        })
+    }
+
+    fn parsed(&self, id: SchemaId, stored: &Stored) -> Result<Arc<Schema>, Fault> {
+        if self.effort == Effort::Quick && !stored.is_parsed() {
+            return Err(Fault::Costly);
+        }
+        // A newer state may have a reference that this one lacks.
+        let parsed = self.state.parsed(stored);
+        parsed.map_err(|err| self.unregistered(format_args!("schema {id} cannot be parsed: {err}")))
+    }
+
+    /// The checks that need the parsed schema: the subject of the record's name, and the payload.
+    fn check_message(&self, known: &mut Known<'_>, framed: &Framed<'_>) -> Result<(), Fault> {
+        let (id, Some(schema)) = (known.id, &known.schema) else {
+            return Ok(());
+        };
+        let split = framed.split(schema.format());
+        let (indexes, payload) = split.map_err(|reason| self.invalid(reason))?;
+        if self.check.strategy != Strategy::TopicName && known.named.as_ref() != Some(&indexes) {
+            let Some(name) = schema.record_name(&indexes) else {
+                let reason = format_args!("schema {id} has no record name to form the subject");
+                return Err(self.unregistered(reason));
+            };
+            match self.check.strategy {
+                Strategy::TopicRecordName => {
+                    self.check_subject(id, known.stored, &format!("{}-{name}", self.topic))?;
+                }
+                _ => self.check_subject(id, known.stored, name)?,
+            }
+            known.named = Some(indexes);
+        }
+        if !self.check.includes_payload {
+            return Ok(());
+        }
+        let is_costly = schema.format() == Format::Json || QUICK_PAYLOAD_SIZE_MAX < payload.len();
+        if is_costly && self.effort == Effort::Quick {
+            return Err(Fault::Costly);
+        }
+        schema.validate(&indexes, payload).map_err(|err| {
+            self.invalid(Invalid::new(format_args!(
+                "the payload does not fit schema {id}: {err}"
+            )))
+        })
+    }
+
+    fn check_subject(&self, id: SchemaId, stored: &Stored, subject: &str) -> Result<(), Fault> {
+        if !self.state.is_registered(stored, subject) {
+            let reason = format_args!("schema {id} is not registered under the subject {subject}");
+            return Err(self.unregistered(reason));
+        }
+        Ok(())
+    }
+
+    fn invalid(&self, reason: Invalid) -> Fault {
+        Fault::Invalid(self.part, reason)
+    }
+
+    fn unregistered(&self, reason: fmt::Arguments<'_>) -> Fault {
+        Fault::Unregistered(self.part, Invalid::new(reason))
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Invalid(part, reason) | Self::Unregistered(part, reason) => {
+                write!(f, "Invalid {part}: {reason}")
+            }
+            Self::Costly => f.write_str("The record has not been checked"),
+        }
+    }
+}
+
+impl std::error::Error for Fault {}
+
+#[cfg(test)]
+mod tests;

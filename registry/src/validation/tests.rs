@@ -1,0 +1,246 @@
+use protocol::batch::Builder;
+
+use super::*;
+use crate::{framing::prefix, json::Quoted, state::Replayed};
+
+const AVRO: &str = r#"{"type":"record","name":"Order","namespace":"shop","fields":[{"name":"item","type":"string"}]}"#;
+const PROTOBUF: &str =
+    r#"syntax = "proto3"; package shop; message Refund { string item = 1; } message Other {}"#;
+const JSON: &str = r#"{"title":"Visit","type":"object","required":["page"]}"#;
+
+const ID: Check = Check {
+    strategy: Strategy::TopicName,
+    includes_payload: false,
+};
+const PAYLOAD: Check = Check {
+    includes_payload: true,
+    ..ID
+};
+
+/// Each row is a subject, an id, a format and a schema. A subject's versions are in the order of its rows.
+const REGISTERED: [(&str, i32, &str, &str); 12] = [
+    ("t-value", 1, "AVRO", AVRO),
+    ("t-value", 2, "PROTOBUF", PROTOBUF),
+    ("t-value", 3, "JSON", JSON),
+    ("t-key", 4, "AVRO", r#""long""#),
+    ("shop.Order", 1, "AVRO", AVRO),
+    ("shop.Refund", 2, "PROTOBUF", PROTOBUF),
+    ("Visit", 3, "JSON", JSON),
+    ("t-shop.Other", 2, "PROTOBUF", PROTOBUF),
+    ("untitled", 5, "JSON", "{}"),
+    (":.staging:t-value", 4, "AVRO", r#""int""#),
+    (":.staging:t-value", 6, "AVRO", r#""bytes""#),
+    (":.staging:u-value", 7, "AVRO", r#""string""#),
+];
+
+fn state() -> State {
+    let mut state = State::default();
+    for (version, (subject, id, format, text)) in (1..).zip(REGISTERED) {
+        let key = format!(
+            r#"{{"keytype":"SCHEMA","subject":"{subject}","version":{version},"magic":1}}"#
+        );
+        let value = format!(
+            r#"{{"subject":"{subject}","version":{version},"id":{id},"schemaType":"{format}","schema":{}}}"#,
+            Quoted(text)
+        );
+        let replayed = state.replay(version, 0, Some(key.as_bytes()), Some(value.as_bytes()));
+        assert!(matches!(replayed, Replayed::Applied));
+    }
+    state
+}
+
+fn framed(id: i32, indexes: &[u32], payload: &[u8]) -> Vec<u8> {
+    [&prefix(id, indexes), payload].concat()
+}
+
+/// Shows one record to the validator, and names its verdict.
+fn verdict(
+    validator: &mut Validator<'_>,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: &[(&[u8], Option<&[u8]>)],
+) -> &'static str {
+    let mut builder = Builder::new();
+    builder.push(0, key, value, headers);
+    let records = builder.build().unwrap().records(usize::MAX).unwrap();
+    let record = records.views().next().unwrap().unwrap();
+    match validator.check(&record) {
+        Ok(()) => "passes",
+        Err(Fault::Invalid(..)) => "invalid",
+        Err(Fault::Unregistered(..)) => "unregistered",
+        Err(Fault::Costly) => "costly",
+    }
+}
+
+fn of_values(state: &State, check: Check, effort: Effort) -> Validator<'_> {
+    let validation = Validation {
+        key: None,
+        value: Some(check),
+    };
+    Validator::new(state, "t", validation, effort)
+}
+
+/// Checks every value after every other one, so that no verdict depends on what the validator remembers.
+#[track_caller]
+fn assert_verdicts(check: Check, cases: &[(Vec<u8>, &str)]) {
+    let state = state();
+    let validator = &mut of_values(&state, check, Effort::Unlimited);
+    for one in cases {
+        for (value, expected) in cases.iter().flat_map(|other| [one, other]) {
+            assert_eq!(
+                verdict(validator, None, Some(value), &[]),
+                *expected,
+                "{value:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_id_must_be_registered_under_the_topics_subject() {
+    assert_verdicts(
+        ID,
+        &[
+            (framed(1, &[], b"any payload"), "passes"),
+            (framed(2, &[0], b""), "passes"),
+            (framed(5, &[], b"{}"), "unregistered"),
+            (framed(99, &[], b""), "unregistered"),
+            (framed(-1, &[], b""), "unregistered"),
+            (b"plain".to_vec(), "invalid"),
+            (Vec::new(), "invalid"),
+        ],
+    );
+}
+
+#[test]
+fn another_context_counts_only_through_an_alias() {
+    let verdicts = |state: &State| {
+        let validator = &mut of_values(state, ID, Effort::Quick);
+        [1, 4, 6, 7]
+            .map(|id| verdict(validator, None, Some(&framed(id, &[], b"")), &[]) == "passes")
+    };
+    let mut state = state();
+    assert_eq!(verdicts(&state), [true, false, false, false]);
+    let key = br#"{"keytype":"CONFIG","subject":"t-value","magic":0}"#;
+    let value = br#"{"subject":"t-value","alias":":.staging:t-value"}"#;
+    state.replay(100, 0, Some(key), Some(value));
+    assert_eq!(verdicts(&state), [false, true, true, false]);
+}
+
+#[test]
+fn the_record_name_strategies_take_the_subject_from_the_message() {
+    let by = |strategy| Check { strategy, ..ID };
+    assert_verdicts(
+        by(Strategy::RecordName),
+        &[
+            (framed(1, &[], b""), "passes"),
+            (framed(2, &[0], b""), "passes"),
+            (framed(2, &[1], b""), "unregistered"),
+            (framed(2, &[9], b""), "unregistered"),
+            (framed(2, &[], b""), "invalid"),
+            (framed(3, &[], b""), "passes"),
+            (framed(5, &[], b""), "unregistered"),
+        ],
+    );
+    assert_verdicts(
+        by(Strategy::TopicRecordName),
+        &[
+            (framed(1, &[], b""), "unregistered"),
+            (framed(2, &[0], b""), "unregistered"),
+            (framed(2, &[1], b""), "passes"),
+        ],
+    );
+}
+
+#[test]
+fn a_payload_must_fit_its_schema() {
+    assert_verdicts(
+        PAYLOAD,
+        &[
+            (framed(1, &[], b"\x04ab"), "passes"),
+            (framed(1, &[], b"\x04a"), "invalid"),
+            (framed(2, &[0], b"\x0a\x02ab"), "passes"),
+            (framed(2, &[0], b"\x0a\x02a"), "invalid"),
+            (framed(2, &[9], b""), "invalid"),
+            (framed(3, &[], br#"{"page":1}"#), "passes"),
+            (framed(3, &[], b"{}"), "invalid"),
+            (framed(5, &[], b"{}"), "unregistered"),
+        ],
+    );
+}
+
+#[test]
+fn keys_and_values_have_their_own_subjects_and_nulls_pass() {
+    let state = state();
+    let validation = Validation {
+        key: Some(ID),
+        value: Some(ID),
+    };
+    let validator = &mut Validator::new(&state, "t", validation, Effort::Quick);
+    let (key, value) = (framed(4, &[], b""), framed(1, &[], b""));
+    assert_eq!(verdict(validator, Some(&key), Some(&value), &[]), "passes");
+    assert_eq!(verdict(validator, None, None, &[]), "passes");
+    assert_eq!(verdict(validator, Some(&value), None, &[]), "unregistered");
+    assert_eq!(
+        verdict(validator, Some(&key), Some(b"plain"), &[]),
+        "invalid"
+    );
+    let validator = &mut of_values(&state, ID, Effort::Quick);
+    assert_eq!(
+        verdict(validator, Some(b"plain"), Some(&value), &[]),
+        "passes"
+    );
+}
+
+#[test]
+fn a_header_may_name_the_schema_by_its_guid() {
+    use md5::{Digest, Md5};
+
+    let state = state();
+    let validator = &mut of_values(&state, PAYLOAD, Effort::Unlimited);
+    for (schema, payload, expected) in [
+        (AVRO, &b"\x04ab"[..], "passes"),
+        (AVRO, b"\x04a", "invalid"),
+        (r#""long""#, b"\0", "unregistered"),
+        (r#""unknown""#, b"\0", "unregistered"),
+    ] {
+        let guid = [&[1], &Md5::digest(schema)[..]].concat();
+        let headers = [(&b"__value_schema_id"[..], Some(&guid[..]))];
+        assert_eq!(
+            verdict(validator, None, Some(payload), &headers),
+            expected,
+            "{schema}"
+        );
+    }
+}
+
+#[test]
+fn a_quick_check_parses_nothing_and_leaves_out_json_and_large_payloads() {
+    let state = state();
+    let check = |effort, value: &[u8]| {
+        verdict(
+            &mut of_values(&state, PAYLOAD, effort),
+            None,
+            Some(value),
+            &[],
+        )
+    };
+    let (avro, json) = (framed(1, &[], b"\0"), framed(3, &[], br#"{"page":1}"#));
+    assert_eq!(check(Effort::Quick, &avro), "costly");
+    assert_eq!(check(Effort::Unlimited, &avro), "passes");
+    assert_eq!(check(Effort::Quick, &avro), "passes");
+
+    assert_eq!(check(Effort::Unlimited, &json), "passes");
+    assert_eq!(check(Effort::Quick, &json), "costly");
+
+    // An odd number is a negative length.
+    let of_size = |size| framed(1, &[], &vec![1; size]);
+    assert_eq!(
+        check(Effort::Quick, &of_size(QUICK_PAYLOAD_SIZE_MAX)),
+        "invalid"
+    );
+    assert_eq!(
+        check(Effort::Quick, &of_size(QUICK_PAYLOAD_SIZE_MAX + 1)),
+        "costly"
+    );
+}
