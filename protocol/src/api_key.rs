@@ -4,7 +4,7 @@ use kafka_protocol::messages;
 
 macro_rules! api_keys {
     ($($name:ident = $key:literal,)*) => {
-        /// An API of Apache Kafka 4.4, whether it is served or not.
+        /// An API of Apache Kafka 4.4, whether it is served or not, or one of [`crate::between_brokers`].
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum ApiKey {
             $($name = $key,)*
@@ -115,6 +115,7 @@ api_keys! {
     DeleteShareGroupOffsets = 92,
     StreamsGroupTopologyDescriptionUpdate = 93,
     UnregisterController = 94,
+    SchemaRegistry = 20_100,
 }
 
 impl ApiKey {

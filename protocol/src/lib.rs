@@ -5,6 +5,7 @@
 //! never a reservation of memory larger than the input justifies.
 
 pub mod batch;
+pub mod between_brokers;
 pub mod codec;
 pub mod compression;
 pub mod error;

@@ -10,7 +10,9 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
 
 use crate::{
-    ApiKey, by_topic_id,
+    ApiKey,
+    between_brokers::SchemaRegistryRequest,
+    by_topic_id,
     error::DecodeError,
     kraft::{AddRaftVoterRequest, UnregisterControllerRequest},
     messages::{ApiVersionsRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest},
@@ -59,6 +61,7 @@ pub enum Body {
     StreamsGroupDescribe(StreamsGroupDescribeRequest),
     StreamsGroupTopologyDescriptionUpdate(StreamsGroupTopologyDescriptionUpdateRequest),
     UnregisterController(UnregisterControllerRequest),
+    SchemaRegistry(SchemaRegistryRequest),
     Codec(RequestKind),
 }
 
@@ -109,8 +112,13 @@ pub fn decode(mut frame: Bytes) -> Result<Request, DecodeError> {
         let skipped = frame.len() - rest.len();
         frame.advance(skipped);
     }
-    let nulls = shape::check(api_key, version, &frame)
-        .map_err(|err| DecodeError::new(format!("{api_key:?} request v{version}: {err}")))?;
+    let nulls = match versions::BETWEEN_BROKERS.contains(&api_key) {
+        // These have no arrays.
+        true => Ok(Vec::new()),
+        false => shape::check(api_key, version, &frame),
+    };
+    let nulls =
+        nulls.map_err(|err| DecodeError::new(format!("{api_key:?} request v{version}: {err}")))?;
     if !nulls.is_empty() {
         frame = shape::with_nulls(&frame, &nulls);
     }
@@ -144,6 +152,9 @@ pub fn decode(mut frame: Bytes) -> Result<Request, DecodeError> {
             .map(|request| Body::Codec(RequestKind::AddRaftVoter(request.into()))),
         ApiKey::UnregisterController => {
             UnregisterControllerRequest::decode(&mut frame, version).map(Body::UnregisterController)
+        }
+        ApiKey::SchemaRegistry => {
+            SchemaRegistryRequest::decode(&mut frame, version).map(Body::SchemaRegistry)
         }
         _ => by_topic_id::decode(api_key, version, &mut frame)
             .unwrap_or_else(|| {

@@ -4,7 +4,7 @@
 //! [`in_codec`] says where it is behind, and [`crate::messages`] has what it lacks. What is not here is
 //! not advertised, and who asks for it all the same has its connection closed, as Kafka does.
 
-use crate::ApiKey;
+use crate::{ApiKey, between_brokers};
 
 /// Versions from `min` to `max`, both included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,6 +115,9 @@ pub const SERVED: &[(ApiKey, Range)] = &[
     (ApiKey::UnregisterController, versions(0, 0)),
 ];
 
+/// The requests of [`between_brokers`]. They are served, but not advertised.
+pub const BETWEEN_BROKERS: &[ApiKey] = &[ApiKey::SchemaRegistry];
+
 /// Requests from brokers and other controllers. Only controllers' listeners serve them.
 pub const OF_CONTROLLERS_ALONE: &[ApiKey] = &[
     ApiKey::Vote,
@@ -195,6 +198,10 @@ pub fn served(key: ApiKey) -> Option<Range> {
         .iter()
         .find(|(served, _)| *served == key)
         .map(|(_, range)| *range)
+        .or_else(|| {
+            let only = versions(between_brokers::VERSION, between_brokers::VERSION);
+            BETWEEN_BROKERS.contains(&key).then_some(only)
+        })
 }
 
 /// The version under which the codec knows what `version` looks like.
