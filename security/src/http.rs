@@ -1,10 +1,36 @@
-//! The `Authorization` of a request by HTTP, for addresses that only some may read.
+//! The `Authorization` header of HTTP requests.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
 use crate::sasl::Secret;
 
-/// What the header may say. Everybody is admitted if nothing was asked for.
+/// The credentials that a client presents.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Credentials {
+    Password { user: String, password: Secret },
+    Token(Secret),
+}
+
+impl Credentials {
+    /// Reads the header's value. `None` if it is neither well-formed `Basic` nor `Bearer`.
+    pub fn parse(value: &str) -> Option<Self> {
+        let (scheme, rest) = value.trim().split_once(' ')?;
+        match scheme.to_ascii_lowercase().as_str() {
+            "basic" => {
+                let pair = String::from_utf8(STANDARD.decode(rest.trim()).ok()?).ok()?;
+                let (user, password) = pair.split_once(':')?;
+                Some(Self::Password {
+                    user: user.to_owned(),
+                    password: Secret::new(password),
+                })
+            }
+            "bearer" => Some(Self::Token(Secret::new(rest.trim()))),
+            _ => None,
+        }
+    }
+}
+
+/// The fixed credentials of an address without accounts. Everybody is admitted if nothing was asked for.
 #[derive(Debug, Clone, Default)]
 pub struct Allowed {
     /// `user:password`, encoded.
@@ -51,6 +77,20 @@ impl Allowed {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_password_may_have_a_colon() {
+        let password = Credentials::Password {
+            user: "a".to_owned(),
+            password: Secret::new("b:c"),
+        };
+        assert_eq!(Credentials::parse("basic  YTpiOmM="), Some(password));
+        let token = Credentials::Token(Secret::new("t"));
+        assert_eq!(Credentials::parse("Bearer t"), Some(token));
+        for malformed in ["", "Basic", "Basic a:b", "Basic YQ==", "Digest YTpiOmM="] {
+            assert_eq!(Credentials::parse(malformed), None, "{malformed}");
+        }
+    }
 
     #[test]
     fn only_who_knows_the_password_or_the_token_is_admitted() {

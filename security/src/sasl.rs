@@ -9,6 +9,7 @@ pub mod kerberos;
 pub mod oauthbearer;
 pub mod plain;
 pub mod scram;
+pub mod verifier;
 
 use std::fmt;
 

@@ -35,10 +35,14 @@ impl Key {
         ids.find(|id| constant_time::verify_slices_are_equal(&self.hmac(id), hmac).is_ok())
     }
 
-    /// What whoever has the token logs in with. It takes milliseconds.
+    /// The password of the token with this id.
+    pub fn password(&self, id: &str) -> Secret {
+        Secret::new(to_text(&self.hmac(id)))
+    }
+
+    /// The SCRAM credential of that password. It takes milliseconds.
     pub fn credential(&self, hash: Hash, id: &str) -> Credential {
-        let password = Secret::new(to_text(&self.hmac(id)));
-        Credential::salted_by_name(hash, id, Some(&password))
+        Credential::salted_by_name(hash, id, Some(&self.password(id)))
     }
 }
 
