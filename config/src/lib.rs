@@ -21,6 +21,7 @@ mod error;
 pub mod features;
 mod fetching;
 mod group;
+mod http;
 mod initial_controllers;
 mod jaas_file;
 mod java_options;
@@ -32,12 +33,14 @@ mod open_listeners;
 pub mod properties;
 mod providers;
 mod quotas;
+mod registry;
 mod sasl;
 mod schema_validation;
 mod settings;
 mod share;
 mod sockets;
 mod sources;
+mod state_topics;
 mod streams;
 mod table;
 #[cfg(test)]
@@ -60,18 +63,21 @@ pub use environment::FirstTopic;
 pub use error::{Error, Problem};
 pub use fetching::{Fetching, is_throttled};
 pub use group::{ConsumerGroupConfig, Groups, MigrationPolicy};
+pub use http::HttpListener;
 pub use initial_controllers::InitialController;
 pub use jaas_file::JaasFile;
 pub use java_options::java_property;
 pub use key::{Key, Kind, Update, Value};
 pub use listeners::{Listener, Protocol, Voter};
 pub use quotas::QuotaWindows;
+pub use registry::RegistryConfig;
 pub use sasl::{Offer, Sasl, Users};
 pub use settings::Origin;
 pub use share::{OffsetReset, ShareGroupConfig, ShareGroups};
 pub use sockets::Sockets;
 pub use sources::Sources;
 pub use sources::client_properties;
+pub use state_topics::StateTopic;
 pub use streams::{StreamsGroupConfig, StreamsGroups};
 pub use tiering::{RemoteQuota, TieringConfig};
 pub use tokens::DelegationTokens;
@@ -193,6 +199,7 @@ pub struct Config {
     pub streams: StreamsGroups,
     /// `Some` on a broker with `remote.log.storage.system.enable=true`.
     pub tiering: Option<TieringConfig>,
+    pub registry: RegistryConfig,
 
     pub metadata_log_max_record_bytes_between_snapshots: u64,
     pub metadata_log_max_snapshot_interval: Duration,
@@ -309,6 +316,11 @@ impl Config {
         let is_between_nodes = |name: &str| has_others && network.is_between_nodes(name);
         let tls = tls::read(&mut read, network.in_use().chain(metrics), is_between_nodes);
         let uses_witnesses = !settings.is_set("broker.session.timeout.ms");
+        let kafka_listeners = http::Listeners {
+            all: &network.listeners,
+            inter_broker: &network.inter_broker_listener_name,
+        };
+        let registry = RegistryConfig::read(&mut read, kafka_listeners);
         let config = Config {
             node_id: node_id(&mut read),
             authorizer: authorizer::read(&mut read),
@@ -408,6 +420,7 @@ impl Config {
             share: ShareGroups::read(&mut read),
             streams: StreamsGroups::read(&mut read),
             tiering: TieringConfig::read(&mut read),
+            registry,
 
             metadata_log_max_record_bytes_between_snapshots: read
                 .long("metadata.log.max.record.bytes.between.snapshots")
@@ -450,6 +463,7 @@ impl Config {
         warnings.extend(oauthbearer::warnings(&config));
         warnings.extend(tls::warnings(&settings, &config));
         warnings.extend(cluster::warning_of_login(&settings, &config));
+        warnings.extend(config.registry.warning());
         let idle = settings.idle_dynamic(&used);
         Ok(Config {
             settings,

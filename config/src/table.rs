@@ -827,6 +827,18 @@ pub(super) static SORDINI: &[Key] = keys! {
         "Where /metrics is served for Prometheus; empty turns it off.";
     "sordini.metrics.security.protocol": String = "PLAINTEXT", OneOf(&["PLAINTEXT", "SSL"]), ReadOnly;
         "Whether metrics are served with TLS: with the stores of listener.name.metrics.ssl.*, else with those of ssl.*.";
+    "sordini.registry.compatibility.level": String = "BACKWARD", OneOfAnyCase(&[
+        "NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE",
+    ]), ReadOnly;
+        "The compatibility level of subjects for which the schema registry has no config.";
+    "sordini.registry.hosts": List = "", Any, ReadOnly;
+        "Further host names by which clients may reach the schema registry; * allows all.";
+    "sordini.registry.listener": String = "", Address, ReadOnly;
+        "Where the schema registry is served, such as 0.0.0.0:8081; empty turns it off. No other registry may write its topic meanwhile.";
+    "sordini.registry.security.listener": String = "", Any, ReadOnly;
+        "The listener whose TLS, SASL mechanisms and accounts hold for the schema registry; by default the only one for clients.";
+    "sordini.registry.topic": String = "_schemas", NonEmpty, ReadOnly;
+        "The topic in which the schema registry keeps its schemas.";
 };
 
 /// Limits that are never in a file: they are set while a reassignment runs, and taken off afterwards.

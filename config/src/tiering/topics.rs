@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use storage::config::Tiering;
-use tiered::metadata;
 
 use crate::{
     Config, Refused,
@@ -45,16 +44,14 @@ impl Config {
             ));
         }
         // Brokers load these topics from their own disks. Apache Kafka accepts the setting, and ignores it.
-        let is_internal = protocol::topic_name::is_internal(name) || name == metadata::TOPIC;
+        let state_topic = self.state_topic(name);
+        let is_internal = protocol::topic_name::is_internal(name) || state_topic.is_some();
         if is_internal && is_tiered && !was_tiered {
             return Err(Refused::InvalidConfig(format!(
                 "The internal topic {name} cannot be tiered."
             )));
         }
-        match name == metadata::TOPIC {
-            true => check_metadata_topic(&new, proposed, existing),
-            false => Ok(()),
-        }
+        state_topic.map_or(Ok(()), |it| it.check(name, &new, proposed, existing))
     }
 }
 
@@ -116,31 +113,6 @@ pub(super) fn check_static_defaults(read: &mut Reader<'_>) {
             read.record(&limits.key("local.retention"), reason, None);
         }
     }
-}
-
-/// Lost metadata is lost data. A value that the topic already has blocks no other change.
-fn check_metadata_topic(
-    topic: &Resolved<'_>,
-    proposed: &Values,
-    existing: &Values,
-) -> Result<(), Refused> {
-    let is_changed = |key: &str| proposed.get(key) != existing.get(key);
-    let is_finite = |key: &str| 0 <= topic.long(key);
-    // A new topic inherits the broker's retention.ms. Apache Kafka's brokers create it with -1, but without retention.bytes.
-    let (key, safe) =
-        if is_finite("retention.ms") && (is_changed("retention.ms") || existing.is_empty()) {
-            ("retention.ms", "-1")
-        } else if is_finite("retention.bytes") && is_changed("retention.bytes") {
-            ("retention.bytes", "-1")
-        } else if topic.list(POLICY).iter().any(|it| it == "compact") && is_changed(POLICY) {
-            (POLICY, "delete")
-        } else {
-            return Ok(());
-        };
-    Err(Refused::InvalidConfig(format!(
-        "{} must have {key}={safe}: without its oldest records, the segments in remote storage cannot be found.",
-        metadata::TOPIC
-    )))
 }
 
 /// The three limits of a topic in one unit, as they are written.

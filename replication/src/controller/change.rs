@@ -317,6 +317,7 @@ impl<'a> Change<'a> {
 pub(super) fn allows_unclean(scene: &Scene<'_>, topic: &Topic) -> bool {
     let allowed = topic_config(scene, topic, "unclean.leader.election.enable");
     allowed.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        && !scene.rules.forbids_unclean_elections(&topic.name)
 }
 
 fn topic_config(scene: &Scene<'_>, topic: &Topic, name: &str) -> Option<String> {

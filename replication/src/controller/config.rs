@@ -46,6 +46,11 @@ pub trait ConfigRules: Send + Sync {
     fn static_value(&self, name: &str) -> Option<String> {
         self.default_value(ResourceKind::Topic, name)
     }
+
+    /// Whether no setting and no request may give this topic a leader that lacks committed records.
+    fn forbids_unclean_elections(&self, _topic: &str) -> bool {
+        false
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -86,6 +86,10 @@ fn elect_one(
     if needless {
         return Err(Refusal::bare(Reason::ElectionNotNeeded));
     }
+    if election == Election::Unclean && scene.rules.forbids_unclean_elections(name) {
+        let why = format!("{name} must not lose records, so it has no unclean elections.");
+        return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
+    }
     Change {
         election,
         ..Change::of(scene, topic, index, partition)
