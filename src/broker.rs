@@ -1,5 +1,6 @@
 //! The state of a running broker, which handlers work with: its partitions, its coordinators and its link to the controllers.
 
+pub(crate) mod accounts;
 pub(crate) mod certificates;
 pub(crate) mod cleaner;
 pub(crate) mod connections;

@@ -40,7 +40,7 @@ use protocol::{
 use security::sasl::Mechanism;
 use tokio::io::AsyncReadExt;
 
-pub(super) use exchange::{Accounts, Exchange, Login, Outcome};
+pub(super) use exchange::{Exchange, Login, Outcome};
 pub(super) use session::{Met, Session};
 
 use super::refusal;

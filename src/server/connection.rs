@@ -41,7 +41,7 @@ use tokio::{
 use tracing::{debug, info};
 
 use super::{
-    authentication::{self, Accounts, Ended, Entrance, Met, Session},
+    authentication::{self, Ended, Entrance, Met, Session},
     dispatch,
     door::Guest,
     files, forwarding,
@@ -52,7 +52,7 @@ use super::{
 };
 use crate::{
     api::fetch,
-    broker::{Broker, witness},
+    broker::{Broker, accounts::Accounts, witness},
     metrics::SoftwareToken,
     request::{
         Context, Role, Software,

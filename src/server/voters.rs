@@ -27,9 +27,10 @@ use tracing::{debug, warn};
 
 use super::{
     Listener,
-    authentication::{self, Accounts, Entrance, Login},
+    authentication::{self, Entrance, Login},
     door::{self, Guest},
 };
+use crate::broker::accounts::Accounts;
 
 /// The size and the key of a request.
 const HEAD_SIZE: usize = 6;

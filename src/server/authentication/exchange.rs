@@ -3,21 +3,20 @@
 use std::{mem, time::Duration};
 
 use config::{Offer, Sasl, Users};
-use replication::{cluster::ClusterImage, controller::tokens};
 use security::{
     principal::Principal,
     sasl::{
-        Mechanism, Refused,
-        client::Login as OwnLogin,
-        gssapi,
+        Mechanism, Refused, gssapi,
         oauthbearer::{self, Claims, Invalid},
         scram::{self, Credential},
         shown,
     },
-    token,
 };
 
-use crate::process::workers::block_in_place;
+use crate::{
+    broker::accounts::{Accounts, Identity},
+    process::workers::block_in_place,
+};
 
 /// Who has logged in, and for how long.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,33 +26,6 @@ pub(in crate::server) struct Login {
     pub(in crate::server) by_token: bool,
     /// In milliseconds since the epoch; `None`: as long as the connection lasts.
     pub(in crate::server) ends_at: Option<i64>,
-}
-
-/// Who a client is, if its password is right.
-#[derive(Debug)]
-pub(in crate::server) struct Identity {
-    principal: Principal,
-    by_token: bool,
-    expires_at: Option<i64>,
-}
-
-impl Identity {
-    fn user(name: &str) -> Self {
-        Self {
-            principal: Principal::user(name),
-            by_token: false,
-            expires_at: None,
-        }
-    }
-}
-
-/// Where SCRAM accounts and delegation tokens are.
-#[derive(Debug, Clone, Copy)]
-pub(in crate::server) enum Accounts<'a> {
-    Metadata(&'a ClusterImage, Option<&'a token::Key>),
-    /// Nothing is known of the cluster yet. Controllers that vote meanwhile are let in by the account that this one would log
-    /// in with itself.
-    Own(Option<&'a OwnLogin>),
 }
 
 /// What is expected next.
@@ -280,66 +252,4 @@ fn ends_at(now_ms: i64, session_max: Option<Duration>, expires_at: Option<i64>) 
         now_ms.saturating_add(max)
     });
     session.into_iter().chain(expires_at).min()
-}
-
-impl Accounts<'_> {
-    fn find(&self, hash: scram::Hash, user: &str) -> Option<Credential> {
-        match self {
-            Self::Metadata(image, _) => {
-                let record = image.credentials().get(&(user.to_owned(), hash.code()))?;
-                Some(Credential {
-                    salt: record.salt.to_vec(),
-                    stored_key: record.stored_key.to_vec(),
-                    server_key: record.server_key.to_vec(),
-                    iterations: u32::try_from(record.iterations).unwrap_or_default(),
-                })
-            }
-            Self::Own(Some(OwnLogin::Scram {
-                hash: own,
-                user: known,
-                password,
-                ..
-            })) if (*own, known.as_str()) == (hash, user) => {
-                Some(Credential::salted_by_name(hash, user, Some(password)))
-            }
-            Self::Own(_) => None,
-        }
-    }
-
-    /// A token that has not expired. Its password need not be stored.
-    fn token(&self, hash: scram::Hash, id: &str, now_ms: i64) -> Option<(Identity, Credential)> {
-        let Self::Metadata(image, Some(key)) = self else {
-            return None;
-        };
-        let token = image.tokens().get(id)?;
-        if tokens::has_expired(token, now_ms) {
-            return None;
-        }
-        let identity = Identity {
-            principal: Principal::parse(&token.owner)?,
-            by_token: true,
-            expires_at: Some(token.expiration_timestamp.min(token.max_timestamp)),
-        };
-        Some((identity, key.credential(hash, id)))
-    }
-
-    /// Its salt is the same on all brokers, and does not change with the accounts.
-    fn decoy(&self, hash: scram::Hash, user: &str) -> Credential {
-        let Self::Metadata(image, _) = self else {
-            return Credential::salted_by_name(hash, user, None);
-        };
-        // Many clusters have the id from an example. The id of a directory is random, and no client learns it before its login.
-        let first_broker = image.brokers.values().next();
-        let directory = first_broker.and_then(|broker| broker.log_dirs.iter().min());
-        let secret = format!(
-            "{}{}",
-            image.cluster_id,
-            directory.copied().unwrap_or_default()
-        );
-        let mut accounts = image.credentials().iter();
-        let usual = accounts.find(|((_, code), _)| *code == hash.code());
-        let iterations = usual.and_then(|(_, account)| u32::try_from(account.iterations).ok());
-        let iterations = iterations.unwrap_or(*scram::ITERATIONS.start());
-        Credential::decoy(hash, user, secret.as_bytes(), iterations)
-    }
 }

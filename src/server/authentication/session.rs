@@ -14,7 +14,8 @@ use kafka_protocol::messages::{RequestKind, ResponseKind};
 use protocol::{error::ErrorCode, request::Body};
 use security::sasl::Refused;
 
-use super::{Accounts, Exchange, Login, Outcome, authenticate_answer, handshake_answer};
+use super::{Exchange, Login, Outcome, authenticate_answer, handshake_answer};
+use crate::broker::accounts::Accounts;
 
 /// Sooner than this after the last one, a new login does not begin, as in Apache Kafka. The first may begin at once.
 const BETWEEN_LOGINS: Duration = Duration::from_secs(1);
