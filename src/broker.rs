@@ -22,6 +22,7 @@ mod parts;
 mod peers;
 mod producer_ids;
 mod refusals;
+pub(crate) mod registry;
 pub(crate) mod share;
 mod stopping;
 pub(crate) mod tiering;
@@ -71,6 +72,7 @@ use self::{
     peers::Peers,
     producer_ids::ProducerIds,
     refusals::Refusals,
+    registry::Registry,
     share::Shares,
     tiering::RemoteStorage,
     witness::Witness,
@@ -124,6 +126,7 @@ pub struct Broker {
     transactions: Transactions,
     shares: Shares,
     remote_storage: Option<Arc<RemoteStorage>>,
+    registry: Registry,
     /// Throttles messages about failed automatic topic creation and about faults of local partitions.
     log_throttle: LogThrottle,
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
@@ -223,6 +226,10 @@ impl Broker {
     /// What share groups have of the partitions that are led here.
     pub(crate) fn shares(&self) -> &Shares {
         &self.shares
+    }
+
+    pub(crate) fn registry(&self) -> &Registry {
+        &self.registry
     }
 
     /// The pending ISR proposals of the partitions that this broker leads.

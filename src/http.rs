@@ -1,48 +1,80 @@
 //! The node's HTTP server. A feature adds a [`Router`], as [`monitoring`] does.
 //!
-//! Each connection carries one request. A new connection never waits for older ones: when there are too many, the oldest that has
-//! sent no request is closed.
+//! A new connection never waits for older ones. When there are too many, the oldest that has sent no request is closed, or else the
+//! one whose last request is oldest.
 
+mod authentication;
 pub(crate) mod monitoring;
+mod origin;
+pub(crate) mod registry;
 
-use std::{
-    collections::VecDeque,
-    io,
-    net::SocketAddr,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use axum::Router;
+use bytes::Bytes;
 use hyper::{
+    Request,
     server::conn::http1,
     service::{Service, service_fn},
 };
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use network::stream::Stream;
-use security::{http::Allowed, tls};
+use security::{http::Allowed, principal::Principal, tls};
 use tokio::{
     net::{TcpListener, TcpStream},
+    sync::{OwnedSemaphorePermit, watch},
     task::{AbortHandle, JoinSet},
-    time::timeout,
+    time::{Instant, sleep, timeout},
 };
 
 use crate::metrics::Metrics;
 
 const LOG: &str = "sordini::metrics::endpoint";
 
-/// Their descriptors come from the few that neither logs nor clients may have.
-const CONNECTIONS_MAX: usize = 48;
-/// The request line and the headers together, in bytes.
-const HEAD_SIZE_MAX: usize = 8 << 10;
-/// For the TLS handshake, the request and its response together.
-const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// For the TLS handshake and the head of the first request.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The bounds of one listener.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    connections: usize,
+    /// The request line and the headers together, in bytes.
+    head_size: usize,
+    /// From the head of a request to that of the next one. It bounds a slow body, a slow reader and an idle connection alike.
+    request_timeout: Duration,
+    keep_alive: bool,
+}
+
+impl Limits {
+    /// The descriptors come from the few that neither logs nor clients may have.
+    pub(crate) const MONITORING: Self = Self {
+        connections: 48,
+        head_size: 8 << 10,
+        request_timeout: Duration::from_secs(10),
+        keep_alive: false,
+    };
+
+    /// For a service whose clients keep their connections, and may send large tokens.
+    pub(crate) fn of_service(connections: usize) -> Self {
+        Self {
+            connections,
+            head_size: 64 << 10,
+            request_timeout: Duration::from_secs(120),
+            keep_alive: true,
+        }
+    }
+}
+
+/// The other end of a connection. Every request has it as an extension.
+#[derive(Debug, Clone)]
+struct Client {
+    address: SocketAddr,
+    /// By its certificate, and anonymous without one. The error says why the certificate names nobody.
+    principal: Result<Principal, String>,
+}
 
 /// A bound address. Nothing is served before [`Endpoint::serve`].
-pub struct Endpoint(TcpListener);
+pub struct Endpoint(pub(crate) TcpListener);
 
 /// The encryption and authentication of an [`Endpoint`]. The default has neither.
 #[derive(Debug, Default)]
@@ -55,7 +87,7 @@ pub struct Access {
 
 struct Connection {
     task: AbortHandle,
-    has_request: Arc<AtomicBool>,
+    last_request_at: watch::Receiver<Option<Instant>>,
 }
 
 impl Endpoint {
@@ -70,69 +102,132 @@ impl Endpoint {
     /// Serves scrapes until it is dropped. There is no node behind it, so it is always ready.
     pub async fn serve(self, metrics: Arc<Metrics>, access: Access) {
         let routes = monitoring::routes(metrics, access.readers, || Ok(()));
-        self.serve_routes(routes, access.tls).await;
+        self.serve_routes(routes, access.tls, Limits::MONITORING)
+            .await;
     }
 
     /// Serves `routes` until it is dropped. They authenticate their requests themselves.
-    pub(crate) async fn serve_routes(self, routes: Router, tls: Option<Arc<tls::Server>>) {
-        let (mut tasks, mut open) = (JoinSet::new(), VecDeque::new());
+    pub(crate) async fn serve_routes(
+        self,
+        routes: Router,
+        tls: Option<Arc<tls::Server>>,
+        limits: Limits,
+    ) {
+        let (mut tasks, mut open) = (JoinSet::new(), Vec::new());
         loop {
-            let socket = self.accept().await;
+            let (socket, address) = self.accept().await;
             while tasks.try_join_next().is_some() {}
-            make_room(&mut open);
-            let has_request = Arc::new(AtomicBool::new(false));
-            let exchange = exchange(socket, tls.clone(), routes.clone(), has_request.clone());
+            make_room(&mut open, limits.connections);
+            let (requested, last_request_at) = watch::channel(None);
+            let expired = expired(last_request_at.clone(), limits.request_timeout);
+            let served = serve(
+                socket,
+                address,
+                tls.clone(),
+                routes.clone(),
+                limits,
+                requested,
+            );
             // A client that goes away or stays silent is not worth a log line.
-            let task = tasks.spawn(timeout(EXCHANGE_TIMEOUT, exchange));
-            open.push_back(Connection { task, has_request });
+            let task = tasks.spawn(async move {
+                tokio::select! {
+                    _ = served => (),
+                    () = expired => (),
+                }
+            });
+            open.push(Connection {
+                task,
+                last_request_at,
+            });
             // The connection reads its request before a crowd behind it can push it out.
             tokio::task::yield_now().await;
         }
     }
 
-    async fn accept(&self) -> TcpStream {
+    async fn accept(&self) -> (TcpStream, SocketAddr) {
         loop {
             match self.0.accept().await {
-                Ok((socket, _)) => return socket,
+                Ok((socket, peer)) => {
+                    return (
+                        socket,
+                        SocketAddr::new(peer.ip().to_canonical(), peer.port()),
+                    );
+                }
                 Err(err) => {
-                    tracing::warn!(target: LOG, %err, "cannot accept a connection for metrics");
+                    tracing::warn!(target: LOG, %err, "cannot accept an HTTP connection");
                     // Most likely no descriptor is free; the next attempt would fail as fast.
-                    tokio::time::sleep(Duration::from_millis(100)).await;
+                    sleep(Duration::from_millis(100)).await;
                 }
             }
         }
     }
 }
 
-/// Closes a connection if there is no room for another. `open` has the oldest first.
-fn make_room(open: &mut VecDeque<Connection>) {
-    open.retain(|it| !it.task.is_finished());
-    if CONNECTIONS_MAX <= open.len() {
-        let silent = open.iter().position(|it| !it.has_request.load(Relaxed));
-        if let Some(closed) = open.remove(silent.unwrap_or(0)) {
-            closed.task.abort();
+/// A body that holds `permit` until its last byte is written.
+fn with_permit(body: impl AsRef<[u8]> + Send + 'static, permit: OwnedSemaphorePermit) -> Bytes {
+    struct Owner<T> {
+        body: T,
+        _permit: OwnedSemaphorePermit,
+    }
+
+    impl<T: AsRef<[u8]>> AsRef<[u8]> for Owner<T> {
+        fn as_ref(&self) -> &[u8] {
+            self.body.as_ref()
         }
+    }
+
+    Bytes::from_owner(Owner {
+        body,
+        _permit: permit,
+    })
+}
+
+/// Closes a connection if there is no room for another. `open` has the oldest first.
+fn make_room(open: &mut Vec<Connection>, max: usize) {
+    open.retain(|it| !it.task.is_finished());
+    if max <= open.len()
+        && let Some(stalest) = (0..open.len()).min_by_key(|at| *open[*at].last_request_at.borrow())
+    {
+        open.remove(stalest).task.abort();
     }
 }
 
-async fn exchange(
+/// Returns when the connection has had no new request for too long.
+async fn expired(mut last_request_at: watch::Receiver<Option<Instant>>, request_timeout: Duration) {
+    let mut limit = FIRST_REQUEST_TIMEOUT;
+    while let Ok(Ok(())) = timeout(limit, last_request_at.changed()).await {
+        limit = request_timeout;
+    }
+}
+
+async fn serve(
     socket: TcpStream,
+    address: SocketAddr,
     tls: Option<Arc<tls::Server>>,
     routes: Router,
-    has_request: Arc<AtomicBool>,
+    limits: Limits,
+    requested: watch::Sender<Option<Instant>>,
 ) -> io::Result<()> {
-    let stream = match tls {
-        None => Stream::Plain(socket),
-        Some(tls) => Stream::accept(socket, &tls).await?,
+    socket.set_nodelay(true)?;
+    let (principal, stream) = match tls {
+        None => (Ok(Principal::anonymous()), Stream::Plain(socket)),
+        Some(tls) => {
+            let stream = Stream::accept(socket, &tls).await?;
+            (tls.principal(stream.certificates()), stream)
+        }
     };
-    let routes = TowerToHyperService::new(routes);
-    let service = service_fn(move |request| {
-        has_request.store(true, Relaxed);
+    let (client, routes) = (
+        Client { address, principal },
+        TowerToHyperService::new(routes),
+    );
+    let service = service_fn(|mut request: Request<_>| {
+        requested.send_replace(Some(Instant::now()));
+        request.extensions_mut().insert(client.clone());
         routes.call(request)
     });
     let connection = http1::Builder::new()
-        .keep_alive(false)
-        .max_header_size(HEAD_SIZE_MAX)
+        .keep_alive(limits.keep_alive)
+        .max_header_size(limits.head_size)
         .title_case_headers(true)
         // `nc` closes its side after the request.
         .half_close(true)
@@ -144,7 +239,6 @@ async fn exchange(
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
@@ -183,7 +277,7 @@ mod tests {
     #[tokio::test]
     async fn a_head_beyond_the_limit_is_refused() {
         let address = start(Router::new()).await;
-        let response = response(address, &"X".repeat(HEAD_SIZE_MAX)).await;
+        let response = response(address, &"X".repeat(Limits::MONITORING.head_size)).await;
         assert!(response.starts_with("HTTP/1.1 431 "), "{response}");
     }
 
@@ -199,7 +293,7 @@ mod tests {
         assert_eq!(Arc::strong_count(&body), 2);
 
         let mut silent = Vec::new();
-        for _ in 0..CONNECTIONS_MAX {
+        for _ in 0..Limits::MONITORING.connections {
             silent.push(TcpStream::connect(address).await.expect("a connection"));
         }
         silent[0].read_u8().await.expect_err("it is closed");
@@ -211,7 +305,7 @@ mod tests {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let endpoint = Endpoint::bind(any).await.expect("a free port");
         let address = endpoint.address().expect("a bound address");
-        tokio::spawn(endpoint.serve_routes(routes, None));
+        tokio::spawn(endpoint.serve_routes(routes, None, Limits::MONITORING));
         address
     }
 

@@ -60,10 +60,11 @@ pub use self::{
 pub mod config {
     pub use ::config::{
         Compression, Config, ConsumerGroupConfig, DelegationTokens, Entry, Error, Fetching,
-        FirstTopic, Groups, Ignored, Key, Kind, Layer, Listener, MigrationPolicy, Offer,
-        OffsetReset, Origin, Problem, Protocol, QuotaWindows, Refused, Sasl, ShareGroupConfig,
-        ShareGroups, Sockets, Source, Sources, StreamsGroupConfig, StreamsGroups, Synonym,
-        TopicConfig, Transactions, Update, Users, Value, Voter, is_throttled, java_property,
+        FirstTopic, Groups, HttpListener, Ignored, Key, Kind, Layer, Listener, MigrationPolicy,
+        Offer, OffsetReset, Origin, Problem, Protocol, QuotaWindows, Refused, RegistryConfig, Sasl,
+        ShareGroupConfig, ShareGroups, Sockets, Source, Sources, StateTopic, StreamsGroupConfig,
+        StreamsGroups, Synonym, TopicConfig, Transactions, Update, Users, Value, Voter,
+        is_throttled, java_property,
     };
 }
 

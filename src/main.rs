@@ -90,7 +90,9 @@ async fn run(config: Config) -> Exit {
             error!("cannot start: {err}{}", cause.unwrap_or_default());
             return match err {
                 StartError::Directory(_) => Exit::Directory,
-                StartError::Listen { .. } | StartError::Metrics { .. } => Exit::Address,
+                StartError::Listen { .. }
+                | StartError::Metrics { .. }
+                | StartError::Http { .. } => Exit::Address,
                 StartError::Host { .. }
                 | StartError::Certificates(_)
                 | StartError::Keys { .. }

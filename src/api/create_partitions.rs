@@ -48,8 +48,15 @@ pub(crate) async fn handle(
         asked.is_err()
     };
     let forbidden: Vec<_> = once.extract_if(.., may_not).collect();
-    let is_fixed = |topic: &mut CreatePartitionsTopic| *topic.name == *tiered::metadata::TOPIC;
-    let fixed: Vec<_> = once.extract_if(.., is_fixed).collect();
+    let mut fixed = Vec::new();
+    once.retain(|topic| {
+        let state_topic = broker.fixed_config().state_topic(&topic.name);
+        fixed.extend(state_topic.map(|it| {
+            let refusal = Refusal::new(Reason::InvalidRequest, it.why_partitions_are_fixed());
+            result(topic.name.clone(), Some(&refusal.into()))
+        }));
+        state_topic.is_none()
+    });
     let mut limit = Mutations::new(broker, ctx, QUOTAS);
     let image = broker.image();
     let (once, throttled) = limit.split(once, |topic| {
@@ -85,13 +92,7 @@ pub(crate) async fn handle(
     results.extend(forbidden.map(|topic| result(topic.name, Some(&err))));
     let throttled = throttled.into_iter();
     results.extend(throttled.map(|topic| result(topic.name, Some(&Error::Throttled))));
-    let why = "The number of this topic's partitions decides where a remote segment's metadata is, and cannot change.";
-    let refusal = Refusal::new(Reason::InvalidRequest, why).into();
-    results.extend(
-        fixed
-            .into_iter()
-            .map(|topic| result(topic.name, Some(&refusal))),
-    );
+    results.extend(fixed);
     let duplicate = Refusal::new(Reason::InvalidRequest, "Duplicate topic name.").into();
     results.extend(
         repeated

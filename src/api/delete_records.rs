@@ -108,7 +108,7 @@ fn delete(
     asked: &DeleteRecordsPartition,
 ) -> Result<Deleted, Error> {
     let partition = broker.partition_for(ctx, Operation::DELETE, topic, asked.partition_index)?;
-    if topic_name::is_internal(topic) {
+    if topic_name::is_internal(topic) || broker.registry_writes(topic) {
         return Err(Error::InternalTopic);
     }
     if !partition.log().config().delete {

@@ -3,7 +3,7 @@
 //! - A topic that is named twice in a request, in whatever way, is refused and stays.
 //! - The answer is sent when the deletion is in the metadata log and this broker serves the topic no
 //!   more; its files go after `file.delete.delay.ms`.
-//! - `delete.topic.enable=false` refuses everything.
+//! - `delete.topic.enable=false` refuses everything. The topic of a schema registry that is on is refused in any case.
 //!
 //! Versions: v5 error message, v6 topic ids (KIP-516).
 
@@ -76,6 +76,11 @@ pub(crate) async fn handle(
         let allowed = name.filter(|_| !may_all);
         let allowed = allowed.map_or(Ok(()), |name| ctx.access.topic(Operation::DELETE, name));
         match allowed {
+            Ok(()) if name.is_some_and(|name| broker.registry_writes(name)) => {
+                let why = "This topic holds the schemas of the schema registry, which is on.";
+                let refusal = Refusal::new(Reason::InvalidRequest, why).into();
+                results.push(result(topic.name, topic.id, Err(&refusal)));
+            }
             Ok(()) => targets.push(topic),
             Err(forbidden) => {
                 // Who may see the topic is told its name.

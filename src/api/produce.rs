@@ -539,7 +539,9 @@ fn find(
         topic.ok_or((|| Error::UnknownTopicOrPartition) as fn() -> Error)?
     };
     // Only Kafka's own tools, which call themselves so, may write to the brokers' topics.
-    if topic_name::is_internal(topic.name()) && ctx.client_id.as_deref() != Some(ADMIN_CLIENT) {
+    if topic_name::is_internal(topic.name()) && ctx.client_id.as_deref() != Some(ADMIN_CLIENT)
+        || broker.registry_writes(topic.name())
+    {
         return Err(|| Error::InternalTopic);
     }
     Ok(topic)

@@ -10,7 +10,7 @@ use security::{
     token,
 };
 
-/// Who a client is, if its password is right.
+/// The identity of a client whose credentials are right.
 #[derive(Debug)]
 pub(crate) struct Identity {
     pub(crate) principal: Principal,
@@ -20,8 +20,12 @@ pub(crate) struct Identity {
 
 impl Identity {
     pub(crate) fn user(name: &str) -> Self {
+        Self::of(Principal::user(name))
+    }
+
+    pub(crate) fn of(principal: Principal) -> Self {
         Self {
-            principal: Principal::user(name),
+            principal,
             by_token: false,
             expires_at: None,
         }
@@ -68,6 +72,12 @@ impl Accounts<'_> {
         id: &str,
         now_ms: i64,
     ) -> Option<(Identity, Credential)> {
+        let (identity, key) = self.token_owner(id, now_ms)?;
+        Some((identity, key.credential(hash, id)))
+    }
+
+    /// The owner of a token that has not expired, and the key that makes its password.
+    pub(crate) fn token_owner(&self, id: &str, now_ms: i64) -> Option<(Identity, &token::Key)> {
         let Self::Metadata(image, Some(key)) = self else {
             return None;
         };
@@ -80,7 +90,7 @@ impl Accounts<'_> {
             by_token: true,
             expires_at: Some(token.expiration_timestamp.min(token.max_timestamp)),
         };
-        Some((identity, key.credential(hash, id)))
+        Some((identity, key))
     }
 
     /// Its salt is the same on all brokers, and does not change with the accounts.

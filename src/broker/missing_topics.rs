@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::StateTopic;
 use protocol::topic_name;
 use replication::{
     controller::topics::NewTopic,
@@ -19,14 +20,16 @@ impl Broker {
         let (config, image) = (self.config(), self.image());
         let topics: Vec<NewTopic> = names
             .into_iter()
-            .filter_map(|name| match topic_name::is_internal(&name) {
-                true => internal_topics::new_topic(&config, &image, &name),
-                // With the defaults for topics it would lose its records after a week.
-                false if name == tiered::metadata::TOPIC => {
+            .filter_map(|name| match config.state_topic(&name) {
+                Some(StateTopic::RemoteLogMetadata) => {
                     let tiering = config.tiering.as_ref();
                     tiering.map(|it| internal_topics::remote_log_metadata(&config, it, &image))
                 }
-                false => config.auto_create_topics_enable.then(|| NewTopic {
+                Some(StateTopic::Schemas) => Some(internal_topics::schemas(&config, &image)),
+                None if topic_name::is_internal(&name) => {
+                    internal_topics::new_topic(&config, &image, &name)
+                }
+                None => config.auto_create_topics_enable.then(|| NewTopic {
                     name,
                     // -1 leaves it to the controller's configuration.
                     partition_count: match config.is_set("num.partitions") {

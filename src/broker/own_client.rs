@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use kafka_protocol::{
     messages::{
         BrokerId, FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, ProduceRequest,
@@ -107,42 +108,21 @@ impl Target {
         broker: &Broker,
         offset: i64,
     ) -> Result<Vec<Batch>, ErrorCode> {
-        let records = match self.local(broker)? {
-            Some(partition) => {
-                let read = tokio::task::spawn_blocking(move || {
-                    let reader = (Isolation::ReadUncommitted, Source::Leader);
-                    let read = partition.read(
-                        offset,
-                        FETCH_MAX_BYTES as usize,
-                        true,
-                        reader,
-                        clock::now(),
-                    )?;
-                    Ok(read.slice.map(|slice| slice.read()).transpose()?)
-                });
-                read.await
-                    .unwrap_or(Err(PartitionError::ShuttingDown))
-                    .map_err(code_of)?
-            }
-            None => {
-                let partition = FetchPartition::default()
-                    .with_partition(self.index)
-                    .with_current_leader_epoch(self.leader_epoch)
-                    .with_fetch_offset(offset)
-                    .with_partition_max_bytes(FETCH_MAX_BYTES);
-                let topic = FetchTopic::default()
-                    .with_topic(self.name())
-                    .with_partitions(vec![partition]);
-                let request = FetchRequest::default().with_topics(vec![topic]);
-                let response = self.call(broker, BY_NAME, &request).await?;
-                let results = response.responses.into_iter().flat_map(|it| it.partitions);
-                only(results, |it| it.error_code)?.records
-            }
-        };
-        match records.filter(|records| !records.is_empty()) {
-            Some(records) => Batch::whole(records).map_err(|_| ErrorCode::CorruptMessage),
-            None => Ok(Vec::new()),
+        if let Some(partition) = self.local(broker)? {
+            return read(&partition, offset, Source::Leader).await;
         }
+        let partition = FetchPartition::default()
+            .with_partition(self.index)
+            .with_current_leader_epoch(self.leader_epoch)
+            .with_fetch_offset(offset)
+            .with_partition_max_bytes(FETCH_MAX_BYTES);
+        let topic = FetchTopic::default()
+            .with_topic(self.name())
+            .with_partitions(vec![partition]);
+        let request = FetchRequest::default().with_topics(vec![topic]);
+        let response = self.call(broker, BY_NAME, &request).await?;
+        let results = response.responses.into_iter().flat_map(|it| it.partitions);
+        batches(only(results, |it| it.error_code)?.records)
     }
 
     /// The log start offset.
@@ -209,8 +189,19 @@ impl Target {
         Ok((found.leader_epoch == epoch).then_some(found.end_offset))
     }
 
+    /// Returns when the cluster image no longer has this leader.
+    pub(crate) async fn replaced(&self, broker: &Broker) {
+        let mut images = broker.link().watch();
+        let replaced = images.wait_for(|image| {
+            let partition = image.partition(&self.topic, self.index);
+            partition.is_none_or(|it| it.leader != self.leader)
+        });
+        // An error means that the broker stops.
+        let _ = replaced.await;
+    }
+
     /// The replica here, if it is the leader.
-    fn local(&self, broker: &Broker) -> Result<Option<Arc<Partition>>, ErrorCode> {
+    pub(crate) fn local(&self, broker: &Broker) -> Result<Option<Arc<Partition>>, ErrorCode> {
         if self.leader != broker.node_id() {
             return Ok(None);
         }
@@ -259,7 +250,30 @@ impl Target {
     }
 }
 
-fn code_of(err: PartitionError) -> ErrorCode {
+/// Committed batches of a local replica, as [`Target::fetch`] returns them.
+pub(crate) async fn read(
+    partition: &Arc<Partition>,
+    offset: i64,
+    source: Source,
+) -> Result<Vec<Batch>, ErrorCode> {
+    let partition = Arc::clone(partition);
+    let read = tokio::task::spawn_blocking(move || {
+        let reader = (Isolation::ReadUncommitted, source);
+        let read = partition.read(offset, FETCH_MAX_BYTES as usize, true, reader, clock::now())?;
+        Ok(read.slice.map(|slice| slice.read()).transpose()?)
+    });
+    let records = read.await.unwrap_or(Err(PartitionError::ShuttingDown));
+    batches(records.map_err(code_of)?)
+}
+
+fn batches(records: Option<Bytes>) -> Result<Vec<Batch>, ErrorCode> {
+    match records.filter(|records| !records.is_empty()) {
+        Some(records) => Batch::whole(records).map_err(|_| ErrorCode::CorruptMessage),
+        None => Ok(Vec::new()),
+    }
+}
+
+pub(crate) fn code_of(err: PartitionError) -> ErrorCode {
     Error::Partition(err).code()
 }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
-use config::{Config, Kind, Refused};
+use config::{Config, Kind, Refused, StateTopic};
 use replication::{
     cluster::{Resource, ResourceKind},
     controller::config::ConfigRules,
@@ -71,5 +71,9 @@ impl ConfigRules for ConfigValidator {
 
     fn static_value(&self, name: &str) -> Option<String> {
         self.static_values.get(name).cloned()
+    }
+
+    fn forbids_unclean_elections(&self, topic: &str) -> bool {
+        self.config.load().state_topic(topic) == Some(StateTopic::Schemas)
     }
 }

@@ -153,6 +153,26 @@ pub(crate) fn remote_log_metadata(
     }
 }
 
+/// The schema registry's topic. It has as many replicas as that of the groups' offsets.
+pub(crate) fn schemas(config: &Config, image: &ClusterImage) -> NewTopic {
+    let replication_factor = Replicas::of(config, image).offsets;
+    let min_isr = if 3 <= replication_factor { "2" } else { "1" };
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("min.insync.replicas", min_isr),
+        ("unclean.leader.election.enable", "false"),
+    ];
+    NewTopic {
+        name: config.registry.topic.clone(),
+        partition_count: 1,
+        replication_factor,
+        assignments: Vec::new(),
+        configs: configs
+            .map(|(key, value)| (key.to_owned(), Some(value.to_owned())))
+            .into(),
+    }
+}
+
 /// `None` for a topic that no coordinator here uses.
 pub(crate) fn new_topic(config: &Config, image: &ClusterImage, name: &str) -> Option<NewTopic> {
     let (groups, transactions) = (&config.groups, &config.transactions);

@@ -12,8 +12,9 @@ use axum::{
 };
 use bytes::Bytes;
 use security::http::Allowed;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 
+use super::with_permit;
 use crate::metrics::Metrics;
 
 const LIVE: &str = "/health/live";
@@ -23,18 +24,6 @@ const READY: &str = "/health/ready";
 const SCRAPES_MAX: usize = 8;
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-
-/// The body of a scrape. It counts against [`SCRAPES_MAX`] until its last byte is written.
-struct Page {
-    text: String,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for Page {
-    fn as_ref(&self) -> &[u8] {
-        self.text.as_bytes()
-    }
-}
 
 /// The error of `readiness` is one line that says why the node does not serve.
 pub(crate) fn routes(
@@ -79,13 +68,10 @@ async fn scrape(
     State((metrics, permits)): State<(Arc<Metrics>, Arc<Semaphore>)>,
 ) -> Result<Bytes, StatusCode> {
     let failed = StatusCode::INTERNAL_SERVER_ERROR;
-    let _permit = permits.acquire_owned().await.or(Err(failed))?;
+    let permit = permits.acquire_owned().await.or(Err(failed))?;
     // With ten thousand partitions this takes milliseconds that no other task should wait for. The thread keeps the permit,
     // because it goes on when the connection is closed.
-    let page = tokio::task::spawn_blocking(move || {
-        let text = metrics.render();
-        Bytes::from_owner(Page { text, _permit })
-    });
+    let page = tokio::task::spawn_blocking(move || with_permit(metrics.render(), permit));
     page.await.or(Err(failed))
 }
 

@@ -481,6 +481,19 @@ metrics! {
     REMOTE_CACHE_BYTES = "sordini_remote_cache_bytes", Gauge, Bytes;
         "Memory of the cache of remote data, downloads included.";
 
+    REGISTRY_SUBJECTS = "sordini_registry_subjects", Gauge, Count;
+        "Subjects in the schema registry.";
+    REGISTRY_VERSIONS = "sordini_registry_versions", Gauge, Count;
+        "Versions of all subjects.";
+    REGISTRY_IDS = "sordini_registry_ids", Gauge, Count;
+        "Schema ids of all contexts.";
+    REGISTRY_AGE = "sordini_registry_state_age_seconds", Gauge, Seconds;
+        "The time since this broker last had all records of the registry's topic; -1 while it loads.";
+    REGISTRY_SKIPPED_RECORDS = "sordini_registry_skipped_records_total", Counter, Count;
+        "Records of the registry's topic that this broker could not read, or that are void.";
+    REGISTRY_RESPONSES = "sordini_registry_responses_total", Counter, Count;
+        "Responses of the schema registry, by the class of their HTTP status.";
+
     PROCESS_CPU_SECONDS = "process_cpu_seconds_total", Counter, Seconds;
         "Processor time used, in user and kernel mode.";
     PROCESS_RESIDENT_MEMORY = "process_resident_memory_bytes", Gauge, Bytes;

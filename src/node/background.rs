@@ -1,5 +1,5 @@
 //! A broker's background tasks: they follow the cluster image, check the log directories, apply retention, compact logs, write
-//! checkpoints and move segments to remote storage.
+//! checkpoints, move segments to remote storage and read the schema registry's topic.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -45,6 +45,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         broker.spawn_until_stop(keep_time),
         broker.spawn_until_stop(call_controller),
         broker.spawn_until_stop(tier),
+        broker.spawn_until_stop(|broker| async move { broker.registry().follow(&broker).await }),
         tokio::spawn(cleaner::run(Arc::clone(broker))),
         tokio::spawn(watch_directories(Arc::clone(broker), to_tell)),
         every(broker, TICK, finish_pending),
@@ -206,8 +207,8 @@ fn expire_producers(broker: &Broker) {
 fn retain(broker: &Broker) {
     let mut postponed = Vec::new();
     for partition in broker.partitions().all() {
-        // It may have inherited a retention from the broker. Without its oldest records, remote segments cannot be found.
-        if &*partition.name().topic == tiered::metadata::TOPIC {
+        // Such a topic may have inherited a retention from the broker.
+        if (broker.fixed_config().state_topic(&partition.name().topic)).is_some() {
             continue;
         }
         let (log, now) = (partition.log(), clock::now());

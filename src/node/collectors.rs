@@ -8,6 +8,7 @@ mod groups;
 mod label;
 mod quorum;
 mod quotas;
+mod registry;
 mod shares;
 mod stalls;
 mod tiering;
@@ -95,6 +96,7 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     }
     transactions::scrape(broker, to);
     quotas::scrape(broker, to);
+    registry::scrape(broker, to);
 
     let sessions = broker.lock_fetch_sessions();
     to.gauge(&list::FETCH_SESSION_COUNT, &[], sessions.len() as f64);

@@ -16,6 +16,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(5);
 pub struct Running {
     pub(super) broker: Arc<Broker>,
     pub(super) metrics_address: Option<SocketAddr>,
+    pub(super) registry_address: Option<SocketAddr>,
     pub(super) tasks: Vec<JoinHandle<()>>,
 }
 
@@ -32,6 +33,11 @@ impl Running {
     /// Where metrics are served, if they are.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics_address
+    }
+
+    /// Where the schema registry is served, if it is.
+    pub fn registry_address(&self) -> Option<SocketAddr> {
+        self.registry_address
     }
 
     /// Returns when the broker cannot go on, with the reason. A clean shutdown is no longer possible: the process should exit.

@@ -47,7 +47,9 @@ use uuid::Uuid;
 
 pub use self::error::StartError;
 use self::{
-    binding::{bind, bind_metrics, listen, metrics_access, serve, serve_added, serve_metrics},
+    binding::{
+        HttpPort, bind, bind_metrics, listen, metrics_access, serve, serve_added, serve_metrics,
+    },
     tasks::{fail_with_controller, fail_with_metadata, send_heartbeats, watch_sessions},
 };
 use super::{
@@ -99,10 +101,11 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         Ok((
             bind(&config, &certificates).await?,
             bind_metrics(&config).await?,
+            HttpPort::of_registry(&config).await?,
         ))
     };
     let bound = bound.await;
-    let (listeners, endpoint) =
+    let (listeners, endpoint, registry) =
         bound.map_err(|err: StartError| in_use(&*disk, &config).unwrap_or(err))?;
     let metrics = Arc::new(Metrics::default());
     let health = Health::shown_in(&metrics);
@@ -166,7 +169,8 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         }
     };
     formatting::format_initial_controller(&*disk, &config, &cluster_id, now)?;
-    let budget = DescriptorBudget::of_process(config.log_dirs.len());
+    let mut budget = DescriptorBudget::of_process(config.log_dirs.len());
+    let registry = registry.map(|port| (port, budget.take_http_connections()));
     let (directories, unusable) = open_directories(&disk, &config, &cluster_id, budget.files, now)?;
     let remote_storage = config.tiering.as_ref().zip(directories.first());
     let remote_storage =
@@ -249,6 +253,10 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     }
     tasks.extend(serve(&broker, listen(listeners, broker.fixed_config())?));
     tasks.push(serve_added(&broker, added));
+    let registry_address = registry.as_ref().map(|(port, _)| port.address());
+    if let Some((port, connections)) = registry {
+        tasks.push(port.serve_registry(&broker, connections)?);
+    }
     warn_of_metadata(&broker);
     health.enter(Phase::Running(Arc::downgrade(&broker)));
     // Apache Kafka's words: the Testcontainers modules of Rust and of Java wait for these two lines.
@@ -257,6 +265,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     Ok(Running {
         broker,
         metrics_address,
+        registry_address,
         tasks,
     })
 }

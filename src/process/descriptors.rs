@@ -23,6 +23,9 @@ const FILES_MIN: usize = 16;
 /// For everything else: listeners, the controller's log, the runtime, checkpoints while they are written.
 const OTHERS: usize = 128;
 
+/// The most connections of one HTTP service. Its clients reconnect if an idle connection is closed.
+const HTTP_CONNECTIONS_MAX: usize = 1024;
+
 /// The broker warns at startup if the limit is below this.
 const FEW: usize = 4096;
 
@@ -54,6 +57,13 @@ impl DescriptorBudget {
             );
         }
         budget
+    }
+
+    /// Takes the connections of one HTTP service out of those of Kafka's clients.
+    pub(crate) fn take_http_connections(&mut self) -> usize {
+        let taken = (self.connections / 4).min(HTTP_CONNECTIONS_MAX);
+        self.connections -= taken;
+        taken.max(1)
     }
 
     fn of(limit: usize, directories: usize) -> Self {

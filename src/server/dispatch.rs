@@ -166,6 +166,7 @@ table! {
         Codec(Req::AlterShareGroupOffsets(req)) => alter_share_group_offsets::handle(broker, ctx, req).await,
         Codec(Req::DeleteShareGroupOffsets(req)) => delete_share_group_offsets::handle(broker, ctx, req).await,
         Body::UnregisterController(req) => unregister_controller::handle(broker, ctx, req).await,
+        Body::SchemaRegistry(req) => schema_registry::handle(broker, ctx, req).await,
     }
     // Requests from other nodes to this node's controller, authorized here for all rows. An inactive controller says so.
     controller {

@@ -20,7 +20,7 @@ pub(crate) struct Port {
 impl Port {
     /// Binds to the first address that `host:port` stands for. An empty host is every address, IPv6 ones included where the system
     /// has them.
-    pub(super) async fn reserve(host: &str, port: u16, sockets: Sockets) -> io::Result<Self> {
+    pub(crate) async fn reserve(host: &str, port: u16, sockets: Sockets) -> io::Result<Self> {
         let addresses: Vec<SocketAddr> = match host {
             "" => vec![
                 (Ipv6Addr::UNSPECIFIED, port).into(),
@@ -39,11 +39,11 @@ impl Port {
     }
 
     /// The address with the port that the system has chosen for port 0.
-    pub(super) fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
-    pub(super) fn listen(self) -> io::Result<TcpListener> {
+    pub(crate) fn listen(self) -> io::Result<TcpListener> {
         // Linux checks the port again, and connections of the last process may still be in TIME_WAIT.
         self.socket.set_reuse_address(true)?;
         self.socket.listen(self.backlog)?;

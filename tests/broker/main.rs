@@ -33,6 +33,7 @@ mod produce_fetch;
 mod public_paths;
 mod quorum;
 mod quotas;
+mod registry;
 mod replicas;
 mod restarts;
 mod rights;

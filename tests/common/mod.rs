@@ -3,6 +3,7 @@
 
 #![allow(dead_code, reason = "each test uses its part of this")]
 
+pub(crate) mod http;
 pub(crate) mod nodes;
 pub(crate) mod peers;
 pub(crate) mod requests;

@@ -1,8 +1,8 @@
 //! The addresses that a node listens on.
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
-use config::Config;
+use config::{Config, HttpListener};
 use tokio::{
     sync::{mpsc::UnboundedReceiver, watch},
     task::JoinHandle,
@@ -100,6 +100,60 @@ pub(super) async fn bind_metrics(config: &Config) -> Result<Option<http::Endpoin
     }
 }
 
+/// The reserved port of an HTTP service.
+pub(super) struct HttpPort {
+    port: Port,
+    /// The setting that has the address.
+    key: &'static str,
+    listener: HttpListener,
+}
+
+impl HttpPort {
+    pub(super) async fn of_registry(config: &Config) -> Result<Option<Self>, StartError> {
+        let Some(listener) = config.registry.listener.clone() else {
+            return Ok(None);
+        };
+        let (key, address) = ("sordini.registry.listener", listener.address);
+        let port = Port::reserve(&address.ip().to_string(), address.port(), config.sockets).await;
+        let port = port.map_err(|source| StartError::Http {
+            key,
+            address,
+            source,
+        })?;
+        Ok(Some(Self {
+            port,
+            key,
+            listener,
+        }))
+    }
+
+    pub(super) fn address(&self) -> SocketAddr {
+        self.port.address()
+    }
+
+    /// Opens the port, and serves the schema registry there until the broker stops.
+    pub(super) fn serve_registry(
+        self,
+        broker: &Arc<Broker>,
+        connections: usize,
+    ) -> Result<JoinHandle<()>, StartError> {
+        let (key, address, security) = (self.key, self.address(), &self.listener.security);
+        let socket = self.port.listen().map_err(|source| StartError::Http {
+            key,
+            address,
+            source,
+        })?;
+        let (protocol, listener) = (security.protocol, &security.name);
+        info!(target: LOG, %address, %protocol, security_listener = listener, "serving the schema registry");
+        let routes = http::registry::routes(broker, &self.listener);
+        let (tls, limits) = (
+            broker.certificates().server(listener),
+            http::Limits::of_service(connections),
+        );
+        Ok(broker.spawn_until_stop(|_| http::Endpoint(socket).serve_routes(routes, tls, limits)))
+    }
+}
+
 pub(super) fn metrics_access(config: &Config, certificates: &Certificates) -> http::Access {
     http::Access {
         tls: certificates.server(config::METRICS),
@@ -123,7 +177,7 @@ pub(super) fn serve_metrics(
     let health = Arc::clone(health);
     let readiness = move || health.readiness();
     let routes = http::monitoring::routes(Arc::clone(metrics), access.readers, readiness);
-    let scrapes = endpoint.serve_routes(routes, access.tls);
+    let scrapes = endpoint.serve_routes(routes, access.tls, http::Limits::MONITORING);
     let mut stopping = stopping.subscribe();
     tokio::spawn(async move {
         tokio::select! {

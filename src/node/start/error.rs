@@ -22,6 +22,12 @@ pub enum StartError {
         address: SocketAddr,
         source: io::Error,
     },
+    /// The address that the setting `key` gives an HTTP service cannot be bound.
+    Http {
+        key: &'static str,
+        address: SocketAddr,
+        source: io::Error,
+    },
     /// A host has no address.
     Host {
         key: &'static str,
@@ -57,6 +63,11 @@ impl fmt::Display for StartError {
                     "cannot serve metrics on {address} ({METRICS_LISTENER}): {source}"
                 )
             }
+            Self::Http {
+                key,
+                address,
+                source,
+            } => write!(f, "cannot listen on {address} ({key}): {source}"),
             Self::Tiering(why) => write!(f, "tiered storage: {why}"),
             Self::Host { key, host, source } => {
                 write!(f, "the host {host} of {key} has no address: {source}")

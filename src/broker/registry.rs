@@ -1,0 +1,281 @@
+//! The schema registry's IO. The crate `registry` decides, and this module reads and writes its topic.
+//!
+//! ```text
+//! request -> a known id? -> catch up -> decide -> no records? -> response
+//!                                                 records:  at the leader: decide again -> append -> commit -> replay
+//! ```
+//!
+//! - Every broker replays the committed records. Its state may be old, but it never has to take anything back.
+//! - Only the leader of the topic's partition appends, and only behind a log that it has replayed to its last record. The leader
+//!   epoch fences an earlier leader, so no two decisions rest on the same state.
+
+mod forwarding;
+mod reading;
+mod writing;
+
+use std::{
+    net::IpAddr,
+    ops::Deref,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use arc_swap::{ArcSwap, Guard};
+use bytes::Bytes;
+use config::StateTopic;
+use hyper::http;
+use protocol::{ApiKey, error::ErrorCode};
+use registry::{
+    rest::{self, Decision, Operation, Request, Resource, Server},
+    state::State,
+};
+use security::{
+    acl::{self, access::Access},
+    principal::Principal,
+};
+use tokio::sync::{Notify, Semaphore};
+use uuid::Uuid;
+
+use super::Broker;
+use crate::process::lock;
+
+/// Confluent's codes.
+const STORE_FAILED: u32 = 50001;
+const TIMED_OUT: u32 = 50002;
+const FORWARDING_FAILED: u32 = 50003;
+const NO_LEADER: u32 = 50004;
+
+/// The pause before another attempt while the partition has no leader that can serve.
+const BACKOFF: Duration = Duration::from_millis(25);
+
+/// Schemas are parsed and compared for so many requests at a time. The other processors are for producers and consumers.
+const DECISIONS_MAX: usize = 2;
+
+/// Room in a batch for its header and those of its records, in bytes.
+const BATCH_OVERHEAD: usize = 1024;
+
+type Response = http::Response<Bytes>;
+
+/// A broker's copy of the registry. Without a listener it stays empty until a topic's validation needs it.
+pub(crate) struct Registry {
+    snapshot: ArcSwap<Snapshot>,
+    /// When the last complete read of the topic began.
+    read_at: Mutex<Option<Instant>>,
+    /// Starts the task that follows the topic.
+    needed: Notify,
+    reading: Semaphore,
+    writing: Semaphore,
+    deciding: Arc<Semaphore>,
+    skipped_count: AtomicU64,
+    /// By the first digit of the HTTP status.
+    response_counts: [AtomicU64; 6],
+}
+
+/// The state after a part of the committed log.
+#[derive(Clone, Default)]
+pub(crate) struct Snapshot {
+    state: State,
+    /// Nil while there is no topic.
+    topic_id: Uuid,
+    next_offset: i64,
+}
+
+/// A request with its authenticated client.
+pub(crate) struct Call {
+    /// As it came, for the leader.
+    http: http::Request<Bytes>,
+    request: Request,
+    principal: Principal,
+    host: IpAddr,
+}
+
+impl Default for Registry {
+    fn default() -> Self {
+        Self {
+            snapshot: ArcSwap::default(),
+            read_at: Mutex::default(),
+            needed: Notify::new(),
+            reading: Semaphore::new(1),
+            writing: Semaphore::new(1),
+            deciding: Arc::new(Semaphore::new(DECISIONS_MAX)),
+            skipped_count: AtomicU64::default(),
+            response_counts: Default::default(),
+        }
+    }
+}
+
+impl Registry {
+    /// The state as far as this broker has read it. [`Self::catch_up`] returns a current one.
+    pub(crate) fn state(&self) -> Guard<Arc<Snapshot>> {
+        self.snapshot.load()
+    }
+
+    /// Serves a request to the REST API.
+    pub(crate) async fn serve(&self, broker: &Broker, call: Call) -> Result<Response, rest::Error> {
+        let (server, permissions) = (server(broker), call.permissions(broker));
+        if let Some(response) = call.request.known(&self.state(), &server, &permissions) {
+            return Ok(response);
+        }
+        let call = Arc::new(call);
+        let snapshot = match self.catch_up(broker).await {
+            Ok(snapshot) => snapshot,
+            Err(code) => {
+                let snapshot = self.snapshot.load_full();
+                let known = move || call.request.known_slowly(&snapshot, &server, &permissions);
+                let known = self.blocking(known).await?;
+                return known.ok_or_else(|| unavailable(broker, code));
+            }
+        };
+        let decision = self.decide(broker, &call, &snapshot).await?;
+        if decision.records.is_empty() {
+            return Ok(decision.response);
+        }
+        self.write(broker, &call, (snapshot, decision)).await
+    }
+
+    pub(crate) fn count_response(&self, status: http::StatusCode) {
+        if let Some(count) = self.response_counts.get(usize::from(status.as_u16() / 100)) {
+            count.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// The number of responses whose status begins with `digit`, which is at most 5.
+    pub(crate) fn response_count(&self, digit: usize) -> u64 {
+        self.response_counts[digit].load(Relaxed)
+    }
+
+    /// The number of unreadable records that replay has met.
+    pub(crate) fn skipped_count(&self) -> u64 {
+        self.skipped_count.load(Relaxed)
+    }
+
+    /// The time since this broker last had all committed records. `None` before the first complete read.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        lock(&self.read_at).map(|at| at.elapsed())
+    }
+
+    async fn decide(
+        &self,
+        broker: &Broker,
+        call: &Arc<Call>,
+        snapshot: &Arc<Snapshot>,
+    ) -> Result<Decision, rest::Error> {
+        let (server, permissions) = (server(broker), call.permissions(broker));
+        let (call, snapshot) = (Arc::clone(call), Arc::clone(snapshot));
+        self.blocking(move || call.request.decide(&snapshot, &server, &permissions))
+            .await
+    }
+
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, rest::Error> {
+        // The thread holds the permit, because it goes on when the client disconnects.
+        let permit = Arc::clone(&self.deciding).acquire_owned().await;
+        let done = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            work()
+        });
+        let failed = |_| rest::Error::new(500, "Internal Server Error");
+        done.await.map_err(failed)
+    }
+}
+
+impl Broker {
+    /// Whether this is the topic of a registry that is on. No client may change its records then.
+    pub(crate) fn registry_writes(&self, topic: &str) -> bool {
+        self.fixed_config().state_topic(topic) == Some(StateTopic::Schemas)
+    }
+}
+
+impl Deref for Snapshot {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        &self.state
+    }
+}
+
+impl Call {
+    /// Fails if the request has no route, or a malformed parameter or body.
+    pub(crate) fn new(
+        http: http::Request<Bytes>,
+        principal: Principal,
+        host: IpAddr,
+    ) -> Result<Self, rest::Error> {
+        Ok(Self {
+            request: Request::parse(&http)?,
+            http,
+            principal,
+            host,
+        })
+    }
+
+    fn permissions(&self, broker: &Broker) -> Permissions {
+        Permissions(broker.access(&self.principal, self.host, ApiKey::SchemaRegistry))
+    }
+}
+
+/// Kafka's ACLs, as the registry consults them.
+struct Permissions(Access);
+
+impl rest::Authorizer for Permissions {
+    fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        let operation = match operation {
+            Operation::Describe => acl::Operation::DESCRIBE,
+            Operation::Write => acl::Operation::WRITE,
+            Operation::Delete => acl::Operation::DELETE,
+            Operation::AlterConfigs => acl::Operation::ALTER_CONFIGS,
+        };
+        match resource {
+            Resource::Topic(name) => self.0.topic(operation, name).is_ok(),
+            Resource::Cluster => self.0.cluster(operation).is_ok(),
+        }
+    }
+
+    fn shows(&self, topic: &str) -> bool {
+        self.0.sees_topic(topic)
+    }
+}
+
+fn server(broker: &Broker) -> Server {
+    let config = &broker.fixed_config().registry;
+    // Only the leader's limit counts, and it has a replica.
+    let replica = broker.partition(&config.topic, 0);
+    let batch_size_max = replica.map_or(usize::MAX, |it| it.max_message_bytes());
+    Server {
+        cluster_id: broker.image().cluster_id.to_string(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        commit_id: "unknown".to_owned(),
+        compatibility: (config.compatibility_level.parse()).expect("the config checks the level"),
+        records_size_max: batch_size_max.saturating_sub(BATCH_OVERHEAD),
+    }
+}
+
+/// The error for a topic that cannot be read or written. Clients retry it.
+fn unavailable(broker: &Broker, code: ErrorCode) -> rest::Error {
+    let number = match code {
+        ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower => NO_LEADER,
+        ErrorCode::RequestTimedOut => TIMED_OUT,
+        _ => STORE_FAILED,
+    };
+    rest::Error::new(number, reason(&broker.fixed_config().registry.topic, code))
+}
+
+fn reason(topic: &str, code: ErrorCode) -> String {
+    match code {
+        ErrorCode::UnknownTopicOrPartition => {
+            format!("The topic {topic} does not exist yet. The broker's log says why.")
+        }
+        ErrorCode::TopicAuthorizationFailed => {
+            format!("The principal of this broker needs READ on the topic {topic}.")
+        }
+        ErrorCode::ClusterAuthorizationFailed => {
+            "The principal of this broker needs CLUSTER_ACTION on the cluster.".to_owned()
+        }
+        code => format!("The partition {topic}-0 is not available: {code:?}."),
+    }
+}

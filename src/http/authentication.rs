@@ -1,0 +1,130 @@
+//! The authentication of HTTP clients, by the mechanisms and accounts of a Kafka listener.
+//!
+//! | the listener has | the client presents |
+//! |---|---|
+//! | PLAIN or SCRAM | a user and its password, or a delegation token's id and HMAC |
+//! | OAUTHBEARER | the token |
+//! | no SASL | nothing. Its certificate names it, or it is anonymous. |
+
+use std::sync::Arc;
+
+use config::{HttpListener, Sasl, Users};
+use network::clock;
+use security::{
+    http::Credentials,
+    sasl::{Mechanism, Secret, shown, verifier::Verifier},
+};
+use tokio::sync::Semaphore;
+use tracing::info;
+
+use super::Client;
+use crate::broker::{
+    Broker,
+    accounts::{Accounts, Identity},
+};
+
+pub(super) struct Authenticator {
+    broker: Arc<Broker>,
+    listener: String,
+    /// As at the start: a Kafka listener that is removed later must not leave this one open.
+    sasl: Option<Arc<Sasl>>,
+    verifier: Arc<Verifier>,
+    /// One key derivation at a time, so that wrong passwords cannot take more than one processor.
+    deriving: Arc<Semaphore>,
+}
+
+/// The client has presented no credentials, or wrong ones. Only the log says which.
+pub(super) struct Unauthenticated;
+
+impl Authenticator {
+    pub(super) fn new(broker: &Arc<Broker>, listener: &HttpListener) -> Self {
+        let listener = listener.security.name.clone();
+        Self {
+            broker: Arc::clone(broker),
+            sasl: broker.fixed_config().sasl.get(&listener).cloned(),
+            listener,
+            verifier: Arc::default(),
+            deriving: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    /// Wrong credentials are counted, logged, and refused after `connection.failed.authentication.delay.ms`.
+    pub(super) async fn authenticate(
+        &self,
+        client: &Client,
+        credentials: Option<Credentials>,
+    ) -> Result<Identity, Unauthenticated> {
+        let checked = match (&self.sasl, credentials) {
+            (None, _) => client.principal.clone().map(Identity::of),
+            (Some(_), None) => return Err(Unauthenticated),
+            (Some(sasl), Some(Credentials::Token(token))) => check_token(sasl, &token),
+            (Some(sasl), Some(Credentials::Password { user, password })) => {
+                let identity = self.check_password(sasl, &user, &password).await;
+                identity.ok_or_else(|| format!("user {} or its password is wrong", shown(&user)))
+            }
+        };
+        let why = match checked {
+            Ok(identity) => return Ok(identity),
+            Err(why) => why,
+        };
+        let (listener, peer) = (&self.listener, client.address);
+        self.broker.metrics().listener(listener).refused_login(None);
+        if self.broker.should_log(peer.ip(), &why) {
+            info!(%peer, listener, "the authentication of an HTTP request has failed: {why}");
+        }
+        if let Some(sasl) = &self.sasl {
+            tokio::time::sleep(sasl.refusal_delay).await;
+        }
+        Err(Unauthenticated)
+    }
+
+    async fn check_password(&self, sasl: &Sasl, user: &str, password: &Secret) -> Option<Identity> {
+        let image = self.broker.image();
+        let tokens = self.broker.fixed_config().delegation_tokens.as_ref();
+        let accounts = Accounts::Metadata(&image, tokens.map(|it| &it.key));
+        let mut credentials = Vec::new();
+        for (mechanism, offer) in &sasl.mechanisms {
+            match (&offer.users, mechanism) {
+                (Users::Listed(listed), _) if listed.has(user, password) => {
+                    return Some(Identity::user(user));
+                }
+                (Users::InMetadata, Mechanism::Scram(hash)) => {
+                    if let Some((owner, key)) = accounts.token_owner(user, clock::now())
+                        && key.password(user).is(password.reveal())
+                    {
+                        return Some(owner);
+                    }
+                    // An unknown user takes as long as a known one.
+                    let found = accounts.find(*hash, user);
+                    let credential = found.unwrap_or_else(|| accounts.decoy(*hash, user));
+                    if self.verifier.remembers(&credential, password) {
+                        return Some(Identity::user(user));
+                    }
+                    credentials.push((*hash, credential));
+                }
+                _ => (),
+            }
+        }
+        let permit = Arc::clone(&self.deriving).acquire_owned().await;
+        let (verifier, password) = (Arc::clone(&self.verifier), password.clone());
+        let verified = tokio::task::spawn_blocking(move || {
+            let (_permit, mut credentials) = (permit, credentials.iter());
+            credentials.any(|(hash, credential)| verifier.verify(*hash, credential, &password))
+        });
+        verified.await.ok()?.then(|| Identity::user(user))
+    }
+}
+
+fn check_token(sasl: &Sasl, token: &Secret) -> Result<Identity, String> {
+    let offer = sasl.mechanisms.get(&Mechanism::OAuthBearer);
+    let claims = match offer.map(|offer| &offer.users) {
+        Some(Users::Unsecured(tokens)) => tokens.validate(token.reveal(), clock::now()),
+        Some(Users::Signed(issuer)) => issuer.validate(token.reveal(), clock::now()),
+        _ => return Err("the listener does not offer OAUTHBEARER".to_owned()),
+    };
+    let claims = claims.map_err(|invalid| invalid.reason)?;
+    Ok(Identity {
+        expires_at: Some(claims.expires_at),
+        ..Identity::user(&claims.user)
+    })
+}
