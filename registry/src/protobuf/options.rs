@@ -1,9 +1,10 @@
 //! Options as a descriptor has them: an encoded message such as `FieldOptions`, in which custom options are extensions.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use super::builtin;
-use super::syntax::{Key, NESTING_MAX, Scalar, Setting, Value, integer};
+use super::syntax::{Key, NAME_SIZE_MAX, NESTING_MAX, Scalar, Setting, Value, integer};
 use super::types::{Field, Id, Kind, Presence, Role, Types};
 use super::wire::{self, Datum, Malformed, WireType};
 
@@ -22,6 +23,8 @@ pub(super) enum Target {
 
 /// The field `uninterpreted_option`, which only a compiler sets.
 const UNINTERPRETED: i32 = 999;
+/// How many bytes of names one encoded byte may become. A packed value takes one byte, and its text repeats up to two names.
+const EXPANSION_MAX: usize = 32;
 
 impl Target {
     fn message_name(self) -> String {
@@ -64,13 +67,18 @@ pub(super) fn decode(
     if bytes.is_empty() {
         return Ok(options);
     }
+    let budget = Cell::new(EXPANSION_MAX * bytes.len() + 2 * NAME_SIZE_MAX);
     for (types, are_custom) in [(builtin::standard_options(), false), (types, true)] {
         let Some(message) = types.by_full_name(&target.message_name()) else {
             continue;
         };
+        let decoder = Decoder {
+            types,
+            budget: &budget,
+        };
         let is_wanted =
             |field: &Field| field.is_extension == are_custom && field.number != UNINTERPRETED;
-        for (key, values) in entries(types, message, bytes, 0, &is_wanted)? {
+        for (key, values) in decoder.entries(message, bytes, 0, &is_wanted)? {
             options.extend(values.into_iter().map(|value| Setting {
                 path: vec![key.clone()],
                 value,
@@ -176,99 +184,116 @@ fn write(out: &mut Vec<u8>, field: &Field, bits: u64, bytes: &[u8]) {
     );
 }
 
-/// The fields of a message that have values, by number.
-fn entries(
-    types: &Types,
-    message: Id,
-    mut input: &[u8],
-    depth: usize,
-    is_wanted: &dyn Fn(&Field) -> bool,
-) -> Result<Vec<(Key, Vec<Value>)>, Malformed> {
-    if NESTING_MAX < depth {
-        return Err("an option is nested too deep");
-    }
-    let mut found: BTreeMap<i32, (&Field, Vec<Datum<'_>>)> = BTreeMap::new();
-    while !input.is_empty() {
-        let (number, mut datum) = wire::field(&mut input)?;
-        let Some(field) = types[message].field(number).filter(|it| is_wanted(it)) else {
-            continue;
-        };
-        let (_, data) = found.entry(number).or_insert((field, Vec::new()));
-        let expected = WireType::of(field.kind);
-        if datum.wire_type == expected {
-            data.push(datum);
-        } else if expected.is_number() {
-            while !datum.bytes.is_empty() {
-                data.push(wire::value(&mut datum.bytes, expected)?);
-            }
-        }
-    }
-    let mut entries = Vec::new();
-    for (field, data) in found.into_values() {
-        let key = if field.is_extension {
-            Key::Extension
-        } else {
-            Key::Field
-        };
-        entries.push((key(field.name.clone()), values(types, field, &data, depth)?));
-    }
-    Ok(entries)
+struct Decoder<'a> {
+    types: &'a Types,
+    /// In bytes of names.
+    budget: &'a Cell<usize>,
 }
 
-fn values(
-    types: &Types,
-    field: &Field,
-    data: &[Datum<'_>],
-    depth: usize,
-) -> Result<Vec<Value>, Malformed> {
-    let value = |bits, bytes: &[u8]| match field.kind {
-        Kind::Scalar(Scalar::String | Scalar::Bytes) => Ok(Value::Text(bytes.to_vec())),
-        Kind::Scalar(scalar) => Ok(Value::Word(word_of(scalar, bits))),
-        Kind::Enum(id) => {
-            let name = types[id]
-                .field(low(bits).cast_signed())
-                .map(|it| it.name.clone());
-            Ok(Value::Word(
-                name.unwrap_or_else(|| word_of(Scalar::Int32, bits)),
-            ))
+impl Decoder<'_> {
+    /// The fields of a message that occur, by number.
+    fn entries(
+        &self,
+        message: Id,
+        mut input: &[u8],
+        depth: usize,
+        is_wanted: &dyn Fn(&Field) -> bool,
+    ) -> Result<Vec<(Key, Vec<Value>)>, Malformed> {
+        if NESTING_MAX < depth {
+            return Err("an option is nested too deep");
         }
-        Kind::Message(id) | Kind::Group(id) => {
-            let entries = entries(types, id, bytes, depth + 1, &|_| true)?.into_iter();
-            let entries = entries.filter_map(|(key, mut values)| match values.len() {
-                0 | 1 => Some((key, values.pop()?)),
-                _ => Some((key, Value::List(values))),
-            });
-            Ok::<_, Malformed>(Value::Message(entries.collect()))
+        let mut found: BTreeMap<i32, (&Field, Vec<Datum<'_>>)> = BTreeMap::new();
+        while !input.is_empty() {
+            let (number, mut datum) = wire::field(&mut input)?;
+            let Some(field) = self.types[message].field(number).filter(|it| is_wanted(it)) else {
+                continue;
+            };
+            let (_, data) = found.entry(number).or_insert((field, Vec::new()));
+            let expected = WireType::of(field.kind);
+            if datum.wire_type == expected {
+                data.push(datum);
+            } else if expected.is_number() {
+                while !datum.bytes.is_empty() {
+                    data.push(wire::value(&mut datum.bytes, expected)?);
+                }
+            }
         }
-    };
-    let mut values = match (field.presence, field.kind, data.last()) {
-        (Presence::Repeated, ..) => data
-            .iter()
-            .map(|it| value(it.bits, it.bytes))
-            .collect::<Result<_, _>>()?,
-        (_, _, None) => Vec::new(),
-        // The parts of a message are merged: `(a).b = 1` and `(a).c = 2` are two parts.
-        (_, Kind::Message(_) | Kind::Group(_), _) => vec![value(
-            0,
-            &data
-                .iter()
-                .flat_map(|it| it.bytes)
-                .copied()
-                .collect::<Vec<_>>(),
-        )?],
-        (Presence::Implicit, _, Some(last)) if last.bits == 0 && last.bytes.is_empty() => {
-            Vec::new()
+        let mut entries = Vec::new();
+        for (field, data) in found.into_values() {
+            let key = if field.is_extension {
+                Key::Extension
+            } else {
+                Key::Field
+            };
+            let values = self.values(field, &data, depth)?;
+            entries.push((key(field.name.clone()), values));
         }
-        (_, _, Some(last)) => vec![value(last.bits, last.bytes)?],
-    };
-    if field
-        .kind
-        .id()
-        .is_some_and(|id| types[id].role == Role::MapEntry)
-    {
-        values.sort();
+        Ok(entries)
     }
-    Ok(values)
+
+    fn values(
+        &self,
+        field: &Field,
+        data: &[Datum<'_>],
+        depth: usize,
+    ) -> Result<Vec<Value>, Malformed> {
+        let value = |datum: &Datum<'_>| self.value(field, datum, depth);
+        let Some(last) = data.last() else {
+            return Ok(Vec::new());
+        };
+        Ok(match (field.presence, field.kind) {
+            (Presence::Repeated, kind) => {
+                let mut values = data.iter().map(value).collect::<Result<Vec<_>, _>>()?;
+                if kind
+                    .id()
+                    .is_some_and(|id| self.types[id].role == Role::MapEntry)
+                {
+                    values.sort();
+                }
+                values
+            }
+            // The parts of a message are merged: `(a).b = 1` and `(a).c = 2` are two parts.
+            (_, Kind::Message(_) | Kind::Group(_)) => {
+                let parts: Vec<_> = data.iter().map(|it| it.bytes).collect();
+                vec![value(&Datum {
+                    bytes: &parts.concat(),
+                    ..*last
+                })?]
+            }
+            (Presence::Implicit, _) if last.bits == 0 && last.bytes.is_empty() => Vec::new(),
+            _ => vec![value(last)?],
+        })
+    }
+
+    fn value(&self, field: &Field, datum: &Datum<'_>, depth: usize) -> Result<Value, Malformed> {
+        self.spend(&field.name)?;
+        Ok(match field.kind {
+            Kind::Scalar(Scalar::String | Scalar::Bytes) => Value::Text(datum.bytes.to_vec()),
+            Kind::Scalar(scalar) => Value::Word(word_of(scalar, datum.bits)),
+            Kind::Enum(id) => match self.types[id].field(low(datum.bits).cast_signed()) {
+                Some(constant) => {
+                    self.spend(&constant.name)?;
+                    Value::Word(constant.name.clone())
+                }
+                None => Value::Word(word_of(Scalar::Int32, datum.bits)),
+            },
+            Kind::Message(id) | Kind::Group(id) => {
+                let entry = |(key, mut values): (Key, Vec<Value>)| match values.len() {
+                    0 | 1 => Some((key, values.pop()?)),
+                    _ => Some((key, Value::List(values))),
+                };
+                let entries = self.entries(id, datum.bytes, depth + 1, &|_| true)?;
+                Value::Message(entries.into_iter().filter_map(entry).collect())
+            }
+        })
+    }
+
+    fn spend(&self, name: &str) -> Result<(), Malformed> {
+        let left = self.budget.get().checked_sub(name.len());
+        self.budget
+            .set(left.ok_or("an option is too large as text")?);
+        Ok(())
+    }
 }
 
 /// The number on the wire. None if `word` is no value of this type.

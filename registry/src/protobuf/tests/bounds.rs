@@ -68,6 +68,24 @@ fn a_descriptor_nests_32_levels() {
 }
 
 #[test]
+fn the_text_of_packed_options_is_linear_in_the_descriptor() {
+    let descriptor = |name_size: usize| {
+        let name = "o".repeat(name_size);
+        let text =
+            format!("{RULE} extend google.protobuf.FileOptions {{ repeated bool {name} = 1001; }}");
+        // Extension 1001 has the tag ca 3e.
+        let option = [b"\xca\x3e", &delimited(1, &[1; 2000])[1..]].concat();
+        let file = BASE64_STANDARD.decode(serialized(&schema(&text))).unwrap();
+        BASE64_STANDARD.encode([file, delimited(8, &option)].concat())
+    };
+    assert_eq!(
+        schema(&descriptor(32)).print().matches("= true;").count(),
+        2000
+    );
+    assert!(refusal(&descriptor(33)).contains("too large as text"));
+}
+
+#[test]
 fn a_descriptor_cannot_put_text_into_a_name() {
     let descriptor = delimited(4, &delimited(1, b"A {} message B"));
     assert!(refusal(&BASE64_STANDARD.encode(descriptor)).contains("invalid name"));
