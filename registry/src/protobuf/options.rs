@@ -102,6 +102,12 @@ struct Encoder<'a> {
 impl Encoder<'_> {
     fn path(&self, message: Id, path: &[Key], value: &Value) -> Option<Vec<u8>> {
         let (key, inner) = path.split_first()?;
+        if let Key::Extension(url) = key
+            && let Some((_, name)) = url.split_once('/')
+            && inner.is_empty()
+        {
+            return self.any(message, url, self.types.by_full_name(name)?, value);
+        }
         let field = self.field(message, key)?;
         let mut out = Vec::new();
         match (inner, value, field.kind) {
@@ -117,6 +123,34 @@ impl Encoder<'_> {
             _ => return None,
         }
         Some(out)
+    }
+
+    /// The fields of an `Any` that is spelled `[url] { .. }`.
+    fn any(&self, any: Id, url: &str, content: Id, value: &Value) -> Option<Vec<u8>> {
+        let mut out = Vec::new();
+        write(
+            &mut out,
+            self.types[any].field_named("type_url")?,
+            0,
+            url.as_bytes(),
+        );
+        write(
+            &mut out,
+            self.types[any].field_named("value")?,
+            0,
+            &self.message(content, value)?,
+        );
+        Some(out)
+    }
+
+    fn message(&self, id: Id, value: &Value) -> Option<Vec<u8>> {
+        let Value::Message(entries) = value else {
+            return None;
+        };
+        let fields = entries
+            .iter()
+            .map(|(key, value)| self.path(id, std::slice::from_ref(key), value));
+        Some(fields.collect::<Option<Vec<_>>>()?.concat())
     }
 
     fn field(&self, message: Id, key: &Key) -> Option<&Field> {
@@ -160,11 +194,8 @@ impl Encoder<'_> {
                     &[],
                 );
             }
-            (Kind::Message(id) | Kind::Group(id), Value::Message(entries)) => {
-                let fields = entries
-                    .iter()
-                    .map(|(key, value)| self.path(id, std::slice::from_ref(key), value));
-                write(out, field, 0, &fields.collect::<Option<Vec<_>>>()?.concat());
+            (Kind::Message(id) | Kind::Group(id), _) => {
+                write(out, field, 0, &self.message(id, value)?)
             }
             _ => return None,
         }

@@ -274,6 +274,21 @@ fn custom_options_of_a_descriptor_get_their_names_from_references() {
 }
 
 #[test]
+fn an_any_in_an_option_is_packed_as_protoc_packs_it() {
+    let file = |value: &str| {
+        proto3(&format!(
+            "import 'google/protobuf/any.proto'; import 'google/protobuf/descriptor.proto'; message M {{ int32 a = 1; }}
+             extend google.protobuf.FileOptions {{ google.protobuf.Any any = 5000; }} option (any) = {{ {value} }};"
+        ))
+    };
+    let packed = file(r"type_url: 'type.googleapis.com/M' value: '\x08\x01'");
+    assert_eq!(
+        file("[type.googleapis.com/M] { a: 1 }").normalized(),
+        packed.normalized()
+    );
+}
+
+#[test]
 fn built_in_files_need_no_reference() {
     let google = "protobuf/any:Any protobuf/api:Api protobuf/descriptor:FileOptions protobuf/duration:Duration protobuf/empty:Empty
         protobuf/field_mask:FieldMask protobuf/source_context:SourceContext protobuf/struct:Struct protobuf/timestamp:Timestamp
