@@ -9,7 +9,7 @@
 //! - A partition that is named twice gets one batch, the last one, and is answered once.
 //! - A batch of a transaction is written if the partition is part of it; its coordinator is asked where the
 //!   transaction has not begun in the partition yet. Until it has answered, no later request is served.
-//! - A few kilobytes may decompress to gigabytes. Such batches are judged a few at a time, apart from other requests.
+//! - A batch that takes long to check, or whose check waits for the schema registry, holds up only its own connection.
 //! - The client's batch is stored as it came. Only its base offset and leader epoch are rewritten,
 //!   and neither is under the CRC.
 //!
@@ -18,13 +18,12 @@
 //! Versions: v5 log start offset, v8 record errors and error message, v10 current leader, v12
 //! transactions add their partitions by producing, v13 topic ids instead of names (KIP-516).
 
+mod judging;
 mod response;
 
 use std::{
     collections::{BTreeMap, HashSet},
-    num::NonZero,
-    sync::{Arc, LazyLock, atomic::Ordering::Relaxed},
-    thread,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -39,15 +38,15 @@ use kafka_protocol::{
 };
 use protocol::{batch::Header, error::ErrorCode, topic_name};
 use replication::{
-    admission::{self, Admitted, Quick, Refusal, Rules},
-    partition::{Appended, Error as PartitionError, Partition},
+    admission::Admitted,
+    partition::{Appended, Partition},
     partitions::TopicPartitions,
 };
 use security::acl::{Operation, access::Forbidden};
 use storage::producers::{Origin, Standing};
-use tokio::sync::Semaphore;
 use uuid::Uuid;
 
+use self::judging::Schemas;
 use super::merge::merged;
 use crate::{
     broker::{
@@ -55,7 +54,6 @@ use crate::{
         coordinators::verification::{self, Client},
     },
     metrics::{Counts, Metrics},
-    process::workers::block_in_place,
     request::{Context, Error},
 };
 
@@ -135,6 +133,7 @@ struct Request {
     now: i64,
     client_id: Option<StrBytes>,
     listener: Arc<str>,
+    schemas: Schemas,
 }
 
 struct Asked {
@@ -151,13 +150,13 @@ struct Batch {
     /// Where it goes and in which capacity the client writes it, or why it may not.
     target: Result<(Arc<Partition>, Origin), Error>,
     /// `None` before somebody has looked at the records.
-    judged: Option<Result<Admitted, Refusal>>,
+    judged: Option<Result<Admitted, Error>>,
 }
 
 /// Before the first stage: others must not wait for what is to be done here.
 pub(crate) struct Preparing {
     request: Request,
-    /// `None` if there is nothing to ask, and records take long to decompress.
+    /// `None` if there is nothing to ask, and a batch could not be judged quickly.
     question: Option<Question>,
 }
 
@@ -168,12 +167,6 @@ struct Question {
     producer: Producer,
     partitions: Partitions,
 }
-
-/// How many requests may decompress for long at the same time: the other processors are for everybody else.
-static LONG_ONES: LazyLock<Semaphore> = LazyLock::new(|| {
-    let processors = thread::available_parallelism().map_or(1, NonZero::get);
-    Semaphore::new(processors.div_ceil(2))
-});
 
 /// The first stage: everything that must happen in the order of the requests.
 pub(crate) fn start(broker: &Broker, ctx: &Context, req: ProduceRequest) -> Produced {
@@ -214,10 +207,11 @@ pub(crate) fn start(broker: &Broker, ctx: &Context, req: ProduceRequest) -> Prod
         now: ctx.now,
         client_id: ctx.client_id.clone(),
         listener: Arc::clone(&ctx.listener),
+        schemas: Schemas::Local,
     };
     let transactional_id = req.transactional_id.filter(|_| !forbidden);
     let question = transactional_id.and_then(|id| request.question(broker, &id));
-    if question.is_none() && request.judge_quickly() {
+    if question.is_none() && request.judge_quickly(broker) {
         return request.append(broker);
     }
     Produced::Preparing(Preparing { request, question })
@@ -306,36 +300,6 @@ impl Request {
         has_changed
     }
 
-    /// Looks at the records as long as that holds up nobody. `false` if there are more.
-    fn judge_quickly(&mut self) -> bool {
-        let (mut quick, now) = (Quick::default(), self.now);
-        let mut is_done = true;
-        self.judge(|records, rules| {
-            let judged = quick.admit(records, rules, now);
-            is_done &= judged.is_some();
-            judged
-        });
-        is_done
-    }
-
-    /// Looks at the records that are left, however long that takes.
-    async fn judge_slowly(&mut self) {
-        // Fails only if somebody closes it, which nobody does.
-        let _turn = LONG_ONES.acquire().await;
-        let now = self.now;
-        block_in_place(|| {
-            self.judge(|records, rules| Some(admission::admit(records, rules, now)));
-        });
-    }
-
-    fn judge(&mut self, mut judge: impl FnMut(Bytes, &Rules) -> Option<Result<Admitted, Refusal>>) {
-        for batch in self.batches().filter(|batch| batch.judged.is_none()) {
-            if let Ok((partition, _)) = &batch.target {
-                batch.judged = judge(batch.records.clone(), &partition.rules());
-            }
-        }
-    }
-
     /// Appends everywhere first and waits afterwards: the waits then overlap, and the slowest
     /// partition sets the latency instead of the sum.
     fn append(self, broker: &Broker) -> Produced {
@@ -402,12 +366,12 @@ impl Preparing {
         let is_judged = match self.question {
             Some(question) => {
                 question.ask(broker, &mut request).await;
-                request.judge_quickly()
+                request.judge_quickly(broker)
             }
             None => false,
         };
         if !is_judged {
-            request.judge_slowly().await;
+            request.judge_slowly(broker).await;
         }
         match request.append(broker) {
             Produced::Waiting(waiting) => Outcome::Answer(waiting.answer(broker).await),
@@ -590,18 +554,18 @@ impl Write {
             }
         };
         let size = records.len();
-        let judged = judged.unwrap_or_else(|| admission::admit(records, &partition.rules(), now));
+        let judged = judged.unwrap_or(Err(Error::Nonsense("the batch has not been judged")));
         if let Ok(admitted) = &judged
             && let Some(records) = admitted.recompressed_records()
         {
             metrics.recompressed(records);
         }
-        let appended = judged
-            .map_err(PartitionError::Refused)
-            .and_then(|admitted| partition.append(&admitted, origin, acks == Acks::All, now));
+        let appended = judged.and_then(|admitted| {
+            Ok(partition.append(&admitted, origin, acks == Acks::All, now)?)
+        });
         Self {
             index,
-            outcome: appended.map_err(Error::Partition),
+            outcome: appended,
             size,
             partition: Some(partition),
         }

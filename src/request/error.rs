@@ -10,6 +10,7 @@ use protocol::{
     error::ErrorCode,
     validate::{self, RecordErrors, RecordReason},
 };
+use registry::validation::Fault;
 use replication::{
     admission::Refusal as Inadmissible,
     error::{Reason, Refusal},
@@ -81,6 +82,12 @@ pub(crate) enum Error {
     /// The client has created or deleted too many partitions lately.
     Throttled,
     Partition(partition::Error),
+    /// The first records of a batch that fail the topic's schema validation, by their index. Never empty.
+    SchemaViolations(Vec<(i32, Fault)>),
+    /// The broker does not know a record's schema, and cannot catch up with the registry's log.
+    RegistryUnavailable(ErrorCode),
+    /// The records of a request have taken too long to check against their schemas.
+    ValidationTimedOut,
     /// The bucket or the metadata of remote segments cannot be read now.
     RemoteUnavailable,
     /// An object in the bucket is missing, short or altered.
@@ -181,6 +188,9 @@ impl Error {
             Self::CordonedLogDir => ErrorCode::InvalidReplicaAssignment,
             Self::TimedOut => ErrorCode::RequestTimedOut,
             Self::Throttled => ErrorCode::ThrottlingQuotaExceeded,
+            Self::SchemaViolations(_) => ErrorCode::InvalidRecord,
+            // Producers retry after this code without looking for another leader first.
+            Self::RegistryUnavailable(_) | Self::ValidationTimedOut => ErrorCode::NotEnoughReplicas,
             Self::Refused(refusal) => refused(refusal.reason),
             Self::Controller(err) => match err {
                 C::NotController { .. } | C::Stopped | C::Silent(_) => ErrorCode::NotController,
@@ -267,7 +277,7 @@ impl Error {
                         )
                 )
             }
-            Self::Partition(partition::Error::Storage(_)) => true,
+            Self::Partition(partition::Error::Storage(_)) | Self::SchemaViolations(_) => true,
             _ => false,
         }
     }
@@ -291,6 +301,9 @@ impl Error {
             },
             Self::Refused(refusal) => refusal.message.clone(),
             Self::Transaction(_, message) => message.clone(),
+            Self::SchemaViolations(_) | Self::RegistryUnavailable(_) | Self::ValidationTimedOut => {
+                Some(self.to_string())
+            }
             Self::NoAuthorizer => Some("No Authorizer is configured.".into()),
             Self::Throttled => Some("The throttling quota has been exceeded.".into()),
             _ => None,
@@ -335,6 +348,12 @@ impl Error {
                 | Inadmissible::Records(_)
                 | Inadmissible::TooLarge { .. } => return Vec::new(),
             },
+            Self::SchemaViolations(faults) => {
+                let faults = faults.iter();
+                return faults
+                    .map(|(index, fault)| (*index, fault.to_string()))
+                    .collect();
+            }
             _ => return Vec::new(),
         };
         let describe = |index: i32, reason| match reason {
@@ -489,6 +508,22 @@ impl fmt::Display for Error {
             Self::CordonedLogDir => f.write_str("the log directory is cordoned"),
             Self::TimedOut => f.write_str("the request timed out before it was done"),
             Self::Partition(err) => write!(f, "{err}"),
+            Self::SchemaViolations(faults) => {
+                f.write_str("schema validation has failed")?;
+                for (index, fault) in faults.iter().take(RECORD_ERRORS_SHOWN) {
+                    // A reason may quote the payload, which must not begin a line of the log.
+                    let reason = fault.to_string().replace(char::is_control, " ");
+                    write!(f, "; record {index}: {reason}")?;
+                }
+                Ok(())
+            }
+            Self::RegistryUnavailable(code) => write!(
+                f,
+                "the broker does not know a record's schema, and cannot read the schema registry's topic: {code:?}"
+            ),
+            Self::ValidationTimedOut => {
+                f.write_str("the request's records take too long to check against their schemas")
+            }
             Self::Refused(refusal) => write!(f, "{refusal}"),
             Self::Throttled => f.write_str("the client has changed too many partitions lately"),
             Self::Controller(err) => write!(f, "{err}"),

@@ -1,0 +1,220 @@
+//! The checks of a request's batches before they are appended: the format, the topic's rules, and the records' schemas.
+//!
+//! - A first pass runs on the connection's task, and leaves out every batch that would hold up other connections: a few kilobytes
+//!   may decompress to gigabytes, and a schema or a payload may be costly. Those are judged on a blocking thread, a few requests
+//!   at a time.
+//! - A producer may have registered its schema on another node a moment ago. A record is therefore refused for an unregistered
+//!   schema only after the broker has caught up with the registry's log, once for the request.
+
+use std::{
+    num::NonZero,
+    sync::{Arc, LazyLock},
+    thread,
+    time::{Duration, Instant},
+};
+
+use protocol::{error::ErrorCode, record::View, schema_validation::Validation, validate::Inspect};
+use registry::validation::{Effort, Fault, Validator};
+use replication::{
+    admission::{self, Admitted, Quick, Refusal},
+    partition::Error as PartitionError,
+};
+use tokio::sync::Semaphore;
+
+use super::Request;
+use crate::{
+    broker::{Broker, registry::Snapshot},
+    process::workers::block_in_place,
+    request::Error,
+};
+
+/// The checks of a batch end after so many invalid records. Each reason may take a kilobyte of the response.
+const INVALID_RECORDS_MAX: usize = 100;
+
+/// The time for the schema validation of a request in the first pass. Its cost depends on the schemas, so no count of bytes bounds it.
+const QUICK_TIMEOUT: Duration = Duration::from_millis(5);
+
+/// The time for the schema validation of a request on a blocking thread, for which other requests may be waiting.
+const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Reading the clock costs more than checking an id, so it is done once for so many records.
+const RECORDS_PER_CLOCK_READ: i32 = 16;
+
+/// How many requests may be judged slowly at the same time: the other processors are for everybody else.
+static LONG_ONES: LazyLock<Semaphore> = LazyLock::new(|| {
+    let processors = thread::available_parallelism().map_or(1, NonZero::get);
+    Semaphore::new(processors.div_ceil(2))
+});
+
+/// A request's view of the schema registry.
+pub(super) enum Schemas {
+    /// The broker's state, which may be old.
+    Local,
+    /// The broker's state lacks the schema of a record.
+    Behind,
+    CaughtUp(Arc<Snapshot>),
+    /// Catching up has failed.
+    Unavailable(ErrorCode),
+}
+
+/// One pass over the batches that have no verdict yet.
+struct Pass<'a> {
+    broker: &'a Broker,
+    schemas: &'a mut Schemas,
+    effort: Effort,
+    /// For schema validation. The first batch that has any sets it, so other requests never read the clock.
+    deadline: Option<Instant>,
+}
+
+/// The results of checking the records of one batch.
+struct Inspection<'a> {
+    validator: Validator<'a>,
+    deadline: Instant,
+    next_index: i32,
+    /// By the record's index.
+    faults: Vec<(i32, Fault)>,
+    /// Some records were left unchecked for lack of time.
+    is_cut_short: bool,
+}
+
+impl Request {
+    /// Judges the batches that hold up no other connection. Returns whether all batches have their verdict.
+    pub(super) fn judge_quickly(&mut self, broker: &Broker) -> bool {
+        self.judge(broker, Effort::Quick)
+    }
+
+    /// Judges the batches that [`Self::judge_quickly`] has left.
+    pub(super) async fn judge_slowly(&mut self, broker: &Broker) {
+        // A pass with unlimited effort leaves a batch only if the schemas are behind, which they are once at most.
+        loop {
+            if let Schemas::Behind = self.schemas {
+                let caught_up = broker.registry().catch_up(broker).await;
+                self.schemas = caught_up.map_or_else(Schemas::Unavailable, Schemas::CaughtUp);
+                if self.judge_quickly(broker) {
+                    return;
+                }
+            }
+            // Fails only if somebody closes it, which nobody does.
+            let _turn = LONG_ONES.acquire().await;
+            if block_in_place(|| self.judge(broker, Effort::Unlimited)) {
+                return;
+            }
+        }
+    }
+
+    fn judge(&mut self, broker: &Broker, effort: Effort) -> bool {
+        let (mut quick, now) = (Quick::default(), self.now);
+        let mut pass = Pass {
+            broker,
+            schemas: &mut self.schemas,
+            effort,
+            deadline: None,
+        };
+        let mut is_done = true;
+        for batch in self.topics.iter_mut().flat_map(|topic| &mut topic.batches) {
+            let (Ok((partition, _)), None) = (&batch.target, &batch.judged) else {
+                continue;
+            };
+            let (records, rules) = (batch.records.clone(), partition.rules());
+            let admit = |inspect: Option<Inspect<'_>>| match effort {
+                Effort::Quick => quick.admit_inspecting(records, &rules, now, inspect),
+                Effort::Unlimited => {
+                    Some(admission::admit_inspecting(records, &rules, now, inspect))
+                }
+            };
+            batch.judged = if rules.schema_validation.is_on() {
+                pass.validate(&partition.name().topic, rules.schema_validation, admit)
+            } else {
+                admit(None).map(|judged| judged.map_err(refused))
+            };
+            is_done &= batch.judged.is_some();
+        }
+        is_done
+    }
+}
+
+impl Pass<'_> {
+    /// Judges a batch of a topic with schema validation. `None` leaves it to a later pass.
+    fn validate(
+        &mut self,
+        topic: &str,
+        validation: Validation,
+        admit: impl FnOnce(Option<Inspect<'_>>) -> Option<Result<Admitted, Refusal>>,
+    ) -> Option<Result<Admitted, Error>> {
+        let timeout = match self.effort {
+            Effort::Quick => QUICK_TIMEOUT,
+            Effort::Unlimited => SLOW_TIMEOUT,
+        };
+        let now = Instant::now();
+        let deadline = *self.deadline.get_or_insert(now + timeout);
+        if deadline < now {
+            return (self.effort == Effort::Unlimited).then_some(Err(Error::ValidationTimedOut));
+        }
+        let local = self.broker.registry().state();
+        let state = match &*self.schemas {
+            Schemas::CaughtUp(state) => state,
+            Schemas::Local | Schemas::Unavailable(_) => &*local,
+            // Another pass follows in any case.
+            Schemas::Behind => return None,
+        };
+        let mut inspection = Inspection {
+            validator: Validator::new(state, topic, validation, self.effort),
+            deadline,
+            next_index: 0,
+            faults: Vec::new(),
+            is_cut_short: false,
+        };
+        let admitted = match admit(Some(&mut |record| inspection.check(record)))? {
+            Ok(admitted) => admitted,
+            Err(refusal) => return Some(Err(refused(refusal))),
+        };
+        let Inspection {
+            faults,
+            is_cut_short,
+            ..
+        } = inspection;
+
+        if faults
+            .iter()
+            .any(|(_, fault)| matches!(fault, Fault::Unregistered(..)))
+        {
+            match *self.schemas {
+                Schemas::CaughtUp(_) => (),
+                Schemas::Unavailable(code) => return Some(Err(Error::RegistryUnavailable(code))),
+                Schemas::Local | Schemas::Behind => {
+                    *self.schemas = Schemas::Behind;
+                    return None;
+                }
+            }
+        }
+        match (is_cut_short, faults.is_empty()) {
+            (true, _) if self.effort == Effort::Quick => None,
+            (_, false) => Some(Err(Error::SchemaViolations(faults))),
+            (true, true) => Some(Err(Error::ValidationTimedOut)),
+            (false, true) => Some(Ok(admitted)),
+        }
+    }
+}
+
+impl Inspection<'_> {
+    fn check(&mut self, record: &View<'_>) {
+        let index = self.next_index;
+        self.next_index += 1;
+        if self.is_cut_short || self.faults.len() == INVALID_RECORDS_MAX {
+            return;
+        }
+        if self.next_index % RECORDS_PER_CLOCK_READ == 0 && self.deadline < Instant::now() {
+            self.is_cut_short = true;
+            return;
+        }
+        match self.validator.check(record) {
+            Ok(()) => (),
+            Err(Fault::Costly) => self.is_cut_short = true,
+            Err(fault) => self.faults.push((index, fault)),
+        }
+    }
+}
+
+fn refused(refusal: Refusal) -> Error {
+    Error::Partition(PartitionError::Refused(refusal))
+}

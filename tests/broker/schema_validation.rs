@@ -1,0 +1,327 @@
+//! Topics whose records are checked against the schema registry. The crate `registry` tests the verdicts on single records.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use kafka_protocol::messages::{
+    EndTxnRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest, ProduceRequest,
+    ProduceResponse, TransactionalId,
+    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    produce_response::PartitionProduceResponse,
+};
+use protocol::{batch::Builder, compression::Compression};
+use registry::framing::prefix;
+
+use crate::common::{
+    Client, NOW, TestBroker,
+    http::REGISTRY,
+    nodes::PATIENCE,
+    produce_request,
+    roaming::{Bootstrap, Link, Wanted},
+};
+
+const ID: (&str, &str) = ("confluent.value.schema.validation", "true");
+const PAYLOAD: (&str, &str) = ("sordini.value.payload.validation", "true");
+
+const AVRO: &str = r#"{"type":"record","name":"Order","fields":[{"name":"item","type":"string"}]}"#;
+const PROTOBUF: &str = r#"syntax = "proto3"; message Order { string item = 1; }"#;
+const JSON: &str = r#"{"type":"object","properties":{"item":{"type":"string"}}}"#;
+
+const INVALID_RECORD: i16 = 87;
+const NOT_ENOUGH_REPLICAS: i16 = 19;
+
+fn framed(id: i32, payload: &[u8]) -> Vec<u8> {
+    [&prefix(id, &[]), payload].concat()
+}
+
+fn batch_of(mut builder: Builder, values: &[impl AsRef<[u8]>]) -> Bytes {
+    for value in values {
+        builder.push(NOW, None, Some(value.as_ref()), &[]);
+    }
+    builder.build().expect("a batch").bytes().clone()
+}
+
+fn partition(mut response: ProduceResponse) -> PartitionProduceResponse {
+    response.responses.remove(0).partition_responses.remove(0)
+}
+
+fn produce(
+    client: &mut Client,
+    topic: &str,
+    values: &[impl AsRef<[u8]>],
+) -> PartitionProduceResponse {
+    partition(client.produce(topic, 0, batch_of(Builder::new(), values)))
+}
+
+/// The index and the reason of each record that the response blames.
+#[track_caller]
+fn blamed(response: &PartitionProduceResponse) -> Vec<(i32, &str)> {
+    assert_eq!(response.error_code, INVALID_RECORD, "{response:?}");
+    let errors = response.record_errors.iter();
+    let errors = errors.map(|it| (it.batch_index, it.batch_index_error_message.as_deref()));
+    errors
+        .map(|(index, reason)| (index, reason.expect("a reason")))
+        .collect()
+}
+
+/// Returns when `client`'s broker leads the topic. The topic then has one record, whose value is null.
+fn until_led(client: &mut Client, topic: &str) {
+    let mut builder = Builder::new();
+    builder.push(NOW, Some(b"key"), None, &[]);
+    let batch = builder.build().expect("a batch").bytes().clone();
+    let deadline = Instant::now() + PATIENCE;
+    while partition(client.produce(topic, 0, batch.clone())).error_code != 0 {
+        assert!(
+            Instant::now() < deadline,
+            "the broker does not lead {topic}"
+        );
+    }
+}
+
+#[test]
+fn a_batch_is_refused_with_the_index_and_the_reason_of_each_bad_record() {
+    let broker = TestBroker::start_with(&[REGISTRY]);
+    let mut client = broker.client();
+    client.create_topic_with("t", 1, &[ID]);
+    let own = broker.registry().register("t-value", "AVRO", AVRO);
+    let foreign = broker.registry().register("u-value", "AVRO", r#""int""#);
+    let good = framed(own, b"the payload is not checked");
+    let values = [
+        &good[..],
+        b"plain",
+        &good,
+        &framed(foreign, b""),
+        &framed(99, b""),
+    ];
+    for (offset, codec) in (0..).zip(Compression::ALL) {
+        let builder = || Builder::new().compression(codec, None);
+        let refused = partition(client.produce("t", 0, batch_of(builder(), &values)));
+        let expected = [
+            (1, "Invalid value: no schema id: unknown magic byte 0x70"),
+            (
+                3,
+                "Invalid value: schema 2 is not registered under the subject t-value",
+            ),
+            (4, "Invalid value: schema 99 is not registered"),
+        ];
+        assert_eq!(blamed(&refused), expected, "{codec}");
+        let message = refused.error_message.expect("a message");
+        assert!(
+            message.contains("record 1: Invalid value: no schema id"),
+            "{message:?}"
+        );
+
+        let accepted = partition(client.produce("t", 0, batch_of(builder(), &[&good])));
+        assert_eq!(
+            (accepted.error_code, accepted.base_offset),
+            (0, offset),
+            "{codec}"
+        );
+    }
+    assert_eq!(
+        blamed(&produce(&mut client, "t", &["plain"; 5000])).len(),
+        100
+    );
+    let failures = format!(
+        "{}{{topic=\"t\"}}",
+        sordini::metrics::list::PRODUCE_FAILURES.name
+    );
+    assert_eq!(broker.metric(&failures), 6.0);
+}
+
+#[test]
+fn payloads_of_each_format_are_checked_to_the_end_of_a_long_batch() {
+    let broker = TestBroker::start_with(&[REGISTRY]);
+    let mut client = broker.client();
+    let cases: [(&str, &str, &[u8], &[u8]); 3] = [
+        ("AVRO", AVRO, b"\x04ab", b"\x04a"),
+        ("PROTOBUF", PROTOBUF, b"\0\x0a\x02ab", b"\0\x0a\x02\xff\xff"),
+        ("JSON", JSON, br#"{"item":"ab"}"#, br#"{"item":1}"#),
+    ];
+    for (format, schema, good, bad) in cases {
+        client.create_topic_with(format, 1, &[PAYLOAD]);
+        let id = broker
+            .registry()
+            .register(&format!("{format}-value"), format, schema);
+        let mut values = vec![framed(id, good); 20_000];
+        assert_eq!(
+            produce(&mut client, format, &values).error_code,
+            0,
+            "{format}"
+        );
+        values.push(framed(id, bad));
+        let refused = produce(&mut client, format, &values);
+        let [(20_000, reason)] = blamed(&refused)[..] else {
+            panic!("{refused:?}");
+        };
+        assert!(
+            reason.contains("does not fit schema") && reason.contains("item"),
+            "{reason}"
+        );
+    }
+}
+
+#[test]
+fn keys_are_checked_from_the_moment_the_topic_is_altered() {
+    let broker = TestBroker::start_with(&[REGISTRY]);
+    let mut client = broker.client();
+    client.create_topic("t", 1);
+    let id = prefix(broker.registry().register("Order", "AVRO", AVRO), &[]);
+    let produce = |header: &[u8]| {
+        let mut builder = Builder::new();
+        builder.push(NOW, Some(b"bare"), Some(b"plain"), &[(header, Some(&id))]);
+        let batch = builder.build().expect("a batch").bytes().clone();
+        partition(broker.client().produce("t", 0, batch)).error_code
+    };
+    assert_eq!(produce(b"other"), 0);
+
+    let configs = [
+        ("redpanda.key.schema.id.validation", "true"),
+        ("redpanda.key.subject.name.strategy", "RecordNameStrategy"),
+    ];
+    let configs = configs.map(|(name, value)| {
+        let config = AlterableConfig::default().with_name(name.into());
+        config.with_value(Some(value.into()))
+    });
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(2)
+        .with_resource_name("t".into())
+        .with_configs(configs.into());
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    assert_eq!(client.call(1, &request).responses[0].error_code, 0);
+    let deadline = Instant::now() + PATIENCE;
+    while produce(b"other") != INVALID_RECORD {
+        assert!(Instant::now() < deadline, "the key is not checked");
+    }
+    assert_eq!(produce(b"__key_schema_id"), 0);
+}
+
+/// The requests take different paths: JSON is checked on a blocking thread, an unknown id waits for the registry, and a null
+/// needs neither.
+#[test]
+fn pipelined_batches_of_an_idempotent_producer_keep_their_order() {
+    let broker = TestBroker::start_with(&[REGISTRY]);
+    let mut client = broker.client();
+    client.create_topic_with("t", 1, &[PAYLOAD]);
+    let json = framed(broker.registry().register("t-value", "JSON", JSON), b"{}");
+    let unknown = framed(99, b"{}");
+    let cases = [
+        (0, Some(&json[..]), (0, 0)),
+        (1, None, (0, 1)),
+        (2, Some(&unknown), (INVALID_RECORD, -1)),
+        (2, None, (0, 2)),
+        (0, Some(&json), (0, 0)),
+        (3, Some(&json), (0, 3)),
+    ];
+    for (sequence, value, _) in cases {
+        let mut builder = Builder::new().producer(7, 0, sequence);
+        builder.push(NOW, None, value, &[]);
+        let batch = builder.build().expect("a batch").bytes().clone();
+        client.send(9, &produce_request("t", 0, batch));
+    }
+    for (_, _, expected) in cases {
+        let response = partition(client.receive::<ProduceRequest>(9));
+        assert_eq!((response.error_code, response.base_offset), expected);
+    }
+}
+
+#[test]
+fn the_records_of_a_transaction_are_checked_and_its_marker_is_not() {
+    let broker = TestBroker::start_with(&[REGISTRY, ("transaction.state.log.num.partitions", "1")]);
+    let mut client = broker.client();
+    client.create_topic_with(
+        "t",
+        1,
+        &[PAYLOAD, ("confluent.key.schema.validation", "true")],
+    );
+    let id = broker.registry().register("t-value", "JSON", JSON);
+    let bootstrap = Bootstrap::from([(1, broker.address)]);
+    let mut coordinator = Link::new(&bootstrap, Wanted::Transactions("tx"));
+    let name = TransactionalId("tx".into());
+    let init = InitProducerIdRequest::default()
+        .with_transactional_id(Some(name.clone()))
+        .with_transaction_timeout_ms(60_000);
+    let producer = coordinator.call(4, &init, |it| it.error_code);
+
+    for (payload, code) in [("[]", INVALID_RECORD), ("{}", 0)] {
+        let builder = Builder::new().producer(producer.producer_id.0, producer.producer_epoch, 0);
+        let batch = batch_of(builder.transactional(), &[framed(id, payload.as_bytes())]);
+        let request = produce_request("t", 0, batch).with_transactional_id(Some(name.clone()));
+        assert_eq!(partition(client.call(12, &request)).error_code, code);
+    }
+    let commit = EndTxnRequest::default()
+        .with_transactional_id(name)
+        .with_producer_id(producer.producer_id)
+        .with_producer_epoch(producer.producer_epoch)
+        .with_committed(true);
+    coordinator.call(5, &commit, |it| it.error_code);
+    // The fetch waits for the marker.
+    let fetched = client.fetch("t", 0, 1);
+    assert_eq!(fetched.responses[0].partitions[0].high_watermark, 2);
+}
+
+#[test]
+fn a_schema_that_one_node_has_just_registered_is_accepted_by_the_others() {
+    let first = TestBroker::start_with_controller(&[REGISTRY]);
+    let second = first.join(&[REGISTRY]);
+    let third = first.join(&[REGISTRY, ("node.id", "3")]);
+    let mut leaders =
+        [(&second, "t", [2, 3, 1]), (&third, "u", [3, 1, 2])].map(|(broker, topic, replicas)| {
+            first
+                .client()
+                .create_topic_replicated(topic, &replicas, &[PAYLOAD]);
+            let mut client = broker.client();
+            until_led(&mut client, topic);
+            (topic, client)
+        });
+    for round in 0..5 {
+        for (topic, client) in &mut leaders {
+            let schema =
+                format!(r#"{{"type":"record","name":"R","doc":"{topic}{round}","fields":[]}}"#);
+            let id = first
+                .registry()
+                .register(&format!("{topic}-value"), "AVRO", &schema);
+            let response = produce(client, topic, &[framed(id, b"")]);
+            assert_eq!(response.error_code, 0, "{response:?}");
+            assert_eq!(
+                blamed(&produce(client, topic, &[framed(id + 1, b"")])).len(),
+                1
+            );
+        }
+    }
+}
+
+/// The registry is off here, as if another one wrote the topic.
+#[test]
+fn without_the_registrys_topic_known_ids_pass_and_the_producer_of_another_retries() {
+    let first = TestBroker::start_with_controller(&[]);
+    let mut second = first.join(&[]);
+    let mut client = first.client();
+    client.create_topic_replicated("t", &[1], &[ID]);
+    until_led(&mut client, "t");
+    let (known, unknown) = ([framed(1, b"")], [framed(2, b"")]);
+    assert_eq!(produce(&mut client, "t", &known).error_code, INVALID_RECORD);
+
+    client.create_topic_replicated("_schemas", &[2], &[("cleanup.policy", "compact")]);
+    until_led(&mut second.client(), "_schemas");
+    let key = br#"{"keytype":"SCHEMA","subject":"t-value","version":1,"magic":1}"#;
+    let value = br#"{"subject":"t-value","version":1,"id":1,"schema":"\"int\""}"#;
+    let mut builder = Builder::new();
+    builder.push(NOW, Some(key), Some(value), &[]);
+    let batch = builder.build().expect("a batch").bytes().clone();
+    assert_eq!(
+        partition(second.client().produce("_schemas", 0, batch)).error_code,
+        0
+    );
+    assert_eq!(produce(&mut client, "t", &known).error_code, 0);
+
+    second.stop();
+    client.send(
+        9,
+        &produce_request("t", 0, batch_of(Builder::new(), &unknown)),
+    );
+    assert_eq!(produce(&mut first.client(), "t", &known).error_code, 0);
+    let response = partition(client.receive::<ProduceRequest>(9));
+    assert_eq!(response.error_code, NOT_ENOUGH_REPLICAS, "{response:?}");
+    assert_eq!(response.record_errors, []);
+}
