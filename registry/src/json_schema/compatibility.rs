@@ -33,6 +33,9 @@ const PAIR_STEPS: usize = 10;
 const PATTERN_STEPS: usize = 20_000;
 const PATTERN_SIZE_MAX: usize = 1 << 20;
 
+/// The steps that one match costs. It may backtrack.
+const MATCH_STEPS: usize = 200;
+
 pub(super) fn incompatibilities(
     writer: Subschema<'_>,
     reader: Subschema<'_>,
@@ -146,7 +149,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn matches(&mut self, pattern: &'a str, name: &str) -> Result<bool, Invalid> {
-        self.spend(PAIR_STEPS + pattern.len() + name.len())?;
+        self.spend(MATCH_STEPS + pattern.len() + name.len())?;
         if !self.patterns.contains_key(pattern) {
             self.spend(PATTERN_STEPS)?;
             pattern::check(pattern)?;

@@ -26,6 +26,7 @@ const LEVELS_MAX: usize = 400;
 const PATH_LENGTH_MAX: usize = 500;
 
 /// A step is one look at a value, or at 16 bytes of a string.
+const STEPS_MIN: usize = 10_000;
 const STEPS_PER_BYTE: usize = 200;
 const STEPS_PER_SUBSCHEMA: usize = 20;
 
@@ -61,7 +62,7 @@ impl Validator {
 
     /// `size` is that of the payload's text, in bytes.
     pub(super) fn validate(&self, mut payload: Json, size: usize) -> Result<(), Invalid> {
-        let steps = STEPS_PER_BYTE * size + STEPS_PER_SUBSCHEMA * self.fanout.count;
+        let steps = STEPS_MIN + STEPS_PER_BYTE * size + STEPS_PER_SUBSCHEMA * self.fanout.count;
         let meter = Meter::new(steps, LEVELS_MAX / self.fanout.depth);
         let verdict = self.compiled.validate(meter.watch(&mut payload));
         meter.check()?;

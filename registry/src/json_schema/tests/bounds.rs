@@ -132,6 +132,9 @@ fn the_steps_of_a_check_are_linear_in_the_payload() {
         let branches = list(count, |_| "false".to_owned());
         schema(&format!("{{'items':{{'not':{{'anyOf':[{branches}]}}}}}}"))
     };
+    let optional = list(1000, |index| format!("'{index}':['a']"));
+    let wide = schema(&format!("{{'dependencies':{{{optional}}}}}"));
+    assert_eq!(validate(&wide, "{}"), Ok(()));
     let payload = format!("[{}]", list(100, |_| "1".to_owned()));
     assert_eq!(validate(&with(100), &payload), Ok(()));
     assert_refused(&with(1000), &payload, "too many steps");
