@@ -15,7 +15,7 @@ const PAYLOADS: &str = "null 0 1 2 3 1.5 '' 'a' 'ab' [] [null] [1] [1.5] ['a'] [
     [[1]] [{}] {} {'a':null} {'a':1} {'a':1.5} {'a':'ab'} {'b':2} {'b':'a'} {'c':1} {'c':'a'} \
     {'a':1,'b':1} {'a':{}} {'a':{'a':1}} {'a':[1]} {'b':[]}";
 
-const LEAVES: [&str; 14] = [
+const LEAVES: [&str; 16] = [
     "true",
     "false",
     "{'type':'null'}",
@@ -23,9 +23,11 @@ const LEAVES: [&str; 14] = [
     "{'type':'integer','multipleOf':2}",
     "{'type':'number'}",
     "{'type':'number','minimum':1}",
-    "{'type':'number','minimum':2,'exclusiveMaximum':3}",
+    "{'type':'number','minimum':2}",
+    "{'type':'number','exclusiveMaximum':3}",
     "{'type':'string'}",
     "{'type':'string','maxLength':1}",
+    "{'type':'string','maxLength':2}",
     "{'type':['string','integer']}",
     "{'enum':[1,'a']}",
     "{'type':'integer','enum':[1]}",
@@ -34,7 +36,22 @@ const LEAVES: [&str; 14] = [
 
 /// Leaves out what `rules` lists as not exact.
 fn schemas() -> impl Strategy<Value = String> {
-    let leaves = select(&LEAVES[..]).prop_map(str::to_owned);
+    around(select(&LEAVES[..]))
+}
+
+/// Schemas that differ in some leaves only, as the versions of a subject do.
+fn versions() -> impl Strategy<Value = Vec<String>> {
+    let template = around(prop_oneof![Just("LEAF"), select(&LEAVES[..])]);
+    template.prop_map(|text| {
+        LEAVES[1..]
+            .iter()
+            .map(|leaf| text.replace("LEAF", leaf))
+            .collect()
+    })
+}
+
+fn around(leaves: impl Strategy<Value = &'static str> + 'static) -> impl Strategy<Value = String> {
+    let leaves = leaves.prop_map(str::to_owned);
     leaves.prop_recursive(2, 6, 2, |inner| {
         let rest = || {
             prop_oneof![
@@ -115,8 +132,8 @@ fn the_library_gives_the_same_verdicts_on_the_original_text() {
 #[test]
 fn a_compatible_reader_accepts_what_the_writer_accepts() {
     let witnessed = Cell::new(0);
-    check(8, vec(schemas(), 30), |texts| {
-        let schemas = texts.iter().map(|text| {
+    check(12, (vec(schemas(), 15), versions()), |(texts, versions)| {
+        let schemas = texts.iter().chain(&versions).map(|text| {
             let schema = schema(text);
             let payloads = PAYLOADS.split_whitespace();
             let valid: Vec<_> = payloads
