@@ -269,8 +269,12 @@ impl Parser<'_> {
         loop {
             string.push_str(self.take_while(|byte| !needs_escape(byte)));
             match self.peek() {
-                _ if self.take("\"") => return Ok(string),
-                _ if self.take("\\") => {
+                Some(b'"') => {
+                    self.at += 1;
+                    return Ok(string);
+                }
+                Some(b'\\') => {
+                    self.at += 1;
                     let escaped = self.escaped();
                     string.push(escaped.ok_or_else(|| self.error("invalid escape"))?);
                 }
@@ -320,7 +324,7 @@ impl Parser<'_> {
     }
 
     fn take(&mut self, token: &str) -> bool {
-        let found = self.text[self.at..].starts_with(token);
+        let found = self.peek() == token.bytes().next() && self.text[self.at..].starts_with(token);
         if found {
             self.at += token.len();
         }

@@ -24,10 +24,12 @@ use crate::{
     source::Invalid,
 };
 
-/// A record's value, read as far as its key allows.
+/// The value of an item's record.
 enum Value {
-    Version(i32, SchemaValue),
-    Config(Box<StoredConfig>),
+    Version(Version),
+    /// A version that gives an id a second text. The first text holds.
+    Rival(Id),
+    Config(Arc<StoredConfig>),
     Mode(Mode),
 }
 
@@ -77,8 +79,8 @@ impl State {
         };
         match key {
             Key::Item(name, item) => {
-                let value = fields.and_then(|fields| Value::parse(&name, item, fields));
-                return self.set(name.into(), item, spelling, timestamp, value);
+                let value = fields.and_then(|fields| self.read(&name, item, timestamp, fields));
+                return self.set(&name.into(), item, spelling, value);
             }
             Key::DeleteSubject(name) => {
                 let highest = fields?.integer("version")?.filter(|it| 0 < *it);
@@ -124,90 +126,88 @@ impl State {
         }
     }
 
-    /// The spelling is remembered also if the value is void.
-    fn set(
-        &mut self,
-        name: Arc<str>,
+    fn read(
+        &self,
+        name: &str,
         item: Item,
-        spelling: &[u8],
         timestamp: i64,
-        value: Result<Value, Invalid>,
-    ) -> Result<(), Invalid> {
-        let is_void = value.is_err();
-        self.update_subject(&name, |subject| {
-            subject
-                .spellings
-                .insert(spelling.into(), Spelling { item, is_void })
-        });
-        match value? {
-            Value::Version(number, value) => self.set_version(&name, number, timestamp, value)?,
-            Value::Config(config) => {
-                self.update_subject(&name, |it| it.config = Some(config.into()))
+        mut fields: Fields,
+    ) -> Result<Value, Invalid> {
+        Ok(match item {
+            Item::Version(number) => {
+                self.read_version(name, number, timestamp, SchemaValue::parse(fields)?)
             }
-            Value::Mode(mode) => self.update_subject(&name, |it| it.mode = Some(mode)),
-        }
-        Ok(())
+            Item::Config => Value::Config(StoredConfig::parse(name, fields)?.into()),
+            Item::Mode => Value::Mode(fields.required("mode", Fields::string)?.parse()?),
+        })
     }
 
-    fn set_version(
-        &mut self,
-        name: &Arc<str>,
-        number: i32,
-        timestamp: i64,
-        value: SchemaValue,
-    ) -> Result<(), Invalid> {
+    fn read_version(&self, name: &str, number: i32, timestamp: i64, value: SchemaValue) -> Value {
         let id = Id {
             context: subject::context(name).into(),
             number: value.id,
         };
-        let holder = self.schema(&id.context, id.number).cloned();
-        let holder = match holder {
-            Some(holder) if is_respelled(&holder.content, &value.content) => Some(holder),
-            // A version may replace its own text, because compaction leaves only the new one.
-            Some(_)
-                if self
-                    .uses(&id)
-                    .any(|(it, version)| (it, version.number) != (name, number)) =>
-            {
-                self.contexts.update(&id.context, |context| {
-                    context
-                        .rivals
-                        .update(&id.number, |it| it.insert(name.clone(), ()))
-                });
-                let id = id.number;
-                return Err(Invalid::new(format_args!(
-                    "the id {id} already stands for another schema"
-                )));
-            }
-            _ => None,
-        };
-        let old = self.version(name, number).map(|it| &it.schema);
-        let is_same = old
-            .zip(holder.as_ref())
-            .is_some_and(|(a, b)| Arc::ptr_eq(a, b));
-        if old.is_some() && !is_same {
-            self.remove_version(name, number);
-        }
-        let schema = holder.unwrap_or_else(|| {
-            Arc::new(Stored {
+        let is_other =
+            |(subject, version): (&str, &Version)| subject != name || version.number != number;
+        let schema = match self.schema(&id.context, id.number) {
+            Some(first) if is_respelled(&first.content, &value.content) => first.clone(),
+            // An id's only version may change its text, because compaction leaves only the new one.
+            Some(_) if self.uses(&id).any(is_other) => return Value::Rival(id),
+            _ => Arc::new(Stored {
                 id,
                 guid: value.guid,
                 content: value.content,
                 digests: OnceLock::new(),
                 parsed: Slot::default(),
-            })
-        });
-        if !is_same {
-            self.link(&schema, name, number);
-        }
-        let version = Version {
+            }),
+        };
+        Value::Version(Version {
             number,
             schema,
             is_deleted: value.is_deleted,
             timestamp,
             unknown: (!value.unknown.is_empty()).then(|| value.unknown.into()),
-        };
-        self.update_subject(name, |subject| subject.insert(version));
+        })
+    }
+
+    /// The spelling is remembered also if the record is skipped. The subject is looked up once, because that is the costly step.
+    fn set(
+        &mut self,
+        name: &Arc<str>,
+        item: Item,
+        spelling: &[u8],
+        value: Result<Value, Invalid>,
+    ) -> Result<(), Invalid> {
+        let is_void = value.is_err();
+        let replaced = self.update_subject(name, |subject| {
+            subject
+                .spellings
+                .insert(spelling.into(), Spelling { item, is_void });
+            match &value {
+                Ok(Value::Version(version)) => return subject.insert(version.clone()),
+                Ok(Value::Config(config)) => subject.config = Some(config.clone()),
+                Ok(Value::Mode(mode)) => subject.mode = Some(*mode),
+                Ok(Value::Rival(_)) | Err(_) => {}
+            }
+            None
+        });
+        match value? {
+            Value::Version(Version { number, schema, .. }) => {
+                if let Some(old) = replaced.filter(|old| !Arc::ptr_eq(&old.schema, &schema)) {
+                    self.unlink(&old.schema, name, number);
+                }
+                self.link(&schema, name, number);
+            }
+            Value::Rival(Id { context, number }) => {
+                let add = |names: &mut Map<_, _>| names.insert(name.clone(), ());
+                self.contexts
+                    .update(&context, |it| it.rivals.update(&number, add));
+                return Err(Invalid::new(format_args!(
+                    "the id {number} already stands for another schema"
+                )));
+            }
+            Value::Config(_) | Value::Mode(_) => {}
+        }
         Ok(())
     }
 
@@ -330,34 +330,27 @@ impl State {
     }
 }
 
-impl Value {
-    fn parse(name: &str, item: Item, mut fields: Fields) -> Result<Self, Invalid> {
-        Ok(match item {
-            Item::Version(number) => Self::Version(number, SchemaValue::parse(fields)?),
-            Item::Mode => Self::Mode(fields.required("mode", Fields::string)?.parse()?),
-            Item::Config => {
-                fields.take("subject");
-                let known = Config::take(&mut fields)?;
-                let alias = known.alias.as_deref();
-                let alias = alias.filter(|it| !it.is_empty() && !subject::is_context(name));
-                let target = alias.map(|it| subject::qualify(subject::context(name), it).into());
-                Self::Config(Box::new(StoredConfig {
-                    known,
-                    unknown: fields,
-                    target,
-                }))
-            }
+impl StoredConfig {
+    fn parse(name: &str, mut fields: Fields) -> Result<Self, Invalid> {
+        fields.take("subject");
+        let known = Config::take(&mut fields)?;
+        let alias = known.alias.as_deref();
+        let alias = alias.filter(|it| !it.is_empty() && !subject::is_context(name));
+        Ok(Self {
+            target: alias.map(|it| subject::qualify(subject::context(name), it).into()),
+            known,
+            unknown: fields,
         })
     }
 }
 
 impl Subject {
-    fn insert(&mut self, version: Version) {
+    /// Returns the version that had the number.
+    fn insert(&mut self, version: Version) -> Option<Version> {
         self.live_count += usize::from(!version.is_deleted);
         self.guids.update(&version.schema.guid, |count| *count += 1);
-        if let Some(old) = self.versions.insert(version.number, version) {
-            self.uncount(&old);
-        }
+        let old = self.versions.insert(version.number, version);
+        old.inspect(|old| self.uncount(old))
     }
 
     fn remove(&mut self, number: i32) -> Option<Version> {

@@ -222,3 +222,14 @@ fn a_schema_may_precede_the_one_that_it_refers_to() {
     );
     assert_eq!(registry.call("DELETE /subjects/base"), Err(42206));
 }
+
+#[test]
+fn the_only_version_of_an_id_has_the_text_that_compaction_leaves() {
+    let mut registry = Registry::default();
+    store(&mut registry, "s", 1, avro("\"int\""));
+    store(&mut registry, "s", 1, avro("\"long\""));
+    assert_eq!(registry.state.counts().ids, 1);
+    for mut registry in [registry.compacted(), registry] {
+        registry.check(r#"GET /schemas/ids/1/schema => "long""#);
+    }
+}
