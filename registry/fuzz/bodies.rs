@@ -76,7 +76,10 @@ fn schemas(format: Format, data: &[u8]) {
     let compare = |reader: &Schema, writer: &Schema| {
         reader.incompatibilities(writer, Policy::Strict, &mut 100_000)
     };
-    assert_eq!(compare(&reparsed, &schema).unwrap_or_default(), [""; 0]);
+    // An Avro record cannot read itself if one field's alias is the name of another.
+    for fault in compare(&reparsed, &schema).unwrap_or_default() {
+        assert!(fault.contains("AMBIGUOUS_FIELD"), "{fault}");
+    }
     if let Some(other) = &other {
         let _ = (compare(&schema, other), compare(other, &schema));
     }
