@@ -1,16 +1,21 @@
-"""Nodes that either Apache Kafka or sordini can run, for `migration` and `tiered`."""
+"""Nodes that either Apache Kafka or sordini can run, for `migration`, `registry` and `tiered`."""
 
 import base64
+import contextlib
 import importlib.machinery
+import json
 import os
 import pathlib
 import re
+import shutil
 import signal
 import subprocess
+import tempfile
 import time
 import types
 import uuid
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from typing import Any
 
 HERE = pathlib.Path(__file__).resolve().parent
 run = types.ModuleType("run")
@@ -26,6 +31,9 @@ USUAL_ERRORS = (
     r"\[GroupCoordinator .*deleted topics .*\n.*CoordinatorLoadInProgressException",
     r"Exceptionally slow controller event",
 )
+
+# A part of a test gets a stack that ends its processes, and an empty directory.
+Part = Callable[[contextlib.ExitStack, pathlib.Path], None]
 
 
 class Node:
@@ -79,6 +87,71 @@ class Node:
 
     def has_in_metadata_log(self, text: str) -> bool:
         return any(text.encode() in segment.read_bytes() for segment in self.metadata.glob("*.log"))
+
+    def until(self, what: str, holds: Callable[[], bool], timeout_s: float = run.WAIT_TIMEOUT) -> None:
+        deadline = time.monotonic() + timeout_s
+        while not holds():
+            if self.process and self.process.poll() is not None:
+                raise run.Failure(f"{self.program} has exited with {self.process.returncode}: see {self.logs[-1]}")
+            if deadline < time.monotonic():
+                raise run.Failure(f"not within {timeout_s} s: {what}")
+            time.sleep(0.05)
+
+    @property
+    def pid(self) -> int:
+        assert self.process
+        return self.process.pid
+
+    def cpu_s(self) -> float:
+        """By the id that clock_getcpuclockid(3) gives on Linux. /proc counts only ticks of 10 ms."""
+        return time.clock_gettime(~self.pid << 3 | 2)
+
+    def memory_mib(self, field: str) -> float:
+        return int(re.findall(rf"{field}:\s*(\d+)", pathlib.Path(f"/proc/{self.pid}/status").read_text())[0]) / 1024
+
+
+class Program:
+    """A client program. It reads a command from each line of its input, and responds with a line of JSON."""
+
+    def __init__(self, processes: contextlib.ExitStack, node: Node, script: str, **variables: str) -> None:
+        self.log = node.directory / "clients.log"
+        environment = os.environ | {"BOOTSTRAP": node.broker_address, "REPLICAS": "1"} | variables
+        with self.log.open("ab") as log:
+            self.process = processes.enter_context(subprocess.Popen(
+                [HERE / script], env=environment, text=True, bufsize=1,
+                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log))
+        processes.callback(self.process.kill)
+
+    def request(self, *words: object) -> Any:
+        assert self.process.stdin and self.process.stdout
+        print(*words, file=self.process.stdin)
+        response = self.process.stdout.readline()
+        if not response:
+            panics = re.findall(r"^panic: (.*)", self.log.read_text(), re.MULTILINE)
+            raise run.Failure(f"{' '.join(map(str, words))}: {panics[0] if panics else 'no response'}: see {self.log}")
+        return json.loads(response)
+
+    def require(self, *words: object) -> None:
+        if (response := self.request(*words)) != "ok":
+            raise run.Failure(f"{' '.join(map(str, words))}: {response}")
+
+
+def passes(name: str, part: Part, keep: bool) -> bool:
+    print(f"# {name}", flush=True)
+    began = time.monotonic()
+    directory = pathlib.Path(tempfile.mkdtemp(prefix=f"compat-{name}-"))
+    try:
+        with contextlib.ExitStack() as processes:
+            part(processes, directory)
+    except (run.Failure, subprocess.SubprocessError) as failure:
+        print(f"FAIL {name}: {failure}\n# {directory}", flush=True)
+        return False
+    print(f"PASS {name}: {time.monotonic() - began:.0f} s", flush=True)
+    if keep:
+        print(f"# {directory}")
+    else:
+        shutil.rmtree(directory)
+    return True
 
 
 def sordini(*arguments: object) -> str:

@@ -102,7 +102,7 @@ class Pair:
         def found(view: Callable[[Broker, str], dict[str, Any]]) -> Differences:
             return dict(differences(topic, view(self.kafka, topic), view(self.sordini, topic)))
 
-        self.kafka.until(f"{topic}: {step}", lambda: is_reached(offsets()))
+        self.kafka.node.until(f"{topic}: {step}", lambda: is_reached(offsets()))
         differing_at = began = time.monotonic()
         while time.monotonic() < min(differing_at + STEADY_S, began + SETTLE_TIMEOUT_S):
             if self.new(found(self.state)):
@@ -240,7 +240,7 @@ def disabling(pair: Pair) -> None:
     broker = pair.sordini
     before = broker.clients.request("read", topic, 401, UNCOMMITTED)
     broker.clients.require("alter", topic, "remote.storage.enable=true local.retention.bytes=1")
-    broker.until("tiering is turned on again", lambda: broker.clients.offset(topic, EARLIEST_LOCAL) > 600)
+    broker.node.until("tiering is turned on again", lambda: broker.clients.offset(topic, EARLIEST_LOCAL) > 600)
     after = broker.clients.request("read", topic, 401, UNCOMMITTED)
     run.check("sordini has copied the segments again", "records" in before and after == before)
 

@@ -3,12 +3,12 @@
 import contextlib
 import os
 import pathlib
-import re
 import statistics
 import subprocess
 import time
 from collections.abc import Callable
 
+from figures import figure, markdown, ratio, spread
 from nodes import say
 from tiering import stores
 from tiering.broker import EARLIEST_LOCAL, LATEST_TIERED, Broker, Clients
@@ -35,12 +35,11 @@ class Contender:
     """A broker, and the way to download its objects without it."""
 
     def __init__(self, broker: Broker, download: Callable[[str], float]) -> None:
-        assert broker.node.process
-        self.broker, self.clients, self.download, self.pid = broker, broker.clients, download, broker.node.process.pid
+        self.broker, self.clients, self.download, self.node = broker, broker.clients, download, broker.node
         # A process of its own, so that the consumer's garbage collection does not delay it.
         self.prober = Clients(broker.processes, broker.node)
         self.clients.require("create", "probe")
-        self.idle_mib = self.memory_mib("VmRSS")
+        self.idle_mib = self.node.memory_mib("VmRSS")
         self.rounds: list[Figures] = []
 
     def round(self, number: int, segment_bytes: int) -> Figures:
@@ -49,16 +48,16 @@ class Contender:
         second_starts, _ = self.fill(second, SEGMENTS, segment_bytes)
         os.sync()
         local_s = self.clients.request("drain", first, starts[-1])
-        began, cpu_s = time.monotonic(), self.cpu_s()
+        began, cpu_s = time.monotonic(), self.node.cpu_s()
         self.clients.require("alter", first, "remote.storage.enable=true")
         self.await_copies(first, starts[-1])
-        upload_s, upload_cpu_s = time.monotonic() - began, self.cpu_s() - cpu_s
+        upload_s, upload_cpu_s = time.monotonic() - began, self.node.cpu_s() - cpu_s
         self.drop_local(first, starts[-1])
 
         bare_s = self.download(first)
-        cpu_s = self.cpu_s()
+        cpu_s = self.node.cpu_s()
         read_s = self.clients.request("drain", first, starts[-1])
-        read_cpu_s = self.cpu_s() - cpu_s
+        read_cpu_s = self.node.cpu_s() - cpu_s
 
         self.prober.require("probe", "probe")
         time.sleep(2)
@@ -87,11 +86,11 @@ class Contender:
         self.await_copies("crowd", starts[-1])
         self.drop_local("crowd", starts[-1])
         # Resets the peak of resident memory.
-        pathlib.Path(f"/proc/{self.pid}/clear_refs").write_text("5")
+        pathlib.Path(f"/proc/{self.node.pid}/clear_refs").write_text("5")
         read = self.clients.request("crowd", "crowd", READERS_S, *starts[:READERS + 1])
         return {
             ("resident memory after the start", "MiB"): self.idle_mib,
-            (f"resident memory with {READERS} readers, at most", "MiB"): self.memory_mib("VmHWM"),
+            (f"resident memory with {READERS} readers, at most", "MiB"): self.node.memory_mib("VmHWM"),
             (f"the {READERS} readers together", "MB/s"): read["bytes"] / 1e6 / READERS_S,
             ("errors that they get", "count"): read["errors"],
         }
@@ -104,20 +103,13 @@ class Contender:
         return [int(log.stem) for log in logs], sum(log.stat().st_size for log in logs[:-1])
 
     def await_copies(self, topic: str, end: int) -> None:
-        self.broker.until(f"{topic} is copied", lambda: self.clients.offset(topic, LATEST_TIERED) == end - 1, 120)
+        self.broker.node.until(f"{topic} is copied", lambda: self.clients.offset(topic, LATEST_TIERED) == end - 1, 120)
 
     def drop_local(self, topic: str, end: int) -> None:
         self.clients.require("alter", topic, "local.retention.bytes=1")
-        self.broker.until(f"{topic} leaves the disk", lambda: self.clients.offset(topic, EARLIEST_LOCAL) == end)
-        self.broker.until(f"the files of {topic} are gone", lambda: not any(self.broker.data.glob(f"{topic}-0/*.deleted")))
+        self.broker.node.until(f"{topic} leaves the disk", lambda: self.clients.offset(topic, EARLIEST_LOCAL) == end)
+        self.broker.node.until(f"the files of {topic} are gone", lambda: not any(self.broker.data.glob(f"{topic}-0/*.deleted")))
         os.sync()
-
-    def cpu_s(self) -> float:
-        """By the id that clock_getcpuclockid(3) gives on Linux. /proc counts only ticks of 10 ms."""
-        return time.clock_gettime(~self.pid << 3 | 2)
-
-    def memory_mib(self, field: str) -> float:
-        return int(re.findall(rf"{field}:\s*(\d+)", pathlib.Path(f"/proc/{self.pid}/status").read_text())[0]) / 1024
 
 
 def measure(jars: pathlib.Path | None, segment_bytes: int, rounds: int, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
@@ -166,24 +158,4 @@ def table(sordini: list[Figures], kafka: list[Figures]) -> str:
     for row in sordini[0]:
         ours, theirs = ([figures[row] for figures in rounds if row in figures] for rounds in (sordini, kafka))
         rows.append([*row, spread(ours), spread(theirs), ratio(statistics.median(ours), statistics.median(theirs))])
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = ["| " + " | ".join(map(str.ljust, row, widths)) + " |" for row in rows]
-    return "\n".join([lines[0], "|" + "|".join("-" * (width + 2) for width in widths) + "|", *lines[1:]])
-
-
-def spread(values: list[float]) -> str:
-    return figure(statistics.median(values)) + f" ({figure(min(values))} to {figure(max(values))})" * (len(values) > 1)
-
-
-def figure(value: float) -> str:
-    return f"{value:.{0 if value >= 100 or isinstance(value, int) else 1 if value >= 10 else 2}f}"
-
-
-def ratio(ours: float, theirs: float) -> str:
-    """As in the other tables: two significant digits, and a fraction below a tenth."""
-    def digits(value: float) -> str:
-        return f"{value:#.2g}".rstrip(".") if value < 99.5 else f"{float(f'{value:.2g}'):.0f}"
-
-    if not ours or not theirs:
-        return ""
-    return f"1/{digits(theirs / ours)}" if ours < theirs / 10 else f"{digits(ours / theirs)} ×"
+    return markdown(rows)

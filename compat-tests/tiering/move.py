@@ -98,7 +98,7 @@ def write(broker: Broker) -> None:
         clients.require("end", "transactions", producer, end)
     clients.require("end", "transactions", "txn-aborted-late", "abort")
     clients.require("write", "transactions", "idempotent", 12, ORIGIN_MS)
-    broker.until("old segments leave the disk", lambda: all(len(list(broker.data.glob(f"{it}-0/*.log"))) == 1 for it in TOPICS))
+    broker.node.until("old segments leave the disk", lambda: all(len(list(broker.data.glob(f"{it}-0/*.log"))) == 1 for it in TOPICS))
     say(f"{broker.node.program} has copied up to {[clients.offset(topic, LATEST_TIERED) for topic in TOPICS]}")
 
 
@@ -107,7 +107,7 @@ def delete_records(broker: Broker, topic: str, offset: int, starts: Callable[[st
     first = max(start for start in before if start <= offset)
     run.check(f"{topic}: DeleteRecords passes whole segments", min(before) < first)
     run.check(f"{topic}: the log starts at {offset}", broker.clients.request("delete-records", topic, offset) == offset)
-    broker.until("the objects below the log's start are deleted, and no others", lambda: set(starts(topic)) == {
+    broker.node.until("the objects below the log's start are deleted, and no others", lambda: set(starts(topic)) == {
         start for start in before if start >= first})
 
 
@@ -128,7 +128,7 @@ def view(broker: Broker) -> dict[str, Any]:
 
 
 def require_view(broker: Broker, before: dict[str, Any]) -> None:
-    broker.until("the remote segments are known", lambda: all(
+    broker.node.until("the remote segments are known", lambda: all(
         broker.clients.offset(topic, LATEST_TIERED) == before[topic][0][LATEST_TIERED] for topic in TOPICS))
     for what, seen in view(broker).items():
         if seen != before[what]:
