@@ -88,14 +88,14 @@ class Node:
     def has_in_metadata_log(self, text: str) -> bool:
         return any(text.encode() in segment.read_bytes() for segment in self.metadata.glob("*.log"))
 
-    def until(self, what: str, holds: Callable[[], bool], timeout_s: float = run.WAIT_TIMEOUT) -> None:
+    def until(self, what: str, holds: Callable[[], bool], timeout_s: float = run.WAIT_TIMEOUT, interval_s: float = 0.05) -> None:
         deadline = time.monotonic() + timeout_s
         while not holds():
             if self.process and self.process.poll() is not None:
                 raise run.Failure(f"{self.program} has exited with {self.process.returncode}: see {self.logs[-1]}")
             if deadline < time.monotonic():
                 raise run.Failure(f"not within {timeout_s} s: {what}")
-            time.sleep(0.05)
+            time.sleep(interval_s)
 
     @property
     def pid(self) -> int:
@@ -154,10 +154,10 @@ def passes(name: str, part: Part, keep: bool) -> bool:
     return True
 
 
-def sordini(*arguments: object) -> str:
-    """The output of one of sordini's tools, which must succeed."""
+def sordini(*arguments: object, lines: str | None = None) -> str:
+    """The output of one of sordini's tools, which must succeed. `lines` is its input."""
     command = [run.BINARY, *map(str, arguments)]
-    done = subprocess.run(command, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+    done = subprocess.run(command, input=lines, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
     if done.returncode:
         raise run.Failure(f"{' '.join(command)} has exited with {done.returncode}:\n{done.stdout}")
     return done.stdout.strip()
