@@ -59,6 +59,8 @@ pub struct Outcome<N> {
     pub note: N,
     /// Why the batch has failed. After a timeout or a broken connection it may have been written all the same.
     pub error: Option<Arc<Error>>,
+    /// The broker's reasons against single records, by their index in the batch. The others have failed with them.
+    pub record_errors: BTreeMap<usize, String>,
 }
 
 /// `N` is the caller's note on a batch. It comes back in the batch's [`Outcome`].
@@ -293,8 +295,8 @@ impl<N: Default> Producer<N> {
                 for topic in response.iter_mut().flat_map(|it| &mut it.responses) {
                     topic.partition_responses.sort_by_key(|it| it.index);
                 }
-                for batch in batches {
-                    let result = result_of(batch.partition(), response.as_ref());
+                for mut batch in batches {
+                    let result = result_of(&mut batch, response.as_ref());
                     if result.as_ref().is_err_and(|it| it.code.is_retriable()) {
                         self.lookups.wanted.notify_one();
                     }
@@ -360,15 +362,24 @@ impl Lookups {
     }
 }
 
-/// The result for one partition in a response whose partitions are sorted. Without a response it is success.
-fn result_of(partition: i32, response: Option<&ProduceResponse>) -> Result<(), Refusal> {
+/// The result for a batch in a response whose partitions are sorted. Without a response it is success. The errors of single
+/// records are noted on the batch.
+fn result_of<N>(batch: &mut Pending<N>, response: Option<&ProduceResponse>) -> Result<(), Refusal> {
     let Some(response) = response else {
         return Ok(());
     };
+    let partition = batch.partition();
     let results = response.responses.first();
     let results = results.map_or(&[][..], |topic| &topic.partition_responses);
     match results.binary_search_by_key(&partition, |it| it.index) {
-        Ok(at) => refused(results[at].error_code, results[at].error_message.as_ref()),
+        Ok(at) => {
+            let errors = results[at].record_errors.iter().filter_map(|it| {
+                let reason = it.batch_index_error_message.as_ref()?;
+                Some((it.batch_index.try_into().ok()?, reason.to_string()))
+            });
+            batch.record_errors = errors.collect();
+            refused(results[at].error_code, results[at].error_message.as_ref())
+        }
         Err(_) => Err(Refusal::new(
             ErrorCode::UnknownServerError,
             format!("The response lacks partition {partition}."),

@@ -102,6 +102,8 @@ pub(super) struct Pending<N> {
     failures: usize,
     /// Why the last attempt failed.
     error: Option<Arc<Error>>,
+    /// For [`Outcome::record_errors`].
+    pub(super) record_errors: BTreeMap<usize, String>,
     /// The broker has refused its sequence number, and no earlier batch is left to fill the gap.
     follows_gap: bool,
 }
@@ -259,6 +261,7 @@ impl<N: Default> Accumulator<N> {
             opened_at: now,
             failures: 0,
             error: None,
+            record_errors: BTreeMap::new(),
             follows_gap: false,
         });
         Some(())
@@ -481,8 +484,11 @@ impl<N: Default> Accumulator<N> {
         if error.is_some() {
             self.statistics.failed_records += pending.record_count();
         }
-        let note = pending.note;
-        self.outcomes.push_back(Outcome { note, error });
+        self.outcomes.push_back(Outcome {
+            note: pending.note,
+            error,
+            record_errors: pending.record_errors,
+        });
     }
 
     /// Prepares for the next transaction. All batches are complete. With a new `identity` the sequence numbers begin again.
