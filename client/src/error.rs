@@ -5,6 +5,8 @@ use std::fmt;
 use network::peer;
 use protocol::error::{self, ErrorCode};
 
+use crate::registry;
+
 #[derive(Debug)]
 pub enum Error {
     /// A bootstrap server is not `host:port`.
@@ -23,6 +25,8 @@ pub enum Error {
     Refused(Refusal),
     /// A setting for the connection (`--command-config`) cannot be had.
     Setting(String),
+    /// A request to the schema registry has failed.
+    Registry(registry::Error),
 }
 
 /// An error code in a response, with the broker's message.
@@ -44,6 +48,12 @@ impl From<Refusal> for Error {
     }
 }
 
+impl From<registry::Error> for Error {
+    fn from(err: registry::Error) -> Self {
+        Self::Registry(err)
+    }
+}
+
 impl Error {
     /// Is it only that a broker cannot be reached, as while it restarts?
     pub fn is_away(&self) -> bool {
@@ -53,7 +63,7 @@ impl Error {
             | Self::Unreachable { .. }
             | Self::NoBroker(_) => true,
             Self::Peer(err) => is_broken_off(err),
-            Self::Address(_) | Self::Refused(_) | Self::Setting(_) => false,
+            Self::Address(_) | Self::Refused(_) | Self::Setting(_) | Self::Registry(_) => false,
         }
     }
 
@@ -154,6 +164,7 @@ impl fmt::Display for Error {
             Self::NoBroker(node) => write!(f, "the cluster has no broker {node}"),
             Self::Refused(refusal) => refusal.fmt(f),
             Self::Setting(what) => f.write_str(what),
+            Self::Registry(err) => err.fmt(f),
         }
     }
 }

@@ -8,9 +8,11 @@
 //! call: most tools try once, and long-running tools retry ([`Error::is_away`]).
 //!
 //! Records take another path. The [`producer`] and the [`consumer`] have requests in flight to all leaders at once.
+//! The schema [`registry`] is called by HTTP.
 
 pub mod consumer;
 pub mod producer;
+pub mod registry;
 
 mod controllers;
 mod error;

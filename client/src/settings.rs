@@ -104,6 +104,15 @@ impl Settings {
         Ok(unused.into_inner().into_iter().collect())
     }
 
+    /// The SASL account, if the protocol has one.
+    pub(crate) fn account(&self) -> Result<Option<Login>, Error> {
+        self.login.login(&|_| ())
+    }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.is_encrypted
+    }
+
     /// `used` is called with each key that is read.
     fn security_noting(&self, used: &dyn Fn(&str)) -> Result<Security, Error> {
         Ok(Security {
