@@ -129,7 +129,7 @@ fn tell(err: &clap::Error) -> ExitCode {
     };
     let code = match err.exit_code() {
         0 => 0,
-        _ if is_tool => Exit::Failed as u8,
+        _ if is_tool => tools::failure_code(&first.to_string_lossy()),
         _ => Exit::Usage as u8,
     };
     ExitCode::from(code)

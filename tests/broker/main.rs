@@ -38,6 +38,7 @@ mod replicas;
 mod restarts;
 mod rights;
 mod roles;
+mod schema_tools;
 mod schema_validation;
 mod sessions;
 mod share_groups;

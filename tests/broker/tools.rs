@@ -1054,7 +1054,7 @@ fn start(words: &[impl AsRef<OsStr>], output: impl Fn() -> Stdio) -> Child {
         .expect("the program runs")
 }
 
-fn run(words: &[impl AsRef<OsStr>], input: &str) -> (String, String, i32) {
+pub(super) fn run(words: &[impl AsRef<OsStr>], input: &str) -> (String, String, i32) {
     let mut child = start(words, Stdio::piped);
     let mut stdin = child.stdin.take().expect("its input");
     // It may end without reading all of it.

@@ -4,6 +4,7 @@
 //! clients offer too): it shares the partitions with the other members, commits what it has printed, and leaves. Without a
 //! group it reads all partitions by itself and commits nothing; Kafka's tool makes up a group's name then.
 
+mod decoder;
 mod deserializer;
 mod printer;
 
@@ -124,6 +125,10 @@ pub(super) struct Formatting {
     /// Kafka's deserializer of values
     #[arg(long, value_name = "class")]
     value_deserializer: Option<String>,
+    /// Print keys and values that have a schema id as JSON, with the schemas of this registry. Without a URL:
+    /// schema.registry.url of --command-config, or http://localhost:8081
+    #[arg(long, value_name = "url,...", num_args = 0..=1, default_missing_value = "")]
+    registry: Option<String>,
 }
 
 /// A record, and where it is from.
@@ -143,8 +148,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let servers = options.connection.servers()?;
     check(&options)?;
     let mut settings = options.connection.settings("sordini-consume")?;
-    let config = config(&options, &mut settings, console)?;
-    let printer = Printer::new(&options.formatting)?;
+    let (file, pairs) = (options.consumer_config.as_ref(), &options.command_property);
+    let properties = options.connection.properties(file, pairs)?;
+    let config = config(&options, properties.clone(), &mut settings, console)?;
+    let printer = Printer::new(&options.formatting, &options.connection, &properties)?;
     let subscription = match (options.topic.clone(), options.partition) {
         (Some(topic), Some(index)) => Subscription::Partition((topic, index)),
         (Some(topic), None) => Subscription::Topic(topic),
@@ -258,11 +265,10 @@ fn adapt(properties: &mut Properties) -> Vec<String> {
 
 fn config(
     options: &Options,
+    mut properties: Properties,
     settings: &mut Settings,
     console: &mut Console,
 ) -> Result<Config, Failure> {
-    let (file, pairs) = (options.consumer_config.as_ref(), &options.command_property);
-    let mut properties = options.connection.properties(file, pairs)?;
     if let Some(level) = &options.isolation_level {
         properties.push(("isolation.level".to_owned(), level.clone()));
     }
@@ -313,7 +319,7 @@ impl Session<'_> {
         self.consumer.subscribe().await?;
         while !self.is_done() && !stopping.load(Ordering::Relaxed) {
             for chunk in self.consumer.poll().await? {
-                self.print(&chunk, console)?;
+                self.print(&chunk, console).await?;
             }
             console.flush()?;
             crate::warn_of_retries(self.consumer.warning(), console);
@@ -329,16 +335,21 @@ impl Session<'_> {
         limit.is_some_and(|limit| (0..=self.printed).contains(&limit))
     }
 
-    fn print(&mut self, chunk: &Chunk, console: &mut Console) -> Result<(), Failure> {
+    async fn print(&mut self, chunk: &Chunk, console: &mut Console) -> Result<(), Failure> {
         for record in records_of(chunk)? {
             if self.is_done() {
                 return Ok(());
             }
-            match self.printer.print(&record, console) {
+            match self.printer.print(&record, console).await {
                 Err(Failure::Refused(why)) if self.options.skip_message_on_error => {
                     console.error(&format!(
                         "Error processing message, skipping this message: {why}"
                     ));
+                }
+                Err(Failure::Refused(why)) if self.options.formatting.registry.is_some() => {
+                    let hint = "--skip-message-on-error continues after such a record.";
+                    let why = why.trim_end_matches('.');
+                    return Err(Failure::Refused(format!("{why}. {hint}")));
                 }
                 printed => printed?,
             }

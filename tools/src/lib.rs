@@ -30,6 +30,8 @@ mod produce;
 mod producer_perf_test;
 mod quorum;
 mod reassign_partitions;
+mod references;
+mod schemas;
 mod share_consume;
 mod share_groups;
 mod storage;
@@ -43,7 +45,7 @@ mod tuning;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Args, Subcommand};
-use client::{Client, Settings};
+use client::{Client, Settings, registry::Registry};
 use console::Console;
 
 #[derive(Debug, Subcommand)]
@@ -66,6 +68,8 @@ pub enum Tool {
     Consume(consume::Options),
     /// Print records of a share group (kafka-console-share-consumer.sh)
     ShareConsume(share_consume::Options),
+    /// List, describe, register, check and delete the schemas of a schema registry
+    Schemas(schemas::Options),
     /// Measure the throughput and latency of writing (kafka-producer-perf-test.sh)
     ProducerPerfTest(producer_perf_test::Options),
     /// Measure the throughput of reading (kafka-consumer-perf-test.sh)
@@ -207,6 +211,7 @@ impl Tool {
             Self::Produce(_) => "produce",
             Self::Consume(_) => "consume",
             Self::ShareConsume(_) => "share-consume",
+            Self::Schemas(_) => "schemas",
             Self::ProducerPerfTest(_) => "producer-perf-test",
             Self::ConsumerPerfTest(_) => "consumer-perf-test",
             Self::Cluster(_) => "cluster",
@@ -227,6 +232,14 @@ impl Tool {
     }
 }
 
+/// The exit code of the subcommand `name` when it fails or its command line is wrong. Kafka's tools all have 1.
+pub fn failure_code(name: &str) -> u8 {
+    match name {
+        "schemas" => schemas::FAILED,
+        _ => 1,
+    }
+}
+
 /// Runs a tool to its end.
 pub fn run(tool: Tool) -> ExitCode {
     let mut console = Console::new();
@@ -240,7 +253,7 @@ pub fn run(tool: Tool) -> ExitCode {
         Ok(runtime) => runtime,
         Err(err) => {
             console.error(&format!("cannot start: {err}"));
-            return ExitCode::FAILURE;
+            return ExitCode::from(failure_code(name));
         }
     };
     let result = runtime.block_on(dispatch(tool, &mut console));
@@ -261,6 +274,7 @@ async fn dispatch(tool: Tool, console: &mut Console) -> Result<(), Failure> {
         Tool::Produce(options) => produce::run(options, console).await,
         Tool::Consume(options) => consume::run(options, console).await,
         Tool::ShareConsume(options) => share_consume::run(options, console).await,
+        Tool::Schemas(options) => schemas::run(options, console).await,
         Tool::ProducerPerfTest(options) => producer_perf_test::run(options, console).await,
         Tool::ConsumerPerfTest(options) => consumer_perf_test::run(options, console).await,
         Tool::Cluster(options) => cluster::run(options, console).await,
@@ -287,27 +301,28 @@ fn conclude(
     console: &mut Console,
 ) -> ExitCode {
     let mut prefix = manner.prefix;
+    let failure = ExitCode::from(failure_code(name));
     let (text, code) = match result {
         Ok(()) | Err(Failure::Closed) => return ExitCode::SUCCESS,
         Err(Failure::Said(code)) => return ExitCode::from(code),
         Err(Failure::Usage(text)) => {
             console.error(&text);
             console.error(&format!("`sordini {name} --help` lists the options."));
-            return ExitCode::FAILURE;
+            return failure;
         }
         Err(Failure::Client(client::Error::Refused(refusal))) => {
             let code = match manner.refusal_is_success {
                 true => ExitCode::SUCCESS,
-                false => ExitCode::FAILURE,
+                false => failure,
             };
             (refusal.to_string(), code)
         }
-        Err(Failure::Client(err)) => (err.to_string(), ExitCode::FAILURE),
+        Err(Failure::Client(err)) => (err.to_string(), failure),
         Err(Failure::Refused(text)) => {
             if !manner.before_own_refusals {
                 prefix = "";
             }
-            (text, ExitCode::FAILURE)
+            (text, failure)
         }
     };
     let text = format!("{prefix}{text}");
@@ -360,6 +375,16 @@ impl Connection {
             properties.push((key.to_owned(), value.to_owned()));
         }
         Ok(properties)
+    }
+
+    /// The schema registry, if `--registry` is given. `urls` is that option's value, which may be empty.
+    fn registry(
+        &self,
+        urls: Option<&str>,
+        properties: &[(String, String)],
+    ) -> Result<Option<Registry>, Failure> {
+        let registry = urls.map(|urls| Registry::new(urls, properties, self.wait));
+        Ok(registry.transpose()?)
     }
 
     fn settings(&self, client_id: &str) -> Result<Settings, Failure> {

@@ -3,6 +3,7 @@
 //! Lines are read by a thread of their own and gathered for as long as `--timeout` says or until a batch is full,
 //! then written to the partitions' leaders, idempotently unless told otherwise.
 
+mod encoder;
 mod input;
 mod lines;
 
@@ -15,9 +16,10 @@ use std::{
 
 use clap::Args;
 use client::{
-    Client, Settings, literal_properties,
+    Client, Refusal, Settings, literal_properties,
     producer::{Config, Producer, Record},
 };
+use encoder::{Encoder, Encoding};
 use input::Input;
 use lines::Format;
 use network::clock;
@@ -78,6 +80,8 @@ pub struct Options {
     /// The same from a file
     #[arg(long, value_name = "file")]
     reader_config: Option<PathBuf>,
+    #[command(flatten)]
+    encoding: Encoding,
     /// Only Kafka's own LineMessageReader is supported
     #[arg(long, value_name = "class", hide = true)]
     line_reader: Option<String>,
@@ -126,12 +130,12 @@ pub struct Options {
     socket_buffer_size: Option<u64>,
 }
 
-/// The sizes of the keys and values in a batch, for the error messages if it fails.
-type Sizes = Vec<[Option<usize>; 2]>;
+/// The line number and the sizes of key and value of each record in a batch, for the error messages if it fails.
+type Sent = Vec<(u64, [Option<usize>; 2])>;
 
 /// Writes records, and reports those that fail.
 struct Writer<'a> {
-    producer: Producer<Sizes>,
+    producer: Producer<Sent>,
     topic: &'a str,
     has_lost: bool,
     /// The bytes that were added since the last flush, and their limit.
@@ -165,8 +169,19 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         true => config.request_size_max,
         false => LINE_SIZE_MAX,
     };
+    let encoding = &options.encoding;
+    let encoder = match options
+        .connection
+        .registry(encoding.registry.as_deref(), &properties)?
+    {
+        Some(mut registry) => Some(Encoder::fetch(&mut registry, encoding, &topic, &format).await?),
+        None => None,
+    };
     let parse = |line: Result<Line, input::Error>, number| match line {
-        Ok(line) => format.parse(&line.text, number),
+        Ok(line) => match &encoder {
+            Some(encoder) => encoder.parse(&format, &line.text, number),
+            None => format.parse(&line.text, number).map(Some),
+        },
         Err(input::Error::TooLong) => Err(format!(
             "Record too large: line {number} has more than {line_size_max} bytes (max.request.size). The rest of the input was not read."
         )),
@@ -181,8 +196,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     };
     let mut record = parse(first, 1).map_err(Failure::Refused)?;
     let mut writer = Writer::open(client, &topic, config).await?;
-    for number in 2.. {
-        writer.add(&record, console).await?;
+    for number in 1.. {
+        if let Some(record) = &record {
+            writer.add(record, number, console).await?;
+        }
         if options.sync || writer.ahead_max <= writer.ahead {
             writer.flush(console).await?;
         }
@@ -192,7 +209,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
                 advanced = writer.advance(console) => advanced?,
             }
         };
-        match line.map(|line| parse(line, number)) {
+        match line.map(|line| parse(line, number + 1)) {
             None => break,
             Some(Ok(next)) => record = next,
             Some(Err(wrong)) => {
@@ -221,7 +238,12 @@ impl<'a> Writer<'a> {
     }
 
     /// Waits while the producer's buffer is full.
-    async fn add(&mut self, record: &lines::Record, console: &mut Console) -> Result<(), Failure> {
+    async fn add(
+        &mut self,
+        record: &lines::Record,
+        line_number: u64,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
         let headers = record.headers.iter();
         let headers: Vec<_> = headers.map(|(k, v)| (&k[..], v.as_deref())).collect();
         let record = Record {
@@ -234,8 +256,9 @@ impl<'a> Writer<'a> {
         let parts = parts.chain([record.key, record.value]).flatten();
         self.ahead += RECORD_OVERHEAD + parts.map(<[u8]>::len).sum::<usize>();
         loop {
-            if let Some(sizes) = self.producer.append(&record, Instant::now()) {
-                sizes.push([record.key, record.value].map(|part| part.map(<[u8]>::len)));
+            if let Some(sent) = self.producer.append(&record, Instant::now()) {
+                let sizes = [record.key, record.value].map(|part| part.map(<[u8]>::len));
+                sent.push((line_number, sizes));
                 return Ok(());
             }
             self.advance(console).await?;
@@ -265,13 +288,21 @@ impl<'a> Writer<'a> {
             let Some(err) = outcome.error else { continue };
             self.has_lost = true;
             let size = |size: Option<usize>| size.map_or("null".into(), |it| format!("{it} bytes"));
-            for [key, value] in outcome.note {
+            for (index, (number, [key, value])) in outcome.note.into_iter().enumerate() {
+                let why = match &*err {
+                    client::Error::Refused(refusal) if !outcome.record_errors.is_empty() => {
+                        let reason = outcome.record_errors.get(&index).map(String::as_str);
+                        let reason = reason.unwrap_or("another record of its batch is invalid");
+                        Refusal::new(refusal.code, format!("line {number}: {reason}"))
+                            .with_exception()
+                    }
+                    err => err.with_exception(),
+                };
                 console.error(&format!(
-                    "Error when sending message to topic {} with key: {}, value: {} with error: {}",
+                    "Error when sending message to topic {} with key: {}, value: {} with error: {why}",
                     self.topic,
                     size(key),
                     size(value),
-                    err.with_exception()
                 ));
             }
             if !matches!(*err, client::Error::Refused(_)) {

@@ -74,7 +74,8 @@ pub struct Options {
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let servers = options.connection.servers()?;
     let topic = required(options.topic.as_deref(), "topic")?;
-    let printer = Printer::new(&options.formatting)?;
+    let properties = options.connection.properties(None, &[])?;
+    let mut printer = Printer::new(&options.formatting, &options.connection, &properties)?;
     let settings = options.connection.settings("sordini-share-consume")?;
     let client = crate::connect(servers, settings, console).await?;
     let mut member = Member {
@@ -93,7 +94,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         &mut member,
         topic,
         &options,
-        &printer,
+        &mut printer,
         &mut printed,
         console,
     )
@@ -108,7 +109,7 @@ async fn read(
     member: &mut Member,
     topic: &str,
     options: &Options,
-    printer: &Printer,
+    printer: &mut Printer,
     printed: &mut u64,
     console: &mut Console,
 ) -> Result<(), Failure> {
@@ -134,7 +135,7 @@ async fn read(
                 let said = match is_over(*printed) {
                     true => RELEASE,
                     false => {
-                        printer.print(&record, console)?;
+                        printer.print(&record, console).await?;
                         *printed += 1;
                         kind
                     }

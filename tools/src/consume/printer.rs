@@ -2,10 +2,11 @@
 
 use client::literal_properties;
 use protocol::{batch::TimestampType, records::group::GroupRecord};
+use registry::framing::Part;
 use serde_json::json;
 
-use super::{Fetched, Formatting, deserializer::Deserializer};
-use crate::{Failure, console::Console};
+use super::{Fetched, Formatting, decoder::Decoder, deserializer::Deserializer};
+use crate::{Connection, Failure, console::Console};
 
 #[derive(Debug)]
 pub(crate) struct Printer {
@@ -22,9 +23,11 @@ pub(crate) struct Printer {
     line_separator: String,
     headers_separator: String,
     null_literal: String,
-    key_deserializer: Deserializer,
-    value_deserializer: Deserializer,
+    /// A deserializer that is named comes before the decoder: a number may begin like a schema id.
+    key_deserializer: Option<Deserializer>,
+    value_deserializer: Option<Deserializer>,
     headers_deserializer: Deserializer,
+    decoder: Option<Decoder>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +40,12 @@ enum Formatter {
 }
 
 impl Printer {
-    pub(crate) fn new(options: &Formatting) -> Result<Printer, Failure> {
+    /// `properties` are the client's, for the schema registry.
+    pub(crate) fn new(
+        options: &Formatting,
+        connection: &Connection,
+        properties: &[(String, String)],
+    ) -> Result<Printer, Failure> {
         let formatter = match options
             .formatter
             .as_deref()
@@ -56,6 +64,7 @@ impl Printer {
                 )));
             }
         };
+        let registry = connection.registry(options.registry.as_deref(), properties)?;
         let mut printer = Printer {
             formatter,
             timestamp: false,
@@ -70,9 +79,10 @@ impl Printer {
             line_separator: "\n".to_owned(),
             headers_separator: ",".to_owned(),
             null_literal: "null".to_owned(),
-            key_deserializer: Deserializer::Raw,
-            value_deserializer: Deserializer::Raw,
+            key_deserializer: None,
+            value_deserializer: None,
             headers_deserializer: Deserializer::Raw,
+            decoder: registry.map(Decoder::new),
         };
         if let Some(file) = &options.formatter_config {
             for (key, value) in literal_properties(file)? {
@@ -111,8 +121,8 @@ impl Printer {
             "line.separator" => self.line_separator = value.to_owned(),
             "headers.separator" => self.headers_separator = value.to_owned(),
             "null.literal" => self.null_literal = value.to_owned(),
-            "key.deserializer" => self.key_deserializer = class(value)?,
-            "value.deserializer" => self.value_deserializer = class(value)?,
+            "key.deserializer" => self.key_deserializer = Some(class(value)?),
+            "value.deserializer" => self.value_deserializer = Some(class(value)?),
             "headers.deserializer" | "header.deserializer" => {
                 self.headers_deserializer = class(value)?
             }
@@ -121,18 +131,22 @@ impl Printer {
         Ok(())
     }
 
-    pub(crate) fn print(&self, record: &Fetched, console: &mut Console) -> Result<(), Failure> {
+    pub(crate) async fn print(
+        &mut self,
+        record: &Fetched,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
         match self.formatter {
             Formatter::NoOp => Ok(()),
             Formatter::Offsets => match commit(record) {
                 Some(line) => console.line(&line),
                 None => Ok(()),
             },
-            Formatter::Default => console.bytes(&self.line(record).map_err(Failure::Refused)?),
+            Formatter::Default => console.bytes(&self.line(record).await?),
         }
     }
 
-    fn line(&self, record: &Fetched) -> Result<Vec<u8>, String> {
+    async fn line(&mut self, record: &Fetched) -> Result<Vec<u8>, Failure> {
         let mut parts: Vec<Vec<u8>> = Vec::new();
         if self.timestamp {
             let kind = match record.timestamp_type {
@@ -158,17 +172,31 @@ impl Printer {
             parts.push(b"Epoch:NOT_PRESENT".to_vec());
         }
         if self.headers {
-            parts.push(self.headers_text(record)?);
+            parts.push(self.headers_text(record).map_err(Failure::Refused)?);
         }
         if self.key {
-            parts.push(self.text(record.key.as_deref(), self.key_deserializer)?);
+            parts.push(self.part_text(Part::Key, record).await?);
         }
         if self.value {
-            parts.push(self.text(record.value.as_deref(), self.value_deserializer)?);
+            parts.push(self.part_text(Part::Value, record).await?);
         }
         let mut line = parts.join(self.key_separator.as_bytes());
         line.extend_from_slice(self.line_separator.as_bytes());
         Ok(line)
+    }
+
+    async fn part_text(&mut self, part: Part, record: &Fetched) -> Result<Vec<u8>, Failure> {
+        let (bytes, deserializer) = match part {
+            Part::Key => (record.key.as_deref(), self.key_deserializer),
+            Part::Value => (record.value.as_deref(), self.value_deserializer),
+        };
+        if let (Some(bytes), None, Some(decoder)) = (bytes, deserializer, &mut self.decoder)
+            && let Some(json) = decoder.json(part, bytes, record).await?
+        {
+            return Ok(json.into_bytes());
+        }
+        let text = self.text(bytes, deserializer.unwrap_or(Deserializer::Raw));
+        text.map_err(Failure::Refused)
     }
 
     fn headers_text(&self, record: &Fetched) -> Result<Vec<u8>, String> {

@@ -192,7 +192,11 @@ impl Format {
         Ok(headers)
     }
 
-    fn is_null(&self, part: &[u8]) -> bool {
+    pub(super) fn parses_key(&self) -> bool {
+        self.parse_key
+    }
+
+    pub(super) fn is_null(&self, part: &[u8]) -> bool {
         self.null_marker
             .as_ref()
             .is_some_and(|marker| marker.as_bytes() == part)

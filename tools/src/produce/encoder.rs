@@ -1,0 +1,197 @@
+//! Keys and values from JSON, in the format of a schema and behind its id. The schemas are fetched once, before the first line.
+
+use bytes::Bytes;
+use clap::Args;
+use client::registry::{Entry, LATEST, Registry};
+use registry::{
+    framing,
+    schema::{Format, Schema},
+};
+
+use super::lines::{self, Record};
+use crate::{Failure, references};
+
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+/// With which schemas lines are written.
+#[derive(Debug, Args)]
+pub(super) struct Encoding {
+    /// Read lines as JSON, and write them with schemas of this registry. Without a URL: schema.registry.url of
+    /// --command-config, or http://localhost:8081
+    #[arg(long, value_name = "url,...", num_args = 0..=1, default_missing_value = "")]
+    pub(super) registry: Option<String>,
+    /// Write values with the latest schema of this subject; by default TOPIC-value
+    #[arg(long, value_name = "name", requires = "registry")]
+    value_subject: Option<String>,
+    /// Write values with this schema
+    #[arg(long, value_name = "id", requires = "registry")]
+    value_schema_id: Option<i32>,
+    /// The Protobuf message of values; by default the first of the schema
+    #[arg(long, value_name = "name", requires = "registry")]
+    value_message: Option<String>,
+    /// Write keys with the latest schema of this subject; by default TOPIC-key, if it exists
+    #[arg(long, value_name = "name", requires = "registry")]
+    key_subject: Option<String>,
+    /// Write keys with this schema
+    #[arg(long, value_name = "id", requires = "registry")]
+    key_schema_id: Option<i32>,
+    /// The Protobuf message of keys
+    #[arg(long, value_name = "name", requires = "registry")]
+    key_message: Option<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Encoder {
+    /// `None`: keys are written as they are.
+    key: Option<Serializer>,
+    value: Serializer,
+}
+
+/// The schema of keys or of values.
+#[derive(Debug)]
+struct Serializer {
+    id: i32,
+    schema: Schema,
+    /// Of the Protobuf message. Empty for the other formats.
+    indexes: Vec<u32>,
+}
+
+impl Encoder {
+    pub(super) async fn fetch(
+        registry: &mut Registry,
+        options: &Encoding,
+        topic: &str,
+        format: &lines::Format,
+    ) -> Result<Self, Failure> {
+        let names_key = options.key_subject.is_some()
+            || options.key_schema_id.is_some()
+            || options.key_message.is_some();
+        if names_key && !format.parses_key() {
+            let why = "A schema of keys needs --reader-property parse.key=true";
+            return Err(Failure::Usage(why.to_owned()));
+        }
+        let subject = options.value_subject.clone();
+        let subject = subject.unwrap_or_else(|| format!("{topic}-value"));
+        let entry = entry(registry, &subject, options.value_schema_id).await?;
+        let value = Serializer::new(registry, entry, options.value_message.as_deref()).await?;
+        if !format.parses_key() {
+            return Ok(Self { key: None, value });
+        }
+        let subject = options.key_subject.clone();
+        let subject = subject.unwrap_or_else(|| format!("{topic}-key"));
+        let key = match self::entry(registry, &subject, options.key_schema_id).await {
+            Err(err) if err.is_not_found() && !names_key => None,
+            entry => Some(Serializer::new(registry, entry?, options.key_message.as_deref()).await?),
+        };
+        Ok(Self { key, value })
+    }
+
+    /// The record of a line. `None` for a blank line, which is no JSON. A null stays a null.
+    pub(super) fn parse(
+        &self,
+        format: &lines::Format,
+        line: &[u8],
+        number: u64,
+    ) -> Result<Option<Record>, String> {
+        let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
+        if line.trim_ascii().is_empty() && !format.is_null(line) {
+            return Ok(None);
+        }
+        let mut record = format.parse(line, number)?;
+        for (name, part, serializer) in [
+            ("key", &mut record.key, self.key.as_ref()),
+            ("value", &mut record.value, Some(&self.value)),
+        ] {
+            if let (Some(json), Some(serializer)) = (part, serializer) {
+                *json = serializer.encode(json).map_err(|why| {
+                    let id = serializer.id;
+                    format!(
+                        "The {name} on line {number} does not fit schema {id}: {}. Only the lines before it were sent.",
+                        why.trim_end_matches('.')
+                    )
+                })?;
+            }
+        }
+        Ok(Some(record))
+    }
+}
+
+async fn entry(
+    registry: &mut Registry,
+    subject: &str,
+    id: Option<i32>,
+) -> Result<Entry, client::registry::Error> {
+    match id {
+        Some(id) => registry.by_id(id, Some(subject)).await,
+        None => registry.version(subject, LATEST, false).await,
+    }
+}
+
+impl Serializer {
+    async fn new(
+        registry: &mut Registry,
+        entry: Entry,
+        message: Option<&str>,
+    ) -> Result<Self, Failure> {
+        let no_id = || Failure::Refused("The registry's response has no schema id".to_owned());
+        let id = entry.id.ok_or_else(no_id)?;
+        let schema = references::parse(registry, entry).await?;
+        let indexes = match message {
+            None if schema.format() == Format::Protobuf => vec![0],
+            None => Vec::new(),
+            Some(name) => schema.indexes_of(name).ok_or_else(|| {
+                Failure::Refused(format!("Schema {id} has no Protobuf message {name}"))
+            })?,
+        };
+        Ok(Self {
+            id,
+            schema,
+            indexes,
+        })
+    }
+
+    fn encode(&self, json: &[u8]) -> Result<Bytes, String> {
+        // UTF-16 has a zero beside every ASCII character.
+        let json = str::from_utf8(json).ok().filter(|it| !it.contains('\0'));
+        let json = json.ok_or("it is not UTF-8: save the input as UTF-8")?;
+        let payload = self.schema.from_json(&self.indexes, json);
+        let mut bytes = framing::prefix(self.id, &self.indexes);
+        bytes.extend(payload.map_err(|err| err.to_string())?);
+        Ok(bytes.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_json_however_it_was_saved() {
+        let schema = Schema::parse(Format::Avro, r#""int""#, &[]).expect("a schema");
+        let value = Serializer {
+            id: 7,
+            schema,
+            indexes: Vec::new(),
+        };
+        let encoder = Encoder { key: None, value };
+        let mut format = lines::Format::default();
+        format.set("null.marker", "NULL").expect("a marker");
+        let parse = |line: &[u8]| {
+            let record = encoder.parse(&format, line, 3)?;
+            Ok::<_, String>(record.map(|it| it.value))
+        };
+        let one = Ok(Some(Some(Bytes::from_static(&[0, 0, 0, 0, 7, 2]))));
+        assert_eq!(parse(b"1"), one);
+        assert_eq!(parse(b"\xef\xbb\xbf1 "), one);
+        assert_eq!(parse(b" \t"), Ok(None));
+        assert_eq!(parse(b"NULL"), Ok(Some(None)));
+        for (line, expected) in [
+            (&b"true"[..], "The value on line 3 does not fit schema 7: "),
+            (b"\xff\xfe1\0", "not UTF-8"),
+            (b"1\0", "not UTF-8"),
+        ] {
+            let why = parse(line).expect_err(expected);
+            assert!(why.contains(expected), "{why}");
+        }
+    }
+}

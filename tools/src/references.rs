@@ -1,0 +1,102 @@
+//! Parses a schema of a registry, for which it fetches the schemas that it refers to.
+
+use std::collections::HashSet;
+
+use client::registry::{Entry, Reference, Registry};
+use registry::{
+    schema::{Format, Schema},
+    source::Source,
+};
+
+use crate::Failure;
+
+/// The limits of [`Schema::parse_stored`] on all references together.
+const COUNT_MAX: usize = 1000;
+const SIZE_MAX: usize = 8 << 20;
+
+/// # Errors
+/// [`Failure::Refused`] if the schema is at fault, [`Failure::Client`] if the registry is.
+pub(super) async fn parse(registry: &mut Registry, entry: Entry) -> Result<Schema, Failure> {
+    let invalid = |why: &dyn std::fmt::Display| {
+        Failure::Refused(format!("the schema cannot be parsed: {why}"))
+    };
+    let format = entry.definition.format.parse::<Format>();
+    let format = format.map_err(|_| invalid(&"its type is unknown"))?;
+    let (mut names, mut size) = (HashSet::new(), 0);
+    // Depth first, so that each schema comes after those that it refers to. The root comes last.
+    let (mut path, mut closure) = (vec![Visit::new(String::new(), entry)], Vec::new());
+    while let Some(visit) = path.last_mut() {
+        let Some(reference) = visit.references.next() else {
+            closure.extend(path.pop());
+            continue;
+        };
+        if !names.insert(reference.name.clone()) {
+            continue;
+        }
+        let subject = qualified(&reference.subject, &visit.subject);
+        let entry = match registry.version(&subject, reference.version, true).await {
+            Err(err) if err.is_not_found() => return Err(invalid(&err)),
+            entry => entry?,
+        };
+        size += entry.definition.text.len();
+        if COUNT_MAX < names.len() || SIZE_MAX < size {
+            return Err(invalid(&"its references are too many or too large"));
+        }
+        let subject = Some(subject);
+        path.push(Visit::new(reference.name, Entry { subject, ..entry }));
+    }
+    let mut sources: Vec<Source<'_>> = closure.iter().map(Visit::source).collect();
+    let text = sources.pop().map_or("", |root| root.text);
+    Schema::parse_stored(format, text, &sources).map_err(|err| invalid(&err))
+}
+
+/// A schema, with the references that are still to be fetched.
+struct Visit {
+    name: String,
+    subject: String,
+    text: String,
+    references: std::vec::IntoIter<Reference>,
+}
+
+impl Visit {
+    fn new(name: String, entry: Entry) -> Self {
+        Self {
+            name,
+            subject: entry.subject.unwrap_or_default(),
+            text: entry.definition.text,
+            references: entry.definition.references.into_iter(),
+        }
+    }
+
+    fn source(&self) -> Source<'_> {
+        Source {
+            name: &self.name,
+            text: &self.text,
+        }
+    }
+}
+
+/// A referenced subject without a context is in that of its `referrer`.
+fn qualified(subject: &str, referrer: &str) -> String {
+    let context = referrer.strip_prefix(":.");
+    match context.and_then(|rest| rest.split_once(':')) {
+        Some((context, _)) if !subject.starts_with(":.") => format!(":.{context}:{subject}"),
+        _ => subject.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reference_stays_in_the_context_of_its_referrer() {
+        for (subject, referrer, expected) in [
+            ("a", "b:c", "a"),
+            ("a", ":.x:b:c", ":.x:a"),
+            (":.y:a", ":.x:b", ":.y:a"),
+        ] {
+            assert_eq!(qualified(subject, referrer), expected);
+        }
+    }
+}

@@ -1,0 +1,358 @@
+//! `sordini schemas`: lists, shows, registers, checks and deletes the schemas of a registry.
+//!
+//! Kafka has no such tool. Its exit code tells a CI job whether the schema is at fault (1) or anything else (2).
+
+mod file;
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
+use client::registry::{self as rest, Definition, Entry, LATEST, Reference, Registry};
+use registry::{json::Json, schema::Format};
+
+use crate::{Failure, console::Console, joined, required};
+
+/// The exit code for a schema that is invalid or incompatible.
+const BAD_SCHEMA: u8 = 1;
+
+/// The exit code for all other failures.
+pub(super) const FAILED: u8 = 2;
+
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  done; with --check, the schema is compatible
+  1  the schema is incompatible or invalid
+  2  any other failure, also a wrong command line";
+
+const LEVELS: [&str; 7] = [
+    "NONE",
+    "BACKWARD",
+    "BACKWARD_TRANSITIVE",
+    "FORWARD",
+    "FORWARD_TRANSITIVE",
+    "FULL",
+    "FULL_TRANSITIVE",
+];
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = EXIT_CODES,
+    disable_version_flag = true,
+    group = ArgGroup::new("action").required(true)
+)]
+pub struct Options {
+    /// The registry's URLs; by default schema.registry.url of --command-config, or http://localhost:8081
+    #[arg(long, value_name = "url,...")]
+    registry: Option<String>,
+    /// Client properties: basic.auth.user.info, bearer.auth.token, schema.registry.ssl.*, or else the Kafka account and ssl.*
+    #[arg(short, long, value_name = "file")]
+    command_config: Option<PathBuf>,
+    /// If the registry cannot be reached, try again for up to default.api.timeout.ms
+    #[arg(long)]
+    wait: bool,
+    /// List the subjects, or the versions of --subject
+    #[arg(long, group = "action")]
+    list: bool,
+    /// Print a schema, by --subject or by --id
+    #[arg(long, group = "action")]
+    describe: bool,
+    /// Register --file under --subject
+    #[arg(long, group = "action")]
+    register: bool,
+    /// Check whether --file is compatible with --subject, and print the reasons if not
+    #[arg(long, group = "action")]
+    check: bool,
+    /// Soft-delete --subject, or one --version of it. Its records can still be read
+    #[arg(long, group = "action")]
+    delete: bool,
+    /// Print the compatibility level of --subject, or the global one
+    #[arg(long, group = "action")]
+    get_compatibility: bool,
+    /// Set the compatibility level of --subject, or the global one
+    #[arg(long, group = "action", value_name = "level", value_parser = LEVELS, ignore_case = true)]
+    set_compatibility: Option<String>,
+    /// The subject, such as orders-value
+    #[arg(long, value_name = "name", value_parser = NonEmptyStringValueParser::new())]
+    subject: Option<String>,
+    /// One version of the subject: a number, or latest
+    #[arg(long, value_name = "version", value_parser = version, allow_negative_numbers = true)]
+    version: Option<i32>,
+    /// The id of the schema to describe
+    #[arg(long, value_name = "id", conflicts_with = "version")]
+    id: Option<i32>,
+    /// The schema: an .avsc, .proto or .json file, or - for standard input
+    #[arg(long, value_name = "file")]
+    file: Option<PathBuf>,
+    /// The format of --file, in place of its extension
+    #[arg(long = "type", value_name = "type", value_parser = ["AVRO", "PROTOBUF", "JSON"], ignore_case = true)]
+    format: Option<String>,
+    /// A schema that --file refers to, by Avro's full name, Protobuf's import path or JSON's $ref; may be repeated
+    #[arg(long, value_name = "name=subject:version", value_parser = reference)]
+    reference: Vec<Reference>,
+    /// Normalize --file first
+    #[arg(long)]
+    normalize: bool,
+    /// Also list and describe soft-deleted subjects and versions
+    #[arg(long)]
+    include_deleted: bool,
+    /// Describe nothing but the schema's text
+    #[arg(long)]
+    schema_only: bool,
+    /// Delete for good what is soft-deleted. Records with these schemas can no longer be read
+    #[arg(long)]
+    permanent: bool,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    refuse_idle_options(&options)?;
+    let properties = match &options.command_config {
+        Some(file) => client::resolved_properties(file)?,
+        None => Vec::new(),
+    };
+    let urls = options.registry.as_deref().unwrap_or_default();
+    let registry = &mut Registry::new(urls, &properties, options.wait)?;
+    let subject = options.subject.as_deref();
+    if options.list {
+        list(&options, registry, console).await
+    } else if options.describe {
+        describe(&options, registry, console).await
+    } else if options.register {
+        register(&options, registry, console).await
+    } else if options.check {
+        check(&options, registry, console).await
+    } else if options.delete {
+        delete(&options, registry, console).await
+    } else if let Some(level) = &options.set_compatibility {
+        let level = level.to_ascii_uppercase();
+        registry.set_compatibility(subject, &level).await?;
+        console.line(&match subject {
+            Some(subject) => {
+                format!("Set the compatibility level of subject {subject} to {level}.")
+            }
+            None => format!("Set the global compatibility level to {level}."),
+        })
+    } else {
+        console.line(&registry.compatibility(subject).await?)
+    }
+}
+
+/// An option without effect is a misunderstanding: `--delete --subject S --id 7` would delete the whole subject.
+fn refuse_idle_options(options: &Options) -> Result<(), Failure> {
+    let Options {
+        list,
+        describe,
+        register,
+        check,
+        delete,
+        ..
+    } = *options;
+    let of_file = (register || check, "--register or --check");
+    let of_version = (
+        describe || check || delete,
+        "--describe, --check or --delete",
+    );
+    let of_deleted = (list || describe, "--list or --describe");
+    let of_describe = (describe, "--describe");
+    for (name, is_given, (has_effect, actions)) in [
+        ("version", options.version.is_some(), of_version),
+        ("id", options.id.is_some(), of_describe),
+        ("file", options.file.is_some(), of_file),
+        ("type", options.format.is_some(), of_file),
+        ("reference", !options.reference.is_empty(), of_file),
+        ("normalize", options.normalize, of_file),
+        ("include-deleted", options.include_deleted, of_deleted),
+        ("schema-only", options.schema_only, of_describe),
+        ("permanent", options.permanent, (delete, "--delete")),
+    ] {
+        if is_given && !has_effect {
+            return Err(Failure::Usage(format!("--{name} needs {actions}")));
+        }
+    }
+    Ok(())
+}
+
+async fn list(
+    options: &Options,
+    registry: &mut Registry,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let deleted = options.include_deleted;
+    let Some(subject) = &options.subject else {
+        let mut subjects = registry.subjects(deleted).await?;
+        subjects.sort();
+        return subjects.iter().try_for_each(|it| console.line(it));
+    };
+    let mut versions = registry.versions(subject, deleted).await?.into_iter();
+    versions.try_for_each(|it| console.line(&it.to_string()))
+}
+
+async fn describe(
+    options: &Options,
+    registry: &mut Registry,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let (version, deleted) = (options.version.unwrap_or(LATEST), options.include_deleted);
+    let entry = match (options.id, options.subject.as_deref()) {
+        (Some(id), subject) => registry.by_id(id, subject).await?,
+        (None, Some(subject)) => registry.version(subject, version, deleted).await?,
+        (None, None) => return Err(Failure::Usage("--describe needs --subject or --id".into())),
+    };
+    if !options.schema_only {
+        for line in heading(&entry) {
+            console.line(&line)?;
+        }
+        console.line("")?;
+    }
+    let Definition { format, text, .. } = entry.definition;
+    let text = match (format.parse(), Json::parse(&text)) {
+        (Ok(Format::Avro | Format::Json), Ok(json)) => format!("{json:#}"),
+        _ => text,
+    };
+    text.lines().try_for_each(|line| console.tabbed(line))
+}
+
+fn heading(entry: &Entry) -> Vec<String> {
+    let mut lines = Vec::new();
+    lines.extend(entry.subject.as_ref().map(|it| format!("Subject: {it}")));
+    lines.extend(entry.version.map(|it| format!("Version: {it}")));
+    lines.extend(entry.id.map(|it| format!("Id: {it}")));
+    lines.push(format!("Type: {}", entry.definition.format));
+    let references = entry.definition.references.iter();
+    lines.extend(
+        references.map(|it| format!("Reference: {}={}:{}", it.name, it.subject, it.version)),
+    );
+    lines
+}
+
+async fn register(
+    options: &Options,
+    registry: &mut Registry,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let subject = required(options.subject.as_deref(), "subject")?;
+    let schema = definition(options)?;
+    let registered = registry.register(subject, &schema, options.normalize).await;
+    let rest::Registered { id, version } = registered.map_err(|err| failure(err, console))?;
+    let version = version.map_or("a version".to_owned(), |it| format!("version {it}"));
+    console.line(&format!(
+        "The schema has id {id} and is {version} of subject {subject}."
+    ))
+}
+
+async fn check(
+    options: &Options,
+    registry: &mut Registry,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let subject = required(options.subject.as_deref(), "subject")?;
+    let schema = definition(options)?;
+    let verdict = registry.check(subject, options.version, &schema, options.normalize);
+    let verdict = verdict.await.map_err(|err| failure(err, console))?;
+    if !verdict.is_compatible {
+        let first = format!("The schema is not compatible with subject {subject}.");
+        let reasons = verdict.messages.iter().map(|it| format!("  {it}"));
+        let mut lines = std::iter::once(first).chain(reasons);
+        // A closed output must not turn the verdict into success.
+        let _ = lines.try_for_each(|line| console.line(&line));
+        return Err(Failure::Said(BAD_SCHEMA));
+    }
+    // Any schema is compatible with a misspelt subject.
+    console.line(&match registry.versions(subject, false).await {
+        Ok(_) => format!("The schema is compatible with subject {subject}."),
+        Err(err) if err.is_not_found() => {
+            format!("Subject {subject} does not exist. The schema would be its first version.")
+        }
+        Err(err) => return Err(err.into()),
+    })
+}
+
+async fn delete(
+    options: &Options,
+    registry: &mut Registry,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let subject = required(options.subject.as_deref(), "subject")?;
+    if options.version == Some(LATEST) {
+        let why = "--delete needs the number of the version. --list --subject shows the numbers";
+        return Err(Failure::Usage(why.to_owned()));
+    }
+    let deleted = registry.delete(subject, options.version, options.permanent);
+    let versions = deleted.await?;
+    let verb = match options.permanent {
+        true => "Permanently deleted",
+        false => "Soft-deleted",
+    };
+    let plural = if versions.len() == 1 { "" } else { "s" };
+    let versions = joined(versions, ", ");
+    console.line(&format!(
+        "{verb} version{plural} {versions} of subject {subject}."
+    ))
+}
+
+fn definition(options: &Options) -> Result<Definition, Failure> {
+    let path = required(options.file.as_deref(), "file")?;
+    let text = file::read(path)?;
+    let format = match &options.format {
+        Some(format) => format.to_ascii_uppercase(),
+        None => file::format(path, &text)?.to_string(),
+    };
+    Ok(Definition {
+        format,
+        text,
+        references: options.reference.clone(),
+    })
+}
+
+/// The failure of a request that carries a schema.
+fn failure(err: rest::Error, console: &mut Console) -> Failure {
+    if !err.is_bad_schema() {
+        return err.into();
+    }
+    console.error(&err.to_string());
+    Failure::Said(BAD_SCHEMA)
+}
+
+fn version(text: &str) -> Result<i32, &'static str> {
+    match text.parse() {
+        Ok(number @ (LATEST | 1..)) => Ok(number),
+        _ if text.eq_ignore_ascii_case("latest") => Ok(LATEST),
+        _ => Err("a version is a number from 1 on, or latest"),
+    }
+}
+
+/// A name may be a URL, and a subject may have a context: both hold colons.
+fn reference(text: &str) -> Result<Reference, &'static str> {
+    let parts = text.split_once('=');
+    match parts.and_then(|(name, rest)| Some((name, rest.rsplit_once(':')?))) {
+        Some((name, (subject, number))) if !name.is_empty() && !subject.is_empty() => {
+            Ok(Reference {
+                name: name.to_owned(),
+                subject: subject.to_owned(),
+                version: version(number)?,
+            })
+        }
+        _ => Err("NAME=SUBJECT:VERSION is expected, as in shop.Address=address:1"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reference_has_a_name_a_subject_and_a_version() {
+        for (text, expected) in [
+            ("a.B=b:2", Some("a.B b 2")),
+            ("https://a/b=:.c:d:latest", Some("https://a/b :.c:d -1")),
+            ("a=b", None),
+            ("a=b:0", None),
+            ("=b:1", None),
+            ("a=:1", None),
+            ("b:1", None),
+        ] {
+            let parsed = reference(text).ok();
+            let parsed = parsed.map(|it| format!("{} {} {}", it.name, it.subject, it.version));
+            assert_eq!(parsed.as_deref(), expected, "{text}");
+        }
+    }
+}
