@@ -256,7 +256,7 @@ impl Registry {
 }
 
 impl Error {
-    /// Whether the subject, version or schema does not exist. A bare 404 is an unknown route, as with a wrong URL.
+    /// Whether the subject, version or schema does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { code, .. } if (40401..=40403).contains(code))
     }
@@ -315,7 +315,8 @@ impl<T: DeserializeOwned> Attempt<T> {
         let error = Error::Refused { code, message };
         match (status.as_u16(), code) {
             (408 | 429 | 502..=504, _) | (500, 50001..=50004) => Self::Transient(error.to_string()),
-            (500.., _) => Self::Broken(error.to_string()),
+            // A bare 404 is an unknown route, so the URL is wrong.
+            (500.., _) | (_, 404) => Self::Broken(error.to_string()),
             _ if is_of_registry || status == StatusCode::UNAUTHORIZED => Self::Done(Err(error)),
             _ => Self::Broken(format!("the response is {status}")),
         }
@@ -377,7 +378,8 @@ mod tests {
             (200, "[1]".to_owned(), "Done(Ok([1]))"),
             (200, "<html>".to_owned(), "Broken"),
             (404, error(40401), "Done(Err(Refused { code: 40401"),
-            (404, "<html>".to_owned(), "Broken"),
+            (404, error(404), "Broken"),
+            (405, "<html>".to_owned(), "Broken"),
             (401, "<html>".to_owned(), "Done(Err(Refused { code: 401"),
             (500, error(50004), "Transient"),
             (503, "<html>".to_owned(), "Transient"),
