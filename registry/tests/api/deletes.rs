@@ -134,3 +134,14 @@ fn a_snapshot_does_not_change() {
     assert_eq!(registry.state.counts(), State::default().counts());
     snapshot.check("GET /subjects/s/versions => [1,2]");
 }
+
+#[test]
+fn a_second_delete_of_a_subject_covers_the_versions_of_the_first() {
+    let mut registry = with_two_versions();
+    registry.ok("DELETE /subjects/s");
+    registry.ok(r#"PUT /mode/s {"mode":"IMPORT"}"#);
+    let body = json!({"schema": "\"int\"", "id": 9, "version": 1});
+    assert_eq!(registry.register("s", &body), Ok((9, 1)));
+    registry.check("DELETE /subjects/s => [1]");
+    registry.compacted().check("GET /subjects => []");
+}
