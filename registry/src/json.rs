@@ -33,7 +33,17 @@ impl Json {
     /// Refuses all but RFC 8259, half a surrogate pair, and nesting beyond [`DEPTH_MAX`]. The
     /// error names the line and the column.
     pub fn parse(text: &str) -> Result<Json, Invalid> {
-        let mut parser = Parser { text, at: 0 };
+        Json::parse_at_most(text, usize::MAX)
+    }
+
+    /// As [`Json::parse`], but stops after `values_max` values. A value takes up to 64 times the bytes of its text.
+    pub(crate) fn parse_at_most(text: &str, values_max: usize) -> Result<Json, Invalid> {
+        let mut parser = Parser {
+            text,
+            at: 0,
+            value_count: 0,
+            values_max,
+        };
         let value = parser.value(0)?;
         parser.skip_spaces();
         match parser.peek() {
@@ -187,12 +197,19 @@ struct Parser<'a> {
     text: &'a str,
     /// Invariant: at the boundary of a character, since the parser stops at ASCII only.
     at: usize,
+    value_count: usize,
+    values_max: usize,
 }
 
 impl Parser<'_> {
     fn value(&mut self, depth: usize) -> Result<Json, Invalid> {
         self.skip_spaces();
+        self.value_count += 1;
         match self.peek() {
+            _ if self.values_max < self.value_count => Err(self.error(format_args!(
+                "there are more than {} values",
+                self.values_max
+            ))),
             Some(b'[' | b'{') if depth == DEPTH_MAX => {
                 Err(self.error(format_args!("the nesting is deeper than {DEPTH_MAX}")))
             }

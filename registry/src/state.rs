@@ -164,15 +164,23 @@ impl State {
         others.next().or(own).map(|it| &it.schema)
     }
 
-    /// The schema of a GUID, in any context. Soft-deleted versions count.
-    pub fn by_guid(&self, guid: Uuid) -> Option<&Arc<Stored>> {
-        self.with_guid(guid).next()
+    /// The schema of a GUID, from the context of `subject` if that has it, or else from any. Soft-deleted versions count.
+    ///
+    /// The context matters because a GUID covers the names of references, and each context has its own subjects of those names.
+    pub fn by_guid(&self, guid: Uuid, subject: &str) -> Option<&Arc<Stored>> {
+        let context = subject::context(self.follow_alias(subject::canonical(subject)));
+        let own = self.with_guid(guid).find(|it| &*it.id.context == context);
+        own.or_else(|| self.with_guid(guid).next())
     }
 
-    /// Whether the schema is a version of `subject`, or of the subject that this is an alias of. Soft-deleted versions count.
+    /// Whether the schema is a version of `subject`, or of the subject that this is an alias of. Soft-deleted versions count. An equal
+    /// schema of another context does not.
     pub fn is_registered(&self, schema: &Stored, subject: &str) -> bool {
-        let subject = self.subject(self.follow_alias(subject::canonical(subject)));
-        subject.is_some_and(|subject| subject.guids.get(&schema.guid).is_some())
+        let name = self.follow_alias(subject::canonical(subject));
+        &*schema.id.context == subject::context(name)
+            && self
+                .subject(name)
+                .is_some_and(|it| it.guids.get(&schema.guid).is_some())
     }
 
     pub(crate) fn subject(&self, name: &str) -> Option<&Subject> {

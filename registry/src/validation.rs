@@ -127,7 +127,9 @@ impl<'a> PartValidator<'a> {
             .then(|| format!("{}-{}", self.topic, self.part));
         let stored = match id {
             SchemaId::Id(id) => self.state.by_id(id, subject.as_deref().unwrap_or_default()),
-            SchemaId::Guid(guid) => self.state.by_guid(guid),
+            SchemaId::Guid(guid) => self
+                .state
+                .by_guid(guid, subject.as_deref().unwrap_or_default()),
         };
         let Some(stored) = stored else {
             return Err(self.unregistered(format_args!("schema {id} is not registered")));

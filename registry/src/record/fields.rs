@@ -6,9 +6,16 @@ use std::str::FromStr;
 
 use crate::{json::Json, source::Invalid};
 
+/// The most JSON values in a request's body, and in a record that a request makes. A thousand references have 4,000.
+const VALUES_MAX: usize = 10_000;
+
 /// A reader takes the fields that it knows, so the unknown ones remain.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Fields(Vec<(String, Json)>);
+
+/// Fields that stay in memory only to be written back. They are kept as text, which is far smaller than a tree.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Opaque(Box<str>);
 
 pub(crate) trait ToJson {
     fn to_json(&self) -> Json;
@@ -17,6 +24,12 @@ pub(crate) trait ToJson {
 impl Fields {
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Invalid> {
         Self::of(Json::parse(str::from_utf8(bytes).map_err(Invalid::new)?)?)
+    }
+
+    /// For what a client chooses.
+    pub(crate) fn parse_bounded(bytes: &[u8]) -> Result<Self, Invalid> {
+        let text = str::from_utf8(bytes).map_err(Invalid::new)?;
+        Self::of(Json::parse_at_most(text, VALUES_MAX)?)
     }
 
     pub(crate) fn of(json: Json) -> Result<Self, Invalid> {
@@ -110,6 +123,18 @@ impl Fields {
         let value = self.string(name).map_err(|_| mistyped(name, kind))?;
         let value = value.map(|text| text.parse().map_err(|_| mistyped(name, kind)));
         value.transpose()
+    }
+}
+
+impl Opaque {
+    /// `None` if there are no fields.
+    pub(crate) fn of(fields: Fields) -> Option<Self> {
+        (!fields.is_empty()).then(|| Self(Json::from(fields).to_string().into()))
+    }
+
+    pub(crate) fn fields(opaque: Option<&Self>) -> Fields {
+        let fields = opaque.and_then(|it| Fields::parse(it.0.as_bytes()).ok());
+        fields.unwrap_or_default()
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use md5::{Digest, Md5};
 
 use super::{
-    fields::{self, Fields, ToJson},
+    fields::{self, Fields, Opaque, ToJson},
     metadata::names,
 };
 use crate::{json::Json, source::Invalid};
@@ -16,7 +16,7 @@ use crate::{json::Json, source::Invalid};
 pub(crate) struct RuleSet {
     /// In the order of [`PHASES`].
     phases: [Vec<Rule>; 3],
-    unknown: Fields,
+    unknown: Option<Opaque>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,7 +32,7 @@ struct Rule {
     on_success: Option<String>,
     on_failure: Option<String>,
     is_disabled: bool,
-    unknown: Fields,
+    unknown: Option<Opaque>,
 }
 
 /// Each list of rules, with the modes that its rules may have.
@@ -46,13 +46,16 @@ const KINDS: [&str; 2] = ["TRANSFORM", "CONDITION"];
 
 impl RuleSet {
     pub(crate) fn parse(json: Json) -> Result<Self, Invalid> {
-        let mut unknown = Fields::of(json)?;
+        let mut fields = Fields::of(json)?;
         let mut phases = <[Vec<Rule>; 3]>::default();
         for (rules, (phase, _)) in phases.iter_mut().zip(PHASES) {
-            let items = unknown.array(phase)?.into_iter();
+            let items = fields.array(phase)?.into_iter();
             *rules = items.map(Rule::parse).collect::<Result<_, _>>()?;
         }
-        Ok(Self { phases, unknown })
+        Ok(Self {
+            phases,
+            unknown: Opaque::of(fields),
+        })
     }
 
     /// Refuses rules that Java clients and Confluent's registry could not read back.
@@ -83,9 +86,7 @@ impl RuleSet {
             rules.retain(|rule| !replaced.contains(&rule.name));
             later.splice(..0, rules);
         }
-        if over.unknown.is_empty() {
-            over.unknown = self.unknown;
-        }
+        over.unknown = over.unknown.or(self.unknown);
         over
     }
 
@@ -122,7 +123,7 @@ impl Rule {
             on_success: fields.string("onSuccess")?,
             on_failure: fields.string("onFailure")?,
             is_disabled: fields.boolean("disabled")?.unwrap_or(false),
-            unknown: fields,
+            unknown: Opaque::of(fields),
         })
     }
 }
@@ -133,7 +134,7 @@ impl ToJson for RuleSet {
         for (rules, (phase, _)) in self.phases.iter().zip(PHASES) {
             fields = fields.with_any(phase, rules);
         }
-        fields.and(self.unknown.clone()).into()
+        fields.and(Opaque::fields(self.unknown.as_ref())).into()
     }
 }
 
@@ -151,7 +152,7 @@ impl ToJson for Rule {
             .with("onSuccess", &self.on_success)
             .with("onFailure", &self.on_failure)
             .with("disabled", self.is_disabled)
-            .and(self.unknown.clone())
+            .and(Opaque::fields(self.unknown.as_ref()))
             .into()
     }
 }

@@ -41,11 +41,22 @@ impl Batch<'_> {
         self.records.push(record);
     }
 
+    /// For a value that is merged from several requests, which must not outgrow the limit of one.
+    pub(super) fn push_merged(&mut self, record: Record) -> Result<(), Error> {
+        let value = record.value.as_deref().unwrap_or_default();
+        let too_large = |reason| {
+            Code::TooLarge.because(format_args!("The merged value is too large: {reason}"))
+        };
+        Fields::parse_bounded(value).map_err(too_large)?;
+        self.push(record);
+        Ok(())
+    }
+
     /// Sets the config or the mode.
-    pub(super) fn set(&mut self, item: Item, value: Fields) {
+    pub(super) fn set(&mut self, item: Item, value: Fields) -> Result<(), Error> {
         let name = Some(self.subject).filter(|name| !name.is_empty());
         let value = Fields::default().with("subject", name).and(value);
-        self.push(Record::new(&Key::Item(self.subject.into(), item), &value));
+        self.push_merged(Record::new(&Key::Item(self.subject.into(), item), &value))
     }
 
     /// Writes a tombstone for every spelling of the keys of the items.

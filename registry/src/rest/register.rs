@@ -16,6 +16,9 @@ use crate::{
     state::{Version, references},
 };
 
+/// The highest id that an import may bring. New ids are above all earlier ones, so a higher one could use up its context's ids.
+const IMPORTED_ID_MAX: i32 = i32::MAX - (1 << 24);
+
 impl<'a> Call<'a> {
     pub(super) fn look_up(&self, name: &'a str, body: &Body) -> Result<Reply, Error> {
         self.authorize(Operation::Describe, name)?;
@@ -103,6 +106,11 @@ impl<'a> Call<'a> {
         id: i32,
     ) -> Result<(i32, SchemaValue), Error> {
         let (name, context) = (proposal.subject, subject::context(proposal.subject));
+        if IMPORTED_ID_MAX.max(self.state.highest_id(context)) < id {
+            return Err(Code::NotPermitted.because(format_args!(
+                "An imported id must be at most {IMPORTED_ID_MAX}"
+            )));
+        }
         // The other registry's printer may differ from ours, so the text also counts as it was sent.
         let sent = Content {
             text: body.content.text.clone(),
@@ -174,7 +182,7 @@ impl<'a> Call<'a> {
             batch.remove(|item| item == Item::Version(number));
         }
         // The new record precedes these tombstones, so that the id is never without a version.
-        batch.push(value.into_record(name, number));
+        batch.push_merged(value.into_record(name, number))?;
         if !replaced.is_empty() {
             batch.remove(|item| replaced.contains(&item));
         }

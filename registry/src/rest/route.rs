@@ -112,7 +112,7 @@ pub(super) fn parse(request: &http::Request<Bytes>) -> Result<(Route, Query), Er
     };
     let body = || {
         media::check_content_type(request.headers())?;
-        Fields::parse(request.body()).map_err(Error::bad_request)
+        Fields::parse_bounded(request.body()).map_err(Error::bad_request)
     };
     Ok((route(method, path, &query, body)?, query))
 }

@@ -88,8 +88,14 @@ impl<'a> Call<'a> {
             let is_certain = name.is_empty()
                 || !subject::context(name).is_empty()
                 || self.state.use_in(&schema.id, name).is_some();
-            is_certain && !self.is_formatted(schema)
+            // The request's context may yet turn out to have the GUID, with references of its own.
+            let is_own = self.is_in_context(schema) || schema.content.references.is_empty();
+            is_certain && is_own && !self.is_formatted(schema)
         })
+    }
+
+    fn is_in_context(&self, schema: &Stored) -> bool {
+        &*schema.id.context == subject::context(self.state.follow_alias(&self.query.subject))
     }
 
     fn known_schema(&self, route: &Route) -> Option<&'a Stored> {
@@ -99,13 +105,17 @@ impl<'a> Call<'a> {
         Some(&self.grant(&self.ids(*key))?.version.schema)
     }
 
-    /// A GUID may have several ids, in one context or in several.
+    /// A GUID may have several ids, in one context or in several. Those of the request's context come first.
     fn ids(&self, key: SchemaKey) -> Vec<&'a Stored> {
         match key {
             SchemaKey::Id(id) => {
                 Vec::from_iter(self.state.by_id(id, &self.query.subject).map(|it| &**it))
             }
-            SchemaKey::Guid(guid) => self.state.with_guid(guid).map(|it| &**it).collect(),
+            SchemaKey::Guid(guid) => {
+                let mut ids: Vec<_> = self.state.with_guid(guid).map(|it| &**it).collect();
+                ids.sort_by_key(|it| !self.is_in_context(it));
+                ids
+            }
         }
     }
 }

@@ -43,7 +43,7 @@ impl<'a> Call<'a> {
                 let (known, unknown) = old.unwrap_or_default();
                 let merged = Config::clone(change).or(&known).fields(Config::LEVEL);
                 let mut batch = self.batch(scope);
-                batch.set(Item::Config, merged.and(unknown));
+                batch.set(Item::Config, merged.and(unknown))?;
                 batch.reply(change.fields("compatibility"))
             }
             Action::Delete => {
@@ -74,7 +74,7 @@ impl<'a> Call<'a> {
                     );
                 }
                 let mut batch = self.batch(scope);
-                batch.set(Item::Mode, shown(*mode));
+                batch.set(Item::Mode, shown(*mode))?;
                 batch.reply(shown(*mode))
             }
             Action::Delete => {

@@ -64,7 +64,10 @@ fn a_guid_is_the_same_in_all_contexts() {
         ids,
         json!([{"context": ".", "id": 1}, {"context": ".c", "id": 2}])
     );
-    let schema = registry.state.by_guid(guid.parse().unwrap()).unwrap();
+    let schema = registry
+        .state
+        .by_guid(guid.parse().unwrap(), ":.c:e")
+        .unwrap();
     assert!(registry.state.is_registered(schema, ":.c:e"));
 }
 
@@ -85,4 +88,32 @@ fn a_reference_is_in_the_context_of_its_referrer() {
         Ok((1, 1))
     );
     registry.check("GET /subjects/:.c:base/versions/1/referencedby => [1,2]");
+}
+
+#[test]
+fn one_guid_has_the_references_of_the_context_that_is_requested() {
+    let mut registry = Registry::default();
+    for (context, field) in [("", "plain"), (":.dev:", "draft")] {
+        registry
+            .register(&format!("{context}base"), &record("Base", &[field]))
+            .unwrap();
+        registry
+            .register(&format!("{context}s"), &referrer("R", "Base", "base"))
+            .unwrap();
+    }
+    let guid = registry.ok("GET /schemas/ids/2")["guid"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    for (subject, field, is_of_s) in [("s", "plain", true), (":.dev:", "draft", false)] {
+        let entry = registry.ok(&format!(
+            "GET /schemas/guids/{guid}?format=resolved&subject={subject}"
+        ));
+        assert!(entry["schema"].as_str().unwrap().contains(field), "{entry}");
+        let schema = registry
+            .state
+            .by_guid(guid.parse().unwrap(), subject)
+            .unwrap();
+        assert_eq!(registry.state.is_registered(schema, "s"), is_of_s);
+    }
 }

@@ -253,12 +253,29 @@ fn an_import_chooses_ids_and_versions() {
 }
 
 #[test]
+fn an_import_cannot_use_up_the_ids_of_its_context() {
+    let mut registry = Registry::default();
+    registry.ok(r#"PUT /mode/s {"mode":"IMPORT"}"#);
+    let body = |id| json!({"schema": "\"int\"", "id": id});
+    assert_eq!(registry.register("s", &body(2_130_706_432)), Err(42205));
+    assert_eq!(
+        registry.register("s", &body(2_130_706_431)),
+        Ok((2_130_706_431, 1))
+    );
+    assert_eq!(
+        registry.register("t", &avro("\"long\"")),
+        Ok((2_130_706_432, 1))
+    );
+}
+
+#[test]
 fn the_highest_id_and_version_do_not_wrap() {
     let mut registry = Registry::default();
     registry.ok(r#"PUT /mode {"mode":"IMPORT"}"#);
-    let body = json!({"schema": "\"int\"", "id": i32::MAX, "version": i32::MAX});
+    let body = json!({"schema": "\"int\"", "id": 1, "version": i32::MAX});
     registry.register("s", &body).unwrap();
     registry.ok("DELETE /mode");
     assert_eq!(registry.register("s", &avro("\"long\"")), Err(42205));
+    foreign::store(&mut registry, "last", i32::MAX, avro("\"null\""));
     assert_eq!(registry.register("t", &avro("\"long\"")), Err(42205));
 }
