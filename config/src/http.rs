@@ -66,20 +66,23 @@ impl HttpListener {
 }
 
 impl<'a> Listeners<'a> {
-    /// Without a name there is a choice only if it cannot weaken security by a guess.
+    /// Without a name there is a choice only if no listener is more secure than the chosen one.
     fn choose(self, name: &str) -> Option<&'a Listener> {
-        let mut all = self.all.iter();
+        let all = self.all.iter();
         if !name.is_empty() {
-            return all.find(|it| it.name.eq_ignore_ascii_case(name));
+            return all.clone().find(|it| it.name.eq_ignore_ascii_case(name));
         }
-        let for_clients = all.filter(|it| it.name != self.inter_broker);
-        match for_clients.collect::<Vec<_>>()[..] {
-            [] => self.all.first(),
-            [only] => Some(only),
-            ref several => (several.iter())
-                .all(|it| it.protocol == Protocol::Plaintext)
-                .then_some(several[0]),
-        }
+        let for_clients = all.clone().filter(|it| it.name != self.inter_broker);
+        let chosen = match for_clients.collect::<Vec<_>>()[..] {
+            [] => self.all.first()?,
+            [only] => only,
+            // Secured listeners may have different accounts.
+            [first, ..] => Some(first).filter(|it| it.protocol == Protocol::Plaintext)?,
+        };
+        let strength = |it: &Listener| (it.protocol.asks_for_login(), it.protocol.is_encrypted());
+        all.map(strength)
+            .all(|other| other <= strength(chosen))
+            .then_some(chosen)
     }
 }
 
@@ -93,7 +96,8 @@ mod tests {
         for (protocols, named, want) in [
             (&[SaslSsl][..], "", Some("A")),
             (&[Plaintext, SaslSsl], "", Some("B")),
-            (&[SaslSsl, Plaintext, Plaintext], "", Some("B")),
+            (&[Plaintext, Plaintext, Plaintext], "", Some("B")),
+            (&[SaslSsl, Plaintext], "", None),
             (&[Plaintext, Plaintext, SaslSsl], "", None),
             (&[Plaintext, SaslSsl, SaslSsl], "", None),
             (&[Plaintext, Plaintext, SaslSsl], "c", Some("C")),
