@@ -24,6 +24,7 @@ use replication::{
     partition::{Error as PartitionError, Isolation, Partition, Source},
 };
 use storage::producers::Origin;
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::Broker;
@@ -31,6 +32,9 @@ use crate::request::Error;
 
 /// How long the partition's leader may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a follower may take to name its epoch. One that stays silent soon leaves the ISR.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The last version of Produce and of Fetch that names topics.
 const BY_NAME: i16 = 12;
@@ -49,7 +53,7 @@ pub(crate) const EARLIEST_LOCAL: i64 = -4;
 pub(crate) const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// A partition and its leader.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Target {
     pub(crate) topic: Arc<str>,
     pub(crate) topic_id: Uuid,
@@ -187,6 +191,31 @@ impl Target {
         let results = response.topics.into_iter().flat_map(|it| it.partitions);
         let found = only(results, |it| it.error_code)?;
         Ok((found.leader_epoch == epoch).then_some(found.end_offset))
+    }
+
+    /// Succeeds if no other member of the ISR knows a later leader epoch. The next leader would be one of them, so nothing was committed
+    /// under another leader before this call. A leader that was frozen or cut off does not know that by itself.
+    pub(crate) async fn confirm(&self, broker: &Broker) -> Result<(), ErrorCode> {
+        let image = broker.image();
+        let partition = image.partition(&self.topic, self.index);
+        let partition = partition.filter(|it| it.leader_epoch == self.leader_epoch);
+        let isr = partition.ok_or(ErrorCode::FencedLeaderEpoch)?.isr.iter();
+        for &follower in isr.filter(|id| ![self.leader, broker.node_id()].contains(id)) {
+            let follower = Self {
+                leader: follower,
+                ..self.clone()
+            };
+            let listed = timeout(
+                CONFIRM_TIMEOUT,
+                follower.list_offset(broker, CONSUMER, LATEST),
+            );
+            match listed.await.unwrap_or(Err(ErrorCode::RequestTimedOut)) {
+                Ok(_) => return Err(ErrorCode::NotLeaderOrFollower),
+                Err(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownLeaderEpoch) => (),
+                Err(code) => return Err(code),
+            }
+        }
+        Ok(())
     }
 
     /// Returns when the cluster image no longer has this leader.

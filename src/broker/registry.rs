@@ -51,8 +51,8 @@ const NO_LEADER: u32 = 50004;
 /// The pause before another attempt while the partition has no leader that can serve.
 const BACKOFF: Duration = Duration::from_millis(25);
 
-/// Schemas are parsed and compared for so many requests at a time. The other processors are for producers and consumers.
-const DECISIONS_MAX: usize = 2;
+/// How long a request waits for a blocking thread.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Room in a batch for its header and those of its records, in bytes.
 const BATCH_OVERHEAD: usize = 1024;
@@ -68,7 +68,11 @@ pub(crate) struct Registry {
     needed: Notify,
     reading: Semaphore,
     writing: Semaphore,
-    deciding: Arc<Semaphore>,
+    /// One blocking thread each: for GET requests, for the others, which may compare schemas for seconds, and for the leader's
+    /// decisions. None of the three waits for another, and the other processors are for producers and consumers.
+    getting: Arc<Semaphore>,
+    proposing: Arc<Semaphore>,
+    leading: Arc<Semaphore>,
     skipped_count: AtomicU64,
     /// By the first digit of the HTTP status.
     response_counts: [AtomicU64; 6],
@@ -100,7 +104,9 @@ impl Default for Registry {
             needed: Notify::new(),
             reading: Semaphore::new(1),
             writing: Semaphore::new(1),
-            deciding: Arc::new(Semaphore::new(DECISIONS_MAX)),
+            getting: Arc::new(Semaphore::new(1)),
+            proposing: Arc::new(Semaphore::new(1)),
+            leading: Arc::new(Semaphore::new(1)),
             skipped_count: AtomicU64::default(),
             response_counts: Default::default(),
         }
@@ -125,11 +131,15 @@ impl Registry {
             Err(code) => {
                 let snapshot = self.snapshot.load_full();
                 let known = move || call.request.known_slowly(&snapshot, &server, &permissions);
-                let known = self.blocking(known).await?;
+                let known = blocking(&self.getting, known).await?;
                 return known.ok_or_else(|| unavailable(broker, code));
             }
         };
-        let decision = self.decide(broker, &call, &snapshot).await?;
+        let thread = match call.http.method().is_safe() {
+            true => &self.getting,
+            false => &self.proposing,
+        };
+        let decision = decide(broker, &call, &snapshot, thread).await?;
         if decision.records.is_empty() {
             return Ok(decision.response);
         }
@@ -155,32 +165,6 @@ impl Registry {
     /// The time since this broker last had all committed records. `None` before the first complete read.
     pub(crate) fn age(&self) -> Option<Duration> {
         lock(&self.read_at).map(|at| at.elapsed())
-    }
-
-    async fn decide(
-        &self,
-        broker: &Broker,
-        call: &Arc<Call>,
-        snapshot: &Arc<Snapshot>,
-    ) -> Result<Decision, rest::Error> {
-        let (server, permissions) = (server(broker), call.permissions(broker));
-        let (call, snapshot) = (Arc::clone(call), Arc::clone(snapshot));
-        self.blocking(move || call.request.decide(&snapshot, &server, &permissions))
-            .await
-    }
-
-    async fn blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, rest::Error> {
-        // The thread holds the permit, because it goes on when the client disconnects.
-        let permit = Arc::clone(&self.deciding).acquire_owned().await;
-        let done = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            work()
-        });
-        let failed = |_| rest::Error::new(500, "Internal Server Error");
-        done.await.map_err(failed)
     }
 }
 
@@ -239,6 +223,36 @@ impl rest::Authorizer for Permissions {
     fn shows(&self, topic: &str) -> bool {
         self.0.sees_topic(topic)
     }
+}
+
+async fn decide(
+    broker: &Broker,
+    call: &Arc<Call>,
+    snapshot: &Arc<Snapshot>,
+    thread: &Arc<Semaphore>,
+) -> Result<Decision, rest::Error> {
+    let (server, permissions) = (server(broker), call.permissions(broker));
+    let (call, snapshot) = (Arc::clone(call), Arc::clone(snapshot));
+    blocking(thread, move || {
+        call.request.decide(&snapshot, &server, &permissions)
+    })
+    .await
+}
+
+async fn blocking<T: Send + 'static>(
+    thread: &Arc<Semaphore>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, rest::Error> {
+    let permit = tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(thread).acquire_owned()).await;
+    let permit = permit
+        .map_err(|_| rest::Error::new(TIMED_OUT, "The registry is busy with other requests."))?;
+    // The thread holds the permit, because it goes on when the client disconnects.
+    let done = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        work()
+    });
+    let failed = |_| rest::Error::new(500, "Internal Server Error");
+    done.await.map_err(failed)
 }
 
 fn server(broker: &Broker) -> Server {

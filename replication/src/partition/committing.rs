@@ -76,7 +76,7 @@ impl Partition {
     }
 
     /// Waits until everything below `upto` is on disk, together with whoever else waits for it.
-    pub(super) fn flush(&self, upto: i64) -> impl Future<Output = Result<(), Error>> + use<> {
+    pub fn flush(&self, upto: i64) -> impl Future<Output = Result<(), Error>> + use<> {
         let (done, waiting) = tokio::sync::oneshot::channel();
         let home = self.home.load();
         let flushed = Box::new(move |outcome| {

@@ -16,7 +16,7 @@ use super::{BACKOFF, Registry, Snapshot, reason};
 use crate::{
     broker::{
         Broker,
-        own_client::{self, Target},
+        own_client::{self, Target, code_of},
     },
     controller::internal_topics,
     process::lock,
@@ -109,11 +109,26 @@ impl Registry {
             return Ok(self.snapshot.load_full());
         }
         let target = Target::find(broker, &config.topic, 0)?;
-        tokio::select! {
-            read = self.read_to_end(broker, &target) => read,
+        let began = Instant::now();
+        let read = async {
+            target.confirm(broker).await?;
+            self.read_to_end(broker, &target).await
+        };
+        let snapshot = tokio::select! {
+            read = read => read?,
             // A silent leader would otherwise hold up every request until its response times out.
-            () = target.replaced(broker) => Err(ErrorCode::NotLeaderOrFollower),
+            () = target.replaced(broker) => return Err(ErrorCode::NotLeaderOrFollower),
+        };
+        if lock(&self.read_at).replace(began).is_none() {
+            let (topic, counts) = (&*target.topic, snapshot.counts());
+            info!(
+                topic,
+                subjects = counts.subjects,
+                ids = counts.ids,
+                "the schema registry is loaded"
+            );
         }
+        Ok(snapshot)
     }
 
     /// The caller holds the permit of `reading`.
@@ -122,12 +137,22 @@ impl Registry {
         broker: &Broker,
         target: &Target,
     ) -> Result<Arc<Snapshot>, ErrorCode> {
-        let began = Instant::now();
         let end = target.end_offset(broker).await?;
+        // Whatever the topic's settings are: after a power cut, a single node would give an id that it has shown to another schema.
+        if let Some(partition) = target.local(broker)?
+            && partition.log().flushed_offset() < end
+        {
+            partition.flush(end).await.map_err(code_of)?;
+        }
         let mut snapshot = self.continued(target, end);
         while snapshot.next_offset < end {
             let next = snapshot.next_offset;
-            snapshot = match target.fetch(broker, next).await {
+            let fetched = target.fetch(broker, next).await.map(|mut batches| {
+                // Later ones may not be on the disk yet.
+                batches.retain(|batch| batch.header().base_offset < end);
+                batches
+            });
+            snapshot = match fetched {
                 Ok(batches) if batches.is_empty() => return Err(ErrorCode::OffsetNotAvailable),
                 Ok(batches) => self.replay(snapshot, batches).await?,
                 Err(ErrorCode::OffsetOutOfRange) => match target.start_offset(broker).await? {
@@ -139,15 +164,6 @@ impl Registry {
                 },
                 Err(code) => return Err(code),
             };
-        }
-        if lock(&self.read_at).replace(began).is_none() {
-            let counts = snapshot.counts();
-            info!(
-                topic = &*target.topic,
-                subjects = counts.subjects,
-                ids = counts.ids,
-                "the schema registry is loaded"
-            );
         }
         Ok(snapshot)
     }

@@ -9,11 +9,10 @@ use hyper::Method;
 use network::clock;
 use protocol::{batch::Builder, error::ErrorCode};
 use registry::rest::{self, Decision};
-use replication::partition::Appended;
 use storage::producers::Origin;
 use tokio::time::{sleep, timeout_at};
 
-use super::{BACKOFF, Call, Registry, Response, Snapshot, forwarding, unavailable};
+use super::{BACKOFF, Call, Registry, Response, Snapshot, decide, forwarding, unavailable};
 use crate::broker::{
     Broker,
     own_client::{Target, code_of},
@@ -125,7 +124,7 @@ impl Registry {
         }
         let decision = match decided {
             Some((state, decision)) if Arc::ptr_eq(&state, &snapshot) => decision,
-            _ => match self.decide(broker, call, &snapshot).await {
+            _ => match decide(broker, call, &snapshot, &self.leading).await {
                 Ok(decision) => decision,
                 Err(err) => return Ok(err.response()),
             },
@@ -139,14 +138,11 @@ impl Registry {
         }
         let batch = batch.build().ok_or(ErrorCode::MessageTooLarge)?;
         let appended = partition.append_own(&batch, target.leader_epoch, Origin::Client, now);
-        // Whatever the topic's settings are: after a power cut, a single node would give the id to another schema.
-        let appended = Appended {
-            flush: true,
-            ..appended.map_err(code_of)?
-        };
+        let appended = appended.map_err(code_of)?;
         let committed = partition.committed(&appended, true, Instant::now() + WRITE_TIMEOUT);
+        let on_disk = partition.flush(appended.end_offset);
         let uncertain = |err| Failure::Uncertain(unavailable(broker, code_of(err)));
-        committed.await.map_err(uncertain)?;
+        committed.await.and(on_disk.await).map_err(uncertain)?;
         // The records are committed. If this read fails, a later one makes up for it.
         let _ = self.read_from(broker, target).await;
         Ok(decision.response)

@@ -2,7 +2,8 @@
 
 use std::{
     collections::BTreeMap,
-    net::{SocketAddr, TcpListener},
+    io::{Read, Write},
+    net::{SocketAddr, TcpListener, TcpStream},
     sync::{
         Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -22,7 +23,7 @@ use serde_json::json;
 use super::{TOPIC, error_code, post, record};
 use crate::common::{
     Client, TestBroker,
-    http::{Http, REGISTRY},
+    http::{Http, REGISTRY, Response},
     nodes::{Nodes, PATIENCE},
     topic_name,
 };
@@ -175,6 +176,36 @@ fn every_broker_knows_a_schema_at_once_and_still_when_it_is_the_last_one() {
     assert_eq!(known.body, record("A"));
     // Clients retry this status. They would take a 404 for the truth.
     assert_eq!(reader.get("/schemas/ids/999").status, 500);
+}
+
+#[test]
+fn a_leader_that_was_replaced_while_it_was_frozen_denies_no_id() {
+    let cluster = Cluster::start();
+    let old = partition(&mut cluster.nodes.client(1)).0;
+    let (other, frozen) = (
+        &cluster.registries[&(old % 3 + 1)],
+        &cluster.registries[&old],
+    );
+    // The connection is accepted before the freeze, so that the request is read before any news of the cluster.
+    let mut socket = TcpStream::connect(frozen.address).expect("it listens");
+    assert_eq!(frozen.get("/subjects").body, "[]");
+    cluster.nodes.signal(old, Signal::SIGSTOP);
+    until("another broker writes", || {
+        post(other, "s", "A").status == 200
+    });
+    let request = frozen.request("GET", "/schemas/ids/1", "");
+    socket
+        .write_all(request.as_bytes())
+        .expect("the kernel takes it");
+    cluster.nodes.signal(old, Signal::SIGCONT);
+    // After a long freeze the connection has timed out. A new one is as good then.
+    let mut text = String::new();
+    let response = socket
+        .read_to_string(&mut text)
+        .ok()
+        .and_then(|_| Response::parse(&text));
+    let response = response.unwrap_or_else(|| frozen.get("/schemas/ids/1"));
+    assert!([200, 500].contains(&response.status), "{response:?}");
 }
 
 #[test]
