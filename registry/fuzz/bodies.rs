@@ -22,7 +22,7 @@ pub(crate) fn json(data: &[u8]) {
             assert_eq!(Json::parse(&json.to_string()).as_ref(), Ok(&json));
             assert_eq!(Json::parse(&format!("{json:#}")).as_ref(), Ok(&json));
             // `serde_json` refuses `1e999`, but only if it has to keep the value.
-            serde_json::from_str::<&serde_json::value::RawValue>(text).unwrap();
+            serde_json::from_str::<serde::de::IgnoredAny>(text).unwrap();
             if theirs.is_some() {
                 assert_eq!(serde_json::from_str(&json.to_string()).ok(), theirs);
             }
@@ -156,8 +156,7 @@ fn count(state: &State, path: &str) -> usize {
     let decision = Request::parse(&request)
         .unwrap()
         .decide(state, &server, &Anybody);
-    let list =
-        serde_json::from_slice::<Vec<&serde_json::value::RawValue>>(decision.response.body());
+    let list = serde_json::from_slice::<Vec<serde::de::IgnoredAny>>(decision.response.body());
     list.expect(path).len()
 }
 
