@@ -91,7 +91,7 @@ def send(topic: str, records: list[tuple[bytes, Any]]) -> list[str]:
     outcomes = []
 
     def delivered(error: KafkaError | None, _: Message) -> None:
-        outcomes.append(f"{error.name()}: {error.str()}" if error else "ok")
+        outcomes.append(error.name() if error else "ok")
 
     # The batch leaves when it has all records, and no sooner.
     producer = Producer(KAFKA | {"batch.num.messages": len(records), "linger.ms": 10_000})
