@@ -607,6 +607,18 @@ fn records_that_nobody_can_process_go_to_the_dead_letter_queue() {
     while broker.metric("sordini_sharegroup_dead_letters_lost_total") < 1.0 {
         assert!(Instant::now() < deadline, "nothing is lost");
     }
+    // A dead letter would evade the topic's validation.
+    let validated = [
+        ("errors.deadletterqueue.group.enable", "true"),
+        ("confluent.value.schema.validation", "true"),
+    ];
+    configure(&broker, TOPIC, "dlq.t", &validated);
+    produce(&broker, &["3"]);
+    assert_eq!(a.records(), [(3, 3, 1)]);
+    assert_eq!(a.fetch(0, &[(3, 3, 3)]).acknowledge_error_code, 0);
+    while broker.metric("sordini_sharegroup_dead_letters_lost_total") < 2.0 {
+        assert!(Instant::now() < deadline, "the topic has taken it");
+    }
     assert_eq!(broker.metric(there), 2.0);
 }
 

@@ -37,14 +37,12 @@ const QUICK_TIMEOUT: Duration = Duration::from_millis(5);
 /// The time for the schema validation of a request on a blocking thread, for which other requests may be waiting.
 const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reading the clock costs more than checking an id, so it is done once for so many records.
+/// Reading the clock costs more than checking an id, so the first pass does it once for so many records.
 const RECORDS_PER_CLOCK_READ: i32 = 16;
 
-/// How many requests may be judged slowly at the same time: the other processors are for everybody else.
-static LONG_ONES: LazyLock<Semaphore> = LazyLock::new(|| {
-    let processors = thread::available_parallelism().map_or(1, NonZero::get);
-    Semaphore::new(processors.div_ceil(2))
-});
+/// The permits for large batches, and those for costly schemas. They are apart, so that no topic waits for another's validation.
+static DECOMPRESSING: LazyLock<Semaphore> = LazyLock::new(half_of_the_processors);
+static VALIDATING: LazyLock<Semaphore> = LazyLock::new(half_of_the_processors);
 
 /// A request's view of the schema registry.
 pub(super) enum Schemas {
@@ -70,6 +68,7 @@ struct Pass<'a> {
 struct Inspection<'a> {
     validator: Validator<'a>,
     deadline: Instant,
+    effort: Effort,
     next_index: i32,
     /// By the record's index.
     faults: Vec<(i32, Fault)>,
@@ -94,12 +93,24 @@ impl Request {
                     return;
                 }
             }
+            let permits = match self.awaits_validation() {
+                true => &VALIDATING,
+                false => &DECOMPRESSING,
+            };
             // Fails only if somebody closes it, which nobody does.
-            let _turn = LONG_ONES.acquire().await;
+            let _turn = permits.acquire().await;
             if block_in_place(|| self.judge(broker, Effort::Unlimited)) {
                 return;
             }
         }
+    }
+
+    fn awaits_validation(&mut self) -> bool {
+        self.batches()
+            .any(|batch| match (&batch.target, &batch.judged) {
+                (Ok((partition, _)), None) => partition.rules().schema_validation.is_on(),
+                _ => false,
+            })
     }
 
     fn judge(&mut self, broker: &Broker, effort: Effort) -> bool {
@@ -160,6 +171,7 @@ impl Pass<'_> {
         let mut inspection = Inspection {
             validator: Validator::new(state, topic, validation, self.effort),
             deadline,
+            effort: self.effort,
             next_index: 0,
             faults: Vec::new(),
             is_cut_short: false,
@@ -203,7 +215,9 @@ impl Inspection<'_> {
         if self.is_cut_short || self.faults.len() == INVALID_RECORDS_MAX {
             return;
         }
-        if self.next_index % RECORDS_PER_CLOCK_READ == 0 && self.deadline < Instant::now() {
+        let is_due =
+            self.effort == Effort::Unlimited || self.next_index % RECORDS_PER_CLOCK_READ == 0;
+        if is_due && self.deadline < Instant::now() {
             self.is_cut_short = true;
             return;
         }
@@ -213,6 +227,11 @@ impl Inspection<'_> {
             Err(fault) => self.faults.push((index, fault)),
         }
     }
+}
+
+fn half_of_the_processors() -> Semaphore {
+    let processors = thread::available_parallelism().map_or(1, NonZero::get);
+    Semaphore::new(processors.div_ceil(2))
 }
 
 fn refused(refusal: Refusal) -> Error {

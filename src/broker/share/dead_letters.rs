@@ -164,6 +164,10 @@ async fn target(
     if !topic_config.takes_dead_letters {
         return lasting("errors.deadletterqueue.group.enable of the topic is false");
     }
+    // The broker's own appends do not pass the checks of Produce.
+    if topic_config.schema_validation.is_on() || broker_config.state_topic(name).is_some() {
+        return lasting("the topic has schema validation, or holds the broker's own state");
+    }
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let index = share.partition.name().index % count.max(1);
     Ok((
