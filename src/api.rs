@@ -23,6 +23,7 @@ pub(crate) mod broker_heartbeat;
 pub(crate) mod broker_registration;
 mod committed_topics;
 pub(crate) mod config_resource;
+pub(crate) mod console;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod controller_registration;

@@ -3,13 +3,15 @@
 //! A new connection never waits for older ones. When there are too many, the oldest that has sent no request is closed, or else the
 //! one whose last request is oldest.
 
-mod authentication;
+pub(crate) mod authentication;
+pub(crate) mod console;
 pub(crate) mod monitoring;
 mod origin;
 pub(crate) mod registry;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
+use ::console::node::Visitor;
 use axum::Router;
 use bytes::Bytes;
 use hyper::{
@@ -63,14 +65,6 @@ impl Limits {
             keep_alive: true,
         }
     }
-}
-
-/// The other end of a connection. Every request has it as an extension.
-#[derive(Debug, Clone)]
-struct Client {
-    address: SocketAddr,
-    /// By its certificate, and anonymous without one. The error says why the certificate names nobody.
-    principal: Result<Principal, String>,
 }
 
 /// A bound address. Nothing is served before [`Endpoint::serve`].
@@ -216,13 +210,13 @@ async fn serve(
             (tls.principal(stream.certificates()), stream)
         }
     };
-    let (client, routes) = (
-        Client { address, principal },
+    let (visitor, routes) = (
+        Visitor { address, principal },
         TowerToHyperService::new(routes),
     );
     let service = service_fn(|mut request: Request<_>| {
         requested.send_replace(Some(Instant::now()));
-        request.extensions_mut().insert(client.clone());
+        request.extensions_mut().insert(visitor.clone());
         routes.call(request)
     });
     let connection = http1::Builder::new()

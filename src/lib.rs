@@ -59,12 +59,12 @@ pub use self::{
 /// The configuration of a node. [`Config::single_node`] and [`Config::load`] make one.
 pub mod config {
     pub use ::config::{
-        Compression, Config, ConsumerGroupConfig, DelegationTokens, Entry, Error, Fetching,
-        FirstTopic, Groups, HttpListener, Ignored, Key, Kind, Layer, Listener, MigrationPolicy,
-        Offer, OffsetReset, Origin, Problem, Protocol, QuotaWindows, Refused, RegistryConfig, Sasl,
-        ShareGroupConfig, ShareGroups, Sockets, Source, Sources, StateTopic, StreamsGroupConfig,
-        StreamsGroups, Synonym, TopicConfig, Transactions, Update, Users, Value, Voter,
-        is_throttled, java_property,
+        Compression, Config, ConsoleConfig, ConsumerGroupConfig, DelegationTokens, Entry, Error,
+        Fetching, FirstTopic, Groups, HttpListener, Ignored, Key, Kind, Layer, Listener,
+        MigrationPolicy, Offer, OffsetReset, Origin, Problem, Protocol, QuotaWindows, Refused,
+        RegistryConfig, Sasl, ShareGroupConfig, ShareGroups, Sockets, Source, Sources, StateTopic,
+        StreamsGroupConfig, StreamsGroups, Synonym, TopicConfig, Transactions, Update, Users,
+        Value, Voter, is_throttled, java_property,
     };
 }
 

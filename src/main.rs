@@ -65,7 +65,8 @@ fn outlive_file_limit() -> nix::Result<()> {
     Ok(())
 }
 
-async fn run(config: Config) -> Exit {
+async fn run(mut config: Config) -> Exit {
+    config.console.is_wanted = true;
     // Before anything else: as the first process of a container it would not be stopped by a signal that it does
     // not listen to, and a start may have much to recover.
     let told = match Signals::new() {

@@ -7,6 +7,7 @@
 
 mod background;
 mod collectors;
+mod console;
 mod health;
 mod running;
 mod start;

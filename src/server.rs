@@ -12,6 +12,7 @@ mod own_address;
 mod port;
 mod probes;
 mod refusal;
+pub(crate) mod relay;
 mod reply;
 mod voters;
 

@@ -95,7 +95,7 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// The directories of the crates below `src/`.
-const CRATES: [&str; 11] = [
+const CRATES: [&str; 12] = [
     "protocol",
     "security",
     "storage",
@@ -107,6 +107,7 @@ const CRATES: [&str; 11] = [
     "coordinator",
     "client",
     "tools",
+    "console",
 ];
 
 /// The files of all crates that end up in the program.

@@ -30,6 +30,7 @@ mod transactions;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -40,7 +41,10 @@ use kafka_protocol::{
     },
     protocol::{Request, StrBytes},
 };
-use network::{peer, peer::Peer, stream::Caller};
+use network::{
+    peer::{self, Peer, relay::Relay},
+    stream::Caller,
+};
 use protocol::error::ErrorCode;
 
 pub use error::{Error, Refusal};
@@ -63,6 +67,8 @@ const METADATA: i16 = 12;
 pub struct Client {
     settings: Settings,
     caller: Caller,
+    /// It takes the place of sockets.
+    relay: Option<Arc<dyn Relay>>,
     /// The bootstrap servers, which are tried when no connection is open.
     servers: Vec<String>,
     /// The connection to the first server that responded, whatever its broker id is.
@@ -93,18 +99,8 @@ impl Client {
         for server in &servers {
             check_address(server)?;
         }
-        let deadline = Instant::now() + settings.api_timeout;
-        let mut client = Client {
-            caller: settings.security()?.caller(&settings.client_id),
-            settings,
-            servers,
-            first: None,
-            addresses: BTreeMap::new(),
-            peers: BTreeMap::new(),
-            reached: BTreeSet::new(),
-            uses_controllers: false,
-            deadline,
-        };
+        let caller = settings.security()?.caller(&settings.client_id);
+        let mut client = Client::new(servers, caller, None, settings);
         let mut told = false;
         loop {
             let Err(err) = client.first().await else {
@@ -130,11 +126,38 @@ impl Client {
         }
     }
 
+    /// A client whose requests `relay` carries, at first to the empty address. It has no producer and no consumer.
+    pub fn relayed(relay: Arc<dyn Relay>, settings: Settings) -> Client {
+        let caller = Caller::plain(&settings.client_id);
+        Client::new(vec![String::new()], caller, Some(relay), settings)
+    }
+
+    fn new(
+        servers: Vec<String>,
+        caller: Caller,
+        relay: Option<Arc<dyn Relay>>,
+        settings: Settings,
+    ) -> Client {
+        Client {
+            deadline: Instant::now() + settings.api_timeout,
+            caller,
+            relay,
+            settings,
+            servers,
+            first: None,
+            addresses: BTreeMap::new(),
+            peers: BTreeMap::new(),
+            reached: BTreeSet::new(),
+            uses_controllers: false,
+        }
+    }
+
     /// Another client of the same cluster, which opens its own connections when it needs them.
     fn fork(&self) -> Client {
         Client {
             settings: self.settings.clone(),
             caller: self.caller.clone(),
+            relay: self.relay.clone(),
             servers: self.servers.clone(),
             first: None,
             addresses: self.addresses.clone(),
@@ -169,8 +192,11 @@ impl Client {
     }
 
     async fn connect_to(&self, address: &str) -> Result<Peer, peer::Error> {
-        let settings = &self.settings;
-        Peer::connect(address, &self.caller, settings.connect_timeout).await
+        let timeout = self.settings.connect_timeout;
+        match self.relay.clone() {
+            Some(relay) => Peer::relayed(address, &self.caller.client_id, relay, timeout).await,
+            None => Peer::connect(address, &self.caller, timeout).await,
+        }
     }
 
     /// The API versions of the broker that [`Self::any`] sends to.

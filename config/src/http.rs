@@ -43,6 +43,10 @@ impl HttpListener {
             return None;
         }
         let Some(security) = listeners.choose(&named) else {
+            // A service that is on by default does not prevent a start.
+            if named.is_empty() && !settings.is_set(keys.listener) {
+                return None;
+            }
             let names: Vec<&str> = listeners.all.iter().map(|it| &*it.name).collect();
             let why = format!(
                 "it must name the listener whose TLS and accounts hold for {}: one of {}",

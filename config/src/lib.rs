@@ -12,6 +12,7 @@
 mod authorizer;
 mod check;
 mod cluster;
+mod console;
 mod describe;
 mod directories;
 mod duration;
@@ -56,6 +57,7 @@ mod unsupported;
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 pub use check::Refused;
+pub use console::ConsoleConfig;
 pub use describe::{Entry, Source, Synonym};
 pub use duration::duration_ms;
 pub use dynamic::{Ignored, Layer};
@@ -200,6 +202,7 @@ pub struct Config {
     /// `Some` on a broker with `remote.log.storage.system.enable=true`.
     pub tiering: Option<TieringConfig>,
     pub registry: RegistryConfig,
+    pub console: ConsoleConfig,
 
     pub metadata_log_max_record_bytes_between_snapshots: u64,
     pub metadata_log_max_snapshot_interval: Duration,
@@ -321,6 +324,7 @@ impl Config {
             inter_broker: &network.inter_broker_listener_name,
         };
         let registry = RegistryConfig::read(&mut read, kafka_listeners);
+        let console = ConsoleConfig::read(&mut read, kafka_listeners);
         let config = Config {
             node_id: node_id(&mut read),
             authorizer: authorizer::read(&mut read),
@@ -421,6 +425,7 @@ impl Config {
             streams: StreamsGroups::read(&mut read),
             tiering: TieringConfig::read(&mut read),
             registry,
+            console,
 
             metadata_log_max_record_bytes_between_snapshots: read
                 .long("metadata.log.max.record.bytes.between.snapshots")

@@ -813,6 +813,16 @@ pub(super) static INTERNAL: &[Key] = keys! {
 
 /// Our own keys. DescribeConfigs shows only Kafka's: a tool that knows those must not trip over these.
 pub(super) static SORDINI: &[Key] = keys! {
+    "sordini.console.hosts": List = "", Any, ReadOnly;
+        "Further host names by which browsers may reach the console; * allows all.";
+    "sordini.console.listener": String = "127.0.0.1:9480", Address, ReadOnly;
+        "Where the web console is served; empty turns it off.";
+    "sordini.console.read.only": Boolean = "false", Any, ReadOnly;
+        "Whether the console refuses all changes, whatever its users' ACLs allow.";
+    "sordini.console.security.listener": String = "", Any, ReadOnly;
+        "The listener whose TLS, SASL mechanisms and accounts hold for the console; by default the only one for clients.";
+    "sordini.console.tls.proxy": Boolean = "false", Any, ReadOnly;
+        "Whether a proxy in front of the console encrypts. Otherwise a console without TLS takes passwords only from loopback.";
     "sordini.fetch.sendfile.min.bytes": Int = "32768", AtLeast(0), ReadOnly;
         "The smallest range of a log that a fetch sends by sendfile; smaller ones are read into the answer.";
     "sordini.follower.cache.bytes": Long = "67108864", AtLeast(-1), ReadOnly;

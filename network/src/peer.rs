@@ -4,11 +4,13 @@
 //! both sides support. Requests are sent one at a time, except by a [`pipeline`].
 
 pub mod pipeline;
+pub mod relay;
 pub mod wire;
 
 use std::{
     fmt, io,
     ops::RangeInclusive,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -25,6 +27,7 @@ use protocol::{
 };
 use tokio::io::AsyncReadExt;
 
+use self::relay::Relay;
 use crate::stream::{Caller, Failure, Stream};
 
 /// The largest response that is read. This bounds the size that a peer may claim. Its bytes are buffered as they arrive.
@@ -39,12 +42,19 @@ const API_VERSIONS: i16 = 4;
 pub struct Peer {
     address: String,
     client_id: StrBytes,
-    stream: Stream,
+    transport: Transport,
     /// When the SASL session is so close to expiry that a new connection should be used.
     ends_at: Option<Instant>,
     inbox: Inbox,
     correlation_id: i32,
     versions: ApiVersionsResponse,
+}
+
+#[derive(Debug)]
+enum Transport {
+    Stream(Stream),
+    /// With the request that is sent when its response is awaited.
+    Relay(Arc<dyn Relay>, Bytes),
 }
 
 /// Why a request to a peer failed. Each variant names the step that failed and the address.
@@ -90,10 +100,44 @@ impl Peer {
     async fn open(address: &str, caller: &Caller, timeout: Duration) -> Result<Peer, Error> {
         let connected = caller.connect(address).await;
         let (stream, ends_at) = connected.map_err(|failure| unconnected(address, failure))?;
+        Self::greet(
+            address,
+            &caller.client_id,
+            Transport::Stream(stream),
+            ends_at,
+            timeout,
+        )
+        .await
+    }
+
+    /// Like [`Self::connect`], through a relay. Such a peer serves no pipeline, and no request that lacks a response.
+    pub async fn relayed(
+        address: &str,
+        client_id: &str,
+        relay: Arc<dyn Relay>,
+        timeout: Duration,
+    ) -> Result<Peer, Error> {
+        Self::greet(
+            address,
+            client_id,
+            Transport::Relay(relay, Bytes::new()),
+            None,
+            timeout,
+        )
+        .await
+    }
+
+    async fn greet(
+        address: &str,
+        client_id: &str,
+        transport: Transport,
+        ends_at: Option<Instant>,
+        timeout: Duration,
+    ) -> Result<Peer, Error> {
         let mut peer = Peer {
             address: address.to_owned(),
-            client_id: caller.client_id.to_string().into(),
-            stream,
+            client_id: client_id.to_owned().into(),
+            transport,
             ends_at,
             inbox: Inbox::default(),
             correlation_id: 0,
@@ -130,7 +174,8 @@ impl Peer {
     /// Has the other side closed the connection, or sent unsolicited bytes while no response was awaited? Or has this side's SASL
     /// session expired?
     pub fn has_ended(&mut self) -> bool {
-        self.ends_at.is_some_and(|end| end <= Instant::now()) || self.stream.has_ended()
+        self.ends_at.is_some_and(|end| end <= Instant::now())
+            || self.transport.stream().is_ok_and(Stream::has_ended)
     }
 
     /// The connection, unless it has ended.
@@ -235,8 +280,15 @@ impl Peer {
     ) -> Result<(), Error> {
         let mut frame = BytesMut::with_capacity(USUAL_SIZE);
         self.put_frame(&mut frame, request, version, header_version, body)?;
+        let stream = match &mut self.transport {
+            Transport::Stream(stream) => stream,
+            Transport::Relay(_, request) => {
+                *request = frame.freeze().split_off(size_of::<u32>());
+                return Ok(());
+            }
+        };
         // A request that is larger than the socket's buffer waits for the other side, which may be cut off.
-        let sent = tokio::time::timeout(timeout, self.stream.send(&frame)).await;
+        let sent = tokio::time::timeout(timeout, stream.send(&frame)).await;
         let sent = sent.map_err(|_| silent(&self.address, timeout))?;
         sent.map_err(|err| self.broken(err))
     }
@@ -319,7 +371,13 @@ impl Peer {
             if let Some(frame) = next {
                 return Ok(frame);
             }
-            let read = self.stream.read_buf(&mut self.inbox.room()).await;
+            let read = match &mut self.transport {
+                Transport::Stream(stream) => stream.read_buf(&mut self.inbox.room()).await,
+                Transport::Relay(relay, request) => {
+                    let response = relay.call(&self.address, std::mem::take(request)).await;
+                    return response.map_err(|err| self.broken(err));
+                }
+            };
             match read {
                 Ok(0) => {
                     return Err(Error::Closed {
@@ -354,6 +412,15 @@ impl Peer {
         Error::NotKafka {
             address: self.address.clone(),
             reason,
+        }
+    }
+}
+
+impl Transport {
+    fn stream(&mut self) -> io::Result<&mut Stream> {
+        match self {
+            Self::Stream(stream) => Ok(stream),
+            Self::Relay(..) => Err(io::Error::other("a relay carries one request at a time")),
         }
     }
 }

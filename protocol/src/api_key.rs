@@ -116,6 +116,7 @@ api_keys! {
     StreamsGroupTopologyDescriptionUpdate = 93,
     UnregisterController = 94,
     SchemaRegistry = 20_100,
+    Console = 20_101,
 }
 
 impl ApiKey {

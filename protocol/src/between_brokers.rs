@@ -29,12 +29,33 @@ schema! {
         content_type: StrBytes,
         body: Bytes,
     }
+
+    /// A request that a web console makes for its user.
+    pub struct ConsoleRequest 0..=0, flexible 0 {
+        /// The user, as in `User:alice`.
+        principal: StrBytes,
+        /// The browser's IP address and port.
+        client_address: StrBytes,
+        by_token: bool,
+        /// The Kafka listener whose addresses the response advertises.
+        listener: StrBytes,
+        /// The name of the query in `body`. Without one, `body` is a frame of Kafka's protocol.
+        query: Option<StrBytes>,
+        body: Bytes,
+    }
+
+    pub struct ConsoleResponse 0..=0, flexible 0 {
+        error_code: i16,
+        body: Bytes,
+    }
 }
 
 requests! {
     SchemaRegistryRequest,
+    ConsoleRequest,
 }
 
 responses! {
     SchemaRegistryResponse,
+    ConsoleResponse,
 }

@@ -11,7 +11,7 @@ use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
 
 use crate::{
     ApiKey,
-    between_brokers::SchemaRegistryRequest,
+    between_brokers::{ConsoleRequest, SchemaRegistryRequest},
     by_topic_id,
     error::DecodeError,
     kraft::{AddRaftVoterRequest, UnregisterControllerRequest},
@@ -62,6 +62,7 @@ pub enum Body {
     StreamsGroupTopologyDescriptionUpdate(StreamsGroupTopologyDescriptionUpdateRequest),
     UnregisterController(UnregisterControllerRequest),
     SchemaRegistry(SchemaRegistryRequest),
+    Console(ConsoleRequest),
     Codec(RequestKind),
 }
 
@@ -156,6 +157,7 @@ pub fn decode(mut frame: Bytes) -> Result<Request, DecodeError> {
         ApiKey::SchemaRegistry => {
             SchemaRegistryRequest::decode(&mut frame, version).map(Body::SchemaRegistry)
         }
+        ApiKey::Console => ConsoleRequest::decode(&mut frame, version).map(Body::Console),
         _ => by_topic_id::decode(api_key, version, &mut frame)
             .unwrap_or_else(|| {
                 let key = api_key

@@ -116,7 +116,7 @@ pub const SERVED: &[(ApiKey, Range)] = &[
 ];
 
 /// The requests of [`between_brokers`]. They are served, but not advertised.
-pub const BETWEEN_BROKERS: &[ApiKey] = &[ApiKey::SchemaRegistry];
+pub const BETWEEN_BROKERS: &[ApiKey] = &[ApiKey::SchemaRegistry, ApiKey::Console];
 
 /// Requests from brokers and other controllers. Only controllers' listeners serve them.
 pub const OF_CONTROLLERS_ALONE: &[ApiKey] = &[

@@ -1,6 +1,9 @@
-//! The `Authorization` header of HTTP requests.
+//! The credentials of HTTP requests.
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 
 use crate::sasl::Secret;
 
@@ -28,6 +31,13 @@ impl Credentials {
             _ => None,
         }
     }
+}
+
+/// 256 random bits, as text for a cookie.
+pub fn new_session_id() -> String {
+    let mut id = [0; 32];
+    aws_lc_rs::rand::fill(&mut id).expect("the system has random numbers");
+    URL_SAFE_NO_PAD.encode(id)
 }
 
 /// The fixed credentials of an address without accounts. Everybody is admitted if nothing was asked for.

@@ -43,6 +43,7 @@ use super::Broker;
 use crate::process::lock;
 
 /// Confluent's codes.
+const NOT_PERMITTED: u32 = 42205;
 const STORE_FAILED: u32 = 50001;
 const TIMED_OUT: u32 = 50002;
 const FORWARDING_FAILED: u32 = 50003;

@@ -9,21 +9,22 @@
 use std::sync::Arc;
 
 use config::{HttpListener, Sasl, Users};
+use console::node::Visitor;
 use network::clock;
+use replication::cluster::ClusterImage;
 use security::{
     http::Credentials,
-    sasl::{Mechanism, Secret, shown, verifier::Verifier},
+    sasl::{Mechanism, Secret, scram::Hash, shown, verifier::Verifier},
 };
 use tokio::sync::Semaphore;
 use tracing::info;
 
-use super::Client;
 use crate::broker::{
     Broker,
     accounts::{Accounts, Identity},
 };
 
-pub(super) struct Authenticator {
+pub(crate) struct Authenticator {
     broker: Arc<Broker>,
     listener: String,
     /// As at the start: a Kafka listener that is removed later must not leave this one open.
@@ -34,10 +35,10 @@ pub(super) struct Authenticator {
 }
 
 /// The client has presented no credentials, or wrong ones. Only the log says which.
-pub(super) struct Unauthenticated;
+pub(crate) struct Unauthenticated;
 
 impl Authenticator {
-    pub(super) fn new(broker: &Arc<Broker>, listener: &HttpListener) -> Self {
+    pub(crate) fn new(broker: &Arc<Broker>, listener: &HttpListener) -> Self {
         let listener = listener.security.name.clone();
         Self {
             broker: Arc::clone(broker),
@@ -49,9 +50,9 @@ impl Authenticator {
     }
 
     /// Wrong credentials are counted, logged, and refused after `connection.failed.authentication.delay.ms`.
-    pub(super) async fn authenticate(
+    pub(crate) async fn authenticate(
         &self,
-        client: &Client,
+        client: &Visitor,
         credentials: Option<Credentials>,
     ) -> Result<Identity, Unauthenticated> {
         let checked = match (&self.sasl, credentials) {
@@ -78,10 +79,22 @@ impl Authenticator {
         Err(Unauthenticated)
     }
 
+    /// The stored state of the SCRAM account or the delegation token `name`. It changes with the password, and when either ends.
+    pub(crate) fn account(&self, name: &str) -> impl PartialEq + Send + Sync + use<> {
+        let image = self.broker.image();
+        let accounts = self.accounts(&image);
+        let has_token = accounts.token_owner(name, clock::now()).is_some();
+        (has_token, Hash::ALL.map(|hash| accounts.find(hash, name)))
+    }
+
+    fn accounts<'a>(&'a self, image: &'a ClusterImage) -> Accounts<'a> {
+        let tokens = self.broker.fixed_config().delegation_tokens.as_ref();
+        Accounts::Metadata(image, tokens.map(|it| &it.key))
+    }
+
     async fn check_password(&self, sasl: &Sasl, user: &str, password: &Secret) -> Option<Identity> {
         let image = self.broker.image();
-        let tokens = self.broker.fixed_config().delegation_tokens.as_ref();
-        let accounts = Accounts::Metadata(&image, tokens.map(|it| &it.key));
+        let accounts = self.accounts(&image);
         let mut credentials = Vec::new();
         for (mechanism, offer) in &sasl.mechanisms {
             match (&offer.users, mechanism) {

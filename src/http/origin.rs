@@ -16,17 +16,31 @@ const PRIVATE_DOMAINS: [&str; 6] = [
 ];
 
 /// The names that a request may have in `Host`. A page that points its own name at this address (DNS rebinding) has another.
-pub(super) struct Hosts(Vec<String>);
+pub(super) struct Hosts {
+    names: Vec<String>,
+    allows_private: bool,
+}
 
 impl Hosts {
-    /// The node's advertised names, and those in the listener's settings.
+    /// IP addresses, `localhost`, the node's advertised names, and those in the listener's settings.
     pub(super) fn new(config: &Config, listener: &HttpListener) -> Self {
         let advertised = config.advertised_listeners.iter().map(|it| &it.host);
         let names = advertised.chain(&listener.hosts);
-        Self(names.map(|name| name.to_ascii_lowercase()).collect())
+        Self {
+            names: names.map(|name| name.to_ascii_lowercase()).collect(),
+            allows_private: false,
+        }
     }
 
-    /// Addresses and names that public DNS cannot hold are always allowed. So is a request without the header: browsers send one.
+    /// Also the names that public DNS cannot hold, such as a container's alias or a Kubernetes service.
+    pub(super) fn with_private_names(self) -> Self {
+        Self {
+            allows_private: true,
+            ..self
+        }
+    }
+
+    /// A request without the header is allowed: browsers send one.
     pub(super) fn allow(&self, headers: &HeaderMap) -> bool {
         let Some(value) = headers.get(header::HOST) else {
             return true;
@@ -36,23 +50,24 @@ impl Hosts {
         };
         let host = authority.host().to_ascii_lowercase();
         let host = host.trim_end_matches('.');
-        !host.contains('.')
+        let is_private =
+            !host.contains('.') || PRIVATE_DOMAINS.iter().any(|domain| host.ends_with(domain));
+        host == "localhost"
             || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-            || PRIVATE_DOMAINS.iter().any(|domain| host.ends_with(domain))
-            || self.0.iter().any(|name| name == host || name == "*")
+            || self.names.iter().any(|name| name == host || name == "*")
+            || is_private && self.allows_private
     }
 }
 
-/// Whether a browser says that a page of another origin has caused the request. Other clients send neither header.
-pub(super) fn is_cross_origin(headers: &HeaderMap) -> bool {
+/// Whether a page of this origin has caused the request. `None` if the client does not say, as only browsers do.
+pub(super) fn is_same_origin(headers: &HeaderMap) -> Option<bool> {
     if let Some(site) = headers.get("sec-fetch-site") {
-        return site != "same-origin" && site != "none";
+        return Some(site == "same-origin");
     }
-    let text = |name| headers.get(name)?.to_str().ok();
-    let origin = text(header::ORIGIN).and_then(|origin| origin.split_once("://"));
-    let origin_and_host = origin.map(|(_, it)| it).zip(text(header::HOST));
-    headers.contains_key(header::ORIGIN)
-        && origin_and_host.is_none_or(|(origin, host)| !origin.eq_ignore_ascii_case(host))
+    let origin = headers.get(header::ORIGIN)?.to_str().unwrap_or_default();
+    let (_, authority) = origin.split_once("://").unwrap_or_default();
+    let host = headers.get(header::HOST);
+    Some(host.is_some_and(|host| host.as_bytes().eq_ignore_ascii_case(authority.as_bytes())))
 }
 
 #[cfg(test)]
@@ -61,7 +76,10 @@ mod tests {
 
     #[test]
     fn a_public_name_must_be_known() {
-        let hosts = Hosts(vec!["kafka.example.com".to_owned()]);
+        let hosts = Hosts {
+            names: vec!["kafka.example.com".to_owned()],
+            allows_private: true,
+        };
         for (host, is_allowed) in [
             ("KAFKA.example.com.:8081", true),
             ("schema-registry:8081", true),
@@ -80,16 +98,16 @@ mod tests {
 
     #[test]
     fn another_port_is_another_origin() {
-        for (header, is_foreign) in [
-            (("accept", "*/*"), false),
-            (("origin", "http://localhost:8081"), false),
-            (("sec-fetch-site", "same-origin"), false),
-            (("origin", "http://localhost:3000"), true),
-            (("origin", "null"), true),
-            (("sec-fetch-site", "same-site"), true),
+        for (header, is_same) in [
+            (("accept", "*/*"), None),
+            (("origin", "http://localhost:8081"), Some(true)),
+            (("sec-fetch-site", "same-origin"), Some(true)),
+            (("origin", "http://localhost:3000"), Some(false)),
+            (("origin", "null"), Some(false)),
+            (("sec-fetch-site", "same-site"), Some(false)),
         ] {
             let headers = headers(&[("host", "localhost:8081"), header]);
-            assert_eq!(is_cross_origin(&headers), is_foreign, "{header:?}");
+            assert_eq!(is_same_origin(&headers), is_same, "{header:?}");
         }
     }
 

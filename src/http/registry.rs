@@ -11,13 +11,13 @@ use axum::{
 };
 use bytes::Bytes;
 use config::HttpListener;
+use console::node::Visitor;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use registry::rest::{BODY_SIZE_MAX, Error};
 use security::http::Credentials;
 use tokio::{sync::Semaphore, time::timeout};
 
 use super::{
-    Client,
     authentication::Authenticator,
     origin::{self, Hosts},
     with_permit,
@@ -42,7 +42,7 @@ struct Service {
 pub(crate) fn routes(broker: &Arc<Broker>, listener: &HttpListener) -> Router {
     let service = Service {
         broker: Arc::clone(broker),
-        hosts: Hosts::new(broker.fixed_config(), listener),
+        hosts: Hosts::new(broker.fixed_config(), listener).with_private_names(),
         authenticator: Authenticator::new(broker, listener),
         large_responses: Arc::new(Semaphore::new(LARGE_RESPONSES_MAX)),
     };
@@ -51,7 +51,7 @@ pub(crate) fn routes(broker: &Arc<Broker>, listener: &HttpListener) -> Router {
 
 async fn handle(
     State(service): State<Arc<Service>>,
-    Extension(client): Extension<Client>,
+    Extension(client): Extension<Visitor>,
     request: Request,
 ) -> Response {
     let (head, mut body) = request.into_parts();
@@ -79,7 +79,7 @@ async fn handle(
 impl Service {
     async fn serve(
         &self,
-        client: &Client,
+        client: &Visitor,
         head: Parts,
         body: &mut Body,
     ) -> Result<Response<Bytes>, Error> {
@@ -87,7 +87,7 @@ impl Service {
             let why = "The broker does not know the name in the Host header. Add it to sordini.registry.hosts.";
             return Err(Error::new(421, why));
         }
-        if !head.method.is_safe() && origin::is_cross_origin(&head.headers) {
+        if !head.method.is_safe() && origin::is_same_origin(&head.headers) == Some(false) {
             let why = "A web page of another origin may only send GET requests.";
             return Err(Error::new(403, why));
         }

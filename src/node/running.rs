@@ -17,6 +17,7 @@ pub struct Running {
     pub(super) broker: Arc<Broker>,
     pub(super) metrics_address: Option<SocketAddr>,
     pub(super) registry_address: Option<SocketAddr>,
+    pub(super) console_address: Option<SocketAddr>,
     pub(super) tasks: Vec<JoinHandle<()>>,
 }
 
@@ -38,6 +39,11 @@ impl Running {
     /// Where the schema registry is served, if it is.
     pub fn registry_address(&self) -> Option<SocketAddr> {
         self.registry_address
+    }
+
+    /// Where the web console is served, if it is.
+    pub fn console_address(&self) -> Option<SocketAddr> {
+        self.console_address
     }
 
     /// Returns when the broker cannot go on, with the reason. A clean shutdown is no longer possible: the process should exit.

@@ -78,6 +78,10 @@ const OWN_LIMITS: &str = "max.connections.per.ip.overrides";
 
 const METRICS_LISTENER: &str = "sordini.metrics.listener";
 
+/// Beyond these, the stalest HTTP connection is closed. Its client reconnects.
+const REGISTRY_CONNECTIONS_MAX: usize = 1024;
+const CONSOLE_CONNECTIONS_MAX: usize = 128;
+
 /// A broker that starts.
 type Starting = Pin<Box<dyn Future<Output = Result<Running, StartError>> + Send>>;
 
@@ -102,10 +106,11 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
             bind(&config, &certificates).await?,
             bind_metrics(&config).await?,
             HttpPort::of_registry(&config).await?,
+            HttpPort::of_console(&config).await?,
         ))
     };
     let bound = bound.await;
-    let (listeners, endpoint, registry) =
+    let (listeners, endpoint, registry, console) =
         bound.map_err(|err: StartError| in_use(&*disk, &config).unwrap_or(err))?;
     let metrics = Arc::new(Metrics::default());
     let health = Health::shown_in(&metrics);
@@ -170,7 +175,8 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     };
     formatting::format_initial_controller(&*disk, &config, &cluster_id, now)?;
     let mut budget = DescriptorBudget::of_process(config.log_dirs.len());
-    let registry = registry.map(|port| (port, budget.take_http_connections()));
+    let registry = registry.map(|port| (port, budget.take_connections(REGISTRY_CONNECTIONS_MAX)));
+    let console = console.map(|port| (port, budget.take_connections(CONSOLE_CONNECTIONS_MAX)));
     let (directories, unusable) = open_directories(&disk, &config, &cluster_id, budget.files, now)?;
     let remote_storage = config.tiering.as_ref().zip(directories.first());
     let remote_storage =
@@ -257,6 +263,10 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     if let Some((port, connections)) = registry {
         tasks.push(port.serve_registry(&broker, connections)?);
     }
+    let console_address = console.as_ref().map(|(port, _)| port.address());
+    if let Some((port, connections)) = console {
+        tasks.push(port.serve_console(&broker, connections)?);
+    }
     warn_of_metadata(&broker);
     health.enter(Phase::Running(Arc::downgrade(&broker)));
     // Apache Kafka's words: the Testcontainers modules of Rust and of Java wait for these two lines.
@@ -266,6 +276,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         broker,
         metrics_address,
         registry_address,
+        console_address,
         tasks,
     })
 }

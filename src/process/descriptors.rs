@@ -23,9 +23,6 @@ const FILES_MIN: usize = 16;
 /// For everything else: listeners, the controller's log, the runtime, checkpoints while they are written.
 const OTHERS: usize = 128;
 
-/// The most connections of one HTTP service. Its clients reconnect if an idle connection is closed.
-const HTTP_CONNECTIONS_MAX: usize = 1024;
-
 /// The broker warns at startup if the limit is below this.
 const FEW: usize = 4096;
 
@@ -59,9 +56,9 @@ impl DescriptorBudget {
         budget
     }
 
-    /// Takes the connections of one HTTP service out of those of Kafka's clients.
-    pub(crate) fn take_http_connections(&mut self) -> usize {
-        let taken = (self.connections / 4).min(HTTP_CONNECTIONS_MAX);
+    /// Takes up to `max` connections for an HTTP service, and at most a quarter of those of Kafka's clients.
+    pub(crate) fn take_connections(&mut self, max: usize) -> usize {
+        let taken = (self.connections / 4).min(max);
         self.connections -= taken;
         taken.max(1)
     }

@@ -54,10 +54,7 @@ use crate::{
     api::fetch,
     broker::{Broker, accounts::Accounts, witness},
     metrics::SoftwareToken,
-    request::{
-        Context, Role, Software,
-        quotas::{QuotaUsage, Throttling},
-    },
+    request::{Context, Role, Software, quotas::Throttling},
 };
 
 /// Requests of one connection that may wait for replicas at the same time. Clients keep five in
@@ -505,7 +502,7 @@ impl Connection {
             }
             _ => dispatch::dispatch(&self.broker, ctx, request),
         };
-        match charged(dispatched, usage) {
+        match dispatched.charged(usage) {
             Dispatched::Ready(reply) if self.outbox.is_empty() => self.write(meter, reply).await?,
             Dispatched::Ready(reply) => {
                 meter.queued_at = Some(Instant::now());
@@ -616,23 +613,6 @@ fn count_software(
             .count_software(name, version)
     {
         token.get_or_init(|| new);
-    }
-}
-
-/// Has the client pay for the work that is still to be done.
-fn charged(dispatched: Dispatched, usage: Option<Arc<QuotaUsage>>) -> Dispatched {
-    let Some(usage) = usage else {
-        return dispatched;
-    };
-    usage.put_down();
-    match dispatched {
-        Dispatched::Ready(reply) => Dispatched::Ready(reply),
-        Dispatched::InOrder(pending) => {
-            Dispatched::InOrder(Box::pin(async move { usage.work(pending).await }))
-        }
-        Dispatched::Later(pending) => {
-            Dispatched::Later(Box::pin(async move { usage.work(pending).await }))
-        }
     }
 }
 

@@ -18,7 +18,7 @@ use protocol::{
 };
 
 use super::{
-    forwarding, refusal,
+    forwarding, refusal, relay,
     reply::{Call, Dispatched, Reply},
 };
 use crate::{
@@ -167,6 +167,7 @@ table! {
         Codec(Req::DeleteShareGroupOffsets(req)) => delete_share_group_offsets::handle(broker, ctx, req).await,
         Body::UnregisterController(req) => unregister_controller::handle(broker, ctx, req).await,
         Body::SchemaRegistry(req) => schema_registry::handle(broker, ctx, req).await,
+        Body::Console(req) => relay::serve_remote(broker, ctx, req).await,
     }
     // Requests from other nodes to this node's controller, authorized here for all rows. An inactive controller says so.
     controller {

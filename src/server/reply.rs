@@ -102,6 +102,21 @@ impl Reply {
 }
 
 impl Dispatched {
+    /// Charges the work that is still to be done to the client's quotas.
+    pub(super) fn charged(self, usage: Option<Arc<QuotaUsage>>) -> Self {
+        let Some(usage) = usage else {
+            return self;
+        };
+        usage.put_down();
+        match self {
+            Self::Ready(reply) => Self::Ready(reply),
+            Self::InOrder(pending) => {
+                Self::InOrder(Box::pin(async move { usage.work(pending).await }))
+            }
+            Self::Later(pending) => Self::Later(Box::pin(async move { usage.work(pending).await })),
+        }
+    }
+
     pub(super) async fn reply(self) -> Reply {
         match self {
             Dispatched::Ready(reply) => reply,

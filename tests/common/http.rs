@@ -27,7 +27,17 @@ pub(crate) struct Response {
     pub(crate) body: String,
 }
 
+/// The setting that turns the console on.
+pub(crate) const CONSOLE: (&str, &str) = ("sordini.console.listener", "127.0.0.1:0");
+
 impl TestBroker {
+    /// A client of the console, which must be on. It says that it is on one of the console's pages.
+    pub(crate) fn console(&self) -> Http {
+        let running = self.running.as_ref().expect("it runs");
+        let client = Http::new(running.console_address().expect("the console is on"));
+        client.with("Sec-Fetch-Site", "same-origin")
+    }
+
     /// A client of the schema registry, which must be on.
     pub(crate) fn registry(&self) -> Http {
         let running = self.running.as_ref().expect("it runs");

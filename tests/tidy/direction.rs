@@ -6,7 +6,7 @@ use super::{CRATES, code, is_in_word, name, read, root, sources};
 
 /// A crate may use every crate that a path of arrows leads to.
 const CRATE_ARROWS: [&str; 5] = [
-    "src -> tools -> client -> config -> replication -> network -> security -> protocol",
+    "src -> console -> tools -> client -> config -> replication -> network -> security -> protocol",
     "src -> coordinator -> config",
     "replication -> storage -> protocol",
     "config -> tiered -> storage",

@@ -18,7 +18,7 @@ use nix::sys::socket::{setsockopt, sockopt};
 use protocol::versions;
 use tokio::io::AsyncWrite;
 
-use super::{Error, Peer, key, silent};
+use super::{Error, Peer, Transport, key, silent};
 use crate::stream::Stream;
 
 /// What holds for all requests of a [`Pipeline`].
@@ -52,15 +52,17 @@ pub struct Pipeline<R> {
 impl<R: Request> Pipeline<R> {
     /// # Errors
     /// If the peer serves no known version of `R`, or the socket refuses a buffer size.
-    pub fn new(peer: Peer, options: Options) -> Result<Self, Error> {
-        let socket = peer.stream.socket();
-        let broken = |errno: nix::Error| peer.broken(errno.into());
-        if let Some(size) = &options.send_buffer_size {
-            setsockopt(socket, sockopt::SndBuf, size).map_err(broken)?;
-        }
-        if let Some(size) = &options.receive_buffer_size {
-            setsockopt(socket, sockopt::RcvBuf, size).map_err(broken)?;
-        }
+    pub fn new(mut peer: Peer, options: Options) -> Result<Self, Error> {
+        let sized = peer.transport.stream().and_then(|stream| {
+            if let Some(size) = &options.send_buffer_size {
+                setsockopt(stream.socket(), sockopt::SndBuf, size)?;
+            }
+            if let Some(size) = &options.receive_buffer_size {
+                setsockopt(stream.socket(), sockopt::RcvBuf, size)?;
+            }
+            Ok(())
+        });
+        sized.map_err(|err| peer.broken(err))?;
         Ok(Self {
             version: peer.version::<R>(options.newest_version)?,
             peer,
@@ -125,7 +127,7 @@ impl<R: Request> Pipeline<R> {
             return Poll::Ready(Ok(None));
         }
         // A read reserves room. While the caller still holds the previous response, that would give up the inbox's large buffer.
-        if let Stream::Plain(socket) = &self.peer.stream
+        if let Transport::Stream(Stream::Plain(socket)) = &self.peer.transport
             && self.peer.inbox.is_empty()
         {
             ready!(socket.poll_read_ready(cx)).map_err(|err| self.peer.broken(err))?;
@@ -141,11 +143,11 @@ impl<R: Request> Pipeline<R> {
 
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
         while !self.outbox.is_empty() {
-            match ready!(Pin::new(&mut self.peer.stream).poll_write(cx, &self.outbox))? {
+            match ready!(Pin::new(self.peer.transport.stream()?).poll_write(cx, &self.outbox))? {
                 0 => return Poll::Ready(Err(std::io::ErrorKind::WriteZero.into())),
                 size => self.outbox.advance(size),
             }
         }
-        Pin::new(&mut self.peer.stream).poll_flush(cx)
+        Pin::new(self.peer.transport.stream()?).poll_flush(cx)
     }
 }

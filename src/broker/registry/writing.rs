@@ -12,7 +12,9 @@ use registry::rest::{self, Decision};
 use storage::producers::Origin;
 use tokio::time::{sleep, timeout_at};
 
-use super::{BACKOFF, Call, Registry, Response, Snapshot, decide, forwarding, unavailable};
+use super::{
+    BACKOFF, Call, NOT_PERMITTED, Registry, Response, Snapshot, decide, forwarding, unavailable,
+};
 use crate::broker::{
     Broker,
     own_client::{Target, code_of},
@@ -46,6 +48,10 @@ impl Registry {
         call: &Arc<Call>,
         decided: Decided,
     ) -> Result<Response, rest::Error> {
+        if !broker.fixed_config().registry.is_on {
+            let why = "The schema registry is off, so schemas can only be read. sordini.registry.listener turns it on.";
+            return Err(rest::Error::new(NOT_PERMITTED, why));
+        }
         let deadline = (Instant::now() + WRITE_TIMEOUT).into();
         // A second deletion would be refused, and would hide the first one's success. Other requests find their change made.
         let may_repeat = call.http.method() != Method::DELETE;

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use axum::Router;
 use config::{Config, HttpListener};
 use tokio::{
     sync::{mpsc::UnboundedReceiver, watch},
@@ -14,7 +15,7 @@ use crate::{
     broker::{Broker, certificates::Certificates},
     http,
     metrics::Metrics,
-    node::health::Health,
+    node::{console::ConsoleNode, health::Health},
     request::Role,
     server::{Listener, Port},
 };
@@ -110,46 +111,94 @@ pub(super) struct HttpPort {
 
 impl HttpPort {
     pub(super) async fn of_registry(config: &Config) -> Result<Option<Self>, StartError> {
-        let Some(listener) = config.registry.listener.clone() else {
-            return Ok(None);
+        match &config.registry.listener {
+            Some(listener) => Self::reserve("sordini.registry.listener", listener, config)
+                .await
+                .map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// As with metrics, a default that cannot be used does not prevent the start.
+    pub(super) async fn of_console(config: &Config) -> Result<Option<Self>, StartError> {
+        const KEY: &str = "sordini.console.listener";
+        let why = match config.console.wanted_listener() {
+            Some(listener) => match Self::reserve(KEY, listener, config).await {
+                Err(err) if !config.is_set(KEY) => format!("{err}; set it to another address, or"),
+                reserved => return reserved.map(Some),
+            },
+            None if config.console.is_wanted && config.is_broker && !config.is_set(KEY) => {
+                format!(
+                    "the listeners differ in their security; name one in sordini.console.security.listener, or set {KEY}"
+                )
+            }
+            None => return Ok(None),
         };
-        let (key, address) = ("sordini.registry.listener", listener.address);
-        let port = Port::reserve(&address.ip().to_string(), address.port(), config.sockets).await;
-        let port = port.map_err(|source| StartError::Http {
-            key,
-            address,
-            source,
-        })?;
-        Ok(Some(Self {
-            port,
-            key,
-            listener,
-        }))
+        warn!(target: LOG, "the console is not served: {why} to nothing");
+        Ok(None)
     }
 
     pub(super) fn address(&self) -> SocketAddr {
         self.port.address()
     }
 
-    /// Opens the port, and serves the schema registry there until the broker stops.
     pub(super) fn serve_registry(
         self,
         broker: &Arc<Broker>,
         connections: usize,
     ) -> Result<JoinHandle<()>, StartError> {
-        let (key, address, security) = (self.key, self.address(), &self.listener.security);
+        let routes = http::registry::routes(broker, &self.listener);
+        self.serve(broker, "the schema registry", routes, connections)
+    }
+
+    pub(super) fn serve_console(
+        self,
+        broker: &Arc<Broker>,
+        connections: usize,
+    ) -> Result<JoinHandle<()>, StartError> {
+        let routes = http::console::routes(Arc::new(ConsoleNode::new(broker, &self.listener)));
+        self.serve(broker, "the console", routes, connections)
+    }
+
+    async fn reserve(
+        key: &'static str,
+        listener: &HttpListener,
+        config: &Config,
+    ) -> Result<Self, StartError> {
+        let address = listener.address;
+        let port = Port::reserve(&address.ip().to_string(), address.port(), config.sockets).await;
+        let port = port.map_err(|source| StartError::Http {
+            key,
+            address,
+            source,
+        })?;
+        Ok(Self {
+            port,
+            key,
+            listener: listener.clone(),
+        })
+    }
+
+    /// Opens the port, and serves it until the broker stops.
+    fn serve(
+        self,
+        broker: &Arc<Broker>,
+        service: &str,
+        routes: Router,
+        connections: usize,
+    ) -> Result<JoinHandle<()>, StartError> {
+        let (key, address, listener) = (self.key, self.address(), &self.listener.security.name);
         let socket = self.port.listen().map_err(|source| StartError::Http {
             key,
             address,
             source,
         })?;
-        let (protocol, listener) = (security.protocol, &security.name);
-        info!(target: LOG, %address, %protocol, security_listener = listener, "serving the schema registry");
-        let routes = http::registry::routes(broker, &self.listener);
         let (tls, limits) = (
             broker.certificates().server(listener),
             http::Limits::of_service(connections),
         );
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        info!(target: LOG, %address, security_listener = listener, "serving {service} at {scheme}://{address}");
         Ok(broker.spawn_until_stop(|_| http::Endpoint(socket).serve_routes(routes, tls, limits)))
     }
 }

@@ -1,0 +1,7 @@
+//! The style sheet and the scripts, which are part of the binary.
+
+use axum::Router;
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+}

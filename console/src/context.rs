@@ -1,0 +1,274 @@
+//! The context of a page: its user, its parameters, and the ways to the cluster in that user's name.
+
+use std::{io, str::FromStr, sync::Arc, time::Duration};
+
+use axum::{
+    extract::FromRequestParts,
+    http::{self, Method, StatusCode, Uri, request::Parts},
+};
+use bytes::Bytes;
+use client::{Client, Settings};
+use config::Config;
+use futures_util::future::join_all;
+use network::peer::relay::{self, Relay};
+use replication::cluster::ClusterImage;
+use security::acl::access::Access;
+use serde_json::Value;
+
+use crate::{
+    Console,
+    login::Admitted,
+    node::{Node, Request, User, Visitor},
+    reports::{Query, Refusal},
+    ui::Failure,
+};
+
+/// The console's `client.id`, for quotas and logs.
+const CLIENT_ID: &str = "sordini-console";
+
+/// A broker that is silent for longer is named, and the page is shown without it.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The extractor of every page behind the login.
+#[derive(Clone)]
+pub(crate) struct Cx {
+    console: Arc<Console>,
+    session: Option<String>,
+    pub(crate) user: User,
+    pub(crate) path: String,
+    /// Those of the URL.
+    pub(crate) params: Params,
+}
+
+/// The pairs of a URL's query, or of a form.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Params(pub(crate) Vec<(String, String)>);
+
+/// The reports of all brokers.
+#[derive(Debug)]
+pub(crate) struct Gathered<R> {
+    /// By ascending broker id.
+    pub(crate) reports: Vec<(i32, R)>,
+    /// The brokers without a report, and the reasons.
+    pub(crate) missing: Vec<(i32, Refusal)>,
+}
+
+/// Carries a Kafka client's requests to brokers, as one user's.
+#[derive(Debug)]
+struct UsersRelay {
+    node: Arc<dyn Node>,
+    user: User,
+}
+
+impl Cx {
+    pub(crate) fn new(
+        console: Arc<Console>,
+        admitted: Admitted,
+        visitor: &Visitor,
+        uri: &Uri,
+    ) -> Self {
+        Self {
+            console,
+            user: User {
+                principal: admitted.login.principal.clone(),
+                address: visitor.address,
+                by_token: admitted.login.by_token,
+            },
+            session: admitted.session,
+            path: uri.path().to_owned(),
+            params: Params::of_uri(uri),
+        }
+    }
+
+    pub(crate) fn config(&self) -> Arc<Config> {
+        self.console.node.config()
+    }
+
+    /// All metadata. A page shows only what [`Self::access`] allows.
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
+        self.console.node.image()
+    }
+
+    /// The user's permissions by the ACLs of this moment.
+    pub(crate) fn access(&self) -> Access {
+        self.console.node.access(&self.user)
+    }
+
+    /// Whether the user has logged in, and can log out.
+    pub(crate) fn has_session(&self) -> bool {
+        self.session.is_some()
+    }
+
+    /// A stream checks this before each step, because it outlasts its request.
+    pub(crate) fn is_logged_out(&self) -> bool {
+        self.session
+            .as_ref()
+            .is_some_and(|id| self.console.login(id).is_none())
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.config().console.is_read_only
+    }
+
+    /// The address of a broker on the Kafka listener whose security the console has.
+    pub(crate) fn address_of(&self, broker: i32) -> Option<String> {
+        address_of(&*self.console.node, &self.image(), broker)
+    }
+
+    /// The transport of a Kafka client that acts as the user. An empty address is this broker.
+    pub(crate) fn relay(&self) -> Arc<dyn Relay> {
+        Arc::new(UsersRelay {
+            node: Arc::clone(&self.console.node),
+            user: self.user.clone(),
+        })
+    }
+
+    /// A Kafka client that acts as the user. It gives up after [`TIMEOUT`], and cannot fetch.
+    pub(crate) fn client(&self) -> Client {
+        let mut settings = Settings::new(CLIENT_ID);
+        (
+            settings.api_timeout,
+            settings.request_timeout,
+            settings.connect_timeout,
+        ) = (TIMEOUT, TIMEOUT, TIMEOUT);
+        Client::relayed(self.relay(), settings)
+    }
+
+    pub(crate) async fn query<Q: Query>(
+        &self,
+        broker: i32,
+        query: &Q,
+    ) -> Result<Q::Report, Refusal> {
+        let failed = |why: &dyn std::fmt::Display| {
+            Refusal::Failed(format!("Node {broker} does not respond: {why}"))
+        };
+        let request = Request::Query {
+            name: Q::NAME.to_owned(),
+            body: serde_json::to_vec(query)
+                .map_err(|err| failed(&err))?
+                .into(),
+        };
+        let response =
+            tokio::time::timeout(TIMEOUT, self.console.node.call(&self.user, broker, request))
+                .await;
+        let response =
+            response.map_err(|_| failed(&format_args!("it was silent for {TIMEOUT:?}")))?;
+        serde_json::from_slice(&response.map_err(|err| failed(&err))?)
+            .map_err(|err| failed(&err))?
+    }
+
+    /// Queries all brokers at once. No page waits for a fenced one.
+    pub(crate) async fn query_all<Q: Query>(&self, query: &Q) -> Gathered<Q::Report> {
+        let (image, own_id) = (self.image(), self.config().node_id);
+        let queries = image.brokers.iter().map(|(&id, broker)| async move {
+            match broker.fenced && id != own_id {
+                true => (
+                    id,
+                    Err(Refusal::Failed(format!(
+                        "Node {id} does not respond: it is fenced."
+                    ))),
+                ),
+                false => (id, self.query(id, query).await),
+            }
+        });
+        let mut gathered = Gathered {
+            reports: Vec::new(),
+            missing: Vec::new(),
+        };
+        for (id, outcome) in join_all(queries.collect::<Vec<_>>()).await {
+            match outcome {
+                Ok(report) => gathered.reports.push((id, report)),
+                Err(refusal) => gathered.missing.push((id, refusal)),
+            }
+        }
+        gathered
+    }
+
+    /// Calls the schema registry's REST API. `target` is a percent-encoded path with its query. A refusal has the registry's status
+    /// and message.
+    pub(crate) async fn registry(
+        &self,
+        method: Method,
+        target: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, Failure> {
+        let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
+        let request = http::Request::builder()
+            .method(method)
+            .uri(target)
+            .body(body);
+        let request = request.map_err(|err| Failure::new(StatusCode::BAD_REQUEST, err))?;
+        let response = self.console.node.registry(&self.user, request).await;
+        let body: Value = serde_json::from_slice(response.body())
+            .map_err(|err| Failure::new(StatusCode::BAD_GATEWAY, err))?;
+        match response.status() {
+            StatusCode::OK => Ok(body),
+            status => Err(Failure::new(
+                status,
+                body["message"].as_str().unwrap_or_default(),
+            )),
+        }
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Cx {
+    type Rejection = StatusCode;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
+        parts.extensions.remove().ok_or(StatusCode::UNAUTHORIZED)
+    }
+}
+
+impl Params {
+    pub(crate) fn parse(encoded: &[u8]) -> Self {
+        Self(form_urlencoded::parse(encoded).into_owned().collect())
+    }
+
+    pub(crate) fn of_uri(uri: &Uri) -> Self {
+        Self::parse(uri.query().unwrap_or_default().as_bytes())
+    }
+
+    /// The first value. Empty if there is none.
+    pub(crate) fn get(&self, name: &str) -> &str {
+        let found = self.0.iter().find(|(other, _)| other == name);
+        found.map_or("", |(_, value)| value)
+    }
+
+    /// `None` if the value is missing or empty.
+    pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
+        let text = self.get(name).trim();
+        let invalid = |_| {
+            Failure::new(
+                StatusCode::BAD_REQUEST,
+                format_args!("The {name} \"{text}\" is not a valid number."),
+            )
+        };
+        (!text.is_empty())
+            .then(|| text.parse().map_err(invalid))
+            .transpose()
+    }
+}
+
+impl Relay for UsersRelay {
+    fn call<'a>(&'a self, address: &'a str, request: Bytes) -> relay::Response<'a> {
+        Box::pin(async move {
+            let (node, image) = (&*self.node, self.node.image());
+            let mut ids = image.brokers.keys().copied();
+            let broker = match address {
+                "" => Some(node.config().node_id),
+                _ => ids.find(|id| address_of(node, &image, *id).is_some_and(|it| it == address)),
+            };
+            let broker =
+                broker.ok_or_else(|| io::Error::other("no broker advertises this address"))?;
+            node.call(&self.user, broker, Request::Kafka(request)).await
+        })
+    }
+}
+
+fn address_of(node: &dyn Node, image: &ClusterImage, broker: i32) -> Option<String> {
+    let endpoint = image
+        .brokers
+        .get(&broker)?
+        .endpoint(&node.listener().security.name)?;
+    Some(endpoint.address())
+}

@@ -1,0 +1,244 @@
+//! Logging in and out, with the accounts of a Kafka listener.
+
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use axum::{
+    Extension, Router,
+    extract::{DefaultBodyLimit, State},
+    http::{HeaderMap, StatusCode, Uri, header},
+    response::{IntoResponse, Redirect, Response},
+    routing::{get, post},
+};
+use bytes::Bytes;
+use maud::html;
+use network::clock;
+use security::{
+    http::Credentials,
+    sasl::{Mechanism, Secret},
+};
+
+use crate::{
+    Console,
+    context::Params,
+    node::{Login, Visitor},
+    sessions::Sessions,
+    ui,
+};
+
+/// Room for a large token, in bytes.
+const FORM_SIZE_MAX: usize = 64 << 10;
+
+/// The script sets this header on the requests that it sends by itself. They do not keep a session alive.
+const REFRESH: &str = "sordini-refresh";
+
+/// A request's login, and the session that has it.
+#[derive(Clone)]
+pub(crate) struct Admitted {
+    pub(crate) login: Arc<Login>,
+    /// `None` where the listener has no SASL.
+    pub(crate) session: Option<String>,
+}
+
+pub(crate) fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .route("/login", get(show).post(log_in))
+        .route("/logout", post(log_out))
+        .layer(DefaultBodyLimit::max(FORM_SIZE_MAX))
+}
+
+/// `None` if the visitor has to log in.
+pub(crate) async fn of_request(
+    console: &Console,
+    visitor: &Visitor,
+    headers: &HeaderMap,
+) -> Option<Admitted> {
+    if !console.has_logins() {
+        let login = console.node.authenticate(visitor, None).await?;
+        return Some(Admitted {
+            login: Arc::new(login),
+            session: None,
+        });
+    }
+    let id = console.session_id(headers)?;
+    let login = console.login(id)?;
+    if !headers.contains_key(REFRESH) {
+        console.sessions().touch(id, clock::steady_now());
+    }
+    Some(Admitted {
+        login,
+        session: Some(id.to_owned()),
+    })
+}
+
+async fn show(
+    State(console): State<Arc<Console>>,
+    Extension(visitor): Extension<Visitor>,
+    uri: Uri,
+) -> Response {
+    let params = Params::of_uri(&uri);
+    match (console.refusal(&visitor), console.has_logins()) {
+        (Some(why), _) => ui::bare_page(
+            StatusCode::FORBIDDEN,
+            "Log in",
+            html! { p.error role="alert" { (why) } },
+        ),
+        (None, true) => form(&console, StatusCode::OK, &params, None),
+        (None, false) => Redirect::to(next(&params)).into_response(),
+    }
+}
+
+async fn log_in(
+    State(console): State<Arc<Console>>,
+    Extension(visitor): Extension<Visitor>,
+    body: Bytes,
+) -> Response {
+    if console.refusal(&visitor).is_some() || !console.has_logins() {
+        return Redirect::to("/login").into_response();
+    }
+    let params = Params::parse(&body);
+    let credentials = match params.get("token").trim() {
+        "" => Credentials::Password {
+            user: params.get("user").to_owned(),
+            password: Secret::new(params.get("password")),
+        },
+        token => Credentials::Token(Secret::new(token)),
+    };
+    let Some(login) = console.node.authenticate(&visitor, Some(credentials)).await else {
+        let why = "The broker has refused these credentials. Its log has the reason.";
+        return form(&console, StatusCode::FORBIDDEN, &params, Some(why));
+    };
+    let id = security::http::new_session_id();
+    let cookie = console.cookie(&id);
+    console.sessions().begin(id, login, clock::steady_now());
+    ([(header::SET_COOKIE, cookie)], Redirect::to(next(&params))).into_response()
+}
+
+async fn log_out(State(console): State<Arc<Console>>, headers: HeaderMap) -> impl IntoResponse {
+    if let Some(id) = console.session_id(&headers) {
+        console.sessions().end(id);
+    }
+    let cookie = console.cookie("") + "; Max-Age=0";
+    ([(header::SET_COOKIE, cookie)], Redirect::to("/login"))
+}
+
+fn form(console: &Console, status: StatusCode, params: &Params, error: Option<&str>) -> Response {
+    let (config, listener) = (
+        console.node.config(),
+        &console.node.listener().security.name,
+    );
+    let sasl = config.sasl.get(listener).into_iter();
+    let mechanisms = sasl.flat_map(|sasl| sasl.mechanisms.keys());
+    let offers = |is_it: fn(&Mechanism) -> bool| mechanisms.clone().any(is_it);
+    let has_passwords = offers(|it| matches!(it, Mechanism::Plain | Mechanism::Scram(_)));
+    let has_tokens = offers(|it| *it == Mechanism::OAuthBearer);
+    let body = html! {
+        p { "Use your Kafka account of the listener " code { (listener) } ". Its ACLs hold here too." }
+        @if let Some(error) = error { p.error role="alert" { (error) } }
+        form method="post" action="/login" {
+            input type="hidden" name="next" value=(next(params));
+            @if has_passwords {
+                label { "User, or the id of a delegation token"
+                    input name="user" value=(params.get("user")) autocomplete="username" autofocus;
+                }
+                label { "Password, or the token's HMAC" input type="password" name="password" autocomplete="current-password"; }
+            }
+            @if has_tokens { label { "OAuth token" input type="password" name="token" autocomplete="off"; } }
+            @if has_passwords || has_tokens {
+                button.primary { "Log in" }
+            } @else {
+                p.error { "The console needs PLAIN, SCRAM or OAUTHBEARER, and this listener has none of them." }
+            }
+        }
+    };
+    ui::bare_page(status, "Log in", body)
+}
+
+/// The page after the login. Only a path of this console passes: browsers read `//host` and `/\host` as other sites.
+fn next(params: &Params) -> &str {
+    let next = params.get("next");
+    let is_plain = next
+        .bytes()
+        .all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+    match is_plain && next.starts_with('/') && !next.starts_with("//") {
+        true => next,
+        false => "/",
+    }
+}
+
+impl Console {
+    /// The login of a session that has not ended.
+    pub(crate) fn login(&self, session: &str) -> Option<Arc<Login>> {
+        let login = self.sessions().find(session, clock::steady_now())?;
+        if (login.is_valid)() {
+            return Some(login);
+        }
+        self.sessions().end(session);
+        None
+    }
+
+    fn has_logins(&self) -> bool {
+        self.node.listener().security.protocol.asks_for_login()
+    }
+
+    fn is_encrypted(&self) -> bool {
+        self.node.listener().security.protocol.is_encrypted()
+            || self.node.config().console.is_behind_tls_proxy
+    }
+
+    /// Why this visitor cannot log in at all.
+    fn refusal(&self, visitor: &Visitor) -> Option<String> {
+        if !self.has_logins() {
+            return visitor.principal.clone().err();
+        }
+        let why = "Your password would cross the network unencrypted. Use a listener with SASL_SSL in sordini.console.security.listener, \
+                   or set sordini.console.tls.proxy=true if a proxy in front of the console encrypts.";
+        (!self.is_encrypted() && !visitor.address.ip().is_loopback()).then(|| why.to_owned())
+    }
+
+    /// Browsers share cookies between the ports of a host, so each node has its own name.
+    fn cookie_name(&self) -> String {
+        let prefix = if self.is_encrypted() { "__Host-" } else { "" };
+        format!("{prefix}sordini-{}", self.node.config().node_id)
+    }
+
+    fn cookie(&self, id: &str) -> String {
+        let secure = if self.is_encrypted() { "; Secure" } else { "" };
+        format!(
+            "{}={id}; Path=/; HttpOnly; SameSite=Strict{secure}",
+            self.cookie_name()
+        )
+    }
+
+    fn session_id<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
+        let values = headers.get_all(header::COOKIE).iter();
+        let mut cookies = values
+            .filter_map(|it| it.to_str().ok())
+            .flat_map(|it| it.split(';'));
+        let name = self.cookie_name();
+        cookies.find_map(|it| it.trim().strip_prefix(&name)?.strip_prefix('='))
+    }
+
+    fn sessions(&self) -> MutexGuard<'_, Sessions> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_page_after_the_login_is_one_of_the_console() {
+        for (wanted, got) in [
+            ("/topic%3Fname=a", "/topic?name=a"),
+            ("https://example.com", "/"),
+            ("//example.com", "/"),
+            ("/%5Cexample.com", "/"),
+            ("/%09/example.com", "/"),
+            ("", "/"),
+        ] {
+            let params = Params::parse(format!("next={wanted}").as_bytes());
+            assert_eq!(next(&params), got);
+        }
+    }
+}

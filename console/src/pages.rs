@@ -1,0 +1,11 @@
+//! The pages. Each module has the routes of one section.
+//!
+//! A name is a parameter of the query and never a part of the path, because browsers rewrite paths such as `/group/..`.
+
+use axum::{Router, http::StatusCode};
+
+use crate::ui::Failure;
+
+pub(crate) fn routes() -> Router {
+    Router::new().fallback(async || Failure::new(StatusCode::NOT_FOUND, "There is no such page."))
+}

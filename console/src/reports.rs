@@ -1,0 +1,32 @@
+//! What only a broker knows: the queries that the console sends to each broker, and their reports.
+//!
+//! They travel as JSON between brokers of different releases. A new field therefore needs a default.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+/// A question to one broker. `src/api/console.rs` has the table of their handlers.
+pub trait Query: Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// Its name on the wire.
+    const NAME: &'static str;
+
+    type Report: Serialize + DeserializeOwned + Send + 'static;
+}
+
+/// Why a broker gives no report. The text is for the user.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    /// The user lacks a permission, such as `DESCRIBE on the cluster`.
+    Forbidden(String),
+    Failed(String),
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Forbidden(permission) => write!(f, "This needs {permission}."),
+            Self::Failed(why) => f.write_str(why),
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! The broker as the console sees it.
+
+use std::{fmt, io, pin::Pin, sync::Arc};
+
+use axum::http;
+use bytes::Bytes;
+use config::{Config, HttpListener};
+use console::node::{Login, Node, Request, User, Visitor};
+use protocol::{
+    ApiKey,
+    between_brokers::{ConsoleRequest, ConsoleResponse, VERSION},
+    error::ErrorCode,
+};
+use replication::cluster::ClusterImage;
+use security::{acl::access::Access, http::Credentials};
+
+use crate::{
+    broker::{Broker, CONTROLLER_TIMEOUT, registry::Call},
+    http::authentication::Authenticator,
+    server::relay,
+};
+
+type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+pub(super) struct ConsoleNode {
+    broker: Arc<Broker>,
+    listener: HttpListener,
+    authenticator: Arc<Authenticator>,
+}
+
+impl ConsoleNode {
+    pub(super) fn new(broker: &Arc<Broker>, listener: &HttpListener) -> Self {
+        Self {
+            broker: Arc::clone(broker),
+            listener: listener.clone(),
+            authenticator: Arc::new(Authenticator::new(broker, listener)),
+        }
+    }
+
+    /// The console has its own, shorter timeouts.
+    async fn call_remote(&self, user: &User, id: i32, request: Request) -> io::Result<Bytes> {
+        let (query, body) = match request {
+            Request::Kafka(frame) => (None, frame),
+            Request::Query { name, body } => (Some(name.into()), body),
+        };
+        let request = ConsoleRequest {
+            principal: user.principal.as_str().to_owned().into(),
+            client_address: user.address.to_string().into(),
+            by_token: user.by_token,
+            listener: self.listener.security.name.clone().into(),
+            query,
+            body,
+        };
+        let request = request.encode(VERSION).map_err(io::Error::other)?;
+        let address = self.broker.address_of(id);
+        let address = address.ok_or_else(|| io::Error::other("it is not a registered broker"))?;
+        let peers = self.broker.peers();
+        let mut peer = peers
+            .take(&address, CONTROLLER_TIMEOUT)
+            .await
+            .map_err(io::Error::other)?;
+        let response = peer.call_written(ApiKey::Console, VERSION, &request, CONTROLLER_TIMEOUT);
+        let response = response.await.map_err(io::Error::other)?;
+        peers.keep(peer);
+        let response = ConsoleResponse::decode(response, VERSION).map_err(io::Error::other)?;
+        match ErrorCode::try_from_code(response.error_code) {
+            None => Ok(response.body),
+            Some(code) => Err(refused(code)),
+        }
+    }
+}
+
+impl Node for ConsoleNode {
+    fn config(&self) -> Arc<Config> {
+        Arc::clone(&self.broker.config())
+    }
+
+    fn listener(&self) -> &HttpListener {
+        &self.listener
+    }
+
+    fn image(&self) -> Arc<ClusterImage> {
+        self.broker.image()
+    }
+
+    fn access(&self, user: &User) -> Access {
+        (self.broker).access(&user.principal, user.address.ip(), ApiKey::Console)
+    }
+
+    fn authenticate<'a>(
+        &'a self,
+        visitor: &'a Visitor,
+        credentials: Option<Credentials>,
+    ) -> BoxFuture<'a, Option<Login>> {
+        Box::pin(async move {
+            let user = match &credentials {
+                Some(Credentials::Password { user, .. }) => Some(user.clone()),
+                _ => None,
+            };
+            // Before the check: a password that changes meanwhile must end this login.
+            let account = user.map(|user| (self.authenticator.account(&user), user));
+            let identity = self
+                .authenticator
+                .authenticate(visitor, credentials)
+                .await
+                .ok()?;
+            let authenticator = Arc::clone(&self.authenticator);
+            let is_valid = move || match &account {
+                Some((account, user)) => authenticator.account(user) == *account,
+                None => (identity.expires_at).is_none_or(|end| network::clock::now() < end),
+            };
+            Some(Login {
+                principal: identity.principal,
+                by_token: identity.by_token,
+                is_valid: Box::new(is_valid),
+            })
+        })
+    }
+
+    fn call<'a>(
+        &'a self,
+        user: &'a User,
+        id: i32,
+        request: Request,
+    ) -> BoxFuture<'a, io::Result<Bytes>> {
+        Box::pin(async move {
+            if id != self.broker.node_id() {
+                return self.call_remote(user, id, request).await;
+            }
+            let served = relay::serve(&self.broker, user, &self.listener.security.name, request);
+            served.await.map_err(refused)
+        })
+    }
+
+    fn registry<'a>(
+        &'a self,
+        user: &'a User,
+        request: http::Request<Bytes>,
+    ) -> BoxFuture<'a, http::Response<Bytes>> {
+        Box::pin(async move {
+            let served = async {
+                let call = Call::new(request, user.principal.clone(), user.address.ip())?;
+                self.broker.registry().serve(&self.broker, call).await
+            };
+            served.await.unwrap_or_else(|err| err.response())
+        })
+    }
+}
+
+impl fmt::Debug for ConsoleNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "broker {}", self.broker.node_id())
+    }
+}
+
+fn refused(code: ErrorCode) -> io::Error {
+    io::Error::other(format!("it refuses the request with {code:?}"))
+}

@@ -1,0 +1,133 @@
+//! The requests of a console's user, which no connection carries. They are served as that user's own.
+
+use std::{sync::Arc, time::Instant};
+
+use bytes::Bytes;
+use console::node::{Request, User};
+use network::clock;
+use protocol::{
+    ApiKey,
+    between_brokers::{ConsoleRequest, ConsoleResponse},
+    error::ErrorCode,
+    request, versions,
+};
+use security::principal::Principal;
+
+use super::{dispatch::dispatch, forwarding, reply::Reply};
+use crate::{
+    api,
+    broker::Broker,
+    request::{Context, Role, Software},
+};
+
+/// Bytes of the size that precedes a response on a connection.
+const SIZE_PREFIX: usize = 4;
+
+/// Serves a request at this broker. `listener` is the Kafka listener whose addresses the responses advertise.
+pub(crate) async fn serve(
+    broker: &Arc<Broker>,
+    user: &User,
+    listener: &str,
+    request: Request,
+) -> Result<Bytes, ErrorCode> {
+    match request {
+        Request::Kafka(frame) => serve_frame(broker, user, listener, frame).await,
+        Request::Query { name, body } => {
+            let ctx = context(broker, user, listener, ApiKey::Console);
+            api::console::handle(broker, &ctx, &name, &body).await
+        }
+    }
+}
+
+/// Serves the request that the console of another broker has sent. That broker needs CLUSTER_ACTION, and vouches for the user.
+pub(super) async fn serve_remote(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    req: ConsoleRequest,
+) -> ConsoleResponse {
+    let served = async {
+        broker.admit_node(ctx)?;
+        let user = User {
+            principal: Principal::parse(&req.principal).ok_or(ErrorCode::InvalidRequest)?,
+            address: req
+                .client_address
+                .parse()
+                .or(Err(ErrorCode::InvalidRequest))?,
+            by_token: req.by_token,
+        };
+        let request = match req.query.map(|name| name.to_string()) {
+            Some(name) => Request::Query {
+                name,
+                body: req.body,
+            },
+            None => Request::Kafka(req.body),
+        };
+        serve(broker, &user, &req.listener, request).await
+    };
+    match served.await {
+        Ok(body) => ConsoleResponse {
+            error_code: 0,
+            body,
+        },
+        Err(code) => ConsoleResponse {
+            error_code: code.code(),
+            body: Bytes::new(),
+        },
+    }
+}
+
+async fn serve_frame(
+    broker: &Arc<Broker>,
+    user: &User,
+    listener: &str,
+    frame: Bytes,
+) -> Result<Bytes, ErrorCode> {
+    let request = request::decode(frame.clone()).or(Err(ErrorCode::InvalidRequest))?;
+    let header = &request.header;
+    if !Role::Broker.serves(header.api_key) || versions::BETWEEN_BROKERS.contains(&header.api_key) {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let usage = (broker.quotas()).usage(&user.principal, header.client_id.as_ref(), frame.len());
+    let ctx = Context {
+        version: header.version,
+        client_id: header.client_id.clone(),
+        usage: usage.clone(),
+        ..context(broker, user, listener, header.api_key)
+    };
+    let dispatched =
+        match !broker.link().is_alone() && forwarding::applies_to(broker, &ctx, &request) {
+            true => forwarding::forward(broker, ctx, request, frame),
+            false => dispatch(broker, ctx, request),
+        };
+    // A request that has begun to change something is finished, also if the browser has gone.
+    let reply = tokio::spawn(dispatched.charged(usage).reply()).await;
+    let reply = match reply.or(Err(ErrorCode::UnknownServerError))? {
+        Reply::Charged(reply, throttling) => {
+            throttling.usage.close();
+            // There is no connection to mute.
+            tokio::time::sleep(throttling.throttle_time).await;
+            *reply
+        }
+        reply => reply,
+    };
+    let response = reply.into_bytes().ok_or(ErrorCode::UnknownServerError)?;
+    Ok(response.slice(SIZE_PREFIX..))
+}
+
+fn context(broker: &Broker, user: &User, listener: &str, api_key: ApiKey) -> Context {
+    Context {
+        received_at: Instant::now(),
+        now: clock::now(),
+        version: 0,
+        client_id: None,
+        software: Software::Other,
+        principal: user.principal.clone(),
+        access: broker.access(&user.principal, user.address.ip(), api_key),
+        by_token: user.by_token,
+        peer: user.address.ip(),
+        port: user.address.port(),
+        listener: listener.into(),
+        usage: None,
+        role: Role::Broker,
+    }
+}
