@@ -12,6 +12,7 @@ mod cli;
 mod cluster;
 mod compaction;
 mod configs;
+mod console;
 mod consumer_groups;
 mod controller;
 mod directories;

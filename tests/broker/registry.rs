@@ -1,7 +1,7 @@
 //! The schema registry of one node: its listener and its topic. The crate `registry` tests the routes.
 
-mod cluster;
-mod security;
+pub(crate) mod cluster;
+pub(crate) mod security;
 
 use std::{
     io::{Read, Write},

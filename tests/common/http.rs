@@ -6,6 +6,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use regex::Regex;
 use serde_json::{Value, json};
 
 use super::{TestBroker, nodes::PATIENCE};
@@ -124,6 +125,27 @@ impl Response {
     #[track_caller]
     pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|err| panic!("{err}: {self:?}"))
+    }
+
+    /// The text of a page as a reader sees it: without tags, and with single spaces. A link does not part a sentence.
+    pub(crate) fn text(&self) -> String {
+        let without = |pattern: &str, text: &str, by: &str| {
+            let pattern = Regex::new(pattern).expect("it is valid");
+            pattern.replace_all(text, by).into_owned()
+        };
+        let text = without(
+            r"</?(a|code|em|mark|span|strong|time)\b[^>]*>",
+            &self.body,
+            "",
+        );
+        let text = without(r"(<[^>]*>|\s)+", &text, " ");
+        let entities = [
+            ("&lt;", "<"),
+            ("&gt;", ">"),
+            ("&quot;", "\""),
+            ("&amp;", "&"),
+        ];
+        (entities.iter()).fold(text, |text, (entity, c)| text.replace(entity, c))
     }
 
     /// The schema id in a registry's response.

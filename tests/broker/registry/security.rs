@@ -28,7 +28,7 @@ use crate::common::{
 };
 
 /// The listener PLAINTEXT is for brokers and for the administrator, so the registry takes its security from the other.
-const SASL: [(&str, &str); 7] = [
+pub(crate) const SASL: [(&str, &str); 7] = [
     REGISTRY,
     (
         "listeners",
@@ -173,7 +173,7 @@ fn a_certificate_names_its_client() {
     }
 }
 
-fn set_password(client: &mut Client, user: &'static str, password: &str) {
+pub(crate) fn set_password(client: &mut Client, user: &'static str, password: &str) {
     let salted = Hash::Sha512.salted_password(&Secret::new(password), b"salt", 4096);
     let account = ScramCredentialUpsertion::default()
         .with_name(user.into())
