@@ -44,7 +44,8 @@ RUN sordini --version
 ENV CLUSTER_ID=5L6g3nShT-eMCtK--X86sw
 
 USER appuser
-# Kafka's protocol, and /metrics for Prometheus.
-EXPOSE 9092 9404
+# Kafka's protocol, /metrics for Prometheus, and the console. The console listens only on the container's loopback, unless
+# KAFKA_SORDINI_CONSOLE_LISTENER is 0.0.0.0:9480.
+EXPOSE 9092 9404 9480
 VOLUME ["/etc/kafka/secrets", "/var/lib/kafka/data", "/mnt/shared/config"]
 CMD ["/etc/kafka/docker/run"]

@@ -3,6 +3,8 @@
 #   make image && docker compose -f docker-compose.cluster.yml up
 #
 # Clients on this machine connect to localhost:9092, localhost:9093 or localhost:9094, other containers to kafka1:19092.
+# The console is at http://localhost:9480, 9481 and 9482, and each shows the whole cluster. Its ports are published only for this
+# machine: without authentication, every visitor may change everything.
 
 x-node: &node
   image: sordini
@@ -20,11 +22,12 @@ x-environment: &environment
   KAFKA_LOG_DIRS: /var/lib/kafka/data
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
+  KAFKA_SORDINI_CONSOLE_LISTENER: 0.0.0.0:9480
 
 services:
   kafka1:
     <<: *node
-    ports: ["9092:9092"]
+    ports: ["9092:9092", "127.0.0.1:9480:9480"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: 1
@@ -33,7 +36,7 @@ services:
 
   kafka2:
     <<: *node
-    ports: ["9093:9092"]
+    ports: ["9093:9092", "127.0.0.1:9481:9480"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: 2
@@ -42,7 +45,7 @@ services:
 
   kafka3:
     <<: *node
-    ports: ["9094:9092"]
+    ports: ["9094:9092", "127.0.0.1:9482:9480"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: 3

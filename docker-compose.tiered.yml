@@ -4,6 +4,7 @@
 #   make image && docker compose -f docker-compose.tiered.yml up
 #
 # Clients connect to localhost:9092, or to broker:19092 from another container. The bucket is `tiered`.
+# The console is at http://localhost:9480.
 
 services:
   s3:
@@ -29,11 +30,14 @@ services:
     ports:
       - "9092:9092"
       - "9404:9404"
+      # Only for this machine: without authentication, every visitor of the console may change everything.
+      - "127.0.0.1:9480:9480"
     environment:
       KAFKA_LISTENERS: PLAINTEXT://:19092,HOST://:9092
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://broker:19092,HOST://localhost:9092
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT
       KAFKA_LOG_DIRS: /var/lib/kafka/data
+      KAFKA_SORDINI_CONSOLE_LISTENER: 0.0.0.0:9480
       KAFKA_REMOTE_LOG_STORAGE_SYSTEM_ENABLE: "true"
       KAFKA_RSM_CONFIG_STORAGE_S3_BUCKET_NAME: tiered
       KAFKA_RSM_CONFIG_STORAGE_S3_ENDPOINT_URL: http://s3:8333

@@ -2,8 +2,8 @@
 #
 #   make image && docker compose up
 #
-# Clients connect to localhost:9092, or to broker:19092 from another container. Grafana is at http://localhost:3000 and
-# Prometheus at http://localhost:9090.
+# Clients connect to localhost:9092, or to broker:19092 from another container. The console is at http://localhost:9480,
+# Grafana at http://localhost:3000 and Prometheus at http://localhost:9090.
 
 services:
   broker:
@@ -11,12 +11,15 @@ services:
     ports:
       - "9092:9092"
       - "9404:9404"
+      # Only for this machine: without authentication, every visitor of the console may change everything.
+      - "127.0.0.1:9480:9480"
     environment:
       # The first listener is for other containers, the second for programs on this machine.
       KAFKA_LISTENERS: PLAINTEXT://:19092,HOST://:9092
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://broker:19092,HOST://localhost:9092
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT
       KAFKA_LOG_DIRS: /var/lib/kafka/data
+      KAFKA_SORDINI_CONSOLE_LISTENER: 0.0.0.0:9480
     volumes:
       - broker:/var/lib/kafka/data
     healthcheck:

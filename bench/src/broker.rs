@@ -293,6 +293,7 @@ group.streams.initial.rebalance.delay.ms=0
 log.retention.check.interval.ms=1000
 log.segment.delete.delay.ms=1000
 sordini.metrics.listener=127.0.0.1:{metrics}
+sordini.console.listener=127.0.0.1:0
 ",
         data.display()
     )

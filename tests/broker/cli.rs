@@ -234,6 +234,8 @@ fn a_default_address_for_metrics_that_is_taken_is_a_warning_and_one_that_was_ask
         &format!("log.dirs={}", dir.path().display()),
         "--override",
         "listeners=PLAINTEXT://127.0.0.1:0",
+        "--override",
+        "sordini.console.listener=",
     ];
     let mut broker = Command::new(env!("CARGO_BIN_EXE_sordini"))
         .args(arguments)
@@ -665,6 +667,7 @@ fn broker_in(dir: &Path) -> Command {
         .args(["--override", &format!("log.dirs={}", dir.display())])
         .args(["--override", "listeners=PLAINTEXT://127.0.0.1:0"])
         .args(["--override", "sordini.metrics.listener="])
+        .args(["--override", "sordini.console.listener="])
         .env_clear();
     command
 }

@@ -239,6 +239,7 @@ impl Program {
             ("log.dirs", dir.to_str().expect("a path in Unicode")),
             ("listeners", "PLAINTEXT://127.0.0.1:0"),
             ("sordini.metrics.listener", ""),
+            ("sordini.console.listener", ""),
             EAGER[0],
         ];
         for (key, value) in overrides {

@@ -694,6 +694,7 @@ impl Process {
             .args(["--override", &format!("log.dirs={}", dirs.join(","))])
             .args(["--override", &format!("listeners=PLAINTEXT://{address}")])
             .args(["--override", "sordini.metrics.listener="])
+            .args(["--override", "sordini.console.listener="])
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()

@@ -296,6 +296,7 @@ impl Cluster {
             "controller.listener.names=CONTROLLER",
             "process.roles=broker,controller",
             "sordini.metrics.listener=",
+            "sordini.console.listener=",
             // A busy machine fences no broker.
             "broker.session.timeout.ms=3600000",
         ];

@@ -37,6 +37,7 @@ const TIMEOUTS: &[&str] = &[
 const SETTINGS: &[&str] = &[
     "controller.listener.names=CONTROLLER",
     "sordini.metrics.listener=",
+    "sordini.console.listener=",
 ];
 
 /// How many clusters this process has had.
@@ -186,6 +187,7 @@ impl Nodes {
         let own = [
             format!("listeners=PLAINTEXT://{clients}"),
             "sordini.metrics.listener=".to_owned(),
+            "sordini.console.listener=".to_owned(),
         ];
         self.start_with(id, own.into_iter());
     }

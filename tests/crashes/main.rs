@@ -32,8 +32,9 @@ use std::{
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Small segments and an eager cleaner: the logs of the coordinators are rolled and compacted all the time.
-const SETTINGS: [&str; 12] = [
+const SETTINGS: [&str; 13] = [
     "sordini.metrics.listener=",
+    "sordini.console.listener=",
     "offsets.topic.num.partitions=2",
     "transaction.state.log.num.partitions=2",
     "group.initial.rebalance.delay.ms=0",

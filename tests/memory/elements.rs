@@ -96,6 +96,7 @@ impl Broker {
             .args(["--override", &format!("log.dirs={}", dir.path().display())])
             .args(["--override", "listeners=PLAINTEXT://127.0.0.1:0"])
             .args(["--override", "sordini.metrics.listener="])
+            .args(["--override", "sordini.console.listener="])
             .env_clear()
             .stdout(Stdio::piped())
             .spawn()

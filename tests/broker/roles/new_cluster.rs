@@ -137,6 +137,7 @@ impl Node {
             ("node.id", self.id),
             ("log.dirs", &data),
             ("sordini.metrics.listener", ""),
+            ("sordini.console.listener", ""),
         ];
         let properties = [&CONTROLLER[..], &own, properties].concat();
         let overrides = properties

@@ -47,6 +47,7 @@ fn the_trust_store_in_kafka_opts_is_the_default_of_nodes_and_tools() {
         "log.dirs={}
          listeners=PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0
          sordini.metrics.listener=
+         sordini.console.listener=
          {keystore}
          listener.name.sasl_ssl.ssl.client.auth=required
          sasl.enabled.mechanisms=OAUTHBEARER
