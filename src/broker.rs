@@ -11,6 +11,7 @@ pub(crate) mod fetch_sessions;
 mod first_topics;
 mod following;
 mod for_clients;
+pub(crate) mod history;
 pub(crate) mod isr;
 mod lifecycle;
 mod link;
@@ -67,6 +68,7 @@ use self::{
     coordinators::{regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions},
     departures::Departures,
     fetch_sessions::FetchSessions,
+    history::History,
     isr::IsrUpdates,
     listeners::Listeners,
     peers::Peers,
@@ -134,6 +136,7 @@ pub struct Broker {
     refusals: Mutex<Refusals>,
     metrics: Arc<Metrics>,
     cleaner: Cleaner,
+    history: History,
     /// Its heartbeats ask for a controlled shutdown. It still serves.
     wants_shutdown: AtomicBool,
     stopping: watch::Sender<bool>,
@@ -264,6 +267,10 @@ impl Broker {
 
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
+    }
+
+    pub(crate) fn history(&self) -> &History {
+        &self.history
     }
 
     pub(crate) fn cleaner(&self) -> &Cleaner {

@@ -19,21 +19,24 @@ mod topics;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 use protocol::ApiKey;
 
 pub use histogram::Histogram;
+pub(crate) use histogram::Window;
 pub use list::Metric;
 pub use listeners::Listener;
 pub(crate) use listeners::SoftwareToken;
+pub(crate) use process::Usage;
 pub(crate) use rate::Rate;
 pub(crate) use requests::Stages;
 pub use requests::{Api, Served};
 pub use scrape::Scrape;
 pub use topics::Counts;
+pub(crate) use topics::Traffic;
 
 use self::{requests::Requests, scrape::Windows, topics::Topics};
 
@@ -47,6 +50,14 @@ pub struct Metrics {
     listeners: Mutex<BTreeMap<String, Arc<Listener>>>,
     collectors: Mutex<Vec<Collector>>,
     scraper: Mutex<Scraper>,
+}
+
+/// A node's counts since its start.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Totals {
+    pub(crate) traffic: Traffic,
+    pub(crate) requests: u64,
+    pub(crate) refused_connections: u64,
 }
 
 type Collector = Box<dyn Fn(&mut Scrape<'_>) + Send + Sync>;
@@ -103,6 +114,24 @@ impl Metrics {
         Arc::clone(lock(&self.listeners).entry(name.to_owned()).or_default())
     }
 
+    pub(crate) fn totals(&self) -> Totals {
+        let listeners = lock(&self.listeners);
+        Totals {
+            traffic: self.topics.total_traffic(),
+            requests: self.requests.count(),
+            refused_connections: listeners.values().map(|it| it.refused.load(Relaxed)).sum(),
+        }
+    }
+
+    pub(crate) fn traffic(&self, topic: &str) -> Traffic {
+        self.topics.traffic(topic)
+    }
+
+    /// Of the Produce requests since the second last call with this window. `None` if there were none.
+    pub(crate) fn produce_p99(&self, window: &mut Window) -> Option<Duration> {
+        self.requests.p99(ApiKey::Produce, window)
+    }
+
     /// Registers a collector, which every scrape calls to add its series.
     pub fn on_scrape(&self, collector: impl Fn(&mut Scrape<'_>) + Send + Sync + 'static) {
         lock(&self.collectors).push(Box::new(collector));
@@ -145,7 +174,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+    use std::sync::atomic::AtomicU64;
 
     use super::*;
 

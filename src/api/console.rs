@@ -3,10 +3,12 @@
 //! The request is not Kafka's and is not advertised. `server::relay` unpacks it, so the context is that of the console's user. Each
 //! handler authorizes that user, and leaves out what the user may not see.
 
+mod history;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
-use console::reports::{Query, Refusal};
+use console::reports::{self, Query, Refusal};
 use protocol::{between_brokers::ConsoleResponse, error::ErrorCode};
 
 use crate::{broker::Broker, request::Context};
@@ -31,7 +33,9 @@ pub(crate) async fn handle(
             }
         };
     }
-    table! {}
+    table! {
+        reports::history::History => history::handle,
+    }
 }
 
 fn encode<Q: Query>(report: &Result<Q::Report, Refusal>) -> Result<Bytes, ErrorCode> {

@@ -64,7 +64,7 @@ impl Snapshot {
 }
 
 /// What the scraper remembers of a histogram: its counts at the last two turns of the window.
-pub(super) struct Window {
+pub(crate) struct Window {
     older: Box<Counts>,
     newer: Box<Counts>,
 }

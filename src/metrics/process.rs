@@ -4,8 +4,21 @@ use std::fs;
 
 use super::{Scrape, list};
 
+/// USER_HZ is 100 on every Linux that Rust runs on; the kernel scales to it.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Usage {
+    /// Since the start of the process.
+    pub(crate) cpu_seconds: f64,
+    pub(crate) resident_bytes: f64,
+}
+
+/// The fields of `/proc/self/stat` after the program's name.
+struct Stat(Vec<Option<f64>>);
+
 pub(super) fn scrape(to: &mut Scrape<'_>) {
-    if let Ok(stat) = fs::read_to_string("/proc/self/stat") {
+    if let Some(stat) = Stat::read() {
         scrape_stat(to, &stat);
     }
     if let Ok(io) = fs::read_to_string("/proc/self/io") {
@@ -29,42 +42,51 @@ pub(super) fn scrape(to: &mut Scrape<'_>) {
     }
 }
 
-fn scrape_stat(to: &mut Scrape<'_>, stat: &str) {
-    // USER_HZ is 100 on every Linux that Rust runs on; the kernel scales to it.
-    const TICKS_PER_SECOND: f64 = 100.0;
-    // The name of the program is in brackets and may hold blanks and brackets itself.
-    let Some((_, after)) = stat.rsplit_once(')') else {
-        return;
-    };
-    let fields: Vec<&str> = after.split_whitespace().collect();
-    // Counted as in proc(5), where the state, the first of these, is field 3.
-    let field = |number: usize| {
-        fields
-            .get(number - 3)
-            .and_then(|field| field.parse::<f64>().ok())
-    };
-    if let (Some(user), Some(system)) = (field(14), field(15)) {
-        to.counter(
-            &list::PROCESS_CPU_SECONDS,
-            &[],
-            (user + system) / TICKS_PER_SECOND,
-        );
+fn scrape_stat(to: &mut Scrape<'_>, stat: &Stat) {
+    if let Some(usage) = stat.usage() {
+        to.counter(&list::PROCESS_CPU_SECONDS, &[], usage.cpu_seconds);
+        to.gauge(&list::PROCESS_RESIDENT_MEMORY, &[], usage.resident_bytes);
     }
-    if let Some(threads) = field(20) {
+    if let Some(threads) = stat.field(20) {
         to.gauge(&list::PROCESS_THREADS, &[], threads);
     }
-    if let (Some(started), Some(booted)) = (field(22), boot_time()) {
+    if let (Some(started), Some(booted)) = (stat.field(22), boot_time()) {
         to.gauge(
             &list::PROCESS_START_TIME,
             &[],
             booted + started / TICKS_PER_SECOND,
         );
     }
-    if let Some(bytes) = field(23) {
+    if let Some(bytes) = stat.field(23) {
         to.gauge(&list::PROCESS_VIRTUAL_MEMORY, &[], bytes);
     }
-    if let (Some(pages), Some(size)) = (field(24), page_size()) {
-        to.gauge(&list::PROCESS_RESIDENT_MEMORY, &[], pages * size);
+}
+
+impl Usage {
+    /// `None` without `/proc`.
+    pub(crate) fn of_process() -> Option<Self> {
+        Stat::read()?.usage()
+    }
+}
+
+impl Stat {
+    fn read() -> Option<Self> {
+        let stat = fs::read_to_string("/proc/self/stat").ok()?;
+        // The name of the program is in brackets and may hold blanks and brackets itself.
+        let fields = stat.rsplit_once(')')?.1.split_whitespace();
+        Some(Self(fields.map(|field| field.parse().ok()).collect()))
+    }
+
+    /// Counted as in proc(5), where the state, the first after the name, is field 3.
+    fn field(&self, number: usize) -> Option<f64> {
+        *self.0.get(number - 3)?
+    }
+
+    fn usage(&self) -> Option<Usage> {
+        Some(Usage {
+            cpu_seconds: (self.field(14)? + self.field(15)?) / TICKS_PER_SECOND,
+            resident_bytes: self.field(24)? * page_size()?,
+        })
     }
 }
 

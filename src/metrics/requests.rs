@@ -14,7 +14,7 @@ use std::{
 use kafka_protocol::ResponseError;
 use protocol::ApiKey;
 
-use super::{Histogram, Scrape, histogram::Snapshot, list, micros, rate::Rate};
+use super::{Histogram, Scrape, Window, histogram::Snapshot, list, micros, rate::Rate};
 
 /// More than any API key of Kafka.
 const API_COUNT: usize = 128;
@@ -89,6 +89,23 @@ impl Requests {
         self.follower_fetches.get_or_init(Api::new)
     }
 
+    pub(super) fn count(&self) -> u64 {
+        let counts = self.used().flat_map(|api| &api.requests);
+        counts.map(|count| count.load(Relaxed)).sum()
+    }
+
+    pub(super) fn p99(&self, key: ApiKey, window: &mut Window) -> Option<Duration> {
+        let api = self.apis.get(usize::try_from(key as i16).ok()?)?.get()?;
+        let times = Snapshot::of([&api.total_time]);
+        let [micros] = window.look(&times, [0.99], true).quantiles?;
+        Some(Duration::from_micros(micros))
+    }
+
+    fn used(&self) -> impl Iterator<Item = &Api> {
+        let apis = self.apis.iter().chain([&self.follower_fetches]);
+        apis.filter_map(|api| api.get().map(|api| &**api))
+    }
+
     pub(super) fn scrape(&self, to: &mut Scrape<'_>) {
         let follower = self.follower_fetches.get().map(|api| &**api);
         for (key, api) in (0_i16..).zip(&self.apis) {
@@ -108,9 +125,7 @@ impl Requests {
         // Little's law: the seconds of waiting that a second adds are the mean length of the queue.
         let now = to.now();
         let length = |rate: &Rate, time: fn(&Api) -> &Histogram| {
-            let apis = self.apis.iter().chain([&self.follower_fetches]);
-            let apis = apis.filter_map(OnceLock::get);
-            let micros: f64 = apis.map(|api| time(api).sum() as f64).sum();
+            let micros: f64 = self.used().map(|api| time(api).sum() as f64).sum();
             rate.per_second(now, micros / 1e6)
         };
         let requests = length(&self.request_queue, |api| &api.request_queue_time);

@@ -23,6 +23,14 @@ pub struct Counts {
     pub fetch_failures: AtomicU64,
 }
 
+/// The bytes and records of producers and consumers, since the start.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Traffic {
+    pub(crate) bytes_in: u64,
+    pub(crate) bytes_out: u64,
+    pub(crate) records_in: u64,
+}
+
 #[derive(Default)]
 pub(super) struct Topics {
     by_name: RwLock<ByName>,
@@ -42,6 +50,14 @@ impl Counts {
     pub fn appended(&self, records: u64, bytes: usize) {
         self.messages_in.fetch_add(records, Relaxed);
         self.bytes_in.fetch_add(bytes as u64, Relaxed);
+    }
+
+    fn traffic(&self) -> Traffic {
+        Traffic {
+            bytes_in: self.bytes_in.load(Relaxed),
+            bytes_out: self.bytes_out.load(Relaxed),
+            records_in: self.messages_in.load(Relaxed),
+        }
     }
 
     fn add(&self, other: &Counts) {
@@ -64,6 +80,16 @@ impl Counts {
     }
 }
 
+impl ByName {
+    fn sum(&self) -> Counts {
+        let sum = Counts::default();
+        for counts in self.live.values().chain([&self.gone]) {
+            sum.add(counts);
+        }
+        sum
+    }
+}
+
 impl Topics {
     pub(super) fn count(&self, topic: &str, count: impl FnOnce(&Counts)) {
         let topics = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
@@ -73,6 +99,20 @@ impl Topics {
         drop(topics);
         let mut topics = self.by_name.write().unwrap_or_else(PoisonError::into_inner);
         count(topics.live.entry(topic.to_owned()).or_default());
+    }
+
+    pub(super) fn traffic(&self, topic: &str) -> Traffic {
+        let topics = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
+        topics
+            .live
+            .get(topic)
+            .map(Counts::traffic)
+            .unwrap_or_default()
+    }
+
+    pub(super) fn total_traffic(&self) -> Traffic {
+        let topics = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
+        topics.sum().traffic()
     }
 
     pub(super) fn replicated(&self, bytes: usize) {
@@ -97,14 +137,12 @@ impl Topics {
 
     pub(super) fn scrape(&self, to: &mut Scrape<'_>) {
         let topics = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
-        let all = Counts::default();
-        all.add(&topics.gone);
         for (topic, counts) in &topics.live {
-            all.add(counts);
             for (metric, count) in counts.rows() {
                 to.counter(metric, &[("topic", topic)], count.load(Relaxed) as f64);
             }
         }
+        let all = topics.sum();
         let of_broker = [
             (&list::REPLICATION_BYTES_OUT, &self.replicated_bytes),
             (&list::PRODUCE_CONVERSIONS, &self.recompressed_records),

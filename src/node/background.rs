@@ -12,7 +12,7 @@ use tokio::{
 };
 use tracing::{error, warn};
 
-use crate::broker::{Broker, cleaner, isr};
+use crate::broker::{Broker, cleaner, history, isr};
 
 const LOG: &str = "sordini::upkeep";
 
@@ -45,6 +45,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         broker.spawn_until_stop(keep_time),
         broker.spawn_until_stop(call_controller),
         broker.spawn_until_stop(tier),
+        broker.spawn_until_stop(history::keep),
         broker.spawn_until_stop(|broker| async move { broker.registry().follow(&broker).await }),
         tokio::spawn(cleaner::run(Arc::clone(broker))),
         tokio::spawn(watch_directories(Arc::clone(broker), to_tell)),

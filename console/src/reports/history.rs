@@ -1,0 +1,130 @@
+//! The last hour of a broker's metrics, for charts and trends.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::Query;
+
+/// The time between two values of a [`Line`]. Brokers sample at its multiples, so their lines align.
+pub const STEP_MS: i64 = 10_000;
+
+/// The values of one hour.
+pub const VALUES_MAX: usize = 360;
+
+/// Bytes a second from producers, of a node or a topic.
+pub const BYTES_IN: &str = "bytes_in";
+/// Bytes a second to consumers, of a node or a topic.
+pub const BYTES_OUT: &str = "bytes_out";
+/// Records a second from producers, of a node or a topic.
+pub const RECORDS_IN: &str = "records_in";
+/// Bytes in the broker's replicas, of a node or a topic.
+pub const SIZE: &str = "size";
+/// Requests a second, those of other nodes included.
+pub const REQUESTS: &str = "requests";
+/// The 99th percentile of the total time of Produce requests, in milliseconds.
+pub const PRODUCE_P99: &str = "produce_p99";
+/// The CPU time of the process, in percent of one core.
+pub const CPU: &str = "cpu";
+/// Resident bytes.
+pub const MEMORY: &str = "memory";
+pub const CONNECTIONS: &str = "connections";
+/// Connections a second that a limit has refused.
+pub const REFUSED_CONNECTIONS: &str = "refused_connections";
+
+/// Needs DESCRIBE on its subject, which for a node is the cluster. So does [`SIZE`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct History {
+    pub subject: Subject,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    Node,
+    Topic(String),
+    Group(String),
+}
+
+/// By metric. Empty for a topic or a group that is not among the broker's busiest.
+pub type Lines = BTreeMap<String, Line>;
+
+/// One metric over time.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Line {
+    /// The time of the last value, in milliseconds since the epoch.
+    pub end_ms: i64,
+    /// [`STEP_MS`] apart, oldest first, at most [`VALUES_MAX`].
+    pub values: Vec<Option<f32>>,
+}
+
+/// The name of a node's metric for the bytes in use on the file system of a log directory.
+pub fn disk_used(path: &str) -> String {
+    format!("disk_used:{path}")
+}
+
+impl Query for History {
+    const NAME: &'static str = "history";
+    type Report = Lines;
+}
+
+impl Line {
+    /// Adds up the values of equal times.
+    pub fn sum<'a>(lines: impl IntoIterator<Item = &'a Line>) -> Line {
+        Self::combine(lines, |a, b| a + b)
+    }
+
+    /// Combines the values of equal times. A time at which no line has a value has none.
+    pub fn combine<'a>(
+        lines: impl IntoIterator<Item = &'a Line>,
+        combine: fn(f32, f32) -> f32,
+    ) -> Line {
+        let lines = lines.into_iter().filter(|line| !line.values.is_empty());
+        let lines: Vec<&Line> = lines.collect();
+        let ends = lines.iter().map(|line| line.end_ms);
+        let newest = ends.clone().max().unwrap_or(0);
+        // A broker that is about to take its sample must not look like a drop in the sum.
+        let current = ends.filter(|end| newest.saturating_sub(*end) <= STEP_MS);
+        let end_ms = current.min().unwrap_or(0);
+        let times = (0..).map(|back| end_ms.saturating_sub(back * STEP_MS));
+        let at = |time| lines.iter().filter_map(|it| it.at(time)).reduce(combine);
+        let mut values: Vec<Option<f32>> = times.take(VALUES_MAX).map(at).collect();
+        values.truncate(
+            values
+                .iter()
+                .rposition(Option::is_some)
+                .map_or(0, |at| at + 1),
+        );
+        values.reverse();
+        Line { end_ms, values }
+    }
+
+    /// The newest value, if the last sample had one.
+    pub fn last(&self) -> Option<f32> {
+        *self.values.last()?
+    }
+
+    fn at(&self, time_ms: i64) -> Option<f32> {
+        let back = usize::try_from(self.end_ms.saturating_sub(time_ms) / STEP_MS).ok()?;
+        *self.values.iter().nth_back(back)?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(end: i64, values: &[Option<f32>]) -> Line {
+        let (end_ms, values) = (end * STEP_MS, values.to_vec());
+        Line { end_ms, values }
+    }
+
+    #[test]
+    fn a_sum_aligns_by_time_and_waits_for_a_broker_that_is_one_sample_behind() {
+        let ahead = line(10, &[Some(1.0), Some(2.0), Some(4.0)]);
+        let behind = line(9, &[Some(10.0)]);
+        let stale = line(6, &[Some(100.0)]);
+        let sum = Line::sum([&ahead, &behind, &stale, &Line::default()]);
+        assert_eq!(sum, line(9, &[Some(100.0), None, Some(1.0), Some(12.0)]));
+        assert_eq!(Line::sum([]), Line::default());
+    }
+}
