@@ -1,0 +1,66 @@
+//! Links to the pages of topics, groups and the other things that have one. A name is only ever an encoded parameter.
+
+use maud::{Markup, html};
+
+/// A path of the console with these parameters, encoded.
+pub(crate) fn url(path: &str, params: &[(&str, &str)]) -> String {
+    if params.is_empty() {
+        return path.to_owned();
+    }
+    let query = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(params)
+        .finish();
+    format!("{path}?{query}")
+}
+
+pub(crate) fn topic(name: &str) -> Markup {
+    link("/topic", &[("name", name)], name)
+}
+
+/// Reads `orders-3`.
+pub(crate) fn partition(topic: &str, index: i32) -> Markup {
+    let text = format!("{topic}-{index}");
+    link("/topic/partitions", &[("name", topic)], &text)
+}
+
+pub(crate) fn group(id: &str) -> Markup {
+    link("/group", &[("id", id)], id)
+}
+
+pub(crate) fn queue(id: &str) -> Markup {
+    link("/queue", &[("id", id)], id)
+}
+
+/// Reads as the bare id.
+pub(crate) fn node(id: i32) -> Markup {
+    let id = id.to_string();
+    link("/node", &[("id", &id)], &id)
+}
+
+pub(crate) fn client(client_id: &str, principal: &str) -> Markup {
+    let params = [("id", client_id), ("principal", principal)];
+    link("/client", &params, client_id)
+}
+
+pub(crate) fn subject(name: &str) -> Markup {
+    link("/subject", &[("name", name)], name)
+}
+
+pub(crate) fn transaction(id: &str) -> Markup {
+    link("/transaction", &[("id", id)], id)
+}
+
+/// Reads as the bare offset.
+pub(crate) fn record(topic: &str, partition: i32, offset: i64) -> Markup {
+    let (partition, offset) = (partition.to_string(), offset.to_string());
+    let params = [
+        ("topic", topic),
+        ("partition", &partition),
+        ("offset", &offset),
+    ];
+    link("/record", &params, &offset)
+}
+
+fn link(path: &str, params: &[(&str, &str)], text: &str) -> Markup {
+    html! { a href=(url(path, params)) { @if text.is_empty() { em { "(empty)" } } @else { (text) } } }
+}
