@@ -1,12 +1,14 @@
 //! The state of a running broker, which handlers work with: its partitions, its coordinators and its link to the controllers.
 
 pub(crate) mod accounts;
+pub(crate) mod activity;
 pub(crate) mod certificates;
 pub(crate) mod cleaner;
 pub(crate) mod connections;
 mod contact;
 pub(crate) mod coordinators;
 mod departures;
+pub(crate) mod events;
 pub(crate) mod fetch_sessions;
 mod first_topics;
 mod following;
@@ -67,6 +69,7 @@ use self::{
     connections::{Connections, OwnLimits, Unresolved},
     coordinators::{regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions},
     departures::Departures,
+    events::Events,
     fetch_sessions::FetchSessions,
     history::History,
     isr::IsrUpdates,
@@ -134,6 +137,7 @@ pub struct Broker {
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
     clients_faults: LogThrottle,
     refusals: Mutex<Refusals>,
+    events: Arc<Events>,
     metrics: Arc<Metrics>,
     cleaner: Cleaner,
     history: History,
@@ -265,6 +269,10 @@ impl Broker {
         &self.connections
     }
 
+    pub(crate) fn events(&self) -> &Events {
+        &self.events
+    }
+
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
     }
@@ -318,6 +326,7 @@ impl Broker {
         self.quotas.follow(image);
         if let Some(before) = self.partitions.applied_image() {
             self.departures.note(&before, image, Instant::now());
+            self.record_changes(&before, image);
         }
         self.partitions.apply(image, clock::now());
         self.groups.follow(image);

@@ -126,10 +126,7 @@ impl ClusterImage {
     }
 
     /// The topics that are new since an earlier image, or whose partitions or configs have changed. Each is returned once.
-    pub(crate) fn topics_changed_since<'a>(
-        &'a self,
-        before: &'a ClusterImage,
-    ) -> Vec<&'a Arc<Topic>> {
+    pub fn topics_changed_since<'a>(&'a self, before: &'a ClusterImage) -> Vec<&'a Arc<Topic>> {
         let topics = self.topics.changes_since(&before.topics, Arc::ptr_eq);
         let configs = self.configs.changes_since(&before.configs, Arc::ptr_eq);
         let configured = configs

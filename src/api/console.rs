@@ -3,6 +3,8 @@
 //! The request is not Kafka's and is not advertised. `server::relay` unpacks it, so the context is that of the console's user. Each
 //! handler authorizes that user, and leaves out what the user may not see.
 
+mod connections;
+mod events;
 mod history;
 
 use std::sync::Arc;
@@ -35,6 +37,8 @@ pub(crate) async fn handle(
     }
     table! {
         reports::history::History => history::handle,
+        reports::connections::Connections => connections::handle,
+        reports::events::Events => events::handle,
     }
 }
 

@@ -15,7 +15,10 @@ use protocol::{
 };
 use security::principal::Principal;
 
-use crate::{broker::Broker, request::Context};
+use crate::{
+    broker::{Broker, activity::Activity},
+    request::Context,
+};
 
 /// Bytes of the size that precedes a response on a connection, but not in an envelope.
 const SIZE_PREFIX: usize = 4;
@@ -34,10 +37,14 @@ pub(crate) fn unpack(
     if !versions::OF_CONTROLLERS.contains(&request.header.api_key) {
         return Err(ErrorCode::InvalidRequest);
     }
+    let activity = Activity::new(broker, (peer, 0).into(), &ctx.listener);
+    activity.set_principal(&principal);
+    activity.set_client_id(request.header.client_id.as_deref());
+    let access = broker.access(&principal, peer, request.header.api_key);
     let ctx = Context {
         version: request.header.version,
         client_id: request.header.client_id.clone(),
-        access: broker.access(&principal, peer, request.header.api_key),
+        access: access.observed_by(&activity),
         principal,
         peer,
         ..ctx.clone()

@@ -51,6 +51,7 @@ use super::merge::merged;
 use crate::{
     broker::{
         Broker,
+        activity::Activity,
         coordinators::verification::{self, Client},
     },
     metrics::{Counts, Metrics},
@@ -169,7 +170,12 @@ struct Question {
 }
 
 /// The first stage: everything that must happen in the order of the requests.
-pub(crate) fn start(broker: &Broker, ctx: &Context, req: ProduceRequest) -> Produced {
+pub(crate) fn start(
+    broker: &Broker,
+    ctx: &Context,
+    req: ProduceRequest,
+    activity: Option<&Activity>,
+) -> Produced {
     let acks = match req.acks {
         0 => Acks::None,
         1 => Acks::Leader,
@@ -212,7 +218,7 @@ pub(crate) fn start(broker: &Broker, ctx: &Context, req: ProduceRequest) -> Prod
     let transactional_id = req.transactional_id.filter(|_| !forbidden);
     let question = transactional_id.and_then(|id| request.question(broker, &id));
     if question.is_none() && request.judge_quickly(broker) {
-        return request.append(broker);
+        return request.append(broker, activity);
     }
     Produced::Preparing(Preparing { request, question })
 }
@@ -302,7 +308,7 @@ impl Request {
 
     /// Appends everywhere first and waits afterwards: the waits then overlap, and the slowest
     /// partition sets the latency instead of the sum.
-    fn append(self, broker: &Broker) -> Produced {
+    fn append(self, broker: &Broker, activity: Option<&Activity>) -> Produced {
         let (acks, now) = (self.acks, self.now);
         let mut refused = None;
         let topics = self.topics.into_iter().map(|topic| {
@@ -314,6 +320,11 @@ impl Request {
                 Ok(partitions) => {
                     let metrics = broker.metrics();
                     metrics.count(partitions.name(), |counts| count(counts, &writes));
+                    if let Some(activity) = activity {
+                        let appended = writes.iter().filter(|write| write.outcome.is_ok());
+                        let size = appended.map(|write| write.size).sum();
+                        activity.count_append(partitions.id(), size, now);
+                    }
                     &**partitions.name()
                 }
                 Err(_) => topic_name::shown(&topic.name),
@@ -322,6 +333,9 @@ impl Request {
                 if let Err(err) = &write.outcome {
                     let client_id = self.client_id.as_deref();
                     broker.tell_of_refusal(client_id, (name, write.index), err);
+                    if let Some(activity) = activity {
+                        activity.record_refusal((name, write.index), err, now);
+                    }
                     if acks == Acks::None && refused.is_none() {
                         refused = Some(format!("{name}-{}: {err}", write.index));
                     }
@@ -361,7 +375,7 @@ impl Request {
 
 impl Preparing {
     /// Does what is to be done, appends, waits and answers.
-    pub(crate) async fn answer(self, broker: &Broker) -> Outcome {
+    pub(crate) async fn answer(self, broker: &Broker, activity: Option<&Activity>) -> Outcome {
         let mut request = self.request;
         let is_judged = match self.question {
             Some(question) => {
@@ -373,7 +387,7 @@ impl Preparing {
         if !is_judged {
             request.judge_slowly(broker).await;
         }
-        match request.append(broker) {
+        match request.append(broker, activity) {
             Produced::Waiting(waiting) => Outcome::Answer(waiting.answer(broker).await),
             Produced::Done(outcome) => outcome,
             Produced::Preparing(_) => unreachable!("an append prepares nothing"),

@@ -10,6 +10,7 @@ use std::{
 use arc_swap::ArcSwap;
 use tokio::{sync::Notify, task::AbortHandle};
 
+use super::activity::Activity;
 use crate::process::lock;
 
 /// Limits on connections that hold for one address each, instead of `max.connections.per.ip`.
@@ -58,6 +59,8 @@ struct Permits {
     by_ip: HashMap<IpAddr, usize>,
     /// The listener and the task of each connection, by the id of its permit; not known at first.
     tasks: HashMap<u64, Option<(Arc<str>, AbortHandle)>>,
+    /// The connections that the console lists, by the ids of their permits.
+    activities: HashMap<u64, Arc<Activity>>,
     next_id: u64,
 }
 
@@ -138,6 +141,10 @@ impl Connections {
         }
     }
 
+    pub(crate) fn activities(&self) -> Vec<Arc<Activity>> {
+        lock(&self.permits).activities.values().cloned().collect()
+    }
+
     /// Aborts every connection, even one that is waiting.
     pub(crate) fn cut_off(&self) {
         for (_, task) in lock(&self.permits).tasks.values().flatten() {
@@ -155,11 +162,20 @@ impl Connections {
     }
 }
 
+impl ConnectionPermit {
+    /// Lists the connection for the console, until the permit is dropped.
+    pub(crate) fn list(&self, activity: &Arc<Activity>) {
+        let mut permits = lock(&self.connections.permits);
+        permits.activities.insert(self.id, Arc::clone(activity));
+    }
+}
+
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut permits = lock(&self.connections.permits);
         permits.taken -= 1;
         permits.tasks.remove(&self.id);
+        permits.activities.remove(&self.id);
         if permits.taken == 0 {
             self.connections.empty.notify_waiters();
         }

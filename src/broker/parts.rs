@@ -155,6 +155,7 @@ impl Broker {
             log_throttle: LogThrottle::default(),
             clients_faults: LogThrottle::default(),
             refusals: Mutex::default(),
+            events: Arc::default(),
             metrics,
             cleaner: Cleaner::default(),
             history: History::default(),

@@ -101,7 +101,7 @@ impl Broker {
 }
 
 /// Clients deal with these by themselves, and see them whenever a leader changes or a coordinator starts.
-fn is_ordinary(err: &Error) -> bool {
+pub(super) fn is_ordinary(err: &Error) -> bool {
     matches!(
         (err, err.code()),
         (Error::Transaction(ErrorCode::NotEnoughReplicas, _), _)

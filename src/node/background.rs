@@ -12,7 +12,7 @@ use tokio::{
 };
 use tracing::{error, warn};
 
-use crate::broker::{Broker, cleaner, history, isr};
+use crate::broker::{Broker, activity, cleaner, history, isr};
 
 const LOG: &str = "sordini::upkeep";
 
@@ -50,6 +50,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         tokio::spawn(cleaner::run(Arc::clone(broker))),
         tokio::spawn(watch_directories(Arc::clone(broker), to_tell)),
         every(broker, TICK, finish_pending),
+        every(broker, activity::SAMPLE_INTERVAL, activity::sample_all),
         every(broker, MINUTE, Broker::count_refusals),
         every(broker, config.log_retention_check_interval, retain),
         every(

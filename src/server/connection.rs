@@ -52,7 +52,7 @@ use super::{
 };
 use crate::{
     api::fetch,
-    broker::{Broker, accounts::Accounts, witness},
+    broker::{Broker, accounts::Accounts, activity::Activity, witness},
     metrics::SoftwareToken,
     request::{Context, Role, Software, quotas::Throttling},
 };
@@ -99,6 +99,7 @@ pub(super) struct Connection {
     listener: Arc<str>,
     role: Role,
     principal: Principal,
+    activity: Arc<Activity>,
     /// What the client has logged in with, where it had to.
     session: Option<Box<Session>>,
     /// As its last request said.
@@ -126,18 +127,19 @@ impl Connection {
     pub(super) fn new(
         broker: Arc<Broker>,
         guest: Guest,
-        peer: SocketAddr,
-        listener: Arc<str>,
+        activity: Arc<Activity>,
         role: Role,
     ) -> Self {
+        activity.set_principal(&guest.principal);
         let config = broker.config();
         Self {
             idle_max: config.connections_max_idle,
             frame_max: config.socket_request_max_bytes,
             broker,
             stream: guest.stream,
-            peer,
-            listener,
+            peer: activity.address,
+            listener: Arc::clone(&activity.listener),
+            activity,
             role,
             principal: guest.principal,
             session: None,
@@ -181,7 +183,8 @@ impl Connection {
             sasl: &sasl,
             patience: self.idle_max,
             versions: &|header, asked| {
-                count_software(&broker, &self.listener, &asked, &self.software_token);
+                self.activity.set_client_id(header.client_id.as_deref());
+                count_software(&broker, &self.activity, &asked, &self.software_token);
                 dispatch::versions(&broker, &context, header, asked)
             },
             take: &|exchange, message| {
@@ -197,6 +200,7 @@ impl Connection {
                 counts.logged_in(entered.login.mechanism);
                 self.software = entered.software;
                 self.principal = entered.login.principal.clone();
+                self.activity.set_principal(&self.principal);
                 let session = Session::new(Arc::clone(&sasl), entered.login);
                 self.session = Some(Box::new(session));
                 true
@@ -206,9 +210,14 @@ impl Connection {
                     Ended::Gone(err) => {
                         debug!(%peer, ?err, "the client left before it had logged in");
                     }
-                    Ended::Protocol(reason) => self.tell(&reason),
+                    Ended::Protocol(reason) => {
+                        self.activity.record_failed_login("SASL", &reason);
+                        self.tell(&reason);
+                    }
                     Ended::Refused(mechanism, reason) => {
                         counts.refused_login(mechanism);
+                        let mechanism = mechanism.map_or("SASL", |it| it.name());
+                        self.activity.record_failed_login(mechanism, &reason);
                         self.tell(&format!(
                             "the login at {} is refused: {reason}",
                             self.listener
@@ -241,6 +250,7 @@ impl Connection {
             Met::Login(answer) => (answer, None),
             Met::Refused(answer, reason) => (answer, Some(reason)),
             Met::Closed(reason) => {
+                self.activity.record_failed_login("SASL", &reason);
                 return Err(Fault::Protocol(format!("a new login fails: {reason}")));
             }
             Met::Ended => {
@@ -250,7 +260,8 @@ impl Connection {
                 return Err(Fault::Protocol(why.to_owned()));
             }
         };
-        if let (Some(_), Some(session)) = (&refused, &self.session) {
+        if let (Some(reason), Some(session)) = (&refused, &self.session) {
+            self.activity.record_failed_login("SASL", reason);
             tokio::time::sleep(session.refusal_delay()).await;
         }
         let encoded = response::encode(header, &answer);
@@ -402,10 +413,10 @@ impl Connection {
     /// Serves every whole request in the buffer.
     async fn serve_buffered(&mut self) -> Result<(), Fault> {
         while self.outbox.len() < WAITING_MAX && self.muted_until.is_none() {
-            let next = self
-                .inbox
-                .next(self.frame_max)
-                .map_err(|err| Fault::Protocol(err.to_string()))?;
+            let next = self.inbox.next(self.frame_max).map_err(|err| {
+                self.activity.record_oversized(err, self.inbox.arrived());
+                Fault::Protocol(err.to_string())
+            })?;
             let Some(frame) = next else { break };
             self.serve_frame(frame).await?;
         }
@@ -414,6 +425,7 @@ impl Connection {
 
     /// What handlers may know of a request that has come now.
     fn context(&self, api_key: ApiKey, version: i16, client_id: Option<StrBytes>) -> Context {
+        let access = self.broker.access(&self.principal, self.peer.ip(), api_key);
         Context {
             received_at: Instant::now(),
             now: clock::now(),
@@ -422,7 +434,7 @@ impl Connection {
             software: self.software,
             principal: self.principal.clone(),
             by_token: self.session.as_ref().is_some_and(|it| it.is_by_token()),
-            access: self.broker.access(&self.principal, self.peer.ip(), api_key),
+            access: access.observed_by(&self.activity),
             peer: self.peer.ip(),
             port: self.peer.port(),
             listener: Arc::clone(&self.listener),
@@ -435,6 +447,7 @@ impl Connection {
     fn note_client_id(&mut self, header: &mut Header) {
         if self.client_id != header.client_id {
             self.client_id = header.client_id.as_deref().map(|id| id.to_owned().into());
+            self.activity.set_client_id(self.client_id.as_deref());
         }
         header.client_id.clone_from(&self.client_id);
     }
@@ -443,7 +456,10 @@ impl Connection {
         let size = frame.len();
         // Controllers of other processes may get it, as it came.
         let passed_on = (!self.broker.link().is_alone()).then(|| frame.clone());
-        let mut request = request::decode(frame).map_err(|err| Fault::Protocol(err.to_string()))?;
+        let mut request = request::decode(frame).map_err(|err| {
+            self.activity.record_invalid_request(&err);
+            Fault::Protocol(err.to_string())
+        })?;
         if let Some(met) = self.meet(&request) {
             return self.log_in_again(&request.header, met).await;
         }
@@ -451,7 +467,7 @@ impl Connection {
         self.note_client_id(&mut request.header);
         if let Body::ApiVersions(said) = &request.body {
             self.software = Software::of(said);
-            count_software(&self.broker, &self.listener, said, &self.software_token);
+            count_software(&self.broker, &self.activity, said, &self.software_token);
         }
         if !self.role.serves(api_key) {
             return Err(Fault::Protocol(format!(
@@ -468,6 +484,7 @@ impl Connection {
             usage: usage.clone(),
             ..self.context(api_key, request.header.version, client_id)
         };
+        self.activity.count_request(size, ctx.now);
         let mut meter = Meter {
             api_key: request.header.api_key,
             version: ctx.version,
@@ -500,7 +517,7 @@ impl Connection {
             Some(frame) if forwarding::applies_to(&self.broker, &ctx, &request) => {
                 forwarding::forward(&self.broker, ctx, request, frame)
             }
-            _ => dispatch::dispatch(&self.broker, ctx, request),
+            _ => dispatch::dispatch(&self.broker, ctx, request, Some(&self.activity)),
         };
         match dispatched.charged(usage) {
             Dispatched::Ready(reply) if self.outbox.is_empty() => self.write(meter, reply).await?,
@@ -573,6 +590,7 @@ impl Connection {
         written.map_err(|_| Fault::Idle)??;
         let ended = Instant::now();
         let sending = began.unwrap_or(ended)..ended;
+        self.activity.count_response(response_size);
         meter.record(self.broker.metrics(), sending, response_size);
         Ok(())
     }
@@ -593,6 +611,7 @@ impl Connection {
         usage.close();
         if !throttle_time.is_zero() {
             self.muted_until = self.muted_until.max(until);
+            self.activity.count_throttling(meter.api_key, throttle_time);
         }
         Ok(())
     }
@@ -601,7 +620,7 @@ impl Connection {
 /// Counts a connection under its client's software, unless `token` shows that it is counted.
 fn count_software(
     broker: &Broker,
-    listener: &str,
+    activity: &Activity,
     said: &ApiVersionsRequest,
     token: &OnceLock<SoftwareToken>,
 ) {
@@ -609,10 +628,11 @@ fn count_software(
     if token.get().is_none()
         && let Some(new) = broker
             .metrics()
-            .listener(listener)
+            .listener(&activity.listener)
             .count_software(name, version)
     {
         token.get_or_init(|| new);
+        activity.set_software(name, version);
     }
 }
 

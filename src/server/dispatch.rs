@@ -28,7 +28,7 @@ use crate::{
         response::{NodesOnly, error_codes},
         *,
     },
-    broker::Broker,
+    broker::{Broker, activity::Activity},
     request::{
         Context, Role,
         quotas::{QuotaUsage, throttle_time},
@@ -36,12 +36,25 @@ use crate::{
 };
 
 /// Starts to serve a request. Produce and Fetch bypass the table: they allocate no future unless they have to wait.
-pub(super) fn dispatch(broker: &Arc<Broker>, ctx: Context, request: Request) -> Dispatched {
+///
+/// `activity` is that of the connection that carried the request, if one did.
+pub(super) fn dispatch(
+    broker: &Arc<Broker>,
+    ctx: Context,
+    request: Request,
+    activity: Option<&Arc<Activity>>,
+) -> Dispatched {
     let Request { header, body } = request;
     match body {
-        Codec(Req::Produce(req)) => produce(broker, &ctx, header, req),
+        Codec(Req::Produce(req)) => produce(broker, &ctx, header, req, activity),
         Codec(Req::Fetch(req)) if ctx.role == Role::Broker => fetch(broker, &ctx, header, req),
-        body => handle(Call::new(broker, ctx, header), body),
+        body => handle(
+            Call {
+                activity: activity.cloned(),
+                ..Call::new(broker, ctx, header)
+            },
+            body,
+        ),
     }
 }
 
@@ -213,16 +226,22 @@ pub(super) fn versions(
     .into_bytes()
 }
 
-fn produce(broker: &Arc<Broker>, ctx: &Context, header: Header, req: ProduceRequest) -> Dispatched {
+fn produce(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    header: Header,
+    req: ProduceRequest,
+    activity: Option<&Arc<Activity>>,
+) -> Dispatched {
     let usage = ctx.usage.clone();
-    match produce::start(broker, ctx, req) {
+    match produce::start(broker, ctx, req, activity.map(Arc::as_ref)) {
         Produced::Done(outcome) => {
             Dispatched::Ready(produced(broker, &header, usage.as_ref(), outcome))
         }
         Produced::Preparing(preparing) => {
-            let broker = Arc::clone(broker);
+            let (broker, activity) = (Arc::clone(broker), activity.cloned());
             Dispatched::InOrder(Box::pin(async move {
-                let outcome = preparing.answer(&broker).await;
+                let outcome = preparing.answer(&broker, activity.as_deref()).await;
                 produced(&broker, &header, usage.as_ref(), outcome)
             }))
         }

@@ -1,13 +1,14 @@
 //! From a new connection to its first request: encryption, and who is there.
 
-use std::net::SocketAddr;
-
 use network::stream::{Failure, Stream};
 use security::{principal::Principal, tls};
 use tokio::net::TcpStream;
 use tracing::{debug, info};
 
-use crate::{broker::Broker, metrics::Listener as Counts};
+use crate::{
+    broker::{Broker, activity::Activity},
+    metrics::Listener as Counts,
+};
 
 /// Who has come in.
 pub(super) struct Guest {
@@ -38,17 +39,13 @@ pub(super) async fn enter(
 }
 
 /// Counts a client that has not come in, and tells of it, unless the same was said of it a short while ago.
-pub(super) fn turn_away(
-    broker: &Broker,
-    listener: &str,
-    counts: &Counts,
-    peer: SocketAddr,
-    failure: &Failure,
-) {
+pub(super) fn turn_away(broker: &Broker, activity: &Activity, counts: &Counts, failure: &Failure) {
+    let (peer, listener) = (activity.address, &*activity.listener);
     // A client that leaves in the middle says nothing about TLS: load balancers look so whether somebody listens.
     let is_refusal = matches!(failure, Failure::Handshake(_));
     if is_refusal {
         counts.refused_login(None);
+        activity.record_failed_login("TLS", &failure.to_string());
     }
     if is_refusal && broker.should_log(peer.ip(), &failure.to_string()) {
         info!(%peer, listener, "closing the connection: {failure}");

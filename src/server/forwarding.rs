@@ -92,7 +92,7 @@ pub(super) fn forward(
                             Err(why) => Reply::Close(why),
                         })
                 }
-                Err(_) => return dispatch(&broker, ctx, request).reply().await,
+                Err(_) => return dispatch(&broker, ctx, request, None).reply().await,
             };
             match reply {
                 Some(reply) => return reply,
@@ -140,7 +140,7 @@ pub(super) async fn serve_envelope(
         let (ctx, request) = envelope::unpack(broker, ctx, req)?;
         let reply = match is_for_controllers(&request) {
             true => serve_if_active(broker, ctx, request).await,
-            false => Some(dispatch(broker, ctx, request).reply().await),
+            false => Some(dispatch(broker, ctx, request, None).reply().await),
         };
         // On this error the broker tries another controller, and the client does not see it.
         let reply = reply.ok_or(ErrorCode::NotController)?;

@@ -16,7 +16,7 @@ use tracing::{debug, info, warn};
 
 use super::{Port, connection::Connection, door};
 use crate::{
-    broker::{Broker, connections::Limits},
+    broker::{Broker, activity::Activity, connections::Limits},
     metrics::Listener as Counts,
     request::Role,
 };
@@ -219,13 +219,17 @@ impl Listener {
         let (server, tls, sasl) = (Arc::clone(broker), self.tls(), self.sasl.clone());
         let (name, role) = (Arc::clone(&self.name), self.role);
         let serve = async move {
+            let activity = Activity::new(&server, peer, &name);
             let guest = match door::enter(socket, tls.as_deref(), sasl.is_some()).await {
                 Ok(guest) => guest,
                 Err(failure) => {
-                    return door::turn_away(&server, &name, &open.0, peer, &failure);
+                    return door::turn_away(&server, &activity, &open.0, &failure);
                 }
             };
-            let mut connection = Connection::new(server, guest, peer, name, role);
+            if role == Role::Broker {
+                permit.list(&activity);
+            }
+            let mut connection = Connection::new(server, guest, activity, role);
             // On the heap, because it is over soon and the task stays.
             if let Some(sasl) = sasl
                 && !Box::pin(connection.has_logged_in(sasl)).await

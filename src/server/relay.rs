@@ -97,7 +97,7 @@ async fn serve_frame(
     let dispatched =
         match !broker.link().is_alone() && forwarding::applies_to(broker, &ctx, &request) {
             true => forwarding::forward(broker, ctx, request, frame),
-            false => dispatch(broker, ctx, request),
+            false => dispatch(broker, ctx, request, None),
         };
     // A request that has begun to change something is finished, also if the browser has gone.
     let reply = tokio::spawn(dispatched.charged(usage).reply()).await;

@@ -8,7 +8,7 @@ use storage::log::Slice;
 
 use crate::{
     api::response::{Frame, Response},
-    broker::Broker,
+    broker::{Broker, activity::Activity},
     request::{
         Context,
         quotas::{QuotaUsage, Throttling},
@@ -45,6 +45,8 @@ pub(super) struct Call {
     pub(super) broker: Arc<Broker>,
     pub(super) ctx: Context,
     pub(super) header: Header,
+    /// Of the connection that carried the request, if one did.
+    pub(super) activity: Option<Arc<Activity>>,
     /// If this holds for the response, it is neither counted nor charged, and the reply is [`Reply::None`].
     pub(super) withholds: fn(&Call, &dyn Response) -> bool,
 }
@@ -131,11 +133,13 @@ impl Call {
             broker: Arc::clone(broker),
             ctx,
             header,
+            activity: None,
             withholds: |_, _| false,
         }
     }
 
     pub(super) fn reply(&self, response: impl Response) -> Reply {
+        self.note_error(&response);
         match (self.withholds)(self, &response) {
             true => Reply::None,
             false => Reply::new(
@@ -144,6 +148,21 @@ impl Call {
                 self.ctx.usage.as_ref(),
                 response,
             ),
+        }
+    }
+
+    fn note_error(&self, response: &dyn Response) {
+        let Some(activity) = &self.activity else {
+            return;
+        };
+        let mut error = 0;
+        response.error_codes(&mut |code| {
+            if error == 0 {
+                error = code;
+            }
+        });
+        if error != 0 {
+            activity.set_last_error(self.header.api_key, error, self.ctx.now);
         }
     }
 

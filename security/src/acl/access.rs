@@ -12,7 +12,7 @@ use std::{
     net::IpAddr,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -22,7 +22,7 @@ use audit::{Audit, Level};
 
 use super::{
     Acl, CLUSTER_NAME, Operation, ResourceType,
-    authorizer::{Authorizer, Client},
+    authorizer::{Authorizer, Client, Rule},
     list::Acls,
 };
 use crate::principal::Principal;
@@ -63,6 +63,27 @@ struct Requester {
     api_key: ApiKey,
     /// `None` until a decision is to be logged, so that an allowed request takes no lock and no memory for it.
     audit: Mutex<Option<Box<Audit>>>,
+    observer: Option<Arc<dyn Observer>>,
+    /// How many denials the request has had.
+    denials: AtomicU32,
+}
+
+/// An observer hears of this many denials of one request, which may name any number of resources.
+const OBSERVED_MAX: u32 = 10;
+
+/// Hears of a request's denials as they happen. Checks that only filter a response are no denials.
+pub trait Observer: Send + Sync {
+    fn denied(&self, denial: &Denial<'_>);
+}
+
+/// An operation that a client has requested and may not do.
+#[derive(Debug)]
+pub struct Denial<'a> {
+    pub api_key: ApiKey,
+    pub operation: Operation,
+    pub resource_type: ResourceType,
+    pub name: &'a str,
+    pub rule: Rule<'a>,
 }
 
 /// Whether the audit log hears of a denial.
@@ -131,11 +152,21 @@ impl Authorization {
             host: host.to_canonical(),
             api_key,
             audit: Mutex::default(),
+            observer: None,
+            denials: AtomicU32::new(0),
         })))
     }
 }
 
 impl Access {
+    /// Has `observer` hear of the denials. It has no effect on an `Access` that was cloned before.
+    pub fn observed_by(mut self, observer: &Arc<impl Observer + 'static>) -> Access {
+        if let Some(requester) = self.0.as_mut().and_then(Arc::get_mut) {
+            requester.observer = Some(Arc::clone(observer) as Arc<dyn Observer>);
+        }
+        self
+    }
+
     /// The same permissions, with lines of their own in the audit log.
     pub fn detached(&self) -> Access {
         let Some(requester) = &self.0 else {
@@ -282,6 +313,18 @@ impl Requester {
             (Aim::Access, true) => Level::Allowed,
             (Aim::Choice, _) => Level::Filtered,
         };
+        if level == Level::Denied
+            && let Some(observer) = &self.observer
+            && self.denials.fetch_add(1, Relaxed) < OBSERVED_MAX
+        {
+            observer.denied(&Denial {
+                api_key: self.api_key,
+                operation,
+                resource_type: kind,
+                name,
+                rule,
+            });
+        }
         if level.is_enabled() {
             let mut audit = self.audit.lock().unwrap_or_else(PoisonError::into_inner);
             let audit = audit.get_or_insert_default();

@@ -1,0 +1,197 @@
+//! Events: the refusals and the changes that a broker has seen lately.
+
+use std::net::IpAddr;
+
+use security::acl::Acl;
+use serde::{Deserialize, Serialize};
+
+use super::Query;
+
+/// The most events that a broker keeps.
+pub const EVENTS_MAX: usize = 1000;
+
+/// A broker's latest events, newest first. Needs DESCRIBE on the cluster.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Events {
+    /// Only the events that name this group.
+    pub group: Option<String>,
+    /// Only the events that name this topic.
+    pub topic: Option<String>,
+    pub limit: usize,
+}
+
+impl Query for Events {
+    const NAME: &'static str = "events";
+    type Report = Vec<Event>;
+}
+
+/// Something that has happened once, or repeatedly without a long pause. Times are in milliseconds since the epoch.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Event {
+    pub first_ms: i64,
+    pub last_ms: i64,
+    pub count: u64,
+    /// With the details of a recent repeat.
+    pub kind: Kind,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Kind {
+    RefusedBatch {
+        client: Client,
+        topic: String,
+        partition: i32,
+        reason: Reason,
+    },
+    /// A Produce of `size` bytes exceeded `socket.request.max.bytes`, and its connection was closed.
+    OversizedRequest {
+        client: Client,
+        size: usize,
+        max: usize,
+    },
+    /// The client sent what is not a request, and its connection was closed.
+    InvalidRequest {
+        client: Client,
+        listener: String,
+        reason: String,
+    },
+    Denial {
+        client: Client,
+        /// Kafka's name of the API, such as `Metadata`.
+        request: String,
+        /// Kafka's constant, such as `WRITE`.
+        operation: String,
+        /// Kafka's constant, such as `TOPIC`.
+        resource_type: String,
+        resource_name: String,
+        /// The DENY entry that decided. `None` if no entry allowed the operation.
+        rule: Option<Box<AclEntry>>,
+    },
+    FailedLogin {
+        client: Client,
+        listener: String,
+        /// `TLS`, `HTTP`, `SASL` or a SASL mechanism.
+        mechanism: String,
+        reason: String,
+    },
+    Rebalance {
+        group: String,
+        /// The client id and the host of the member that caused it, or empty.
+        member: String,
+        cause: String,
+    },
+    /// `from` and `to` are broker ids, or -1 for no leader.
+    LeaderChange {
+        partitions: Partitions,
+        from: i32,
+        to: i32,
+    },
+    IsrChange {
+        partitions: Partitions,
+        removed: Vec<i32>,
+        added: Vec<i32>,
+    },
+    Fencing {
+        node: i32,
+        is_fenced: bool,
+    },
+}
+
+/// The client that an event is about.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Client {
+    /// Empty if the client has sent none yet.
+    pub id: String,
+    /// Empty if the client has not authenticated.
+    pub principal: String,
+    pub host: IpAddr,
+}
+
+/// Why a batch was refused.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Reason {
+    /// In bytes. `max` is the topic's `max.message.bytes`.
+    TooLarge {
+        size: usize,
+        max: usize,
+    },
+    NotEnoughReplicas {
+        in_sync: usize,
+        required: usize,
+    },
+    /// The first fault. It may quote a record, so it is `None` for a user without READ on the topic.
+    SchemaViolation(Option<String>),
+    /// The name of the error code, and the broker's own words.
+    Other {
+        code: String,
+        message: String,
+    },
+}
+
+/// The partitions that changed in the same way at the same time.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Partitions {
+    /// The first few, by topic and index.
+    pub named: Vec<(String, i32)>,
+    pub count: usize,
+}
+
+/// An ACL, with Kafka's names of its constants.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AclEntry {
+    pub principal: String,
+    pub host: String,
+    pub operation: String,
+    pub permission: String,
+    pub resource_type: String,
+    pub resource_name: String,
+    pub pattern: String,
+}
+
+impl Kind {
+    pub fn client(&self) -> Option<&Client> {
+        match self {
+            Self::RefusedBatch { client, .. }
+            | Self::OversizedRequest { client, .. }
+            | Self::InvalidRequest { client, .. }
+            | Self::Denial { client, .. }
+            | Self::FailedLogin { client, .. } => Some(client),
+            _ => None,
+        }
+    }
+
+    pub fn names_topic(&self, name: &str) -> bool {
+        match self {
+            Self::RefusedBatch { topic, .. } => topic == name,
+            Self::LeaderChange { partitions, .. } | Self::IsrChange { partitions, .. } => {
+                partitions.named.iter().any(|(topic, _)| topic == name)
+            }
+            _ => self.is_denial_of("TOPIC", name),
+        }
+    }
+
+    pub fn names_group(&self, id: &str) -> bool {
+        match self {
+            Self::Rebalance { group, .. } => group == id,
+            _ => self.is_denial_of("GROUP", id),
+        }
+    }
+
+    fn is_denial_of(&self, kind: &str, name: &str) -> bool {
+        matches!(self, Self::Denial { resource_type, resource_name, .. } if resource_type == kind && resource_name == name)
+    }
+}
+
+impl From<&Acl> for AclEntry {
+    fn from(acl: &Acl) -> Self {
+        Self {
+            principal: acl.principal.to_string(),
+            host: acl.host().to_owned(),
+            operation: acl.operation.to_string(),
+            permission: acl.permission.to_string(),
+            resource_type: acl.resource_type.to_string(),
+            resource_name: acl.name.to_string(),
+            pattern: acl.pattern_type.to_string(),
+        }
+    }
+}

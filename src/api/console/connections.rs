@@ -1,0 +1,59 @@
+//! The query for this broker's connections.
+
+use std::{collections::HashMap, sync::Arc};
+
+use console::reports::{
+    Refusal,
+    connections::{Connection, Connections, LISTED_MAX, Report},
+};
+use network::clock;
+use security::acl::{Operation, access::Access};
+
+use crate::{
+    broker::{Broker, activity::topic_key},
+    request::Context,
+};
+
+pub(super) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    query: Connections,
+) -> Result<Report, Refusal> {
+    if !ctx.access.has_cluster(Operation::DESCRIBE) {
+        return Err(Refusal::Forbidden("DESCRIBE on the cluster".to_owned()));
+    }
+    let (broker, access) = (Arc::clone(broker), ctx.access.clone());
+    let report = tokio::task::spawn_blocking(move || report(&broker, &access, &query));
+    report.await.map_err(|err| Refusal::Failed(err.to_string()))
+}
+
+fn report(broker: &Broker, access: &Access, query: &Connections) -> Report {
+    let (image, now) = (broker.image(), clock::now());
+    let names = image.topics().map(|it| (topic_key(it.id), &*it.name));
+    let names: HashMap<u64, &str> = names.collect();
+    let topic_name = |key: u64| {
+        let name = names.get(&key).filter(|name| access.sees_topic(name))?;
+        Some((*name).to_owned())
+    };
+    let is_wanted = |it: &Connection| {
+        let (client, topic) = (query.client.as_ref(), query.topic.as_ref());
+        client.is_none_or(|(id, principal)| *id == it.client_id && *principal == it.principal)
+            && topic.is_none_or(|name| it.topics.iter().any(|written| written.topic == *name))
+    };
+    let activities = broker.connections().activities();
+    let connections = activities
+        .iter()
+        .filter_map(|it| it.report(topic_name, now));
+    let mut connections: Vec<Connection> = connections.filter(is_wanted).collect();
+    connections.sort_by(|a, b| {
+        let bytes = |it: &Connection| it.rates.bytes_in + it.rates.bytes_out;
+        let by_throttling = b.throttling.is_some().cmp(&a.throttling.is_some());
+        by_throttling.then(bytes(b).total_cmp(&bytes(a)))
+    });
+    let unlisted = connections.len().saturating_sub(LISTED_MAX);
+    connections.truncate(LISTED_MAX);
+    Report {
+        connections,
+        unlisted,
+    }
+}

@@ -1,0 +1,227 @@
+//! The activity of one connection, for the console.
+//!
+//! Only the connection's task counts, so a request costs a few relaxed loads and stores. The lock is for what changes rarely.
+
+mod trouble;
+
+use std::{
+    cmp::Reverse,
+    net::SocketAddr,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicI64, AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use console::reports::connections::{Connection, LastError, Throttling, Traffic, Written};
+use network::clock;
+use protocol::ApiKey;
+use security::principal::Principal;
+use uuid::Uuid;
+
+use super::{
+    Broker,
+    events::{Events, cut},
+};
+use crate::process::lock;
+
+/// The interval between the samples that rates are computed from.
+pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How many topics a connection remembers having written to.
+const TOPICS_MAX: usize = 4;
+
+/// The most bytes of a client id, and of the name or the version of its software.
+const CLIENT_ID_MAX: usize = 256;
+const SOFTWARE_MAX: usize = 64;
+
+#[derive(Debug)]
+pub(crate) struct Activity {
+    pub(crate) address: SocketAddr,
+    pub(crate) listener: Arc<str>,
+    events: Arc<Events>,
+    opened_ms: i64,
+    last_request_ms: AtomicI64,
+    totals: Traffic<AtomicU64>,
+    topics: [TopicSlot; TOPICS_MAX],
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct TopicSlot {
+    /// The [`topic_key`].
+    key: AtomicU64,
+    /// 0 while the slot is unused.
+    last_ms: AtomicI64,
+    bytes: AtomicU64,
+}
+
+#[derive(Debug)]
+struct State {
+    principal: Principal,
+    client_id: Box<str>,
+    software: Box<str>,
+    /// The time, the API and the code.
+    last_error: Option<(i64, ApiKey, i16)>,
+    /// The time and the API of the last delay, and the sum of all delays in milliseconds.
+    throttling: Option<(i64, ApiKey, i64)>,
+    /// The last two samples with their times, the older first.
+    samples: [(i64, Traffic<u64>); 2],
+}
+
+/// Samples the totals of all connections. To be called each [`SAMPLE_INTERVAL`].
+pub(crate) fn sample_all(broker: &Broker) {
+    let now = clock::now();
+    for activity in broker.connections().activities() {
+        let samples = &mut lock(&activity.state).samples;
+        *samples = [samples[1], (now, activity.totals())];
+    }
+}
+
+/// A topic's id in the size of an atomic. Ids are random, so two topics do not share a key in practice.
+pub(crate) fn topic_key(id: Uuid) -> u64 {
+    let (high, low) = id.as_u64_pair();
+    high ^ low
+}
+
+impl Activity {
+    pub(crate) fn new(broker: &Broker, address: SocketAddr, listener: &Arc<str>) -> Arc<Self> {
+        let now = clock::now();
+        Arc::new(Self {
+            address,
+            listener: Arc::clone(listener),
+            events: Arc::clone(&broker.events),
+            opened_ms: now,
+            last_request_ms: AtomicI64::new(now),
+            totals: Traffic::default(),
+            topics: Default::default(),
+            state: Mutex::new(State {
+                principal: Principal::anonymous(),
+                client_id: Box::default(),
+                software: Box::default(),
+                last_error: None,
+                throttling: None,
+                samples: [(now, Traffic::default()); 2],
+            }),
+        })
+    }
+
+    pub(crate) fn set_principal(&self, principal: &Principal) {
+        lock(&self.state).principal = principal.clone();
+    }
+
+    pub(crate) fn set_client_id(&self, id: Option<&str>) {
+        lock(&self.state).client_id = cut(id.unwrap_or_default(), CLIENT_ID_MAX).into();
+    }
+
+    pub(crate) fn set_software(&self, name: &str, version: &str) {
+        let (name, version) = (cut(name, SOFTWARE_MAX), cut(version, SOFTWARE_MAX));
+        lock(&self.state).software = format!("{name} {version}").into();
+    }
+
+    pub(crate) fn set_last_error(&self, api_key: ApiKey, code: i16, now: i64) {
+        lock(&self.state).last_error = Some((now, api_key, code));
+    }
+
+    pub(crate) fn count_request(&self, size: usize, now: i64) {
+        add(&self.totals.requests, 1);
+        add(&self.totals.bytes_in, size);
+        self.last_request_ms.store(now, Relaxed);
+    }
+
+    pub(crate) fn count_response(&self, size: usize) {
+        add(&self.totals.bytes_out, size);
+    }
+
+    /// Counts `size` bytes that were appended to a topic. A new topic replaces the one that was written to least recently.
+    pub(crate) fn count_append(&self, topic_id: Uuid, size: usize, now: i64) {
+        if size == 0 {
+            return;
+        }
+        let key = topic_key(topic_id);
+        let known = self.topics.iter().find(|it| it.key.load(Relaxed) == key);
+        let slot = known.or_else(|| {
+            let oldest = (self.topics.iter()).min_by_key(|it| it.last_ms.load(Relaxed))?;
+            oldest.key.store(key, Relaxed);
+            oldest.bytes.store(0, Relaxed);
+            Some(oldest)
+        });
+        if let Some(slot) = slot {
+            slot.last_ms.store(now, Relaxed);
+            add(&slot.bytes, size);
+        }
+    }
+
+    pub(crate) fn count_throttling(&self, api_key: ApiKey, delay: Duration) {
+        let delay_ms = i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
+        let throttling = &mut lock(&self.state).throttling;
+        let before_ms = throttling.map_or(0, |(_, _, total_ms)| total_ms);
+        *throttling = Some((clock::now(), api_key, before_ms.saturating_add(delay_ms)));
+    }
+
+    /// `None` before the first request, when the client may not have authenticated yet. `topic_name` resolves a [`topic_key`].
+    #[expect(clippy::cast_precision_loss, reason = "rates are approximate")]
+    pub(crate) fn report(
+        &self,
+        topic_name: impl Fn(u64) -> Option<String>,
+        now: i64,
+    ) -> Option<Connection> {
+        let totals = Some(self.totals()).filter(|totals| 0 < totals.requests)?;
+        let topics = self.topics.iter().filter_map(|slot| {
+            Some(Written {
+                last_ms: Some(slot.last_ms.load(Relaxed)).filter(|ms| *ms != 0)?,
+                topic: topic_name(slot.key.load(Relaxed))?,
+                bytes: slot.bytes.load(Relaxed),
+            })
+        });
+        let mut topics: Vec<Written> = topics.collect();
+        topics.sort_by_key(|written| Reverse(written.last_ms));
+
+        let state = lock(&self.state);
+        let (since_ms, before) = state.samples[0];
+        let seconds = (now - since_ms).max(1000) as f64 / 1000.0;
+        let rate = |total: u64, before: u64| total.saturating_sub(before) as f64 / seconds;
+        Some(Connection {
+            client_id: state.client_id.to_string(),
+            principal: state.principal.to_string(),
+            address: self.address,
+            listener: self.listener.to_string(),
+            software: state.software.to_string(),
+            opened_ms: self.opened_ms,
+            last_request_ms: self.last_request_ms.load(Relaxed),
+            totals,
+            rates: Traffic {
+                requests: rate(totals.requests, before.requests),
+                bytes_in: rate(totals.bytes_in, before.bytes_in),
+                bytes_out: rate(totals.bytes_out, before.bytes_out),
+            },
+            throttling: state
+                .throttling
+                .map(|(last_ms, api_key, total_ms)| Throttling {
+                    last_ms,
+                    request: format!("{api_key:?}"),
+                    total_ms,
+                }),
+            last_error: state.last_error.map(|(at_ms, api_key, code)| LastError {
+                at_ms,
+                request: format!("{api_key:?}"),
+                code,
+            }),
+            topics,
+        })
+    }
+
+    fn totals(&self) -> Traffic<u64> {
+        Traffic {
+            requests: self.totals.requests.load(Relaxed),
+            bytes_in: self.totals.bytes_in.load(Relaxed),
+            bytes_out: self.totals.bytes_out.load(Relaxed),
+        }
+    }
+}
+
+/// A counter has one writer, so it needs no locked instruction.
+fn add(counter: &AtomicU64, amount: usize) {
+    counter.store(counter.load(Relaxed).wrapping_add(amount as u64), Relaxed);
+}

@@ -1,0 +1,120 @@
+//! The events of a connection whose client is refused.
+
+use std::{fmt::Display, hash::Hash};
+
+use console::reports::events::{Client, Kind, Reason};
+use protocol::{ApiKey, frame::TooLarge};
+use replication::{admission::Refusal, partition};
+use security::acl::{
+    access::{Denial, Observer},
+    authorizer::Rule,
+};
+
+use super::Activity;
+use crate::{broker::refusals::is_ordinary, process::lock, request::Error};
+
+impl Activity {
+    pub(crate) fn record_refusal(&self, (topic, partition): (&str, i32), err: &Error, now: i64) {
+        let code = err.code();
+        self.set_last_error(ApiKey::Produce, code.code(), now);
+        // A denial is an event of its own.
+        if is_ordinary(err) || matches!(err, Error::Forbidden(_)) {
+            return;
+        }
+        self.record(("batch", topic, code.code()), |client| Kind::RefusedBatch {
+            client,
+            topic: topic.to_owned(),
+            partition,
+            reason: reason(err),
+        });
+    }
+
+    /// `arrived` is the beginning of the frame, with its size.
+    pub(crate) fn record_oversized(&self, err: TooLarge, arrived: &[u8]) {
+        // Other protocols also look like huge frames, but have no such API key after the size.
+        if arrived.get(4..6) != Some(&(ApiKey::Produce as i16).to_be_bytes()[..]) {
+            return self.record_invalid_request(&err);
+        }
+        let TooLarge { size, max } = err;
+        self.record("oversized", |client| Kind::OversizedRequest {
+            client,
+            size,
+            max,
+        });
+    }
+
+    pub(crate) fn record_invalid_request(&self, reason: &dyn Display) {
+        self.record(("invalid", &self.listener), |client| Kind::InvalidRequest {
+            client,
+            listener: self.listener.to_string(),
+            reason: reason.to_string(),
+        });
+    }
+
+    pub(crate) fn record_failed_login(&self, mechanism: &str, reason: &str) {
+        let key = ("login", &self.listener, mechanism, reason);
+        self.record(key, |client| Kind::FailedLogin {
+            client: Client {
+                principal: String::new(),
+                ..client
+            },
+            listener: self.listener.to_string(),
+            mechanism: mechanism.to_owned(),
+            reason: reason.to_owned(),
+        });
+    }
+
+    /// Merges the events of one client on one host that have an equal `key`, whichever connections they come from.
+    fn record(&self, key: impl Hash, describe: impl FnOnce(Client) -> Kind) {
+        let (state, host) = (lock(&self.state), self.address.ip());
+        let key = (&state.client_id, &state.principal, host, key);
+        self.events.record_keyed(key, || {
+            describe(Client {
+                id: state.client_id.to_string(),
+                principal: state.principal.to_string(),
+                host,
+            })
+        });
+    }
+}
+
+impl Observer for Activity {
+    fn denied(&self, denial: &Denial<'_>) {
+        let key = (
+            "denial",
+            denial.operation,
+            denial.resource_type,
+            denial.name,
+        );
+        self.record(key, |client| Kind::Denial {
+            client,
+            request: format!("{:?}", denial.api_key),
+            operation: denial.operation.to_string(),
+            resource_type: denial.resource_type.to_string(),
+            resource_name: denial.name.to_owned(),
+            rule: match denial.rule {
+                Rule::Matching(acl) => Some(Box::new(acl.into())),
+                _ => None,
+            },
+        });
+    }
+}
+
+fn reason(err: &Error) -> Reason {
+    match *err {
+        Error::Partition(partition::Error::Refused(Refusal::TooLarge { size, max })) => {
+            Reason::TooLarge { size, max }
+        }
+        Error::Partition(partition::Error::NotEnoughReplicas { in_sync, required }) => {
+            Reason::NotEnoughReplicas { in_sync, required }
+        }
+        Error::SchemaViolations(ref faults) => {
+            let first = faults.first();
+            Reason::SchemaViolation(first.map(|(index, fault)| format!("record {index}: {fault}")))
+        }
+        _ => Reason::Other {
+            code: format!("{:?}", err.code()),
+            message: err.to_string(),
+        },
+    }
+}
