@@ -306,6 +306,29 @@ fn what_is_pure_neither_waits_nor_asks_for_the_time() {
     assert!(70 < count, "{count}");
 }
 
+/// With it, a name or a record could become markup.
+#[test]
+fn the_console_escapes_all_text() {
+    for path in sources("console/src") {
+        let text = code(&path);
+        // `render_to` writes into a template's buffer directly.
+        for word in ["PreEscaped", "render_to"] {
+            assert!(!text.contains(word), "{} uses {word}", name(&path));
+        }
+    }
+}
+
+/// The file is `dist/uPlot.esm.js` of the npm package `uplot@1.6.32`.
+#[test]
+fn uplot_is_as_its_authors_released_it() {
+    let text = read(&root().join("console/assets/uplot/uPlot.esm.js"));
+    let sum = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
+    assert_eq!(
+        format!("{sum:?}"),
+        "SHA256:5dd9b3281aa64b461b42d9945f6adb2649d346502b12281a9ae0d46599a80eba"
+    );
+}
+
 /// Lines that a file may have without its tests: more, and it is about two things.
 const LINES_MAX: usize = 700;
 

@@ -51,9 +51,10 @@ pub(crate) fn chart(title: &str, unit: Unit, lines: &[(&str, &Line)]) -> Markup 
         figure.card.chart {
             figcaption {
                 h2 { (title) }
+                time {}
                 ul.legend {
                     @for (label, line) in lines {
-                        @let latest = line.values.last().copied().flatten();
+                        @let latest = line.last();
                         li { (label) " " b { (latest.map_or("–".to_owned(), |it| unit.format(it.into()))) } }
                     }
                 }

@@ -96,9 +96,16 @@ pub(crate) fn code(text: impl Display) -> Markup {
     html! { pre.code { code { (text.to_string()) } } }
 }
 
-/// A shell command. The script adds a button that copies it.
+/// A shell command, with a button that copies it.
 pub(crate) fn command(text: impl Display) -> Markup {
-    html! { .command { (code(text)) } }
+    html! {
+        .command {
+            (code(text))
+            button.copy type="button" aria-label="Copy the command" title="Copy" {
+                svg viewBox="0 0 16 16" aria-hidden="true" { path d="M5.5 5.5h8v8h-8zM2.5 10.5v-8h8" {} }
+            }
+        }
+    }
 }
 
 /// Stands where there is nothing to show, and says what to do next.
