@@ -12,6 +12,7 @@ mod embedded;
 mod members;
 mod offsets;
 mod protocols;
+pub mod rebalance;
 mod record;
 mod refusal;
 pub mod request;
@@ -35,6 +36,7 @@ use self::{
     classic::ClassicGroup,
     consumer::ConsumerGroup,
     offsets::Offsets,
+    rebalance::Rebalance,
     request::{Request, Response},
     share::{InitializeStates, ShareGroup},
     stats::Stats,
@@ -104,6 +106,8 @@ pub enum Task {
     Resolve(ResolveExpressions),
     /// The share coordinator is to begin states.
     Initialize(InitializeStates),
+    /// Operators are to learn of a rebalance.
+    Report(Rebalance),
 }
 
 impl GroupCoordinator {
@@ -305,7 +309,7 @@ impl Machine for GroupCoordinator {
     }
 
     fn handle(&mut self, ticket: Ticket, request: Request, env: &mut Env<'_>) -> Effects {
-        match request {
+        let effects = match request {
             Request::Join(join) => self.join(ticket, join, env),
             Request::Sync(sync) => self.sync(ticket, sync, env),
             Request::Heartbeat(heartbeat) => self.heartbeat(ticket, heartbeat, env),
@@ -330,7 +334,8 @@ impl Machine for GroupCoordinator {
             Request::ShareStates(group) => self.share_states(ticket, &group.0),
             Request::ShareStatesChanged(changed) => self.share_states_changed(ticket, changed, env),
             Request::ShareDeleting(deleting) => self.share_deleting(ticket, &deleting.0, env),
-        }
+        };
+        self.with_rebalance(effects, "a member leaves")
     }
 
     fn replay(&mut self, record: GroupRecord, origin: Origin) {

@@ -475,6 +475,13 @@ impl TransactionCoordinator {
     pub fn statuses(&self) -> impl Iterator<Item = Status> {
         self.transactions.values().map(|known| known.state().status)
     }
+
+    /// Every transactional id with its state.
+    pub fn states(&self) -> impl Iterator<Item = (&Arc<str>, &State)> {
+        self.transactions
+            .iter()
+            .map(|(id, known)| (id, known.state()))
+    }
 }
 
 impl Decided {

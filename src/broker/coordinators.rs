@@ -37,9 +37,10 @@ pub(super) fn groups(
         };
         let index = job.partition.name().index;
         match job.task {
-            Task::Resolve(task) => tokio::spawn(regex_resolver::resolve(broker, index, task)),
-            Task::Initialize(_) => tokio::spawn(share::persister::initialize(broker, job)),
-        };
+            Task::Resolve(task) => drop(tokio::spawn(regex_resolver::resolve(broker, index, task))),
+            Task::Initialize(_) => drop(tokio::spawn(share::persister::initialize(broker, job))),
+            Task::Report(_) => (),
+        }
     };
     Runtime::new(topic_name::OFFSETS, host, empty, begin)
 }

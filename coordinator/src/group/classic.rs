@@ -480,7 +480,7 @@ impl GroupCoordinator {
             }
             if group.members.len() > turn.config.max_size {
                 // No request is waiting yet, so this produces no response and no record.
-                group.prepare_rebalance(&mut turn, "it has more members than it may have");
+                group.prepare_rebalance(&mut turn, None, "it has more members than it may have");
             }
         }
     }

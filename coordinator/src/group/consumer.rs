@@ -255,6 +255,7 @@ impl ConsumerGroup {
         let member = self.members.get(member_id)?;
         Some(Awaited {
             client_id: &member.about.client_id,
+            client_host: &member.about.client_host,
             is_revoking: member.current.state == member::State::Unrevoked,
         })
     }

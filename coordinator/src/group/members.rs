@@ -43,6 +43,7 @@ pub(super) enum Timer {
 /// A member that is waited for.
 pub(super) struct Awaited<'a> {
     pub(super) client_id: &'a str,
+    pub(super) client_host: &'a str,
     /// It has to give something back.
     pub(super) is_revoking: bool,
 }
@@ -235,7 +236,7 @@ impl GroupCoordinator {
         };
         // It has no deadlines any more when it is written down that it has gone. Until then this one comes again.
         self.set_timer(group_id, timer, RETRY_MS, env);
-        removal
+        self.with_rebalance(removal, &format!("a member is removed: {reason}"))
     }
 
     pub(super) fn set_timer(

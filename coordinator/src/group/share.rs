@@ -158,6 +158,7 @@ impl ShareGroup {
         let member = self.members.get(member_id)?;
         Some(Awaited {
             client_id: &member.about.client_id,
+            client_host: &member.about.client_host,
             is_revoking: false,
         })
     }

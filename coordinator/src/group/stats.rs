@@ -8,7 +8,10 @@ use std::{
     },
 };
 
-use super::GroupCoordinator;
+use replication::cluster::ClusterImage;
+use uuid::Uuid;
+
+use super::{Group, GroupCoordinator};
 
 /// Counters over all partitions of a broker since its start. Records replayed while a partition loads are not counted,
 /// because they are past events.
@@ -51,6 +54,10 @@ pub struct View {
 #[derive(Debug)]
 pub struct GroupView {
     pub id: Arc<str>,
+    /// `classic`, `consumer`, `share` or `streams`.
+    pub kind: &'static str,
+    /// As ListGroups names it.
+    pub state: &'static str,
     pub member_count: usize,
     pub topics: Vec<TopicView>,
 }
@@ -62,14 +69,82 @@ pub struct TopicView {
     pub offsets: Vec<(i32, i64)>,
 }
 
+/// One group in full.
+#[derive(Debug)]
+pub struct Detail {
+    /// As in [`GroupView`].
+    pub kind: &'static str,
+    pub state: &'static str,
+    pub members: Vec<MemberView>,
+    /// In the order of topics and partitions.
+    pub commits: Vec<Commit>,
+}
+
+#[derive(Debug)]
+pub struct MemberView {
+    pub id: Arc<str>,
+    pub instance_id: Option<String>,
+    pub client_id: String,
+    /// As DescribeGroups has it, with a leading slash.
+    pub client_host: String,
+    /// By topic. Empty in a classic group whose members are not consumers.
+    pub assignment: Vec<(String, Vec<i32>)>,
+    /// A rebalance cannot end before this member rejoins, assigns or revokes.
+    pub is_awaited: bool,
+}
+
+/// A partition's last commit.
+#[derive(Debug)]
+pub struct Commit {
+    pub topic: Arc<str>,
+    pub partition: i32,
+    pub offset: i64,
+    /// Milliseconds since the Unix epoch.
+    pub timestamp: i64,
+}
+
+/// A topic's partitions under its name. `None` if the topic has been deleted.
+pub(super) fn named<'a>(
+    topic_id: Uuid,
+    indexes: impl IntoIterator<Item = &'a i32>,
+    image: &ClusterImage,
+) -> Option<(String, Vec<i32>)> {
+    let name = image.topic_by_id(topic_id)?.name.to_string();
+    Some((name, indexes.into_iter().copied().collect()))
+}
+
 impl GroupCoordinator {
+    /// `None` if this partition does not have the group.
+    pub fn detail(&self, group_id: &str, image: &ClusterImage) -> Option<Detail> {
+        let group = self.groups.get(group_id)?;
+        let topics = self.offsets.of(group_id).into_iter().flatten();
+        let commits = topics.flat_map(|(topic, partitions)| {
+            partitions.iter().map(|it| Commit {
+                topic: Arc::clone(topic),
+                partition: it.partition,
+                offset: it.offset,
+                timestamp: it.commit_timestamp,
+            })
+        });
+        Some(Detail {
+            kind: group.kind().name(),
+            state: group.state(),
+            members: match group {
+                Group::Classic(group) => group.member_views(),
+                Group::Consumer(group) => group.member_views(image),
+                Group::Share(group) => group.member_views(image),
+                Group::Streams(group) => group.member_views(),
+            },
+            commits: commits.collect(),
+        })
+    }
+
     /// Adds this partition's groups. `room` is the number of groups, topics and partitions that still fit.
     pub fn show(&self, to: &mut View, room: &mut usize) {
         to.offset_count += self.offsets.count();
         for (id, group) in &self.groups {
-            *to.counts
-                .entry((group.kind().name(), group.state()))
-                .or_default() += 1;
+            let (kind, state) = (group.kind().name(), group.state());
+            *to.counts.entry((kind, state)).or_default() += 1;
             let topics = self.offsets.of(id);
             let topics = topics.into_iter().flatten();
             let size = 1 + topics
@@ -90,6 +165,8 @@ impl GroupCoordinator {
             });
             to.groups.push(GroupView {
                 id: Arc::clone(id),
+                kind,
+                state,
                 member_count: group.member_count(),
                 topics: topics.collect(),
             });

@@ -234,6 +234,7 @@ impl StreamsGroup {
         let member = self.members.get(member_id)?;
         Some(Awaited {
             client_id: &member.about.client_id,
+            client_host: &member.about.client_host,
             is_revoking: member.current.is_waited_for(),
         })
     }

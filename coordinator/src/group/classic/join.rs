@@ -235,7 +235,11 @@ impl ClassicGroup {
         };
         if tells_news {
             self.update(turn, ticket, join, &id);
-            self.rebalance_or_complete(turn, &reason("a member joins again", join));
+            self.rebalance_or_complete(
+                turn,
+                self.culprit(&id),
+                &reason("a member joins again", join.reason.as_deref()),
+            );
         } else {
             // The response to its first request may have been lost.
             let response = self.joined(&id);
@@ -268,8 +272,12 @@ impl ClassicGroup {
         }
         self.pending_join.remove(&id);
         turn.expect(&id, NEW_MEMBER_TIMEOUT_MS);
-        self.members.insert(id, Box::new(member));
-        self.rebalance_or_complete(turn, &reason("a member joins", join));
+        self.members.insert(Arc::clone(&id), Box::new(member));
+        self.rebalance_or_complete(
+            turn,
+            self.culprit(&id),
+            &reason("a member joins", join.reason.as_deref()),
+        );
     }
 
     /// A member waits for the next generation.
@@ -321,7 +329,11 @@ impl ClassicGroup {
         }
         self.members.insert(Arc::clone(id), Box::new(member));
         self.update(turn, ticket, join, id);
-        self.rebalance_or_complete(turn, &reason("a static member is replaced", join));
+        self.rebalance_or_complete(
+            turn,
+            self.culprit(id),
+            &reason("a static member is replaced", join.reason.as_deref()),
+        );
     }
 
     /// Would the group choose the protocol that it has, with `member` in the place of the one with this id?
@@ -388,9 +400,9 @@ pub(super) fn cut(reason: &str) -> &str {
     &reason[..end]
 }
 
-/// For the log: the event, and the reason that the client gives (KIP-800).
-fn reason(what: &str, join: &JoinGroupRequest) -> String {
-    match join.reason.as_deref() {
+/// The event, and the reason that the client gives (KIP-800).
+pub(super) fn reason(what: &str, clients_reason: Option<&str>) -> String {
+    match clients_reason {
         None | Some("") => what.to_owned(),
         Some(reason) => format!("{what}: {}", cut(reason)),
     }

@@ -10,11 +10,15 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use tracing::info;
 
-use super::{ClassicGroup, State, Timer, Turn, join::cut};
+use super::{
+    ClassicGroup, State, Timer, Turn,
+    join::{cut, reason},
+};
 use crate::{
     Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator,
+        rebalance::Culprit,
         request::{Response, Sent},
     },
 };
@@ -69,17 +73,26 @@ impl ClassicGroup {
         turn: &mut Turn<'_>,
         members: &[MemberIdentity],
     ) -> Vec<Result<(), ErrorCode>> {
-        let left: Vec<Result<(), ErrorCode>> = members
-            .iter()
-            .map(|member| self.leave_one(turn, member))
-            .collect();
-        if left.iter().any(Result::is_ok) && self.state != State::Empty {
-            self.rebalance_or_complete(turn, "members leave");
+        let mut first = None;
+        let left = members.iter().map(|member| {
+            let culprit = self.leave_one(turn, member)?;
+            first.get_or_insert((culprit, member.reason.as_deref()));
+            Ok(())
+        });
+        let left = left.collect();
+        if let Some((culprit, clients_reason)) = first
+            && self.state != State::Empty
+        {
+            self.rebalance_or_complete(turn, culprit, &reason("a member leaves", clients_reason));
         }
         left
     }
 
-    fn leave_one(&mut self, turn: &mut Turn<'_>, member: &MemberIdentity) -> Result<(), ErrorCode> {
+    fn leave_one(
+        &mut self,
+        turn: &mut Turn<'_>,
+        member: &MemberIdentity,
+    ) -> Result<Option<Culprit>, ErrorCode> {
         let instance_id = member.group_instance_id.as_deref();
         let member_id: Arc<str> = if member.member_id.is_empty() {
             let known = instance_id.and_then(|instance_id| self.static_members.get(instance_id));
@@ -97,8 +110,9 @@ impl ClassicGroup {
             target: LOG,
             group_id = ?turn.group_id, ?member_id, client_id, reason, "a member leaves"
         );
+        let culprit = self.culprit(&member_id);
         self.remove(turn, &member_id);
         turn.cancel(Timer::Session(member_id));
-        Ok(())
+        Ok(culprit)
     }
 }

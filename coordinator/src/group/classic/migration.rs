@@ -67,7 +67,7 @@ impl GroupCoordinator {
         }
         if rebalance {
             // No request is waiting yet, so this produces no response and no record.
-            group.prepare_rebalance(&mut turn, "it has come from the consumer protocol");
+            group.prepare_rebalance(&mut turn, None, "it has come from the consumer protocol");
         }
     }
 }

@@ -15,7 +15,11 @@ use protocol::{error::ErrorCode, records::group::GroupMetadataValue};
 use tracing::info;
 
 use super::{ClassicGroup, Member, State, Timer, Turn};
-use crate::group::{protocols, request::Response};
+use crate::group::{
+    Task, protocols,
+    rebalance::{Culprit, Rebalance},
+    request::Response,
+};
 
 const LOG: &str = "sordini::coordinator::group::classic::rebalance";
 
@@ -39,17 +43,32 @@ pub(super) struct InitialDelay {
 
 impl ClassicGroup {
     /// Begins a rebalance, or ends the one that has begun if this was all it waited for.
-    pub(super) fn rebalance_or_complete(&mut self, turn: &mut Turn<'_>, reason: &str) {
+    pub(super) fn rebalance_or_complete(
+        &mut self,
+        turn: &mut Turn<'_>,
+        member: Option<Culprit>,
+        reason: &str,
+    ) {
         if self.state == State::PreparingRebalance {
             self.complete_if_all_joined(turn);
         } else {
-            self.prepare_rebalance(turn, reason);
+            self.prepare_rebalance(turn, member, reason);
         }
     }
 
-    pub(super) fn prepare_rebalance(&mut self, turn: &mut Turn<'_>, reason: &str) {
+    pub(super) fn prepare_rebalance(
+        &mut self,
+        turn: &mut Turn<'_>,
+        member: Option<Culprit>,
+        reason: &str,
+    ) {
         let (group_id, state, generation) = (&turn.group_id, self.state, self.generation);
         info!(target: LOG, ?group_id, %state, generation, reason, "preparing to rebalance");
+        turn.effects.tasks.push(Task::Report(Rebalance {
+            group_id: Arc::clone(group_id),
+            member,
+            cause: reason.to_owned(),
+        }));
         if self.state == State::CompletingRebalance {
             self.call_off(turn, ErrorCode::RebalanceInProgress);
         }
@@ -229,6 +248,7 @@ impl ClassicGroup {
         if late.is_empty() {
             return;
         }
+        let culprit = late.first().and_then(|id| self.culprit(id));
         for member_id in late {
             let client_id = self.client_id(&member_id);
             info!(
@@ -238,7 +258,7 @@ impl ClassicGroup {
             self.remove(turn, &member_id);
             turn.cancel(Timer::Session(member_id));
         }
-        self.prepare_rebalance(turn, "members did not sync in time");
+        self.prepare_rebalance(turn, culprit, "members did not sync in time");
     }
 
     pub(super) fn session_is_over(&mut self, turn: &mut Turn<'_>, member_id: &Arc<str>) {
@@ -254,13 +274,13 @@ impl ClassicGroup {
             target: LOG,
             group_id = ?turn.group_id, ?member_id, client_id, "a member's session has timed out"
         );
-        let was_member = self.members.contains_key(member_id);
+        let culprit = self.culprit(member_id);
         self.remove(turn, member_id);
         match self.state {
             // A real broker does not care here whether an empty group still waits for its first members.
             State::PreparingRebalance if self.have_all_joined() => self.begin_generation(turn),
-            State::Stable | State::CompletingRebalance if was_member => {
-                self.prepare_rebalance(turn, "a member's session has timed out");
+            State::Stable | State::CompletingRebalance if culprit.is_some() => {
+                self.prepare_rebalance(turn, culprit, "a member's session has timed out");
             }
             _ => (),
         }
@@ -270,6 +290,12 @@ impl ClassicGroup {
     pub(super) fn client_id(&self, member_id: &str) -> Option<&str> {
         let member = self.members.get(member_id)?;
         Some(member.client_id())
+    }
+
+    /// `None` of a member that has only been given an id.
+    pub(in crate::group) fn culprit(&self, member_id: &str) -> Option<Culprit> {
+        let member = self.members.get(member_id)?;
+        Some(Culprit::new(member.client_id(), member.client_host()))
     }
 
     /// Removes a member or a pending member id. The member's waiting requests fail with UNKNOWN_MEMBER_ID.
@@ -305,7 +331,7 @@ impl ClassicGroup {
         let is_assignment = !value.members.is_empty() && self.state == State::CompletingRebalance;
         if is_assignment && value.generation == self.generation {
             self.call_off(turn, code);
-            self.prepare_rebalance(turn, "the assignment could not be written");
+            self.prepare_rebalance(turn, None, "the assignment could not be written");
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Groups as ListGroups and DescribeGroups show them.
 
+use std::sync::Arc;
+
 use kafka_protocol::messages::{
     GroupId,
     describe_groups_response::{DescribedGroup, DescribedGroupMember},
@@ -15,7 +17,9 @@ use crate::{
     Ticket,
     group::{
         Effects, Group, GroupCoordinator,
+        embedded::Assignment,
         request::{DescribeGroups, ListFilter, Response},
+        stats::MemberView,
     },
 };
 
@@ -75,6 +79,27 @@ impl Group {
 }
 
 impl ClassicGroup {
+    pub(in crate::group) fn member_views(&self) -> Vec<MemberView> {
+        let members = self.members.iter().map(|(id, member)| {
+            let assignment = self
+                .is_of_consumers()
+                .then(|| Assignment::decode(&member.assignment));
+            MemberView {
+                id: Arc::clone(id),
+                instance_id: member.instance_id.as_deref().map(str::to_owned),
+                client_id: member.client_id().to_owned(),
+                client_host: member.client_host().to_owned(),
+                assignment: assignment.flatten().unwrap_or_default().partitions,
+                is_awaited: match self.state {
+                    State::PreparingRebalance => member.joining.is_none(),
+                    State::CompletingRebalance => self.is_leader(id),
+                    State::Empty | State::Stable => false,
+                },
+            }
+        });
+        members.collect()
+    }
+
     /// Metadata are shown when there is an assignment that they have led to.
     fn described(&self, group_id: &str) -> DescribedGroup {
         let text = |text: Option<&str>| text.unwrap_or_default().to_owned().into();

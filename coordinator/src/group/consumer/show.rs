@@ -1,6 +1,9 @@
 //! Groups as ConsumerGroupDescribe shows them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use kafka_protocol::messages::{
     GroupId,
@@ -9,13 +12,14 @@ use kafka_protocol::messages::{
 use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
-use super::ConsumerGroup;
+use super::{ConsumerGroup, MemberState};
 use crate::{
     Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator, Kind,
         refusal::{not_found, not_of_kind},
         request::{DescribeConsumerGroups, Response},
+        stats::{self, MemberView},
     },
 };
 
@@ -47,6 +51,24 @@ impl GroupCoordinator {
 }
 
 impl ConsumerGroup {
+    pub(in crate::group) fn member_views(&self, image: &ClusterImage) -> Vec<MemberView> {
+        let members = self.members.iter().map(|(id, member)| {
+            let (about, current) = (&member.about, &member.current);
+            let owned = current.assigned.iter().chain(&current.revoking);
+            let owned = owned.filter_map(|(topic, it)| stats::named(*topic, it.keys(), image));
+            MemberView {
+                id: Arc::clone(id),
+                instance_id: about.instance_id.as_deref().map(str::to_owned),
+                client_id: about.client_id.to_string(),
+                client_host: about.client_host.to_string(),
+                assignment: owned.collect(),
+                is_awaited: current.state == MemberState::Unrevoked
+                    || current.epoch < self.target_epoch,
+            }
+        });
+        members.collect()
+    }
+
     fn described(&self, group_id: &str, env: &Env<'_>) -> DescribedGroup {
         let text = |text: Option<&str>| text.map(|text| text.to_owned().into());
         let members = self.members.iter().map(|(id, member)| {

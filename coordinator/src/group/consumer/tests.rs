@@ -173,8 +173,9 @@ impl World {
         }
         self.check_disjoint();
         self.tasks
-            .extend(effects.tasks.into_iter().map(|task| match task {
-                Task::Resolve(task) => task,
+            .extend(effects.tasks.into_iter().filter_map(|task| match task {
+                Task::Resolve(task) => Some(task),
+                Task::Report(_) => None,
                 Task::Initialize(_) => panic!("{task:?}"),
             }));
         if !self.holds_tasks {

@@ -18,7 +18,7 @@ const NO_EXPIRY: i64 = -1;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Committed {
     pub(crate) offset: i64,
-    pub(super) commit_timestamp: i64,
+    pub(crate) commit_timestamp: i64,
     /// The position of the record in the log. The later of two wins, in whichever order their transactions end.
     pub(super) record_offset: i64,
     beside: Option<Box<Beside>>,

@@ -6,6 +6,7 @@ use kafka_protocol::messages::{
     GroupId, TopicName,
     share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
 };
+use replication::cluster::ClusterImage;
 
 use super::ShareGroup;
 use crate::{
@@ -15,6 +16,7 @@ use crate::{
         assignor::Partitions,
         refusal::{not_found, not_of_kind},
         request::{DescribeShareGroups, Response},
+        stats::{self, MemberView},
     },
 };
 
@@ -45,6 +47,22 @@ impl GroupCoordinator {
 }
 
 impl ShareGroup {
+    pub(in crate::group) fn member_views(&self, image: &ClusterImage) -> Vec<MemberView> {
+        let members = self.members.iter().map(|(id, member)| {
+            let assigned = member.assigned.iter();
+            let assigned = assigned.filter_map(|(topic, it)| stats::named(*topic, it, image));
+            MemberView {
+                id: Arc::clone(id),
+                instance_id: None,
+                client_id: member.about.client_id.clone(),
+                client_host: member.about.client_host.clone(),
+                assignment: assigned.collect(),
+                is_awaited: false,
+            }
+        });
+        members.collect()
+    }
+
     fn described(&self, group_id: &str, env: &Env<'_>) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
             let about = &member.about;

@@ -88,8 +88,10 @@ impl World {
             self.with(|machine, env| then.run(machine, Ok(()), env));
         }
         for task in effects.tasks {
-            let Task::Initialize(states) = task else {
-                panic!("{task:?}");
+            let states = match task {
+                Task::Initialize(states) => states,
+                Task::Report(_) => continue,
+                Task::Resolve(_) => panic!("{task:?}"),
             };
             if self.is_deaf {
                 continue;

@@ -18,6 +18,7 @@ use crate::{
         Effects, Group, GroupCoordinator, Kind,
         refusal::{not_found, not_of_kind},
         request::{DescribeStreamsGroups, Response},
+        stats::MemberView,
     },
 };
 
@@ -50,6 +51,38 @@ impl GroupCoordinator {
 }
 
 impl StreamsGroup {
+    /// A member's partitions are the sources of its active tasks.
+    pub(in crate::group) fn member_views(&self) -> Vec<MemberView> {
+        let members = self.members.iter().map(|(id, member)| {
+            let (about, current) = (&member.about, &member.current);
+            let mut assignment = Vec::new();
+            for (id, tasks) in current
+                .assigned
+                .active
+                .iter()
+                .chain(&current.revoking.active)
+            {
+                let subtopology = self
+                    .known
+                    .layout
+                    .as_ref()
+                    .and_then(|it| it.subtopologies.get(id));
+                for (topic, count) in subtopology.into_iter().flat_map(|it| &it.sources) {
+                    assignment.push((topic.clone(), tasks.range(..*count).copied().collect()));
+                }
+            }
+            MemberView {
+                id: Arc::clone(id),
+                instance_id: about.instance_id.clone(),
+                client_id: about.client_id.clone(),
+                client_host: about.client_host.clone(),
+                assignment,
+                is_awaited: current.is_waited_for() || current.epoch < self.target_epoch,
+            }
+        });
+        members.collect()
+    }
+
     fn described(&self, group_id: &str, image: &ClusterImage) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
             let (about, current) = (&member.about, &member.current);

@@ -1,0 +1,121 @@
+//! The causes of rebalances, for operators.
+//!
+//! A classic group names the cause when it prepares a rebalance. Every other group rebalances by bumping its epoch, so the cause is
+//! read from the records that are written with the new epoch.
+
+use std::sync::Arc;
+
+use protocol::records::group::GroupRecord;
+
+use super::{Effects, Group, GroupCoordinator, Task};
+
+/// A rebalance that has begun.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rebalance {
+    pub group_id: Arc<str>,
+    /// The member that caused it, if one did.
+    pub member: Option<Culprit>,
+    /// A clause such as `a member leaves`, followed by the client's own reason if it gave one.
+    pub cause: String,
+}
+
+/// The client of a member that caused a rebalance.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Culprit {
+    pub client_id: String,
+    /// As DescribeGroups has it, with a leading slash.
+    pub client_host: String,
+}
+
+impl Culprit {
+    pub(super) fn new(client_id: &str, client_host: &str) -> Self {
+        Self {
+            client_id: client_id.to_owned(),
+            client_host: client_host.to_owned(),
+        }
+    }
+}
+
+impl GroupCoordinator {
+    /// Adds a [`Task::Report`] to effects that bump a group's epoch. `removal` is the cause if they remove a member.
+    pub(super) fn with_rebalance(&self, mut effects: Effects, removal: &str) -> Effects {
+        let rebalance = self.rebalance_of(&effects.append, removal);
+        effects.tasks.extend(rebalance.map(Task::Report));
+        effects
+    }
+
+    /// The records have not been replayed yet.
+    fn rebalance_of(&self, records: &[GroupRecord], removal: &str) -> Option<Rebalance> {
+        let group_id = records.iter().find_map(bumped)?;
+        let known = |member_id: &str| self.groups.get(group_id)?.culprit(member_id);
+        let (mut joined, mut removed, mut changed) = (None, None, None);
+        for (member_id, written) in records.iter().filter_map(member) {
+            match (known(member_id), written) {
+                (None, Some(new)) => joined = Some((new, "a member joins")),
+                (Some(old), None) => removed = Some((old, removal)),
+                (Some(_), Some(new)) => {
+                    changed = Some((new, "a member changes its subscription or settings"));
+                }
+                (None, None) => (),
+            }
+        }
+        let (member, cause) = joined.or(removed).or(changed).unzip();
+        let cause = cause.unwrap_or("the group's topics, partitions or settings have changed");
+        Some(Rebalance {
+            group_id: group_id.into(),
+            member,
+            cause: cause.to_owned(),
+        })
+    }
+}
+
+impl Group {
+    fn culprit(&self, member_id: &str) -> Option<Culprit> {
+        let member = match self {
+            Self::Classic(group) => return group.culprit(member_id),
+            Self::Consumer(group) => group.awaited(member_id),
+            Self::Share(group) => group.awaited(member_id),
+            Self::Streams(group) => group.awaited(member_id),
+        };
+        member.map(|it| Culprit::new(it.client_id, it.client_host))
+    }
+}
+
+/// The group to which this record gives an epoch.
+fn bumped(record: &GroupRecord) -> Option<&str> {
+    use GroupRecord as R;
+    match record {
+        R::ConsumerGroupMetadata { key, .. }
+        | R::ShareGroupMetadata { key, .. }
+        | R::StreamsGroupMetadata { key, .. }
+            if !record.is_tombstone() =>
+        {
+            Some(&key.group_id)
+        }
+        _ => None,
+    }
+}
+
+/// The id of the member whose metadata this record has, and its client. A tombstone has no client.
+fn member(record: &GroupRecord) -> Option<(&str, Option<Culprit>)> {
+    use GroupRecord as R;
+    let (key, client) = match record {
+        R::ConsumerGroupMemberMetadata { key, value } => (
+            key,
+            value.as_ref().map(|it| (&it.client_id, &it.client_host)),
+        ),
+        R::ShareGroupMemberMetadata { key, value } => (
+            key,
+            value.as_ref().map(|it| (&it.client_id, &it.client_host)),
+        ),
+        R::StreamsGroupMemberMetadata { key, value } => (
+            key,
+            value.as_ref().map(|it| (&it.client_id, &it.client_host)),
+        ),
+        _ => return None,
+    };
+    Some((
+        &key.member_id,
+        client.map(|(id, host)| Culprit::new(id, host)),
+    ))
+}
