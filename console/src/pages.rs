@@ -2,10 +2,18 @@
 //!
 //! A name is a parameter of the query and never a part of the path, because browsers rewrite paths such as `/group/..`.
 
+mod access;
+mod clients;
+mod events;
+
 use axum::{Router, http::StatusCode};
 
 use crate::ui::Failure;
 
 pub(crate) fn routes() -> Router {
-    Router::new().fallback(async || Failure::new(StatusCode::NOT_FOUND, "There is no such page."))
+    Router::new()
+        .merge(access::routes())
+        .merge(clients::routes())
+        .merge(events::routes())
+        .fallback(async || Failure::new(StatusCode::NOT_FOUND, "There is no such page."))
 }

@@ -1,5 +1,6 @@
 //! The web console, by HTTP. `compat-tests/console` tests it in a browser.
 
+mod clients;
 mod listener;
 mod login;
 

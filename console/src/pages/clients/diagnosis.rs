@@ -1,0 +1,367 @@
+//! Why a client is refused or slowed down, whether that still holds, and which change would end it (pure).
+
+use std::{
+    cell::OnceCell,
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use maud::{Markup, html};
+use replication::cluster::{ClusterImage, ResourceKind};
+use security::{
+    acl::{
+        Operation, ResourceType,
+        access::Access,
+        authorizer::{self, Authorizer},
+    },
+    principal::Principal,
+    quotas::{key::Key, rules::Rules},
+};
+
+use crate::{
+    pages::{
+        access::{Remedy, limit},
+        events::{
+            self, Seen,
+            sentence::{label, nodes, repeats, sentence},
+        },
+    },
+    reports::{
+        connections::Connection,
+        events::{Client, Event, Kind, Reason},
+    },
+    ui::{Level, fmt, link},
+};
+
+/// What has not happened for this long is history.
+const RECENT_MS: i64 = 300_000;
+
+/// The state of the cluster that a diagnosis compares events with.
+pub(super) struct Facts<'a> {
+    image: &'a ClusterImage,
+    authorizer: Option<&'a Authorizer>,
+    /// Of the console's user.
+    access: &'a Access,
+    /// Built for the first throttled client.
+    quotas: OnceCell<Rules>,
+    now: i64,
+}
+
+pub(super) struct Cause {
+    pub(super) level: Level,
+    pub(super) label: &'static str,
+    pub(super) sentence: Markup,
+    pub(super) remedies: Vec<Remedy>,
+}
+
+/// What the cluster's state says about a refusal.
+enum Outlook {
+    /// The same request would pass now, for this reason.
+    Resolved(&'static str),
+    /// With further sentences, if the state explains more.
+    Open(Markup, Vec<Remedy>),
+}
+
+impl<'a> Facts<'a> {
+    pub(super) fn new(
+        image: &'a ClusterImage,
+        authorizer: Option<&'a Authorizer>,
+        access: &'a Access,
+        now: i64,
+    ) -> Self {
+        Self {
+            image,
+            authorizer,
+            access,
+            quotas: OnceCell::new(),
+            now,
+        }
+    }
+
+    /// The causes of one client's trouble, worst first and then newest first. `events` are newest first.
+    pub(super) fn causes(&self, events: &[Seen], connections: &[(i32, Connection)]) -> Vec<Cause> {
+        let events = merged(events);
+        let mut causes: Vec<Cause> = events.iter().map(|it| self.refusal(it)).collect();
+        causes.extend(self.throttling(connections));
+        causes.sort_by_key(|cause| Reverse(cause.level));
+        causes
+    }
+
+    fn refusal(&self, event: &Event) -> Cause {
+        let is_recent = self.now - event.last_ms < RECENT_MS;
+        let (level, more, remedies) = match self.outlook(&event.kind) {
+            Outlook::Resolved(why) => (Level::Good, html! { " " (why) }, Vec::new()),
+            Outlook::Open(more, remedies) if is_recent => (Level::Critical, more, remedies),
+            Outlook::Open(more, remedies) => (Level::Info, more, remedies),
+        };
+        Cause {
+            level,
+            label: label(&event.kind).1,
+            sentence: html! {
+                (sentence(&event.kind)) (more) " " span.muted { "Last at " (fmt::time(event.last_ms)) "." } (repeats(event))
+            },
+            remedies,
+        }
+    }
+
+    fn outlook(&self, kind: &Kind) -> Outlook {
+        let open = |remedies| Outlook::Open(Markup::default(), remedies);
+        match kind {
+            Kind::RefusedBatch { topic, reason, .. } => match *reason {
+                Reason::TooLarge { size, .. } => self.of_size(topic, size),
+                Reason::NotEnoughReplicas { required, .. } => self.of_replicas(topic, required),
+                _ => open(Vec::new()),
+            },
+            Kind::Denial {
+                client,
+                request,
+                operation,
+                resource_type,
+                resource_name,
+                rule,
+            } => {
+                if self.allows(client, operation, resource_type, resource_name) == Some(true) {
+                    return Outlook::Resolved("The ACLs allow it now.");
+                }
+                let allow = |operation: &str| {
+                    Remedy::allow(&client.principal, operation, resource_type, resource_name)
+                };
+                open(match (rule, &**operation, &**resource_type, &**request) {
+                    (Some(rule), ..) => vec![Remedy::remove(rule)],
+                    // Producers and consumers both begin with Metadata. Either operation implies DESCRIBE.
+                    (_, "DESCRIBE", "TOPIC", "Metadata") => vec![allow("WRITE"), allow("READ")],
+                    (_, "DESCRIBE", "GROUP", "FindCoordinator") => vec![allow("READ")],
+                    (_, "DESCRIBE", "TRANSACTIONAL_ID", "FindCoordinator") => vec![allow("WRITE")],
+                    // The request names no topic, so the form asks for it.
+                    (_, "IDEMPOTENT_WRITE", ..) => vec![Remedy {
+                        label: "Allow WRITE on a topic".to_owned(),
+                        ..Remedy::allow(&client.principal, "WRITE", "TOPIC", "")
+                    }],
+                    _ => vec![allow(operation)],
+                })
+            }
+            _ => open(Vec::new()),
+        }
+    }
+
+    fn of_size(&self, topic: &str, size: usize) -> Outlook {
+        const KEY: &str = "max.message.bytes";
+        // Only the topic's own value is known to hold at every broker.
+        let configs = self.image.config(ResourceKind::Topic, topic);
+        let max = configs.and_then(|configs| configs.get(KEY)?.trim().parse::<usize>().ok());
+        if max.is_some_and(|max| size <= max) {
+            return Outlook::Resolved("The topic allows this size now.");
+        }
+        let proposed = size
+            .checked_next_power_of_two()
+            .and_then(|it| i32::try_from(it).ok());
+        let remedy = Remedy {
+            label: format!("Raise {KEY}"),
+            action: "set-config",
+            params: vec![
+                ("type", "topics".to_owned()),
+                ("name", topic.to_owned()),
+                ("key", KEY.to_owned()),
+                ("value", proposed.unwrap_or(i32::MAX).to_string()),
+            ],
+        };
+        Outlook::Open(Markup::default(), vec![remedy])
+    }
+
+    fn of_replicas(&self, topic: &str, required: usize) -> Outlook {
+        let Some(topic) = self.image.topic(topic) else {
+            return Outlook::Open(Markup::default(), Vec::new());
+        };
+        let short = topic
+            .partitions
+            .values()
+            .filter(|it| it.isr.len() < required);
+        if short.clone().next().is_none() {
+            return Outlook::Resolved("Enough replicas are in sync now.");
+        }
+        let behind = short.flat_map(|it| it.replicas.iter().filter(|id| !it.isr.contains(id)));
+        let behind = Vec::from_iter(behind.copied().collect::<BTreeSet<i32>>());
+        let more =
+            html! { @if !behind.is_empty() { " The ISR still lacks " (nodes(&behind)) "." } };
+        Outlook::Open(more, Vec::new())
+    }
+
+    /// `None` if the event's texts cannot be parsed, as from a newer broker.
+    fn allows(&self, client: &Client, operation: &str, kind: &str, name: &str) -> Option<bool> {
+        let (rules, acls) = (self.authorizer?, &*self.image.acls);
+        let (operation, kind) = (Operation::parse(operation)?, ResourceType::parse(kind)?);
+        let principal = Principal::parse(&client.principal)?;
+        let who = authorizer::Client {
+            principal: &principal,
+            host: client.host,
+        };
+        let writes_any = || {
+            let own = acls.of_principal(principal.as_str());
+            rules.allows_any(acls, own, who, Operation::WRITE, ResourceType::TOPIC)
+        };
+        let is_allowed = rules.decide(acls, who, operation, kind, name).allows();
+        Some(is_allowed || operation == Operation::IDEMPOTENT_WRITE && writes_any())
+    }
+
+    fn throttling(&self, connections: &[(i32, Connection)]) -> Option<Cause> {
+        let throttled = connections
+            .iter()
+            .filter_map(|(_, it)| Some((it, it.throttling.as_ref()?)));
+        let (connection, last) = throttled.max_by_key(|(_, it)| it.last_ms)?;
+        if RECENT_MS <= self.now - last.last_ms {
+            return None;
+        }
+        let Connection {
+            client_id,
+            principal,
+            ..
+        } = connection;
+        let user = principal.split_once(':').map_or("", |(_, name)| name);
+        let own_key = match &*last.request {
+            "Produce" => Some(Key::ProducerByteRate),
+            "Fetch" | "ShareFetch" => Some(Key::ConsumerByteRate),
+            "CreateTopics" | "CreatePartitions" | "DeleteTopics" => {
+                Some(Key::ControllerMutationRate)
+            }
+            _ => None,
+        };
+        let quotas = self
+            .quotas
+            .get_or_init(|| Rules::new(self.image.quotas().iter()));
+        let keys = own_key.into_iter().chain([Key::RequestPercentage]);
+        let rules = keys.filter_map(|key| Some((key, quotas.of(key, user, client_id)?)));
+        let mut rules: Vec<_> = rules.collect();
+        let has_quota = !rules.is_empty();
+        if !self.access.has_cluster(Operation::DESCRIBE_CONFIGS) {
+            rules.clear();
+        }
+        let sentence = html! {
+            "The client " (link::client(client_id, principal)) " (" (principal) ") "
+            @if has_quota { "is throttled by " a href="/access/quotas" { "a quota" } } @else { "was throttled by a quota that is gone now" }
+            @for (at, (key, rule)) in rules.iter().enumerate() {
+                @if at == 0 { ": " } @else { ", or " }
+                code { (key.name()) } " is " (limit(*key, rule.limit)) " for each broker"
+            }
+            ". One connection has waited " (fmt::duration(last.total_ms)) " in all. "
+            span.muted { "Last at " (fmt::time(last.last_ms)) ", after " (last.request) "." }
+        };
+        let remedies = rules.iter().map(|(key, rule)| Remedy {
+            label: format!("Change {}", key.name()),
+            action: "set-quota",
+            params: vec![
+                ("user", rule.user.unwrap_or_default().to_owned()),
+                ("client", rule.client_id.unwrap_or_default().to_owned()),
+                ("key", key.name().to_owned()),
+                ("value", rule.limit.to_string()),
+            ],
+        });
+        Some(Cause {
+            level: if has_quota {
+                Level::Warning
+            } else {
+                Level::Good
+            },
+            label: "Throttled",
+            sentence,
+            remedies: remedies.collect(),
+        })
+    }
+}
+
+/// One event for each cause, newest first: a client meets the same cause at several brokers, and from several hosts.
+fn merged(events: &[Seen]) -> Vec<Event> {
+    let mut by_cause: BTreeMap<_, Event> = BTreeMap::new();
+    for (_, event) in events {
+        let detail = match &event.kind {
+            Kind::Denial {
+                operation,
+                resource_type,
+                ..
+            } => (&**operation, &**resource_type),
+            Kind::RefusedBatch {
+                reason: Reason::Other { code, .. },
+                ..
+            } => (&**code, ""),
+            Kind::FailedLogin {
+                listener, reason, ..
+            } => (&**listener, &**reason),
+            _ => ("", ""),
+        };
+        let cause = (label(&event.kind).1, events::resource(&event.kind), detail);
+        let add = |newest: &mut Event| {
+            newest.count = newest.count.saturating_add(event.count);
+            newest.first_ms = newest.first_ms.min(event.first_ms);
+        };
+        by_cause
+            .entry(cause)
+            .and_modify(add)
+            .or_insert_with(|| event.clone());
+    }
+    let mut events: Vec<Event> = by_cause.into_values().collect();
+    events.sort_by_key(|event| Reverse(event.last_ms));
+    events
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: i64 = 1_000_000;
+
+    fn denial(request: &str, operation: &str, last_ms: i64) -> Seen {
+        let kind = Kind::Denial {
+            client: Client {
+                id: "shop".to_owned(),
+                principal: "User:alice".to_owned(),
+                host: [10, 0, 0, 1].into(),
+            },
+            request: request.to_owned(),
+            operation: operation.to_owned(),
+            resource_type: "TOPIC".to_owned(),
+            resource_name: "orders".to_owned(),
+            rule: None,
+        };
+        (
+            1,
+            Event {
+                first_ms: last_ms,
+                last_ms,
+                count: 2,
+                kind,
+            },
+        )
+    }
+
+    fn causes(authorizer: &Authorizer, events: &[Seen]) -> Vec<Cause> {
+        let (image, access) = (ClusterImage::empty("cluster"), Access::default());
+        Facts::new(&image, Some(authorizer), &access, NOW).causes(events, &[])
+    }
+
+    #[test]
+    fn a_denial_at_several_brokers_is_one_cause_and_an_old_one_is_history() {
+        let events = [
+            denial("Metadata", "DESCRIBE", NOW),
+            denial("Metadata", "DESCRIBE", NOW - 1),
+            denial("Produce", "WRITE", NOW - RECENT_MS),
+        ];
+        let causes = causes(&Authorizer::default(), &events);
+        let levels: Vec<Level> = causes.iter().map(|it| it.level).collect();
+        assert_eq!(levels, [Level::Critical, Level::Info]);
+        assert!(causes[0].sentence.0.contains("4 times since"));
+        let remedies: Vec<&str> = causes[0].remedies.iter().map(|it| &*it.label).collect();
+        assert_eq!(remedies, ["Allow WRITE", "Allow READ"]);
+    }
+
+    #[test]
+    fn a_denial_that_no_longer_holds_needs_no_remedy() {
+        let authorizer = Authorizer {
+            allow_if_no_acl: true,
+            ..Authorizer::default()
+        };
+        let causes = causes(&authorizer, &[denial("Produce", "WRITE", NOW)]);
+        assert_eq!(
+            (causes[0].level, causes[0].remedies.len()),
+            (Level::Good, 0)
+        );
+    }
+}

@@ -1,0 +1,159 @@
+//! The latest events of all brokers.
+
+pub(super) mod sentence;
+
+use std::{cmp::Reverse, collections::HashMap};
+
+use axum::{Router, routing::get};
+use maud::{Markup, html};
+use replication::cluster::NO_LEADER;
+use security::acl::Operation;
+
+use self::sentence::{label, repeats, sentence};
+use crate::{
+    context::Cx,
+    reports::{
+        Refusal,
+        events::{EVENTS_MAX, Event, Events, Kind},
+    },
+    ui::{self, Failure, Page, Section, Table, fmt, link},
+};
+
+/// Brokers apply a change of the metadata within this time of each other.
+const SAME_CHANGE_MS: u64 = 5000;
+
+/// An event, and the broker that has recorded it.
+pub(super) type Seen = (i32, Event);
+
+pub(super) fn routes() -> Router {
+    Router::new().route("/events", get(page))
+}
+
+/// The latest events as a card. Nothing if the user may not see events.
+pub(crate) async fn card(cx: &Cx, query: &Events) -> Markup {
+    if !cx.access().has_cluster(Operation::DESCRIBE) {
+        return Markup::default();
+    }
+    let (events, _) = gather(cx, query).await;
+    let filters = [("topic", &query.topic), ("group", &query.group)].into_iter();
+    let filters = filters.filter_map(|(name, value)| Some((name, value.as_deref()?)));
+    let all = ui::url("/events", &filters.collect::<Vec<_>>());
+    let body = html! {
+        @if events.is_empty() {
+            p.muted { "The brokers remember no events." }
+        } @else {
+            ul.events {
+                @for (_, event) in events.iter().take(query.limit) {
+                    li { (fmt::time(event.last_ms)) div { (sentence(&event.kind)) (repeats(event)) } }
+                }
+            }
+            p { a href=(all) { "All events" } }
+        }
+    };
+    ui::card("Latest events", body)
+}
+
+/// The events of all brokers, newest first, and the brokers without a report.
+pub(super) async fn gather(cx: &Cx, query: &Events) -> (Vec<Seen>, Vec<(i32, Refusal)>) {
+    let gathered = cx.query_all(query).await;
+    (merged(gathered.reports), gathered.missing)
+}
+
+pub(super) fn table(cx: &Cx, id: &str, events: Vec<Seen>, empty: Markup) -> Markup {
+    Table::new(cx, id, events)
+        .search(|(_, event)| label(&event.kind).1)
+        .search(|(_, event)| event.kind.client().map_or("", |it| &it.id))
+        .search(|(_, event)| event.kind.client().map_or("", |it| &it.principal))
+        .search(|(_, event)| resource(&event.kind))
+        .column("Time", |(_, event)| fmt::time(event.last_ms))
+        .sorted_by(|(_, event)| event.last_ms)
+        .column("Kind", |(_, event)| {
+            let (level, text) = label(&event.kind);
+            ui::badge(level, text)
+        })
+        .sorted_by(|(_, event)| label(&event.kind).1)
+        .column("Event", |(_, event)| {
+            html! { .sentence { (sentence(&event.kind)) (repeats(event)) } }
+        })
+        .number("Seen by", |(node, _)| link::node(*node))
+        .empty(empty)
+        .render()
+}
+
+async fn page(cx: Cx) -> Result<Page, Failure> {
+    super::access::require(&cx, Operation::DESCRIBE)?;
+    let param = |name| Some(cx.params.get(name).to_owned()).filter(|it| !it.is_empty());
+    let query = Events {
+        group: param("group"),
+        topic: param("topic"),
+        limit: EVENTS_MAX,
+    };
+    let (events, missing) = gather(&cx, &query).await;
+    let subtitle = html! {
+        "Each broker remembers its last " (fmt::count(EVENTS_MAX as i64)) " events, until it stops."
+        @if let Some(topic) = &query.topic { " These name the topic " (link::topic(topic)) "." }
+        @if let Some(group) = &query.group { " These name the group " (link::group(group)) "." }
+    };
+    let empty = html! {
+        "There are no events. Refused batches, denials, failed authentications, rebalances and changes of leaders appear here."
+    };
+    Ok(Page::new(&cx, Section::Clients, "Events")
+        .subtitle(subtitle)
+        .tabs(&super::clients::tabs())
+        .missing(&missing)
+        .live()
+        .body(table(&cx, "", events, ui::empty(empty, None))))
+}
+
+/// Every broker records a fencing and a lost leader. Only one copy is kept.
+fn merged(reports: Vec<(i32, Vec<Event>)>) -> Vec<Seen> {
+    let by_node = reports.into_iter();
+    let events = by_node.flat_map(|(node, events)| events.into_iter().map(move |it| (node, it)));
+    let mut events: Vec<Seen> = events.collect();
+    events.sort_by_key(|(_, event)| Reverse(event.last_ms));
+    let mut kept_at: HashMap<Kind, i64> = HashMap::new();
+    events.retain(|(_, event)| match event.kind {
+        Kind::Fencing { .. } | Kind::LeaderChange { to: NO_LEADER, .. } => {
+            let newer = kept_at.insert(event.kind.clone(), event.last_ms);
+            newer.is_none_or(|ms| SAME_CHANGE_MS < ms.abs_diff(event.last_ms))
+        }
+        _ => true,
+    });
+    events
+}
+
+/// The name of the topic, the group or the other resource that an event is about.
+pub(super) fn resource(kind: &Kind) -> &str {
+    match kind {
+        Kind::RefusedBatch { topic, .. } => topic,
+        Kind::Denial { resource_name, .. } => resource_name,
+        Kind::Rebalance { group, .. } => group,
+        Kind::LeaderChange { partitions, .. } | Kind::IsrChange { partitions, .. } => {
+            partitions.named.first().map_or("", |(topic, _)| topic)
+        }
+        _ => "",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fencing_that_all_brokers_have_seen_is_shown_once() {
+        let fencing = |last_ms| Event {
+            first_ms: last_ms,
+            last_ms,
+            count: 1,
+            kind: Kind::Fencing {
+                node: 3,
+                is_fenced: true,
+            },
+        };
+        let reports = vec![
+            (1, vec![fencing(900_000), fencing(1000)]),
+            (2, vec![fencing(900_020), fencing(990)]),
+        ];
+        assert_eq!(merged(reports), [(2, fencing(900_020)), (1, fencing(1000))]);
+    }
+}

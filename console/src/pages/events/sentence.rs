@@ -1,0 +1,174 @@
+//! Each event as a sentence with links.
+
+use maud::{Markup, html};
+use replication::cluster::NO_LEADER;
+
+use crate::{
+    pages::access::{entry, resource},
+    reports::events::{Client, Event, Kind, Partitions, Reason},
+    ui::{Level, fmt, link},
+};
+
+/// The most partitions that a sentence names.
+const NAMED_MAX: usize = 3;
+
+pub(in crate::pages) fn label(kind: &Kind) -> (Level, &'static str) {
+    use Level::{Critical, Good, Info, Warning};
+    match kind {
+        Kind::RefusedBatch { reason, .. } => match reason {
+            Reason::TooLarge { .. } => (Warning, "Batch too large"),
+            Reason::NotEnoughReplicas { .. } => (Warning, "Too few replicas"),
+            Reason::SchemaViolation(_) => (Warning, "Schema violation"),
+            Reason::Other { .. } => (Warning, "Batch refused"),
+        },
+        Kind::OversizedRequest { .. } => (Warning, "Request too large"),
+        Kind::InvalidRequest { .. } => (Warning, "Invalid request"),
+        Kind::Denial { .. } => (Warning, "Denied"),
+        Kind::FailedLogin { .. } => (Warning, "Authentication failed"),
+        Kind::Rebalance { .. } => (Info, "Rebalance"),
+        Kind::LeaderChange { to: NO_LEADER, .. } => (Critical, "Leader lost"),
+        Kind::LeaderChange { .. } => (Info, "Leader changed"),
+        Kind::IsrChange { removed, .. } if removed.is_empty() => (Good, "ISR expanded"),
+        Kind::IsrChange { .. } => (Warning, "ISR shrank"),
+        Kind::Fencing {
+            is_fenced: true, ..
+        } => (Critical, "Fenced"),
+        Kind::Fencing { .. } => (Good, "Unfenced"),
+    }
+}
+
+pub(in crate::pages) fn sentence(kind: &Kind) -> Markup {
+    match kind {
+        Kind::RefusedBatch {
+            client,
+            topic,
+            partition,
+            reason,
+        } => html! {
+            (subject(client)) " could not write to " (link::partition(topic, *partition)) ": " (refusal(topic, reason)) "."
+        },
+        Kind::OversizedRequest { client, size, max } => html! {
+            (subject(client)) " could not write: its request has " (exact(*size)) " bytes, and "
+            code { "socket.request.max.bytes" } " is " (exact(*max)) ". The broker closed the connection."
+        },
+        Kind::InvalidRequest {
+            client,
+            listener,
+            reason,
+        } => html! {
+            (subject(client)) " was disconnected from the listener " (listener) ": " (reason) "."
+        },
+        Kind::Denial {
+            client,
+            request,
+            operation,
+            resource_type,
+            resource_name,
+            rule,
+        } => html! {
+            (subject(client)) " was denied " (operation) " on " (resource(resource_type, resource_name)) " at " (request) ": "
+            @match rule {
+                Some(rule) => { "the ACL " (entry(rule)) " denies it." }
+                None if operation == "IDEMPOTENT_WRITE" => { "no ACL allows it, or WRITE on any topic." }
+                None => { "no ACL allows it." }
+            }
+        },
+        Kind::FailedLogin {
+            client,
+            listener,
+            mechanism,
+            reason,
+        } => html! {
+            (subject(client)) " failed to authenticate by " (mechanism) " at the listener " (listener) ": " (reason) "."
+        },
+        Kind::Rebalance {
+            group,
+            member,
+            cause,
+        } => html! {
+            "The group " (link::group(group)) " rebalanced: " (cause) @if !member.is_empty() { " (" (member) ")" } "."
+        },
+        Kind::LeaderChange {
+            partitions,
+            from,
+            to,
+        } => html! {
+            @if *to == NO_LEADER {
+                (listed(partitions)) " lost the leader, node " (link::node(*from)) "."
+            } @else {
+                "Node " (link::node(*to)) " became the leader of " (listed(partitions))
+                @if *from == NO_LEADER { ", which had none." } @else { ", after node " (link::node(*from)) "." }
+            }
+        },
+        Kind::IsrChange {
+            partitions,
+            removed,
+            added,
+        } => html! {
+            "The ISR of " (listed(partitions))
+            @if !removed.is_empty() { " lost " (nodes(removed)) }
+            @if !removed.is_empty() && !added.is_empty() { " and" }
+            @if !added.is_empty() { " gained " (nodes(added)) }
+            "."
+        },
+        Kind::Fencing { node, is_fenced } => html! {
+            "Node " (link::node(*node)) @if *is_fenced { " was fenced." } @else { " was unfenced." }
+        },
+    }
+}
+
+/// Follows the sentence of an event that has happened more than once.
+pub(in crate::pages) fn repeats(event: &Event) -> Markup {
+    let count = fmt::count(event.count.try_into().unwrap_or(i64::MAX));
+    html! { @if 1 < event.count { " " span.muted { (count) " times since " (fmt::time(event.first_ms)) "." } } }
+}
+
+/// Reads `node 2` or `nodes 2, 3`.
+pub(in crate::pages) fn nodes(ids: &[i32]) -> Markup {
+    html! {
+        @if ids.len() == 1 { "node " } @else { "nodes " }
+        @for (at, id) in ids.iter().enumerate() { @if 0 < at { ", " } (link::node(*id)) }
+    }
+}
+
+fn subject(client: &Client) -> Markup {
+    let Client {
+        id,
+        principal,
+        host,
+    } = client;
+    html! {
+        @if id.is_empty() { "A client" } @else { "The client " (link::client(id, principal)) }
+        @if principal.is_empty() { " at " (host) } @else { " (" (principal) " at " (host) ")" }
+    }
+}
+
+fn refusal(topic: &str, reason: &Reason) -> Markup {
+    match reason {
+        Reason::TooLarge { size, max } => html! {
+            "its batch is too large. It has " (exact(*size)) " bytes, and " code { "max.message.bytes" } " is " (exact(*max))
+        },
+        Reason::NotEnoughReplicas { in_sync, required } => html! {
+            (in_sync) @if *in_sync == 1 { " replica was" } @else { " replicas were" } " in sync, and "
+            code { "min.insync.replicas" } " requires " (required) " for " code { "acks=all" }
+        },
+        Reason::SchemaViolation(fault) => html! {
+            "its batch failed the " a href=(link::url("/topic/schema", &[("name", topic)])) { "schema validation" }
+            @if let Some(fault) = fault { " at " (fault) }
+        },
+        Reason::Other { code, message } => html! { (message) " (" (code) ")" },
+    }
+}
+
+fn listed(partitions: &Partitions) -> Markup {
+    let named = &partitions.named[..partitions.named.len().min(NAMED_MAX)];
+    let more = partitions.count.saturating_sub(named.len());
+    html! {
+        @for (at, (topic, index)) in named.iter().enumerate() { @if 0 < at { ", " } (link::partition(topic, *index)) }
+        @if 0 < more { " and " (exact(more)) " more" }
+    }
+}
+
+fn exact(count: usize) -> String {
+    fmt::count(count.try_into().unwrap_or(i64::MAX))
+}
