@@ -114,8 +114,7 @@ impl<'a, T> Table<'a, T> {
             return (self.empty).unwrap_or_else(|| html! { p.muted { "None." } });
         }
         let (rows, sorting) = (self.chosen_rows(), self.sorting());
-        let last_page = rows.len().div_ceil(PAGE_ROWS).max(1);
-        let page = self.param("page").parse().unwrap_or(1).clamp(1, last_page);
+        let (page, last_page) = self.page(rows.len());
         let skipped = (page - 1) * PAGE_ROWS;
         let shown = &rows[skipped..rows.len().min(skipped + PAGE_ROWS)];
         let count = |count: usize| fmt::count(count.try_into().unwrap_or(i64::MAX));
@@ -144,6 +143,20 @@ impl<'a, T> Table<'a, T> {
                 }
             }
         }
+    }
+
+    /// The rows that [`Self::render`] would show, for a page that requests their details first.
+    pub(crate) fn shown_rows(&self) -> Vec<&T> {
+        let rows = self.chosen_rows();
+        let skipped = (self.page(rows.len()).0 - 1) * PAGE_ROWS;
+        rows.into_iter().skip(skipped).take(PAGE_ROWS).collect()
+    }
+
+    /// The current page and the last one, counted from 1.
+    fn page(&self, row_count: usize) -> (usize, usize) {
+        let last_page = row_count.div_ceil(PAGE_ROWS).max(1);
+        let page = self.param("page").parse().unwrap_or(1).clamp(1, last_page);
+        (page, last_page)
     }
 
     /// The rows that match the search, sorted.
