@@ -125,12 +125,17 @@ impl Cx {
 
     /// A Kafka client that acts as the user. It gives up after [`TIMEOUT`], and cannot fetch.
     pub(crate) fn client(&self) -> Client {
+        self.client_within(TIMEOUT)
+    }
+
+    /// Like [`Self::client`], with another timeout.
+    pub(crate) fn client_within(&self, timeout: Duration) -> Client {
         let mut settings = Settings::new(CLIENT_ID);
         (
             settings.api_timeout,
             settings.request_timeout,
             settings.connect_timeout,
-        ) = (TIMEOUT, TIMEOUT, TIMEOUT);
+        ) = (timeout, timeout, timeout);
         Client::relayed(self.relay(), settings)
     }
 

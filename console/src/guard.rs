@@ -50,9 +50,7 @@ pub(crate) async fn admit(
     };
     let cx = Cx::new(Arc::clone(&console), login, &visitor, request.uri());
     if !request.method().is_safe() && cx.is_read_only() {
-        let why =
-            "This console changes nothing, because the broker has sordini.console.read.only=true.";
-        return ui::failure_page(&cx, &Failure::new(StatusCode::FORBIDDEN, why));
+        return ui::failure_page(&cx, &read_only());
     }
     request.extensions_mut().insert(cx.clone());
     let _turn = console.pages.acquire().await;
@@ -61,6 +59,12 @@ pub(crate) async fn admit(
         Some(failure) => ui::failure_page(&cx, &failure),
         None => response,
     }
+}
+
+pub(crate) fn read_only() -> Failure {
+    let why =
+        "This console changes nothing, because the broker has sordini.console.read.only=true.";
+    Failure::new(StatusCode::FORBIDDEN, why)
 }
 
 /// A header that the response has already stays.

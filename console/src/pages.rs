@@ -3,8 +3,10 @@
 //! A name is a parameter of the query and never a part of the path, because browsers rewrite paths such as `/group/..`.
 
 mod access;
+mod changes;
 mod clients;
 mod events;
+mod schemas;
 
 use axum::{Router, http::StatusCode};
 
@@ -15,5 +17,7 @@ pub(crate) fn routes() -> Router {
         .merge(access::routes())
         .merge(clients::routes())
         .merge(events::routes())
+        .merge(changes::routes())
+        .merge(schemas::routes())
         .fallback(async || Failure::new(StatusCode::NOT_FOUND, "There is no such page."))
 }

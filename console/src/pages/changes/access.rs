@@ -1,0 +1,497 @@
+//! Changing ACLs, quotas and the SCRAM credentials of users.
+
+use client::{Client, refused};
+use kafka_protocol::messages::{
+    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
+    DeleteAclsRequest,
+    alter_client_quotas_request::{EntityData, EntryData, OpData},
+    alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
+    create_acls_request::AclCreation,
+    delete_acls_request::DeleteAclsFilter,
+};
+use maud::{Markup, html};
+use replication::cluster::QuotaEntity;
+use security::{
+    acl::{Acl, CLUSTER_NAME, Operation, Parts, PatternType, Permission, ResourceType, WILDCARD},
+    principal::Principal,
+    quotas::key::{CLIENT_ID, IP, USER},
+    sasl::scram::{Hash, ITERATIONS, new_salt},
+};
+
+use super::{
+    Action,
+    command::Command,
+    form::Field,
+    plan::{Back, Plan, counted, invalid},
+};
+use crate::{
+    context::{Cx, Params},
+    ui::{self, Failure, Section},
+};
+
+/// In place of a name, the entity whose quota holds for all without their own.
+const DEFAULT_ENTITY: &str = "<default>";
+
+const HASHES: [Hash; 2] = [Hash::Sha256, Hash::Sha512];
+
+const ACL: &[Field] = &[
+    Field::required("principal", "Principal").hint("Such as User:alice. User:* is everybody."),
+    Field::required("permission", "Permission").one_of(&["ALLOW", "DENY"]),
+    Field::required("operation", "Operation").one_of(&[
+        "READ",
+        "WRITE",
+        "DESCRIBE",
+        "CREATE",
+        "DELETE",
+        "ALTER",
+        "DESCRIBE_CONFIGS",
+        "ALTER_CONFIGS",
+        "CLUSTER_ACTION",
+        "IDEMPOTENT_WRITE",
+        "CREATE_TOKENS",
+        "DESCRIBE_TOKENS",
+        "TWO_PHASE_COMMIT",
+        "ALL",
+    ]),
+    Field::required("resource_type", "Resource type").one_of(&[
+        "TOPIC",
+        "GROUP",
+        "CLUSTER",
+        "TRANSACTIONAL_ID",
+        "DELEGATION_TOKEN",
+        "USER",
+    ]),
+    Field::optional(
+        "resource_name",
+        "Resource name",
+        "* means all. The cluster needs none.",
+    ),
+    Field::required("pattern", "Pattern").one_of(&["LITERAL", "PREFIXED"]),
+    Field::optional("host", "Host", "The client's IP address. Empty means all."),
+];
+
+pub(super) const ADD_ACL: Action = Action {
+    name: "add-acl",
+    title: "Add ACL",
+    section: Section::Access,
+    fields: ACL,
+    plan: |cx, form| Box::pin(async move { add_acl(&cx, &form) }),
+};
+
+pub(super) const REMOVE_ACL: Action = Action {
+    name: "remove-acl",
+    title: "Remove ACL",
+    section: Section::Access,
+    fields: ACL,
+    plan: |cx, form| Box::pin(async move { remove_acl(&cx, &form) }),
+};
+
+pub(super) const SET_QUOTA: Action = Action {
+    name: "set-quota",
+    title: "Set quota",
+    section: Section::Access,
+    fields: &[
+        Field::optional(
+            "user",
+            "User",
+            "<default> means each user without a quota of its own.",
+        ),
+        Field::optional(
+            "client",
+            "Client id",
+            "With or without a user. It may be <default> too.",
+        ),
+        Field::optional("ip", "IP address", "Only for connection_creation_rate."),
+        Field::required("key", "Quota").one_of(&[
+            "producer_byte_rate",
+            "consumer_byte_rate",
+            "request_percentage",
+            "controller_mutation_rate",
+            "connection_creation_rate",
+        ]),
+        Field::optional(
+            "value",
+            "Limit",
+            "For each broker. Rates are per second. Empty removes the quota.",
+        ),
+    ],
+    plan: |cx, form| Box::pin(set_quota(cx, form)),
+};
+
+pub(super) const SET_PASSWORD: Action = Action {
+    name: "set-password",
+    title: "Set password",
+    section: Section::Access,
+    fields: &[
+        Field::required("user", "User").hint("The password is asked for in the next step."),
+        Field::required("mechanism", "Mechanism").one_of(&[
+            "both",
+            "SCRAM-SHA-256",
+            "SCRAM-SHA-512",
+        ]),
+    ],
+    plan: |cx, form| Box::pin(async move { set_password(&cx, &form) }),
+};
+
+pub(super) const DELETE_USER: Action = Action {
+    name: "delete-user",
+    title: "Delete user",
+    section: Section::Access,
+    fields: &[Field::required("user", "User")],
+    plan: |cx, form| Box::pin(async move { delete_user(&cx, &form) }),
+};
+
+fn add_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
+    let acl = acl(cx, form)?;
+    if cx.image().acls.contains(&acl) {
+        return Err(invalid("This ACL exists already."));
+    }
+    let creation = AclCreation::default()
+        .with_resource_type(acl.resource_type.0)
+        .with_resource_name(acl.name.to_string().into())
+        .with_resource_pattern_type(acl.pattern_type.0)
+        .with_principal(acl.principal.to_string().into())
+        .with_host(acl.host().to_owned().into())
+        .with_operation(acl.operation.0)
+        .with_permission_type(acl.permission.0);
+    let request = CreateAclsRequest::default().with_creations(vec![creation]);
+    let command = acl_command(cx, &acl, "--add");
+    let plan = Plan::new(
+        cx,
+        command,
+        back_to_acls(),
+        move |mut client, _| async move {
+            for result in client.any(3, &request).await?.results {
+                refused(result.error_code, result.error_message.as_ref())?;
+            }
+            Ok("Added the ACL.".to_owned())
+        },
+    );
+    let closes = html! {
+        "A resource without any ACL is open to everybody here. With this ACL, it is closed to all that no ACL allows, but for super users."
+    };
+    let plan = plan.effect(html! { "A new ACL " (rule(&acl)) "." });
+    Ok(plan.warning_if(decides_openness(cx, &acl), closes))
+}
+
+fn remove_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
+    let acl = acl(cx, form)?;
+    if !cx.image().acls.contains(&acl) {
+        return Err(invalid("There is no such ACL."));
+    }
+    let filter = DeleteAclsFilter::default()
+        .with_resource_type_filter(acl.resource_type.0)
+        .with_resource_name_filter(Some(acl.name.to_string().into()))
+        .with_pattern_type_filter(acl.pattern_type.0)
+        .with_principal_filter(Some(acl.principal.to_string().into()))
+        .with_host_filter(Some(acl.host().to_owned().into()))
+        .with_operation(acl.operation.0)
+        .with_permission_type(acl.permission.0);
+    let request = DeleteAclsRequest::default().with_filters(vec![filter]);
+    let command = acl_command(cx, &acl, "--remove --force");
+    let plan = Plan::new(
+        cx,
+        command,
+        back_to_acls(),
+        move |mut client, _| async move {
+            let mut count = 0;
+            for result in client.any(3, &request).await?.filter_results {
+                refused(result.error_code, result.error_message.as_ref())?;
+                for matched in result.matching_acls {
+                    refused(matched.error_code, matched.error_message.as_ref())?;
+                    count += 1;
+                }
+            }
+            Ok(format!("Removed {}.", counted(count, "ACL")))
+        },
+    );
+    let opens = html! { "This is the last ACL of its pattern. A resource without any ACL is open to everybody here." };
+    let plan = plan.effect(html! { "The ACL is removed that " (rule(&acl)) "." });
+    Ok(plan.warning_if(decides_openness(cx, &acl), opens))
+}
+
+fn acl(cx: &Cx, form: &Params) -> Result<Acl, Failure> {
+    require(cx, Operation::DESCRIBE)?;
+    if cx.config().authorizer.is_none() {
+        return Err(invalid(
+            "The broker has no authorizer.class.name, so it keeps no ACLs.",
+        ));
+    }
+    let principal = form.get("principal");
+    if Principal::parse(principal).is_none() {
+        return Err(invalid(
+            "A principal has a type and a name, as in User:alice.",
+        ));
+    }
+    let name = match (form.get("resource_type"), form.get("resource_name")) {
+        ("CLUSTER", "") => CLUSTER_NAME,
+        (_, "") => return Err(invalid("The field \"Resource name\" is required.")),
+        (_, name) => name,
+    };
+    let host = Some(form.get("host")).filter(|it| !it.is_empty());
+    // The form's choices are all known. The broker would refuse the code 0.
+    Ok(Acl::new(&Parts {
+        resource_type: ResourceType::parse(form.get("resource_type")).map_or(0, |it| it.0),
+        pattern_type: PatternType::parse(form.get("pattern")).map_or(0, |it| it.0),
+        name,
+        principal,
+        host: host.unwrap_or(WILDCARD),
+        operation: Operation::parse(form.get("operation")).map_or(0, |it| it.0),
+        permission: Permission::parse(form.get("permission")).map_or(0, |it| it.0),
+    }))
+}
+
+/// `allows User:alice READ on the topic orders, from any host`
+fn rule(acl: &Acl) -> Markup {
+    let kind = acl.resource_type.name().to_lowercase().replace('_', " ");
+    html! {
+        @if acl.permission == Permission::ALLOW { "allows " } @else { "denies " }
+        strong { (acl.principal) } " " (acl.operation.name()) " on "
+        @if acl.resource_type == ResourceType::CLUSTER { "the cluster" }
+        @else if acl.pattern_type == PatternType::PREFIXED { "every " (kind) " whose name begins with " strong { (acl.name) } }
+        @else if &*acl.name == WILDCARD { "every " (kind) }
+        @else { "the " (kind) " " strong { (acl.name) } }
+        ", from " @if acl.host() == WILDCARD { "any host" } @else { (acl.host()) }
+    }
+}
+
+/// Whether `allow.everyone.if.no.acl.found` holds, and no other ACL has the same pattern.
+fn decides_openness(cx: &Cx, acl: &Acl) -> bool {
+    let (config, image) = (cx.config(), cx.image());
+    let is_open = config
+        .authorizer
+        .as_ref()
+        .is_some_and(|it| it.allow_if_no_acl);
+    let pattern = |it: &Acl| (it.resource_type, it.pattern_type, it.name.clone());
+    let mut others = image.acls.iter().filter(|other| ***other != *acl);
+    is_open && others.all(|other| pattern(other) != pattern(acl))
+}
+
+fn acl_command(cx: &Cx, acl: &Acl, action: &'static str) -> Command {
+    let permission = acl.permission.name().to_lowercase();
+    let is_prefixed = acl.pattern_type == PatternType::PREFIXED;
+    let command = Command::new(cx, "acls")
+        .words(action)
+        .option(&format!("{permission}-principal"), &acl.principal)
+        .options(
+            &format!("{permission}-host"),
+            Some(acl.host()).filter(|it| *it != WILDCARD),
+        )
+        .option("operation", acl.operation.word());
+    let command = match acl.resource_type {
+        ResourceType::CLUSTER => command
+            .words("--cluster")
+            .only_if(&*acl.name == CLUSTER_NAME && !is_prefixed),
+        ResourceType::USER => command.option("user-principal", &acl.name),
+        other => command.option(&other.name().to_lowercase().replace('_', "-"), &acl.name),
+    };
+    // The tool trims its arguments.
+    let texts = [&*acl.principal, &*acl.name, acl.host()];
+    command
+        .options("resource-pattern-type", is_prefixed.then_some("prefixed"))
+        .only_if(texts.iter().all(|it| it.trim() == *it))
+}
+
+fn back_to_acls() -> Back {
+    Back::to("the ACLs", "/access/acls", &[])
+}
+
+async fn set_quota(cx: Cx, form: Params) -> Result<Plan, Failure> {
+    require(&cx, Operation::DESCRIBE_CONFIGS)?;
+    let (key, limit) = (form.get("key"), form.number::<f64>("value")?);
+    let mut command = Command::new(&cx, "configs").words("--alter");
+    let (mut entity, mut names) = (QuotaEntity::new(), Vec::new());
+    for (field, kind) in [("user", USER), ("client", CLIENT_ID), ("ip", IP)] {
+        let name = form.get(field);
+        if name.is_empty() {
+            continue;
+        }
+        names.push(format!("{field} {name}"));
+        let name = (name != DEFAULT_ENTITY).then(|| name.to_owned());
+        command = command.option("entity-type", format!("{field}s"));
+        command = match &name {
+            Some(name) => command.option("entity-name", name),
+            None => command.words("--entity-default"),
+        };
+        entity.insert(kind.to_owned(), name);
+    }
+    if entity.is_empty() {
+        return Err(invalid("Name a user, a client id or an IP address."));
+    }
+    let old = cx
+        .image()
+        .quotas()
+        .get(&entity)
+        .and_then(|it| it.get(key).copied());
+    let operation = OpData::default().with_key(key.to_owned().into());
+    let (operation, command) = match (limit, old) {
+        (Some(limit), _) => (
+            operation.with_value(limit),
+            command.option("add-config", format!("{key}={limit}")),
+        ),
+        (None, Some(_)) => (
+            operation.with_remove(true),
+            command.option("delete-config", key),
+        ),
+        (None, None) => return Err(invalid("Give a limit. There is no such quota to remove.")),
+    };
+    let entity = entity.into_iter().map(|(kind, name)| {
+        let part = EntityData::default().with_entity_type(kind.into());
+        part.with_entity_name(name.map(Into::into))
+    });
+    let entry = EntryData::default().with_entity(entity.collect());
+    let request =
+        AlterClientQuotasRequest::default().with_entries(vec![entry.with_ops(vec![operation])]);
+    let send = |mut client: Client, request: AlterClientQuotasRequest| async move {
+        for entry in client.any(1, &request).await?.entries {
+            refused(entry.error_code, entry.error_message.as_ref())?;
+        }
+        Ok::<(), Failure>(())
+    };
+    send(cx.client(), request.clone().with_validate_only(true)).await?;
+    let names = names.join(" with ");
+    let done = format!("Changed {key} for {names}.");
+    let back = Back::to("the quotas", "/access/quotas", &[]);
+    let plan = Plan::new(&cx, command, back, move |client, _| async move {
+        send(client, request).await.map(|()| done)
+    });
+    let shown = |limit: Option<f64>| {
+        html! {
+            @if let Some(limit) = limit { code { (limit) } } @else { span.muted { "not set, so a less specific quota holds if there is one" } }
+        }
+    };
+    let effect = html! { "The quota " code { (key) } @if limit.is_some() { " is set for " } @else { " is removed for " } (names) "." };
+    let facts = ui::facts(&[("Now", shown(old)), ("Afterwards", shown(limit))]);
+    Ok(plan
+        .effect(effect)
+        .details("Limit", facts)
+        .basis(format!("{old:?}")))
+}
+
+fn set_password(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
+    let (user, wanted) = (form.get("user").to_owned(), form.get("mechanism"));
+    let old = credentials(cx, &user)?;
+    let mut new = HASHES.to_vec();
+    new.retain(|hash| wanted == "both" || wanted == hash.mechanism());
+    let kept: Vec<Hash> = old.iter().copied().filter(|it| !new.contains(it)).collect();
+    let effect = html! {
+        @if old.is_empty() { "The user " strong { (user) } " is created, with a password for " (mechanisms(&new, " and ")) ". Its permissions are those of the ACLs." }
+        @else { "The user " strong { (user) } " gets a new password for " (mechanisms(&new, " and ")) ". Clients need it for their next connection." }
+    };
+    let is_own = is_own(cx, &user);
+    let starts = new.iter().enumerate().map(|(at, hash)| {
+        let separator = if at == 0 { "" } else { "]," };
+        format!("{separator}{}=[password=", hash.mechanism())
+    });
+    let parts: Vec<String> = starts.chain(["]".to_owned()]).collect();
+    let command = user_command(cx, &user).option_with_password("add-config", &parts);
+    let mut plan = Plan::new(
+        cx,
+        command,
+        back_to_users(),
+        move |client, password| async move {
+            let iterations = *ITERATIONS.start();
+            let requests = new.into_iter().map(|hash| {
+                let salt = new_salt();
+                let upsertion = ScramCredentialUpsertion::default()
+                    .with_name(user.clone().into())
+                    .with_mechanism(hash.code())
+                    .with_iterations(iterations.cast_signed())
+                    .with_salted_password(hash.salted_password(&password, &salt, iterations).into())
+                    .with_salt(salt.into());
+                AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion])
+            });
+            let requests = requests.collect();
+            alter_credentials(client, requests).await?;
+            Ok(format!("Set the password of {user}."))
+        },
+    );
+    plan.secret_label = Some("New password");
+    let stays = html! { "The old password stays valid for " (mechanisms(&kept, " and ")) "." };
+    let plan = plan.effect(effect).warning_if(!kept.is_empty(), stays);
+    let plan = plan.warning_if(is_own, html! { "This is your own account." });
+    Ok(plan.basis(mechanisms(&old, ",")))
+}
+
+fn delete_user(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
+    let user = form.get("user");
+    let old = credentials(cx, user)?;
+    if old.is_empty() {
+        return Err(invalid(format!("There is no SCRAM user {user}.")));
+    }
+    let acl_count = cx
+        .image()
+        .acls
+        .of_principal(&format!("User:{user}"))
+        .count();
+    let effect = html! {
+        "The user " strong { (user) } " loses the password for " (mechanisms(&old, " and ")) ". "
+        "Kafka connections that are open stay until they authenticate again."
+    };
+    let stay = html! { "The user keeps " (counted(acl_count, "ACL")) ", as would a new user of this name." };
+    let requests = old.iter().map(|hash| {
+        let deletion = ScramCredentialDeletion::default()
+            .with_name(user.to_owned().into())
+            .with_mechanism(hash.code());
+        AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion])
+    });
+    let (requests, done) = (requests.collect(), format!("Deleted the user {user}."));
+    let command = user_command(cx, user).option("delete-config", mechanisms(&old, ","));
+    let plan = Plan::new(cx, command, back_to_users(), move |client, _| async move {
+        alter_credentials(client, requests).await.map(|()| done)
+    });
+    let plan = plan.effect(effect).warning_if(0 < acl_count, stay);
+    let plan = plan.warning_if(is_own(cx, user), html! { "This is your own account." });
+    Ok(plan.basis(mechanisms(&old, ",")).confirmed_by(user))
+}
+
+/// A broker takes one change of a user in a request.
+async fn alter_credentials(
+    mut client: Client,
+    requests: Vec<AlterUserScramCredentialsRequest>,
+) -> Result<(), Failure> {
+    for request in requests {
+        for result in client.any(0, &request).await?.results {
+            refused(result.error_code, result.error_message.as_ref())?;
+        }
+    }
+    Ok(())
+}
+
+/// The mechanisms for which the user has a password.
+fn credentials(cx: &Cx, user: &str) -> Result<Vec<Hash>, Failure> {
+    require(cx, Operation::DESCRIBE)?;
+    let image = cx.image();
+    let has = |hash: &Hash| {
+        image
+            .credentials()
+            .get(&(user.to_owned(), hash.code()))
+            .is_some()
+    };
+    Ok(HASHES.into_iter().filter(has).collect())
+}
+
+fn mechanisms(hashes: &[Hash], separator: &str) -> String {
+    let names: Vec<&str> = hashes.iter().map(|it| it.mechanism()).collect();
+    names.join(separator)
+}
+
+fn is_own(cx: &Cx, user: &str) -> bool {
+    cx.user.principal.as_str().strip_prefix("User:") == Some(user)
+}
+
+fn user_command(cx: &Cx, user: &str) -> Command {
+    Command::new(cx, "configs")
+        .words("--alter")
+        .option("user", user)
+}
+
+fn back_to_users() -> Back {
+    Back::to("the users", "/access", &[])
+}
+
+/// The old state comes from the image, so the preview needs the permission of the request that describes it.
+fn require(cx: &Cx, operation: Operation) -> Result<(), Failure> {
+    let forbidden = |_| Failure::forbidden(format!("{operation} on the cluster"));
+    cx.access().cluster(operation).map_err(forbidden)
+}

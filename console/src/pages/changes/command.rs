@@ -1,0 +1,130 @@
+//! The `sordini` command that is equal to a change, as text for a shell.
+
+use std::fmt::{self, Display};
+
+use maud::{Markup, html};
+use security::escape::is_special;
+
+use crate::{context::Cx, ui};
+
+#[derive(Clone)]
+pub(super) struct Command {
+    /// Quoted already.
+    line: String,
+    input: Option<String>,
+    /// False if the tool has no way to say the change.
+    exists: bool,
+}
+
+/// A text that a shell reads as one word.
+struct Quoted<'a>(&'a str);
+
+impl Command {
+    /// A tool that talks to this broker.
+    pub(super) fn new(cx: &Cx, tool: &str) -> Self {
+        let address = cx.address_of(cx.config().node_id);
+        Self::bare(tool).option("bootstrap-server", address.unwrap_or_default())
+    }
+
+    pub(super) fn bare(tool: &str) -> Self {
+        Self {
+            line: format!("sordini {tool}"),
+            input: None,
+            exists: true,
+        }
+    }
+
+    /// Appends words that need no quotes.
+    pub(super) fn words(mut self, words: &'static str) -> Self {
+        self.line = format!("{} {words}", self.line);
+        self
+    }
+
+    pub(super) fn option(mut self, name: &str, value: impl Display) -> Self {
+        let value = value.to_string();
+        // As a word of its own, such a value would be an option.
+        let separator = if value.starts_with('-') { '=' } else { ' ' };
+        self.line += &format!(" --{name}{separator}{}", Quoted(&value));
+        self
+    }
+
+    /// The option once for each value.
+    pub(super) fn options(self, name: &str, values: impl IntoIterator<Item: Display>) -> Self {
+        let values = values.into_iter();
+        values.fold(self, |command, value| command.option(name, value))
+    }
+
+    /// An option whose value has the shell's variable `PASSWORD` between `parts`.
+    pub(super) fn option_with_password(mut self, name: &str, parts: &[String]) -> Self {
+        let parts: Vec<String> = parts.iter().map(|it| Quoted(it).to_string()).collect();
+        self.line += &format!(" --{name} {}", parts.join("\"$PASSWORD\""));
+        self
+    }
+
+    /// An option that names a file, whose text comes through a pipe.
+    pub(super) fn file(mut self, name: &str, text: impl Display) -> Self {
+        self.input = Some(text.to_string());
+        self.option(name, "/dev/stdin")
+    }
+
+    pub(super) fn only_if(mut self, is_equal: bool) -> Self {
+        self.exists &= is_equal;
+        self
+    }
+
+    pub(super) fn card(&self) -> Markup {
+        let body = html! {
+            @if self.exists {
+                (ui::command(self))
+                p.muted { "With TLS or SASL, add " code { "--command-config" } " and your client's properties file." }
+            } @else {
+                p.muted { "The options of " code { "sordini" } " cannot express this change." }
+            }
+        };
+        ui::card("The equal command", body)
+    }
+}
+
+impl Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(input) = &self.input {
+            writeln!(f, r"printf '%s\n' {} |", Quoted(input))?;
+        }
+        f.write_str(&self.line)
+    }
+}
+
+impl Display for Quoted<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = self.0;
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.,:/=@".contains(c);
+        if !text.is_empty() && !text.starts_with('=') && text.chars().all(is_plain) {
+            return f.write_str(text);
+        }
+        if !text.contains(|c| c != '\n' && is_special(c)) {
+            return write!(f, "'{}'", text.replace('\'', r"'\''"));
+        }
+        // A page cannot hold these characters, and a terminal would obey them.
+        write!(f, "$'{}'", text.as_bytes().escape_ascii())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_one_word_and_never_an_option() {
+        for (value, shown) in [
+            ("orders", "--group orders"),
+            ("", "--group ''"),
+            ("--all-groups", "--group=--all-groups"),
+            ("a b; $(c) *", "--group 'a b; $(c) *'"),
+            ("it's", r"--group 'it'\''s'"),
+            ("a\x1b'\u{202e}", r"--group $'a\x1b\'\xe2\x80\xae'"),
+        ] {
+            let command = Command::bare("groups").option("group", value);
+            assert_eq!(command.to_string(), format!("sordini groups {shown}"));
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Changing one setting of a topic, a broker or a group, or the level of a logger.
+
+use client::{Client, refused};
+use config::{Config, Key};
+use kafka_protocol::{
+    messages::{
+        DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+        describe_configs_request::DescribeConfigsResource,
+        describe_configs_response::DescribeConfigsResourceResult,
+        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    },
+    protocol::{Request, StrBytes},
+};
+use maud::{Markup, html};
+use replication::cluster::ResourceKind;
+
+use super::{
+    Action,
+    command::Command,
+    form::Field,
+    plan::{Back, Plan, invalid},
+};
+use crate::{
+    context::{Cx, Params},
+    ui::{self, Failure, Section},
+};
+
+pub(super) const SET: Action = Action {
+    name: "set-config",
+    title: "Change setting",
+    section: Section::Topics,
+    fields: &[
+        Field::required("type", "Type").one_of(&["topics", "brokers", "groups", "broker-loggers"]),
+        Field::optional(
+            "name",
+            "Name",
+            "The topic, the group or the node's id. For brokers, empty means the default of all.",
+        ),
+        Field::required("key", "Key"),
+        Field::required("operation", "Operation")
+            .one_of(&["set", "delete"])
+            .hint("After a delete, the default holds again."),
+        Field::optional(
+            "value",
+            "Value",
+            "A password is asked for in the next step.",
+        ),
+    ],
+    plan: |cx, form| Box::pin(set(cx, form)),
+};
+
+/// A resource with settings, by the codes of Kafka's protocol.
+#[derive(Clone)]
+struct Resource {
+    kind: i8,
+    name: StrBytes,
+    /// The source of the values that are set for this very resource.
+    own_source: i8,
+    /// A broker's own settings are served by that broker alone.
+    broker: Option<i32>,
+}
+
+/// Whether the value of a form may be a password. Like DescribeConfigs, this takes a broker's unknown key for one.
+pub(super) fn is_secret(form: &Params) -> bool {
+    let key = form.get("key").trim();
+    form.get("type") == "brokers"
+        && !key.is_empty()
+        && Config::key(ResourceKind::Broker, key).is_none_or(Key::is_sensitive)
+}
+
+async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
+    let (resource, subject, back) = resource(&form)?;
+    let (key, is_set) = (form.get("key").trim(), form.get("operation") == "set");
+    let value = is_set.then(|| form.get("value").trim().to_owned());
+    let is_secret = is_secret(&form);
+    let is_asked = is_secret && is_set;
+    if !is_asked {
+        resource
+            .alter(cx.client(), key, value.clone(), true)
+            .await?;
+    }
+    let old = resource.describe(cx.client(), key).await?;
+    let old_value = old.as_ref().and_then(|it| it.value.as_deref());
+    let has_own = old
+        .as_ref()
+        .is_some_and(|it| it.config_source == resource.own_source);
+    let mut synonyms = old.iter().flat_map(|it| &it.synonyms);
+    let fallback = synonyms.find(|it| it.source != resource.own_source || *it.name != *key);
+    let shown = |value: Option<&str>| {
+        html! {
+            @match value {
+                _ if is_secret => { span.muted { "hidden" } }
+                None => { span.muted { "the default" } }
+                Some("") => { span.muted { "empty" } }
+                Some(value) => { code { (value) } }
+            }
+        }
+    };
+    let new_value = value
+        .as_deref()
+        .or(fallback.and_then(|it| it.value.as_deref()));
+    let mut facts: Vec<(&str, Markup)> = vec![
+        (
+            "Now",
+            html! { (shown(old_value)) @if !has_own && old_value.is_some() { span.muted { " inherited" } } },
+        ),
+        (
+            "Afterwards",
+            html! { (shown(new_value)) @if !is_set && new_value.is_some() { span.muted { " inherited" } } },
+        ),
+    ];
+    let definition = ResourceKind::from_id(resource.kind).and_then(|it| Config::key(it, key));
+    facts.extend(definition.map(|it| ("Meaning", html! { (it.documentation) })));
+    let effect = html! {
+        code { (key) } @if is_set { " is set for " } @else { " is no longer set for " } (subject) "."
+        @if form.get("type") == "broker-loggers" { " The change lasts until the node restarts." }
+    };
+    let may_delete = may_delete_records(key, old_value, new_value);
+    let (command, basis) = (command(&cx, &form, is_asked), format!("{old_value:?}"));
+    let (done, key) = (format!("Changed {key} for {subject}."), key.to_owned());
+    let mut plan = Plan::new(&cx, command, back, move |client, secret| async move {
+        let value = is_asked.then(|| secret.reveal().to_owned()).or(value);
+        resource.alter(client, &key, value, false).await?;
+        Ok(done)
+    });
+    plan.secret_label = is_asked.then_some("Value");
+    let warning = html! { "With this value, the brokers may delete records that they keep now. Undoing the change does not bring those back." };
+    let plan = plan.effect(effect).warning_if(may_delete, warning);
+    Ok(plan.details("Value", ui::facts(&facts)).basis(basis))
+}
+
+/// The resource, its name in a sentence, and its page.
+fn resource(form: &Params) -> Result<(Resource, String, Back), Failure> {
+    let name = form.get("name");
+    let node = |label| Back::to(label, "/node", &[("id", name)]);
+    let (kind, own_source, subject, back) = match (form.get("type"), name) {
+        ("brokers", "") => (
+            4,
+            3,
+            "all brokers".into(),
+            Back::to("the nodes", "/nodes", &[]),
+        ),
+        (_, "") => return Err(invalid("The field \"Name\" is required.")),
+        ("brokers", _) => (4, 2, format!("node {name}"), node("the node")),
+        ("broker-loggers", _) => (8, 6, format!("the log of node {name}"), node("the node")),
+        ("groups", _) => (
+            32,
+            8,
+            format!("the group {name}"),
+            Back::to("the groups", "/groups", &[]),
+        ),
+        _ => (
+            2,
+            1,
+            format!("the topic {name}"),
+            Back::to("the settings", "/topic/settings", &[("name", name)]),
+        ),
+    };
+    let is_of_broker = form.get("type").starts_with("broker");
+    let resource = Resource {
+        kind,
+        name: name.to_owned().into(),
+        own_source,
+        broker: if is_of_broker {
+            form.number("name")?
+        } else {
+            None
+        },
+    };
+    Ok((resource, subject, back))
+}
+
+fn command(cx: &Cx, form: &Params, has_password: bool) -> Command {
+    let (key, value) = (form.get("key").trim(), form.get("value").trim());
+    let command = Command::new(cx, "configs")
+        .words("--alter")
+        .option("entity-type", form.get("type"));
+    let command = match form.get("name") {
+        "" => command.words("--entity-default"),
+        name => command.option("entity-name", name),
+    };
+    // The tool splits at commas outside of brackets, and drops all brackets.
+    let command = command.only_if(!key.contains([',', '=', '[', ']']));
+    match form.get("operation") {
+        "delete" => command.option("delete-config", key),
+        _ if has_password => {
+            command.option_with_password("add-config", &[format!("{key}=["), "]".into()])
+        }
+        _ if value.contains(['[', ']']) => command.only_if(false),
+        _ if value.contains(',') => command.option("add-config", format!("{key}=[{value}]")),
+        _ => command.option("add-config", format!("{key}={value}")),
+    }
+}
+
+/// Whether the change shortens the retention, or adds a cleanup policy.
+fn may_delete_records(key: &str, old: Option<&str>, new: Option<&str>) -> bool {
+    let limit = |value: Option<&str>| value?.parse::<u64>().ok();
+    match key.strip_prefix("log.").unwrap_or(key) {
+        "retention.ms" | "retention.bytes" => {
+            limit(new).is_some_and(|new| limit(old).is_none_or(|old| new < old))
+        }
+        "cleanup.policy" => ["compact", "delete"].into_iter().any(|policy| {
+            let has = |value: Option<&str>| value.is_some_and(|it| it.contains(policy));
+            has(new) && !has(old)
+        }),
+        _ => false,
+    }
+}
+
+impl Resource {
+    async fn describe(
+        &self,
+        client: Client,
+        key: &str,
+    ) -> Result<Option<DescribeConfigsResourceResult>, Failure> {
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(self.kind)
+            .with_resource_name(self.name.clone())
+            .with_configuration_keys(Some(vec![key.to_owned().into()]));
+        let request = DescribeConfigsRequest::default()
+            .with_resources(vec![resource])
+            .with_include_synonyms(true);
+        let result = self.send(client, 4, &request).await?.results.pop();
+        let result = result.unwrap_or_default();
+        refused(result.error_code, result.error_message.as_ref())?;
+        Ok(result.configs.into_iter().find(|it| *it.name == *key))
+    }
+
+    /// Deletes the key if there is no value.
+    async fn alter(
+        &self,
+        client: Client,
+        key: &str,
+        value: Option<String>,
+        validate_only: bool,
+    ) -> Result<(), Failure> {
+        const SET: i8 = 0;
+        const DELETE: i8 = 1;
+        let config = AlterableConfig::default()
+            .with_name(key.to_owned().into())
+            .with_config_operation(if value.is_some() { SET } else { DELETE })
+            .with_value(value.map(Into::into));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(self.kind)
+            .with_resource_name(self.name.clone())
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(vec![resource])
+            .with_validate_only(validate_only);
+        for result in self.send(client, 1, &request).await?.responses {
+            refused(result.error_code, result.error_message.as_ref())?;
+        }
+        Ok(())
+    }
+
+    async fn send<R: Request>(
+        &self,
+        mut client: Client,
+        version: i16,
+        request: &R,
+    ) -> Result<R::Response, client::Error> {
+        match self.broker {
+            Some(broker) => client.at(broker, version, request).await,
+            None => client.any(version, request).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shorter_retention_or_a_further_policy_may_delete_records() {
+        for (key, old, new, expected) in [
+            ("retention.ms", "1000", "999", true),
+            ("retention.ms", "1000", "1001", false),
+            ("retention.ms", "1000", "-1", false),
+            ("log.retention.bytes", "-1", "5", true),
+            ("cleanup.policy", "compact", "compact,delete", true),
+            ("cleanup.policy", "compact,delete", "compact", false),
+            ("segment.ms", "1000", "1", false),
+        ] {
+            let verdict = may_delete_records(key, Some(old), Some(new));
+            assert_eq!(verdict, expected, "{key} {old} {new}");
+        }
+    }
+}

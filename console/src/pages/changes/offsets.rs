@@ -1,0 +1,159 @@
+//! The offsets that previews are made of: those of logs, and those of the groups that read them.
+
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
+
+use axum::http::StatusCode;
+use client::{EARLIEST, LATEST, Partition, refused};
+use futures_util::future::try_join_all;
+use kafka_protocol::messages::{
+    DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest,
+    describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
+    offset_fetch_request::OffsetFetchRequestGroup,
+};
+use replication::cluster::Topic;
+
+use super::plan::{BASIS, invalid};
+use crate::{
+    context::{Cx, Params},
+    ui::Failure,
+};
+
+pub(super) type Offsets = BTreeMap<Partition, i64>;
+
+/// A group that has offsets in a topic.
+pub(super) struct Reader {
+    pub(super) group: String,
+    pub(super) is_share_group: bool,
+    pub(super) offsets: Offsets,
+}
+
+/// The topic that the field `topic` names. As in Metadata, a user without DESCRIBE does not learn whether it exists.
+pub(super) fn topic(cx: &Cx, form: &Params) -> Result<Arc<Topic>, Failure> {
+    let name = form.get("topic");
+    if !cx.access().sees_topic(name) {
+        return Err(Failure::forbidden(format!("DESCRIBE on the topic {name}")));
+    }
+    let missing = || Failure::new(StatusCode::NOT_FOUND, format!("There is no topic {name}."));
+    cx.image().topic(name).cloned().ok_or_else(missing)
+}
+
+/// The partition that the field `partition` names, or else all.
+pub(super) fn partitions(topic: &Topic, form: &Params) -> Result<Vec<Partition>, Failure> {
+    let name = &topic.name;
+    let of = |index: &i32| (name.to_string(), *index);
+    match form.number("partition")? {
+        None => Ok(topic.partitions.keys().map(of).collect()),
+        Some(index) if topic.partitions.contains_key(&index) => Ok(vec![of(&index)]),
+        Some(index) => Err(invalid(format!("{name} has no partition {index}."))),
+    }
+}
+
+/// The offset for a timestamp in each partition. It is -1 where no record is as new.
+pub(super) async fn at(cx: &Cx, partitions: &[Partition], time: i64) -> Result<Offsets, Failure> {
+    let wanted: Offsets = partitions.iter().map(|it| (it.clone(), time)).collect();
+    let mut offsets = Offsets::new();
+    for (partition, listed) in cx.client().list_offsets(&wanted).await? {
+        let listed = listed.map_err(|refusal| of_partition(&partition, refusal.into()))?;
+        offsets.insert(partition, listed.offset);
+    }
+    Ok(offsets)
+}
+
+/// From the log start offset to the high watermark.
+pub(super) async fn logs(
+    cx: &Cx,
+    partitions: &[Partition],
+) -> Result<BTreeMap<Partition, Range<i64>>, Failure> {
+    let starts = at(cx, partitions, EARLIEST).await?;
+    let ends = at(cx, partitions, LATEST).await?;
+    let logs = starts.into_iter().filter_map(|(partition, start)| {
+        let end = *ends.get(&partition)?;
+        Some((partition, start..end.max(start)))
+    });
+    Ok(logs.collect())
+}
+
+pub(super) fn of_partition((topic, index): &Partition, failure: Failure) -> Failure {
+    let Failure { status, message } = failure;
+    Failure::new(status, format!("{topic}-{index}: {message}"))
+}
+
+/// A line of a plan's basis that [`pinned`] reads.
+pub(super) fn pin((topic, index): &Partition, offset: i64) -> String {
+    format!("{topic} {index} {offset}\n")
+}
+
+/// The offsets that the preview has shown. They hold, although the end of a log has moved since.
+pub(super) fn pinned(form: &Params) -> Offsets {
+    let pins = form.get(BASIS).lines().filter_map(|line| {
+        let mut words = line.split(' ');
+        let partition = (words.next()?.to_owned(), words.next()?.parse().ok()?);
+        Some((partition, words.next()?.parse().ok()?))
+    });
+    pins.collect()
+}
+
+/// The groups with offsets in the topic, as far as the user may describe them.
+pub(super) async fn readers(cx: &Cx, topic: &str) -> Result<Vec<Reader>, Failure> {
+    let brokers = cx.client().brokers().await?.into_keys();
+    let readers: Vec<_> = brokers.map(|id| readers_at(cx, id, topic)).collect();
+    let mut readers: Vec<_> = try_join_all(readers).await?.into_iter().flatten().collect();
+    readers.retain(|reader| !reader.offsets.is_empty());
+    readers.sort_by(|a, b| a.group.cmp(&b.group));
+    Ok(readers)
+}
+
+async fn readers_at(cx: &Cx, broker: i32, topic: &str) -> Result<Vec<Reader>, Failure> {
+    let mut client = cx.client();
+    let listed = client.at(broker, 5, &ListGroupsRequest::default()).await?;
+    refused(listed.error_code, None)?;
+    let (mut of_shares, mut of_others) = (
+        DescribeShareGroupOffsetsRequest::default(),
+        OffsetFetchRequest::default(),
+    );
+    let (mut groups, access) = (listed.groups, cx.access());
+    groups.retain(|group| access.sees_group(&group.group_id));
+    for group in groups {
+        let id = group.group_id;
+        if group.group_type.eq_ignore_ascii_case("share") {
+            let wanted = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id);
+            of_shares.groups.push(wanted.with_topics(None));
+        } else {
+            let wanted = OffsetFetchRequestGroup::default().with_group_id(id);
+            of_others.groups.push(wanted.with_topics(None));
+        }
+    }
+    let mut readers = Vec::new();
+    let mut add = |group: &str, is_share_group, offsets: Vec<(i32, i64)>| {
+        let known = offsets.into_iter().filter(|(_, offset)| 0 <= *offset);
+        readers.push(Reader {
+            group: group.to_owned(),
+            is_share_group,
+            offsets: known
+                .map(|(index, at)| ((topic.into(), index), at))
+                .collect(),
+        });
+    };
+    if !of_others.groups.is_empty() {
+        for group in client.at(broker, 9, &of_others).await?.groups {
+            refused(group.error_code, None)?;
+            let topics = group.topics.iter().filter(|it| it.name.as_str() == topic);
+            let partitions = topics.flat_map(|it| &it.partitions);
+            let offsets = partitions.map(|it| (it.partition_index, it.committed_offset));
+            add(&group.group_id, false, offsets.collect());
+        }
+    }
+    if !of_shares.groups.is_empty() {
+        for group in client.at(broker, 0, &of_shares).await?.groups {
+            refused(group.error_code, group.error_message.as_ref())?;
+            let topics = group
+                .topics
+                .iter()
+                .filter(|it| it.topic_name.as_str() == topic);
+            let partitions = topics.flat_map(|it| &it.partitions);
+            let offsets = partitions.map(|it| (it.partition_index, it.start_offset));
+            add(&group.group_id, true, offsets.collect());
+        }
+    }
+    Ok(readers)
+}

@@ -1,0 +1,249 @@
+//! Registering schemas, deleting subjects, and setting compatibility levels.
+
+use axum::http::{Method, StatusCode};
+use maud::html;
+use serde_json::{Value, json};
+
+use super::{
+    Action,
+    command::Command,
+    form::{self, Field},
+    plan::{Back, Plan, counted, finding, invalid},
+};
+use crate::{
+    context::{Cx, Params},
+    pages::schemas::{
+        diff,
+        subjects::{self, Version, found, path},
+    },
+    ui::{self, Failure, Level, Section, link},
+};
+
+const SUBJECT: Field = Field::required("subject", "Subject")
+    .hint("Such as orders-value, for the values of the topic orders.");
+
+pub(super) const REGISTER: Action = Action {
+    name: "register-schema",
+    title: "Register schema",
+    section: Section::Schemas,
+    fields: &[
+        SUBJECT,
+        Field::required("format", "Format").one_of(&["AVRO", "PROTOBUF", "JSON"]),
+        Field::required("schema", "Schema")
+            .lines()
+            .hint("The preview checks its compatibility, and registers nothing."),
+        Field::optional(
+            "references",
+            "References",
+            "One on each line, such as shop.Address=address:1.",
+        )
+        .lines(),
+    ],
+    plan: |cx, form| Box::pin(register(cx, form)),
+};
+
+pub(super) const DELETE: Action = Action {
+    name: "delete-subject",
+    title: "Delete schemas",
+    section: Section::Schemas,
+    fields: &[
+        SUBJECT,
+        Field::optional("version", "Version", "Empty means all."),
+    ],
+    plan: |cx, form| Box::pin(delete(cx, form)),
+};
+
+pub(super) const SET_COMPATIBILITY: Action = Action {
+    name: "set-compatibility",
+    title: "Set compatibility",
+    section: Section::Schemas,
+    fields: &[
+        Field::optional(
+            "subject",
+            "Subject",
+            "Empty means all subjects without a level of their own.",
+        ),
+        Field::required("level", "Level").one_of(&[
+            "BACKWARD",
+            "BACKWARD_TRANSITIVE",
+            "FORWARD",
+            "FORWARD_TRANSITIVE",
+            "FULL",
+            "FULL_TRANSITIVE",
+            "NONE",
+        ]),
+    ],
+    plan: |cx, form| Box::pin(set_compatibility(cx, form)),
+};
+
+async fn register(cx: Cx, form: Params) -> Result<Plan, Failure> {
+    let (name, format, text) = (form.get("subject"), form.get("format"), form.get("schema"));
+    let references: Vec<&str> = form::lines(form.get("references")).collect();
+    let command = command(&cx, name)?
+        .words("--register")
+        .option("type", format)
+        .options("reference", &references)
+        .file("file", text);
+    let references: Vec<Value> = references
+        .into_iter()
+        .map(reference)
+        .collect::<Result<_, _>>()?;
+    let body = json!({"schemaType": format, "schema": text, "references": references});
+    let check = format!("/compatibility{}/versions?verbose=true", path(name));
+    let verdict = cx.registry(Method::POST, &check, Some(&body)).await?;
+    let known = found(cx.registry(Method::POST, &path(name), Some(&body)).await)?;
+    let latest = found(Version::read(&cx, name, None).await)?;
+    let level = subjects::compatibility(&cx, name).await?;
+
+    let (registry, target) = (cx.clone(), path(name) + "/versions");
+    let back = match latest {
+        Some(_) => back_to(name),
+        None => back_to(""),
+    };
+    let subject = name.to_owned();
+    let mut plan = Plan::new(&cx, command, back, move |_, _| async move {
+        let registered = registry
+            .registry(Method::POST, &target, Some(&body))
+            .await?;
+        Ok(format!(
+            "The schema is registered under {subject}, with id {}.",
+            registered["id"]
+        ))
+    });
+    let is_compatible = verdict["is_compatible"] == true;
+    plan.is_possible = is_compatible && known.is_none();
+    let reasons = verdict["messages"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
+    plan = plan.findings([match (&known, &latest) {
+        (Some(known), _) => finding(Level::Good, html! { "This schema is version " (known["version"].to_string()) " of " (link::subject(name)) " already." }),
+        _ if !is_compatible => finding(Level::Critical, html! {
+            "The schema is not compatible with " (link::subject(name)) " at the level " (level) ", so the registry would refuse it."
+            @for reason in reasons { br; code { (reason) } }
+        }),
+        (None, Some(_)) => finding(Level::Good, html! {
+            "The schema is compatible with " (link::subject(name)) " at the level " (level) ", and becomes its latest version."
+        }),
+        (None, None) => finding(Level::Good, html! { "The schema is valid, and becomes the first version of the new subject " strong { (name) } "." }),
+    }]);
+    let new = subjects::pretty(format, text);
+    Ok(match latest {
+        Some(latest) => plan
+            .details(
+                "Changes from the latest version",
+                diff::render(&latest.pretty(), &new),
+            )
+            .basis(latest.version),
+        None => plan.details("Schema", ui::code(&new)),
+    })
+}
+
+/// `NAME=SUBJECT:VERSION`. A name may be a URL, and a subject may have a context: both hold colons.
+fn reference(line: &str) -> Result<Value, Failure> {
+    let parsed = line.split_once('=').and_then(|(name, rest)| {
+        let (subject, version) = rest.rsplit_once(':')?;
+        Some(json!({"name": name, "subject": subject, "version": version.parse::<i32>().ok()?}))
+    });
+    parsed.ok_or_else(|| {
+        invalid(format!(
+            "The reference \"{line}\" is not NAME=SUBJECT:VERSION."
+        ))
+    })
+}
+
+async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
+    let (name, version) = (form.get("subject"), form.number::<i32>("version")?);
+    let command = command(&cx, name)?
+        .words("--delete")
+        .options("version", version);
+    let all = subjects::versions(&cx, name).await?;
+    let (target, doomed) = match version {
+        None => (path(name), all.clone()),
+        Some(it) if all.contains(&it) => (format!("{}/versions/{it}", path(name)), vec![it]),
+        Some(it) => {
+            return Err(Failure::new(
+                StatusCode::NOT_FOUND,
+                format!("{name} has no version {it}."),
+            ));
+        }
+    };
+    let what = match version {
+        Some(version) => format!("version {version}"),
+        None => counted(doomed.len(), "version"),
+    };
+    let is_all = doomed == all;
+    let effect = html! {
+        (link::subject(name)) " loses " (what) @if is_all { ", and is no longer listed" } ". "
+        "This is a soft delete: the ids stay, so consumers can still decode existing records."
+    };
+    let warning = html! { "A producer that looks up a deleted schema under this subject fails, unless it may register the schema again." };
+    let (registry, done) = (cx.clone(), format!("Soft-deleted {what} of {name}."));
+    let back = back_to(if is_all { "" } else { name });
+    let plan = Plan::new(&cx, command, back, move |_, _| async move {
+        registry.registry(Method::DELETE, &target, None).await?;
+        Ok(done)
+    });
+    let plan = plan.effect(effect).warning_if(true, warning);
+    Ok(plan.basis(format!("{doomed:?}")).confirmed_by(name))
+}
+
+async fn set_compatibility(cx: Cx, form: Params) -> Result<Plan, Failure> {
+    let (name, new) = (form.get("subject"), form.get("level"));
+    let command = command(&cx, name)?.option("set-compatibility", new);
+    let old = subjects::compatibility(&cx, name).await?;
+    let scope = match name {
+        "" => "subjects without their own",
+        name => name,
+    };
+    let effect = html! {
+        "The compatibility level of " strong { (scope) } " changes from " (old) " to " (new) ". "
+        (subjects::meaning(new)) " Existing versions are not checked again."
+    };
+    let (registry, target) = (cx.clone(), subjects::config_path(name));
+    let (body, done) = (
+        json!({"compatibility": new}),
+        format!("Set the compatibility level of {scope} to {new}."),
+    );
+    let plan = Plan::new(&cx, command, back_to(name), move |_, _| async move {
+        registry.registry(Method::PUT, &target, Some(&body)).await?;
+        Ok(done)
+    });
+    Ok(plan.effect(effect).basis(old))
+}
+
+/// An error if this broker's registry is off.
+fn command(cx: &Cx, subject: &str) -> Result<Command, Failure> {
+    let config = cx.config();
+    if !config.registry.is_on {
+        return Err(invalid(
+            "The schema registry is off. The setting sordini.registry.listener turns it on.",
+        ));
+    }
+    let url = config.registry.listener.as_ref().and_then(|listener| {
+        let scheme = if listener.security.protocol.is_encrypted() {
+            "https"
+        } else {
+            "http"
+        };
+        let advertised = cx.address_of(config.node_id)?;
+        Some(match listener.address.ip().is_unspecified() {
+            true => format!(
+                "{scheme}://{}:{}",
+                advertised.rsplit_once(':')?.0,
+                listener.address.port()
+            ),
+            false => format!("{scheme}://{}", listener.address),
+        })
+    });
+    let command = Command::bare("schemas").options("registry", url);
+    Ok(command.options("subject", Some(subject).filter(|it| !it.is_empty())))
+}
+
+fn back_to(subject: &str) -> Back {
+    match subject {
+        "" => Back::to("the schemas", "/schemas", &[]),
+        name => Back::to("the subject", "/subject", &[("name", name)]),
+    }
+}

@@ -1,0 +1,353 @@
+//! Creating and deleting topics, adding partitions, and deleting records.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use client::{Client, Partition, leaderless, refused, topic_name};
+use kafka_protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    create_partitions_request::CreatePartitionsTopic,
+    create_topics_request::{CreatableTopic, CreatableTopicConfig},
+    delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
+    delete_topics_request::DeleteTopicState,
+};
+use maud::html;
+use serde_json::json;
+
+use super::{
+    Action,
+    command::Command,
+    form::{self, Field},
+    offsets::{self, Offsets},
+    plan::{Back, Plan, counted, finding, invalid, table},
+};
+use crate::{
+    context::{Cx, Params},
+    ui::{self, Failure, Finding, Level, Section, link},
+};
+
+pub(super) const TOPIC: Field = Field::required("topic", "Topic");
+pub(super) const ANY_PARTITION: Field =
+    Field::optional("partition", "Partition", "Empty means all.");
+
+const DEFAULT: &str = "Empty means the broker's default.";
+
+/// A finding names so many groups, and counts the rest.
+const GROUPS_MAX: usize = 20;
+
+pub(super) const CREATE: Action = Action {
+    name: "create-topic",
+    title: "Create topic",
+    section: Section::Topics,
+    fields: &[
+        TOPIC,
+        Field::optional("partitions", "Partitions", DEFAULT),
+        Field::optional("replication_factor", "Replication factor", DEFAULT),
+        Field::optional(
+            "configs",
+            "Settings",
+            "One on each line, such as retention.ms=86400000.",
+        )
+        .lines(),
+    ],
+    plan: |cx, form| Box::pin(create(cx, form)),
+};
+
+pub(super) const DELETE: Action = Action {
+    name: "delete-topic",
+    title: "Delete topic",
+    section: Section::Topics,
+    fields: &[TOPIC],
+    plan: |cx, form| Box::pin(delete(cx, form)),
+};
+
+pub(super) const ADD_PARTITIONS: Action = Action {
+    name: "add-partitions",
+    title: "Add partitions",
+    section: Section::Topics,
+    fields: &[
+        TOPIC,
+        Field::required("partitions", "Partitions").hint("The new total."),
+    ],
+    plan: |cx, form| Box::pin(add_partitions(cx, form)),
+};
+
+pub(super) const DELETE_RECORDS: Action = Action {
+    name: "delete-records",
+    title: "Delete records",
+    section: Section::Topics,
+    fields: &[
+        TOPIC,
+        ANY_PARTITION,
+        Field::optional(
+            "offset",
+            "Before offset",
+            "The record at this offset stays. Empty deletes all records up to the preview.",
+        ),
+    ],
+    plan: |cx, form| Box::pin(delete_records(cx, form)),
+};
+
+async fn create(cx: Cx, form: Params) -> Result<Plan, Failure> {
+    let name = form.get("topic").to_owned();
+    let (mut settings, mut configs) = (Vec::new(), Vec::new());
+    for line in form::lines(form.get("configs")) {
+        let pair = line.split_once('=');
+        let (key, value) = pair.ok_or_else(|| invalid(format!("\"{line}\" is not key=value.")))?;
+        let (key, value) = (key.trim().to_owned(), value.trim().to_owned());
+        settings.push(format!("{key}={value}"));
+        let config = CreatableTopicConfig::default().with_name(key.into());
+        configs.push(config.with_value(Some(value.into())));
+    }
+    let mut topic = CreatableTopic::default()
+        .with_name(topic_name(&name))
+        .with_num_partitions(form.number("partitions")?.unwrap_or(-1))
+        .with_replication_factor(form.number("replication_factor")?.unwrap_or(-1))
+        .with_configs(configs);
+    let dry_run = CreateTopicsRequest::default().with_validate_only(true);
+    let (count, factor) = send_create(cx.client(), dry_run, topic.clone()).await?;
+    // The broker hides the numbers from a user without DESCRIBE_CONFIGS.
+    if 0 < count {
+        (topic.num_partitions, topic.replication_factor) = (count, factor);
+    }
+    let (count, factor) = (topic.num_partitions, topic.replication_factor);
+    let command = Command::new(&cx, "topics")
+        .words("--create")
+        .option("topic", &name)
+        .options("partitions", (0 < count).then_some(count))
+        .options("replication-factor", (0 < factor).then_some(factor))
+        .options("config", &settings);
+    let effect = html! {
+        "The topic " strong { (name) } " is created with "
+        @if 0 < count { (counted(count, "partition")) } @else { "the default number of partitions" }
+        @if 0 < factor { " and replication factor " (factor) } "."
+        @for setting in &settings { " It has " code { (setting) } "." }
+    };
+    let is_fragile = factor == 1 && 1 < cx.image().brokers.len();
+    let back = Back::to("the topics", "/topics", &[]);
+    let plan = Plan::new(&cx, command, back, move |client, _| async move {
+        send_create(client, CreateTopicsRequest::default(), topic).await?;
+        Ok(format!("Created the topic {name}."))
+    });
+    let warning = html! { "With one replica, a partition is offline whenever its node is." };
+    let plan = plan.effect(effect).warning_if(is_fragile, warning);
+    Ok(plan.basis(format!("{count} {factor}")))
+}
+
+/// Returns the number of partitions and the replication factor.
+async fn send_create(
+    mut client: Client,
+    request: CreateTopicsRequest,
+    topic: CreatableTopic,
+) -> Result<(i32, i16), Failure> {
+    let request = request
+        .with_topics(vec![topic])
+        .with_timeout_ms(client.timeout_ms());
+    let result = client.any(7, &request).await?.topics.pop();
+    let result = result.ok_or_else(client::unknown_partition)?;
+    refused(result.error_code, result.error_message.as_ref())?;
+    Ok((result.num_partitions, result.replication_factor))
+}
+
+async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
+    let topic = offsets::topic(&cx, &form)?;
+    let (name, id) = (form.get("topic"), topic.id);
+    let partitions = offsets::partitions(&topic, &form)?;
+    // A topic whose leaders are gone can still be deleted.
+    let logs = offsets::logs(&cx, &partitions).await;
+    let effect = html! {
+        "The topic " (link::topic(name)) " is deleted for good, with its " (counted(partitions.len(), "partition"))
+        @match &logs {
+            Ok(logs) => { " and " (records(logs)) "." }
+            Err(failure) => { ". Its records cannot be counted: " (failure.message) }
+        }
+    };
+    let losses = losses(&cx, name, &logs.unwrap_or_default(), true).await;
+    let is_internal = protocol::topic_name::is_internal(name);
+    // The tool takes a regular expression.
+    let command = Command::new(&cx, "topics")
+        .words("--delete")
+        .option("topic", name.replace('.', r"\."));
+    let back = Back::to("the topics", "/topics", &[]);
+    let plan = Plan::new(&cx, command, back, move |mut client, _| async move {
+        let request = DeleteTopicsRequest::default()
+            .with_topics(vec![DeleteTopicState::default().with_topic_id(id)])
+            .with_timeout_ms(client.timeout_ms());
+        for result in client.any(6, &request).await?.responses {
+            refused(result.error_code, result.error_message.as_ref())?;
+        }
+        Ok(format!("Deleted the topic {}.", topic.name))
+    });
+    let warning = html! { "The brokers keep the state of groups or transactions in this topic." };
+    let plan = plan.effect(effect).warning_if(is_internal, warning);
+    Ok(plan.findings(losses).basis(id).confirmed_by(name))
+}
+
+async fn add_partitions(cx: Cx, form: Params) -> Result<Plan, Failure> {
+    let topic = offsets::topic(&cx, &form)?;
+    let (name, old) = (form.get("topic"), topic.partitions.len());
+    let new: i32 = form.number("partitions")?.unwrap_or_default();
+    let wanted = CreatePartitionsTopic::default()
+        .with_name(topic_name(name))
+        .with_count(new)
+        .with_assignments(None);
+    let request = CreatePartitionsRequest::default().with_topics(vec![wanted]);
+    let send = |mut client: Client, request: CreatePartitionsRequest| async move {
+        let request = request.with_timeout_ms(client.timeout_ms());
+        for result in client.any(3, &request).await?.results {
+            refused(result.error_code, result.error_message.as_ref())?;
+        }
+        Ok::<(), Failure>(())
+    };
+    send(cx.client(), request.clone().with_validate_only(true)).await?;
+    let command = Command::new(&cx, "topics")
+        .words("--alter")
+        .option("topic", name.replace('.', r"\."))
+        .option("partitions", new);
+    let done = format!("The topic {name} has {}.", counted(new, "partition"));
+    let plan = Plan::new(&cx, command, back_to(name), move |client, _| async move {
+        send(client, request).await.map(|()| done)
+    });
+    let effect = html! { (link::topic(name)) " grows from " (old) " to " (counted(new, "partition")) ". Partitions cannot be removed." };
+    let warning = html! {
+        "Producers that choose the partition by the key send many keys to another partition afterwards. "
+        "The old and the new records of such a key are not read in order."
+    };
+    let plan = plan.effect(effect).warning_if(true, warning);
+    Ok(plan.basis(format!("{} {old}", topic.id)))
+}
+
+async fn delete_records(cx: Cx, form: Params) -> Result<Plan, Failure> {
+    let topic = offsets::topic(&cx, &form)?;
+    let (name, wanted) = (form.get("topic"), form.number::<i64>("offset")?);
+    let mut doomed = offsets::logs(&cx, &offsets::partitions(&topic, &form)?).await?;
+    let (pinned, mut basis) = (offsets::pinned(&form), format!("{}\n", topic.id));
+    for (partition, log) in &mut doomed {
+        let end = log.end;
+        log.end = wanted.or(pinned.get(partition).copied()).unwrap_or(end);
+        if !(0..=end).contains(&log.end) {
+            let why = invalid(format!("The offset must be between 0 and {end}."));
+            return Err(offsets::of_partition(partition, why));
+        }
+        basis += &offsets::pin(partition, log.end);
+    }
+    doomed.retain(|_, log| !log.is_empty());
+    if doomed.is_empty() {
+        return Err(invalid("There are no such records."));
+    }
+    let losses = losses(&cx, name, &doomed, false).await;
+    let effect = html! { (link::topic(name)) " loses " (records(&doomed)) " for good." };
+    let rows = doomed.iter().map(|((topic, index), log)| {
+        let count = ui::fmt::count(log.end - log.start);
+        let partition = link::partition(topic, *index);
+        [
+            partition,
+            html! { (log.start) },
+            html! { (log.end) },
+            html! { (count) },
+        ]
+    });
+    let details = table(
+        [
+            "Partition",
+            "First offset now",
+            "First offset afterwards",
+            "Deleted",
+        ],
+        rows,
+    );
+    let starts: Offsets = doomed.into_iter().map(|(it, log)| (it, log.end)).collect();
+    let entries = starts.iter().map(
+        |((topic, index), offset)| json!({"topic": topic, "partition": index, "offset": offset}),
+    );
+    let file = json!({"partitions": entries.collect::<Vec<_>>()});
+    let command = Command::new(&cx, "delete-records").file("offset-json-file", file);
+    let plan = Plan::new(
+        &cx,
+        command,
+        back_to(name),
+        move |mut client, _| async move {
+            let leaders = client.leaders(&[&*topic.name]).await?;
+            for (done_count, (partition, offset)) in starts.iter().enumerate() {
+                let leader = leaders.get(partition).copied();
+                let outcome = send_delete_records(&mut client, leader, partition, *offset).await;
+                let mut outcome = outcome.map_err(|it| offsets::of_partition(partition, it));
+                if let (Err(failure), 1..) = (&mut outcome, done_count) {
+                    let done = counted(done_count, "partition");
+                    failure.message += &format!(" The records of {done} before it are deleted.");
+                }
+                outcome?;
+            }
+            let count = counted(starts.len(), "partition");
+            Ok(format!("Deleted the records in {count} of {}.", topic.name))
+        },
+    );
+    let plan = plan.effect(effect).findings(losses).basis(basis);
+    Ok(plan.details("Partitions", details).confirmed_by(name))
+}
+
+async fn send_delete_records(
+    client: &mut Client,
+    leader: Option<i32>,
+    (topic, index): &Partition,
+    offset: i64,
+) -> Result<(), Failure> {
+    let leader = leader.filter(|id| 0 <= *id).ok_or_else(leaderless)?;
+    let partition = DeleteRecordsPartition::default().with_partition_index(*index);
+    let topic = DeleteRecordsTopic::default()
+        .with_name(topic_name(topic))
+        .with_partitions(vec![partition.with_offset(offset)]);
+    let request = DeleteRecordsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(client.timeout_ms());
+    let response = client.at(leader, 2, &request).await?;
+    let mut results = response.topics.iter().flat_map(|it| &it.partitions);
+    Ok(results.try_for_each(|it| refused(it.error_code, None))?)
+}
+
+/// Transaction markers and compacted records have offsets too, so the count is an upper bound.
+fn records(logs: &BTreeMap<Partition, Range<i64>>) -> String {
+    match logs.values().map(|log| log.end - log.start).sum::<i64>() {
+        0 => "no records".to_owned(),
+        count => format!("up to {}", counted(count, "record")),
+    }
+}
+
+/// The groups that have not read all `doomed` records. If the topic goes, the other groups lose their offsets too.
+async fn losses(
+    cx: &Cx,
+    topic: &str,
+    doomed: &BTreeMap<Partition, Range<i64>>,
+    is_whole_topic: bool,
+) -> Vec<Finding> {
+    let readers = match offsets::readers(cx, topic).await {
+        Ok(readers) => readers,
+        Err(failure) => {
+            let sentence =
+                html! { "The groups that read the topic are unknown: " (failure.message) };
+            return vec![finding(Level::Warning, sentence)];
+        }
+    };
+    let mut hit = Vec::new();
+    for reader in &readers {
+        let unread = reader.offsets.iter().filter_map(|(partition, offset)| {
+            let log = doomed.get(partition)?;
+            Some((log.end - log.start.max(*offset)).max(0))
+        });
+        hit.push((unread.sum::<i64>(), reader));
+    }
+    hit.retain(|(unread, _)| is_whole_topic || 0 < *unread);
+    hit.sort_by_key(|(unread, _)| -unread);
+    let rest = hit.len().saturating_sub(GROUPS_MAX);
+    let named = hit.into_iter().take(GROUPS_MAX).map(|(unread, reader)| html! {
+        @if reader.is_share_group { "The queue " (link::queue(&reader.group)) } @else { "The group " (link::group(&reader.group)) }
+        @if is_whole_topic { " loses its offsets in the topic" } @if is_whole_topic && 0 < unread { ", and" }
+        @if 0 < unread { " has not consumed up to " (ui::fmt::count(unread)) " of these records" } "."
+    });
+    let rest = (0 < rest).then(|| html! { "The deletion hits " (counted(rest, "more group")) "." });
+    let sentences = named.chain(rest);
+    sentences.map(|it| finding(Level::Warning, it)).collect()
+}
+
+pub(super) fn back_to(topic: &str) -> Back {
+    Back::to("the partitions", "/topic/partitions", &[("name", topic)])
+}

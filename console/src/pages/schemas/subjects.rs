@@ -1,0 +1,110 @@
+//! The registry's subjects and versions, as its REST API gives them to the user.
+
+use axum::http::{Method, StatusCode};
+use registry::json::Json;
+use serde::{Deserialize, de::DeserializeOwned};
+
+use crate::{context::Cx, ui::Failure};
+
+/// Indentation can make a text a hundred times as long, so a larger schema is shown as it is stored. In bytes.
+const PRETTY_SIZE_MAX: usize = 128 << 10;
+
+#[derive(Deserialize)]
+pub(crate) struct Version {
+    pub(crate) version: i32,
+    pub(super) id: i32,
+    #[serde(rename = "schemaType", default = "avro")]
+    pub(super) format: String,
+    schema: String,
+    #[serde(default)]
+    pub(super) references: Vec<Reference>,
+    /// When it was registered, in milliseconds since the epoch.
+    pub(super) ts: Option<i64>,
+}
+
+/// A version of a subject, and the name under which another schema imports it.
+#[derive(Deserialize)]
+pub(super) struct Reference {
+    #[serde(default)]
+    pub(super) name: String,
+    pub(super) subject: String,
+    pub(super) version: i32,
+}
+
+impl Version {
+    /// Without a number, the latest.
+    pub(crate) async fn read(cx: &Cx, subject: &str, number: Option<i32>) -> Result<Self, Failure> {
+        let number = number.unwrap_or(-1);
+        get(cx, format!("{}/versions/{number}", path(subject))).await
+    }
+
+    pub(crate) fn pretty(&self) -> String {
+        pretty(&self.format, &self.schema)
+    }
+}
+
+pub(super) async fn get<T: DeserializeOwned>(cx: &Cx, target: String) -> Result<T, Failure> {
+    let body = cx.registry(Method::GET, &target, None).await?;
+    serde_json::from_value(body).map_err(|err| Failure::new(StatusCode::BAD_GATEWAY, err))
+}
+
+/// The numbers of the versions that are not deleted, ascending.
+pub(crate) async fn versions(cx: &Cx, subject: &str) -> Result<Vec<i32>, Failure> {
+    get(cx, path(subject) + "/versions").await
+}
+
+/// The level that holds for the subject. The empty subject has the global one.
+pub(crate) async fn compatibility(cx: &Cx, subject: &str) -> Result<String, Failure> {
+    let target = config_path(subject) + "?defaultToGlobal=true";
+    let config = cx.registry(Method::GET, &target, None).await?;
+    let level = config["compatibilityLevel"].as_str();
+    Ok(level.unwrap_or_default().to_owned())
+}
+
+/// What a compatibility level demands of a new version.
+pub(crate) fn meaning(level: &str) -> String {
+    let (direction, others) = match level.strip_suffix("_TRANSITIVE") {
+        Some(direction) => (direction, "all earlier versions"),
+        None => (level, "the version before it"),
+    };
+    match direction {
+        "BACKWARD" => format!("A new version must be able to read records of {others}."),
+        "FORWARD" => format!("Records of a new version must be readable with {others}."),
+        "FULL" => format!("A new version and {others} must be able to read each other's records."),
+        _ => "A new version is not compared with earlier ones.".to_owned(),
+    }
+}
+
+/// Turns the registry's 404 into `None`.
+pub(crate) fn found<T>(outcome: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match outcome {
+        Err(failure) if failure.status == StatusCode::NOT_FOUND => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+/// Avro and JSON Schema with a member on each line. Numbers keep their digits.
+pub(crate) fn pretty(format: &str, text: &str) -> String {
+    let is_json = format != "PROTOBUF" && text.len() <= PRETTY_SIZE_MAX;
+    let json = is_json.then(|| Json::parse(text).ok()).flatten();
+    json.map_or_else(|| text.to_owned(), |json| format!("{json:#}"))
+}
+
+pub(crate) fn path(subject: &str) -> String {
+    format!("/subjects/{}", encoded(subject))
+}
+
+pub(crate) fn config_path(subject: &str) -> String {
+    format!("/config/{}", encoded(subject))
+}
+
+/// For a segment of a path, where `+` is no space, and for a query.
+pub(super) fn encoded(text: &str) -> String {
+    let encoded: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
+    encoded.replace('+', "%20")
+}
+
+/// The registry leaves out the default format.
+fn avro() -> String {
+    "AVRO".to_owned()
+}
