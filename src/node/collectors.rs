@@ -26,16 +26,14 @@ use replication::{
     partition::{Leadership, Partition},
 };
 
-use storage::producers::Ongoing;
-
 use self::{fetchers::FetchRates, quorum::Quorum, stalls::Stalls, workers::Workers};
 use crate::{
-    broker::Broker,
+    broker::{
+        Broker,
+        late_transactions::{is_late, late_before},
+    },
     metrics::{Scrape, list},
 };
-
-/// By how much a transaction outlives `transaction.max.timeout.ms` before Kafka counts it as late (ms).
-const LATE_TRANSACTION_BUFFER_MS: i64 = 5 * 60 * 1000;
 
 /// Registers the broker's collectors. They do not keep the broker alive.
 pub(crate) fn register(broker: &Arc<Broker>) {
@@ -120,9 +118,7 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
         .retain_topics(|topic| topics.contains(topic));
 
     let image = broker.image();
-    let late_before = clock::now()
-        - i64::from(broker.config().transactions.max_timeout_ms)
-        - LATE_TRANSACTION_BUFFER_MS;
+    let late_before = late_before(&broker.config(), clock::now());
     let (mut led, mut late) = (0, 0);
     let (mut under_replicated, mut under_min_isr, mut at_min_isr) = (0, 0, 0);
     for partition in &partitions {
@@ -191,11 +187,6 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
         to.gauge(&list::LOG_DIRECTORY_CORDONED, &labels, value);
     }
     to.gauge(&list::CORDONED_LOG_DIRECTORY_COUNT, &[], cordoned as f64);
-}
-
-/// Kafka's rule: the timestamp of the producer's last record decides, and a record without one is never late.
-fn is_late(oldest: Option<Ongoing>, late_before: i64) -> bool {
-    oldest.is_some_and(|oldest| (1..late_before).contains(&oldest.last_timestamp))
 }
 
 fn scrape_log(partition: &Partition, to: &mut Scrape<'_>) {
@@ -275,29 +266,5 @@ fn scrape_cleaner(broker: &Broker, to: &mut Scrape<'_>) {
         let (count, bytes) = cleaner.uncleanable(directory);
         to.gauge(&list::UNCLEANABLE_PARTITIONS_COUNT, &labels, count as f64);
         to.gauge(&list::UNCLEANABLE_BYTES, &labels, bytes as f64);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_transaction_is_late_when_its_time_is_over_and_known() {
-        let late_before = 1_000_000;
-        for (last_timestamp, want) in [
-            (999_999, true),
-            (1_000_000, false),
-            (1, true),
-            (0, false),
-            (-1, false),
-        ] {
-            let oldest = Ongoing {
-                first_offset: 0,
-                last_timestamp,
-            };
-            assert_eq!(is_late(Some(oldest), late_before), want, "{last_timestamp}");
-        }
-        assert!(!is_late(None, late_before));
     }
 }
