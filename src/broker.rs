@@ -34,7 +34,7 @@ pub(crate) mod witness;
 pub(crate) mod yield_budget;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap},
     net::IpAddr,
     sync::{
         Arc, Mutex, MutexGuard,
@@ -179,6 +179,11 @@ impl Broker {
         &self.link
     }
 
+    /// Whether no controller has responded to a heartbeat for a whole session.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        !self.link.is_alone() && self.contact.is_lost(clock::steady_now())
+    }
+
     pub(crate) fn peers(&self) -> &Peers {
         &self.peers
     }
@@ -209,6 +214,16 @@ impl Broker {
 
     pub(crate) fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, Missing> {
         self.partitions.partition(topic, index)
+    }
+
+    /// The bytes in this broker's replicas, by topic. Walks all segments.
+    pub(crate) fn topic_sizes(&self) -> HashMap<Arc<str>, u64> {
+        let mut sizes = HashMap::new();
+        for partition in self.partitions.all() {
+            let topic = Arc::clone(&partition.name().topic);
+            *sizes.entry(topic).or_default() += partition.log().size();
+        }
+        sizes
     }
 
     /// Groups, their members and their offsets.
@@ -328,6 +343,7 @@ impl Broker {
         if let Some(before) = self.partitions.applied_image() {
             self.departures.note(&before, image, Instant::now());
             self.record_changes(&before, image);
+            self.history.note_fencings(&before, image);
         }
         self.partitions.apply(image, clock::now());
         self.groups.follow(image);

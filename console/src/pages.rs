@@ -7,6 +7,11 @@ mod changes;
 mod clients;
 mod events;
 mod schemas;
+mod nodes;
+mod overview;
+mod settings;
+mod topics;
+mod words;
 
 use axum::{Router, http::StatusCode};
 
@@ -19,5 +24,8 @@ pub(crate) fn routes() -> Router {
         .merge(events::routes())
         .merge(changes::routes())
         .merge(schemas::routes())
+        .merge(overview::routes())
+        .merge(nodes::routes())
+        .merge(topics::routes())
         .fallback(async || Failure::new(StatusCode::NOT_FOUND, "There is no such page."))
 }

@@ -5,6 +5,8 @@
 pub mod connections;
 pub mod events;
 pub mod history;
+pub mod status;
+pub mod topics;
 
 use std::fmt;
 

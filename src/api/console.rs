@@ -4,8 +4,11 @@
 //! handler authorizes that user, and leaves out what the user may not see.
 
 mod connections;
+mod disk_usage;
 mod events;
 mod history;
+mod status;
+mod topics;
 
 use std::sync::Arc;
 
@@ -39,6 +42,11 @@ pub(crate) async fn handle(
         reports::history::History => history::handle,
         reports::connections::Connections => connections::handle,
         reports::events::Events => events::handle,
+        reports::status::Status => status::handle,
+        reports::topics::DiskUsage => disk_usage::handle,
+        reports::topics::Logs => topics::logs,
+        reports::topics::RemoteSegments => topics::remote_segments,
+        reports::topics::Topics => topics::load,
     }
 }
 

@@ -380,6 +380,13 @@ impl Cleaner {
         self.state().stopped
     }
 
+    /// Whether the cleaner has given up on a partition's log.
+    pub(crate) fn is_uncleanable(&self, partition: &Partition) -> bool {
+        let state = self.state();
+        !state.uncleanable.is_empty()
+            && (state.uncleanable).contains_key(&Place::of(partition, &partition.home()))
+    }
+
     /// The number of uncleanable logs in a directory, and their uncompacted bytes.
     pub(crate) fn uncleanable(&self, directory: &Directory) -> (usize, u64) {
         let state = self.state();

@@ -6,13 +6,14 @@
 mod sampler;
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use console::reports::history::{Line, Lines, STEP_MS, Subject, VALUES_MAX};
 use network::clock;
+use replication::cluster::ClusterImage;
 
 use self::sampler::Sampler;
 use super::Broker;
@@ -35,6 +36,7 @@ pub(crate) struct History {
     node: Mutex<Rings>,
     pub(crate) topics: Busiest,
     pub(crate) groups: Busiest,
+    fenced_at: Mutex<BTreeMap<i32, i64>>,
 }
 
 /// The lines of the busiest subjects of one kind, by name.
@@ -90,6 +92,22 @@ pub(crate) async fn keep(broker: Arc<Broker>) {
 }
 
 impl History {
+    /// When brokers were fenced that still are, in milliseconds since the epoch. It lacks fencings before this broker's start.
+    pub(crate) fn fenced_at(&self) -> BTreeMap<i32, i64> {
+        lock(&self.fenced_at).clone()
+    }
+
+    pub(super) fn note_fencings(&self, before: &ClusterImage, after: &ClusterImage) {
+        let is_fenced = |id: &i32| after.brokers.get(id).is_some_and(|it| it.fenced);
+        let mut fenced_at = lock(&self.fenced_at);
+        fenced_at.retain(|id, _| is_fenced(id));
+        for (id, broker) in &before.brokers {
+            if !broker.fenced && is_fenced(id) {
+                fenced_at.insert(*id, after.timestamp);
+            }
+        }
+    }
+
     pub(crate) fn lines(&self, subject: &Subject) -> Lines {
         match subject {
             Subject::Node => lock(&self.node).lines(),
@@ -141,6 +159,15 @@ impl Busiest {
             subject.add(now, &sample);
             tracked.insert(sample.name, subject);
         }
+    }
+
+    pub(crate) fn names(&self) -> Vec<Arc<str>> {
+        lock(&self.0).keys().cloned().collect()
+    }
+
+    /// Whether a busy subject may be without lines.
+    pub(crate) fn is_full(&self) -> bool {
+        SUBJECTS_MAX <= lock(&self.0).len()
     }
 
     pub(crate) fn lines(&self, name: &str) -> Lines {

@@ -38,7 +38,7 @@ use tiered::{
     bucket::{self, Bucket},
     index::{self, Index},
     lineage::Lineage,
-    segment::PartitionId,
+    segment::{PartitionId, Segment},
 };
 use tokio::sync::Semaphore;
 use tracing::{error, warn};
@@ -190,6 +190,28 @@ impl Tiering {
 
     pub(crate) fn leads_tiered(&self, partition: &Partition) -> bool {
         partition.check_epoch(-1).is_ok() && partition.log().config().tiering.is_some()
+    }
+
+    /// At most `max` remote segments that end at or after `offset`. The index may be behind its topic, so they must decide nothing.
+    pub(crate) async fn known_segments(
+        &self,
+        partition: PartitionId,
+        offset: i64,
+        max: usize,
+    ) -> Result<Vec<Segment>, Error> {
+        let index = self.remote.index.load_full();
+        let scan = move || {
+            let mut segments = Vec::new();
+            index.scan(partition, offset, |segment| {
+                segments.push(segment);
+                match segments.len() < max {
+                    true => ControlFlow::Continue(()),
+                    false => ControlFlow::Break(()),
+                }
+            })?;
+            Ok(segments)
+        };
+        self.blocking(scan).await
     }
 
     /// A setting in force, dynamic changes included.

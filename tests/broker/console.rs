@@ -1,6 +1,7 @@
 //! The web console, by HTTP. `compat-tests/console` tests it in a browser.
 
 mod clients;
+mod cluster;
 mod listener;
 mod login;
 

@@ -57,6 +57,14 @@ pub struct Line {
     pub values: Vec<Option<f32>>,
 }
 
+/// The mean change of a line over its last minutes.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Trend {
+    pub per_second: f64,
+    /// At most 15 minutes.
+    pub over_ms: i64,
+}
+
 /// The name of a node's metric for the bytes in use on the file system of a log directory.
 pub fn disk_used(path: &str) -> String {
     format!("disk_used:{path}")
@@ -103,6 +111,21 @@ impl Line {
         *self.values.last()?
     }
 
+    /// `None` with fewer than two recent values.
+    pub fn trend(&self) -> Option<Trend> {
+        // Retention frees space in steps, by default every five minutes.
+        const STEPS_MAX: i64 = 15 * 60_000 / STEP_MS;
+        let values = (0..=STEPS_MAX).zip(self.values.iter().rev());
+        let mut known = values.filter_map(|(back, value)| Some((back, f64::from((*value)?))));
+        let (newest, oldest) = (known.next()?, known.last()?);
+        let over_ms = (oldest.0 - newest.0) * STEP_MS;
+        let per_second = (newest.1 - oldest.1) * 1000.0 / over_ms as f64;
+        Some(Trend {
+            per_second,
+            over_ms,
+        })
+    }
+
     fn at(&self, time_ms: i64) -> Option<f32> {
         let back = usize::try_from(self.end_ms.saturating_sub(time_ms) / STEP_MS).ok()?;
         *self.values.iter().nth_back(back)?
@@ -116,6 +139,22 @@ mod tests {
     fn line(end: i64, values: &[Option<f32>]) -> Line {
         let (end_ms, values) = (end * STEP_MS, values.to_vec());
         Line { end_ms, values }
+    }
+
+    #[test]
+    fn a_trend_is_of_the_known_values_of_the_last_quarter_hour() {
+        let trend = |values: &[Option<f32>]| {
+            line(1000, values)
+                .trend()
+                .map(|it| (it.per_second, it.over_ms))
+        };
+        assert_eq!(trend(&[None, Some(1.0)]), None);
+        assert_eq!(
+            trend(&[Some(10.0), None, Some(50.0), None]),
+            Some((2.0, 20_000))
+        );
+        let settled = [vec![Some(0.0)], vec![Some(7.0); 91]].concat();
+        assert_eq!(trend(&settled), Some((0.0, 900_000)));
     }
 
     #[test]

@@ -41,11 +41,7 @@ impl Sampler {
     pub(super) fn sample(&mut self, broker: &Broker, now: i64) {
         let at = Instant::now();
         let seconds = at.duration_since(self.at).as_secs_f64();
-        let mut sizes: HashMap<Arc<str>, u64> = HashMap::new();
-        for partition in broker.partitions().all() {
-            let topic = Arc::clone(&partition.name().topic);
-            *sizes.entry(topic).or_default() += partition.log().size();
-        }
+        let sizes = broker.topic_sizes();
         self.sample_node(broker, now, seconds, sizes.values().sum());
         self.sample_topics(broker, now, seconds, sizes);
         (self.at, self.is_first) = (at, false);

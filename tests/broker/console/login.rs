@@ -19,7 +19,7 @@ fn start(properties: &[(&str, &str)]) -> TestBroker {
 }
 
 /// A client with the session's cookie, if the form is accepted.
-fn log_in(broker: &TestBroker, form: &str) -> Option<Http> {
+pub(super) fn log_in(broker: &TestBroker, form: &str) -> Option<Http> {
     let response = broker.console().call("POST", "/login", form);
     let (cookie, _) = response.header("Set-Cookie")?.split_once(';')?;
     Some(broker.console().with("Cookie", cookie))

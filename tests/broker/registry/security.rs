@@ -47,7 +47,7 @@ pub(crate) const SASL: [(&str, &str); 7] = [
     ("connection.failed.authentication.delay.ms", "0"),
 ];
 
-const AUTHORIZER: (&str, &str) = (
+pub(crate) const AUTHORIZER: (&str, &str) = (
     "authorizer.class.name",
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 );
@@ -186,7 +186,7 @@ pub(crate) fn set_password(client: &mut Client, user: &'static str, password: &s
 }
 
 /// Allows an operation on the topic `orders`.
-fn allow(client: &mut Client, principal: &'static str, operation: Operation) {
+pub(crate) fn allow(client: &mut Client, principal: &'static str, operation: Operation) {
     let acl = AclCreation::default()
         .with_resource_type(ResourceType::TOPIC.0)
         .with_resource_name("orders".into())

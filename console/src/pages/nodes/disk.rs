@@ -1,0 +1,324 @@
+//! What fills a disk: the time left, the topics by growth, and why retention or compaction frees nothing.
+
+use std::{collections::HashSet, mem::discriminant};
+
+use config::TopicConfig;
+use maud::{Markup, html};
+
+use super::survey::Broker;
+use crate::{
+    context::Cx,
+    pages::{
+        topics::health::config_of,
+        words::{count, finding, key, known, list, node},
+    },
+    reports::{
+        connections::Connection,
+        history::{Line, Trend, disk_used},
+        status::Directory,
+        topics::{Cause, Obstacle, TopicUsage},
+    },
+    ui::{self, Finding, Level, Table, fmt, link},
+};
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// A shorter trend raises no alarm, because retention runs every five minutes by default.
+const TREND_MIN_MS: i64 = 5 * 60_000;
+
+/// An active segment is worth a finding from this size on. Every new compacted topic has only that segment.
+const NOTABLE_BYTES: u64 = 1 << 20;
+
+/// So many of a topic's producers are named.
+const PRODUCERS_MAX: usize = 3;
+
+/// A log directory, and the growth of its file system.
+pub(crate) struct Disk<'a> {
+    node: i32,
+    directory: &'a Directory,
+    trend: Option<Trend>,
+}
+
+impl<'a> Disk<'a> {
+    pub(crate) fn all(node: i32, broker: &'a Broker) -> impl Iterator<Item = Self> {
+        let directories = broker.status.iter().flat_map(|it| &it.directories);
+        directories.map(move |directory| Self {
+            node,
+            directory,
+            trend: broker
+                .lines
+                .get(&disk_used(&directory.path))
+                .and_then(Line::trend),
+        })
+    }
+
+    pub(super) fn finding(&self) -> Option<Finding> {
+        let (id, path) = (self.node, &self.directory.path);
+        let Some(space) = self.directory.space else {
+            let sentence = html! { (node(id)) " has a log directory that has failed: " code { (path) } ". Its replicas are offline until the node restarts." };
+            return Some(finding(Level::Critical, sentence));
+        };
+        let forecast = self
+            .trend
+            .filter(|it| TREND_MIN_MS <= it.over_ms)
+            .zip(self.left_ms());
+        let forecast = forecast.filter(|(_, left_ms)| *left_ms < 24 * HOUR_MS);
+        let level = match (forecast, self.used_share()?) {
+            (Some((_, ..HOUR_MS)), _) | (_, 0.98..) => Level::Critical,
+            (Some(_), _) | (_, 0.9..) => Level::Warning,
+            _ => return None,
+        };
+        let sentence = html! {
+            (node(id)) " has " (fmt::bytes(space.usable_bytes)) " of " (fmt::bytes(space.total_bytes)) " free for " code { (path) } "."
+            @if let Some((trend, left_ms)) = forecast {
+                " The disk is full in " (roughly(left_ms)) " if it keeps the growth of the last "
+                (fmt::duration(trend.over_ms)) ", " (fmt::byte_rate(trend.per_second)) "."
+            }
+        };
+        Some(finding(level, sentence))
+    }
+
+    fn used_share(&self) -> Option<f64> {
+        let space = self.directory.space?;
+        Some(1.0 - space.usable_bytes as f64 / space.total_bytes as f64)
+    }
+
+    /// `None` unless the file system grows.
+    #[allow(clippy::cast_possible_truncation)] // The cast saturates.
+    fn left_ms(&self) -> Option<i64> {
+        let trend = self.trend.filter(|it| 0.0 < it.per_second)?;
+        Some((1000.0 * self.directory.space?.usable_bytes as f64 / trend.per_second) as i64)
+    }
+}
+
+pub(crate) fn table(cx: &Cx, disks: Vec<Disk<'_>>) -> Markup {
+    Table::new(cx, "disks", disks)
+        .column("Node", |it| link::node(it.node))
+        .sorted_by(|it| it.node)
+        .column("Directory", |it| {
+            html! {
+                span.mono { (it.directory.path) }
+                @if it.directory.space.is_none() { " " (ui::badge(Level::Critical, "failed")) }
+                @if it.directory.is_cordoned { " " (ui::badge(Level::Info, "cordoned")) }
+            }
+        })
+        .number("Logs", |it| fmt::bytes(it.directory.log_bytes))
+        .sorted_by(|it| it.directory.log_bytes)
+        .column("File system", |it| known(it.used_share().map(ui::meter)))
+        .number("Free", |it| {
+            let space = it.directory.space;
+            known(space.map(|it| {
+                format!(
+                    "{} of {}",
+                    fmt::bytes(it.usable_bytes),
+                    fmt::bytes(it.total_bytes)
+                )
+            }))
+        })
+        .sorted_by(|it| it.directory.space.map(|it| it.usable_bytes))
+        .number("Growth", |it| growth(it.trend))
+        .sorted_by(|it| it.trend.map(|it| key(it.per_second)))
+        .number("Full in", |it| known(it.left_ms().map(roughly)))
+        .sorted_by(|it| it.left_ms().unwrap_or(i64::MAX))
+        .render()
+}
+
+/// The topics of one node. `connections` are that node's.
+pub(super) fn topics(cx: &Cx, usages: &[TopicUsage], connections: &[Connection]) -> Markup {
+    let (image, config, access) = (cx.image(), cx.config(), cx.access());
+    Table::new(cx, "topics", usages.iter().collect::<Vec<_>>())
+        .column("Topic", |it| link::topic(&it.name))
+        .number("Size", |it| fmt::bytes(it.size_bytes))
+        .sorted_by(|it| it.size_bytes)
+        .number("Growth", |it| growth(it.growth))
+        .sorted_by(|it| it.growth.map(|it| key(it.per_second)))
+        .column("Retention", |it| {
+            let is_visible = access.sees_configs(&it.name);
+            known(is_visible.then(|| retention(&config_of(&image, &config, &it.name))))
+        })
+        .column("Producers", |it| producers(&it.name, connections))
+        .empty(html! { p.muted { "No topic that you may see has records on this node." } })
+        .render()
+}
+
+/// The obstacles of topics on one or more nodes, each kind once for a topic.
+pub(crate) fn topic_findings(cx: &Cx, usages: &[(i32, Vec<TopicUsage>)]) -> Vec<Finding> {
+    let (mut findings, mut said) = (Vec::new(), HashSet::new());
+    for (id, usage) in usages
+        .iter()
+        .flat_map(|(id, all)| all.iter().map(move |it| (*id, it)))
+    {
+        let is_internal = crate::pages::topics::is_internal(&cx.config(), &usage.name);
+        for obstacle in &usage.obstacles {
+            let is_ordinary = match obstacle.cause {
+                Cause::ActiveSegment { .. } => is_internal || usage.size_bytes < NOTABLE_BYTES,
+                Cause::UnlimitedRetention => is_internal,
+                _ => false,
+            };
+            if !is_ordinary && said.insert((&usage.name, discriminant(&obstacle.cause))) {
+                findings.push(explain(id, usage, obstacle));
+            }
+        }
+    }
+    findings
+}
+
+fn explain(id: i32, usage: &TopicUsage, obstacle: &Obstacle) -> Finding {
+    let (topic, index) = (&*usage.name, obstacle.partition);
+    let partition = link::partition(topic, index);
+    let settings = ui::url("/topic/settings", &[("name", topic)]);
+    let sentence = match obstacle.cause {
+        Cause::UnlimitedRetention => html! {
+            (link::topic(topic)) " has unlimited retention: its " a href=(settings) { "settings" } " free nothing by age or by size."
+        },
+        Cause::ActiveSegment { segment_bytes } => html! {
+            (partition) " has only its active segment, which may grow to " (fmt::bytes(segment_bytes.into()))
+            ". Retention frees only whole segments, and compaction only closed ones. A smaller "
+            a href=(settings) { "segment.bytes or segment.ms" } " frees space sooner."
+        },
+        Cause::FutureTimestamp { timestamp } => html! {
+            (partition) " has a timestamp in the future, " (fmt::time(timestamp))
+            ", in its oldest segment. retention.ms counts from then, and frees no later segment before that one."
+        },
+        Cause::Uncleanable => html! {
+            (partition) " is uncleanable on node " (link::node(id)) ": compaction has given up on it. The node's log says why."
+        },
+        Cause::CleanerStopped => html! {
+            (link::topic(topic)) " is not compacted on node " (link::node(id)) ", whose log cleaner is off or has stopped."
+        },
+        Cause::OpenTransaction { first_offset } => html! {
+            (partition) " has an " a href="/transactions" { "open transaction" } " from offset " (link::record(topic, index, first_offset))
+            ". No later record is compacted or copied to remote storage until it ends."
+        },
+        Cause::LateCopies { bytes, since } => html! {
+            (partition) " has " (fmt::bytes(bytes)) " that wait for their copy to "
+            a href=(ui::url("/topic/tiered", &[("name", topic)])) { "remote storage" } " since " (fmt::time(since))
+            ". Only copied segments leave the disk."
+        },
+    };
+    // These two may be just what the topic's owner wants.
+    match obstacle.cause {
+        Cause::UnlimitedRetention | Cause::ActiveSegment { .. } => finding(Level::Info, sentence),
+        _ => finding(Level::Warning, sentence),
+    }
+}
+
+/// Names the topic that grows fastest. `usages` are in the order of their report.
+pub(super) fn fastest(usages: &[TopicUsage], connections: &[Connection]) -> Option<Finding> {
+    let usage = usages.first()?;
+    let growth = usage.growth.filter(|it| 0.0 < it.per_second)?;
+    let sentence = html! {
+        (link::topic(&usage.name)) " grows fastest, by " (fmt::byte_rate(growth.per_second)) " in the last "
+        (fmt::duration(growth.over_ms)) ", and has " (fmt::bytes(usage.size_bytes)) " here."
+        @if !writers(&usage.name, connections).is_empty() { " It is written by " (producers(&usage.name, connections)) "." }
+    };
+    Some(finding(Level::Info, sentence))
+}
+
+/// `7 d or 10 GiB a partition, compacted`
+pub(crate) fn retention(config: &TopicConfig) -> String {
+    let limits = |ms: i64, bytes: i64| {
+        let size = u64::try_from(bytes).map(|it| fmt::bytes(it) + " a partition");
+        let limits = (0 <= ms).then(|| fmt::duration(ms)).into_iter().chain(size);
+        limits.reduce(|age, size| format!("{age} or {size}"))
+    };
+    let log = &config.log;
+    let whole = limits(log.retention_ms, log.retention_bytes).filter(|_| log.delete);
+    let text = match (whole, log.compact) {
+        (Some(limits), true) => limits + ", compacted",
+        (Some(limits), false) => limits,
+        (None, true) => "compacted".to_owned(),
+        (None, false) => "unlimited".to_owned(),
+    };
+    let copied = log.tiering.filter(|it| !it.copy_disable);
+    match copied.and_then(|it| limits(it.local_retention_ms, it.local_retention_bytes)) {
+        Some(local) => format!("{text}; locally {local}"),
+        None => text,
+    }
+}
+
+fn producers(topic: &str, connections: &[Connection]) -> Markup {
+    let writers = writers(topic, connections);
+    let named = writers.iter().take(PRODUCERS_MAX);
+    html! {
+        (list(named.map(|(id, principal)| link::client(id, principal))))
+        @if PRODUCERS_MAX < writers.len() { " and " (count(writers.len() - PRODUCERS_MAX)) " more" }
+        @if writers.is_empty() { a.muted href=(ui::url("/topic/producers", &[("name", topic)])) { "none at this node" } }
+    }
+}
+
+/// The client ids and principals that write to a topic, the connection with the most bytes first.
+fn writers<'a>(topic: &str, connections: &'a [Connection]) -> Vec<(&'a str, &'a str)> {
+    let mut written: Vec<(u64, (&str, &str))> = Vec::new();
+    for connection in connections {
+        let found = connection.topics.iter().find(|it| it.topic == topic);
+        written
+            .extend(found.map(|it| (it.bytes, (&*connection.client_id, &*connection.principal))));
+    }
+    written.sort_unstable_by(|a, b| b.cmp(a));
+    let mut seen = HashSet::new();
+    let clients = written.into_iter().map(|(_, client)| client);
+    clients.filter(|client| seen.insert(*client)).collect()
+}
+
+fn growth(trend: Option<Trend>) -> Markup {
+    known(trend.map(|it| html! {
+        span title={ "In the last " (fmt::duration(it.over_ms)) } { (fmt::byte_rate(it.per_second)) }
+    }))
+}
+
+/// A forecast deserves only its largest unit.
+fn roughly(ms: i64) -> String {
+    let unit = match ms / HOUR_MS {
+        ..2 => 60_000,
+        2..48 => HOUR_MS,
+        48..8760 => 24 * HOUR_MS,
+        _ => return "more than a year".to_owned(),
+    };
+    fmt::duration((ms / unit).max(1) * unit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{pages::words::texts, reports::status::Space};
+
+    /// The finding of a disk of 100 GiB.
+    fn verdict(free_gib: u64, mib_per_second: f64, over_minutes: i64) -> String {
+        let directory = Directory {
+            path: "/data".to_owned(),
+            space: Some(Space {
+                total_bytes: 100 << 30,
+                usable_bytes: free_gib << 30,
+            }),
+            ..Directory::default()
+        };
+        let trend = Trend {
+            per_second: mib_per_second * 1_048_576.0,
+            over_ms: over_minutes * 60_000,
+        };
+        let disk = Disk {
+            node: 1,
+            directory: &directory,
+            trend: Some(trend),
+        };
+        texts(disk.finding().as_slice()).concat()
+    }
+
+    #[test]
+    fn a_disk_has_a_finding_when_it_is_nearly_full_or_fills_within_a_day() {
+        assert_eq!(verdict(50, 0.1, 15), "");
+        assert_eq!(verdict(50, -5.0, 15), "");
+        assert_eq!(verdict(50, 100.0, 4), "");
+        assert_eq!(
+            verdict(9, 0.0, 15),
+            "Warning: Node 1 has 9 GiB of 100 GiB free for /data."
+        );
+        assert_eq!(
+            verdict(50, 2.0, 15),
+            "Warning: Node 1 has 50 GiB of 100 GiB free for /data. The disk is full in 7 h if it keeps the growth of the last 15 min, 2 MiB/s."
+        );
+        assert!(verdict(50, 100.0, 5).starts_with("Critical"));
+        assert!(verdict(1, 0.0, 5).starts_with("Critical"));
+    }
+}

@@ -1,0 +1,307 @@
+//! The verdicts on nodes and on the controller quorum (pure). They follow the alerts of `docs/monitoring.md`.
+
+use maud::html;
+
+use super::{
+    disk::Disk,
+    survey::{Broker, Quorum, Survey},
+};
+use crate::{
+    pages::words::{counted, finding, list, naming, node},
+    reports::{
+        history::{REFUSED_CONNECTIONS, STEP_MS},
+        status::NodeStatus,
+    },
+    ui::{self, Finding, Level, fmt},
+};
+
+const CERTIFICATE_NOTICE_MS: i64 = 7 * 86_400_000;
+const REGISTRY_AGE_MAX_MS: i64 = 60_000;
+
+/// The samples of five minutes.
+const RECENT_VALUES: usize = 30;
+
+/// The findings of the quorum, of all nodes and of all partitions. Causes come before their effects.
+pub(crate) fn of_cluster(survey: &Survey) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(of_quorum(&survey.quorum));
+    findings.extend(
+        survey
+            .node_ids()
+            .into_iter()
+            .flat_map(|id| of_node(survey, id)),
+    );
+    findings.extend(survey.health.findings());
+    findings
+}
+
+pub(super) fn of_node(survey: &Survey, id: i32) -> Vec<Finding> {
+    let broker = survey.brokers.get(&id);
+    let absence = broker.and_then(|broker| absence(survey, id, broker));
+    let mut findings = Vec::from_iter(absence.or_else(|| of_voter(survey, id)));
+    if let Some(broker) = broker {
+        findings.extend(Disk::all(id, broker).filter_map(|disk| disk.finding()));
+        findings.extend(refused_connections(id, broker));
+        if let Some(status) = &broker.status {
+            findings.extend(of_replicas(id, status));
+            findings.extend(of_services(id, status, survey.now));
+        }
+    }
+    findings
+}
+
+pub(super) fn of_quorum(quorum: &Quorum) -> Option<Finding> {
+    let cause = match quorum {
+        Quorum::Forbidden => return None,
+        Quorum::Silent(voters) => html! {
+            "No active controller responds."
+            @if !voters.is_empty() { " It needs a majority of the voters " (list(voters)) "." }
+        },
+        Quorum::Led { voters, .. } => {
+            let responding = voters.iter().filter(|it| !it.is_silent).count();
+            if voters.len() < 2 * responding {
+                return None;
+            }
+            html! { "The controller quorum has no majority: the active controller hears from " (responding) " of " (voters.len()) " voters." }
+        }
+    };
+    let effect = " Until that changes, no broker takes over from one that fails, and the partitions' state on this page may be old.";
+    Some(finding(Level::Critical, html! { (cause) (effect) }))
+}
+
+fn absence(survey: &Survey, id: i32, broker: &Broker) -> Option<Finding> {
+    let share = survey.health.by_node.get(&id);
+    if broker.is_fenced {
+        let troubled = || share.into_iter().flat_map(|it| it.troubled.iter().rev());
+        let level = troubled().map(|(state, _)| state.level()).max();
+        let sentence = html! {
+            (node(id))
+            @if broker.silence.is_none() { " is fenced" } @else { " is away" }
+            @if let Some(since) = survey.fenced_at(id) { " since " (fmt::time(since)) }
+            @for (state, count) in troubled() { "; " (state.clause(*count)) }
+            "."
+        };
+        return Some(finding(level.unwrap_or(Level::Warning), sentence));
+    }
+    if let Some(why) = &broker.silence {
+        let leaders = share.map_or(0, |it| it.leaders);
+        let reason = why.split_once(": ").map_or(&**why, |(_, reason)| reason);
+        let sentence = html! {
+            (node(id)) " does not respond (" (reason.trim_end_matches('.')) "). It is not fenced yet, and leads "
+            (counted(leaders, "partition", "partitions")) "."
+        };
+        let level = if 0 < leaders {
+            Level::Critical
+        } else {
+            Level::Warning
+        };
+        return Some(finding(level, sentence));
+    }
+    let stopping = html! { (node(id)) " is shutting down, and hands over its partitions." };
+    broker.is_stopping.then(|| finding(Level::Info, stopping))
+}
+
+fn of_voter(survey: &Survey, id: i32) -> Option<Finding> {
+    let voter = survey.voter(id)?;
+    let sentence = match (voter.is_silent, voter.lag) {
+        (true, _) => html! {
+            (node(id)) ", a controller, is away"
+            @if let Some(since) = voter.heard_at { " since " (fmt::time(since)) }
+            ": it does not respond to the active controller."
+        },
+        (false, Some(lag)) if voter.is_behind => html! {
+            (node(id)) ", a controller, is behind the metadata log by " (fmt::count(lag))
+            @if lag == 1 { " record." } @else { " records." }
+        },
+        (false, _) => return None,
+    };
+    Some(finding(Level::Warning, sentence))
+}
+
+fn refused_connections(id: i32, broker: &Broker) -> Option<Finding> {
+    let rates = broker.lines.get(REFUSED_CONNECTIONS)?.values.iter().rev();
+    let rates: f32 = rates.take(RECENT_VALUES).flatten().sum();
+    let refused = (rates * STEP_MS as f32 / 1000.0).max(1.0);
+    let sentence = html! {
+        (node(id)) " has refused connections in the last 5 minutes, about " (format!("{refused:.0}"))
+        ". It has reached max.connections, max.connections.per.ip or its limit of open files."
+    };
+    (0.0 < rates).then(|| finding(Level::Warning, sentence))
+}
+
+fn of_replicas(id: i32, status: &NodeStatus) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if 0 < status.offline_replicas {
+        let replicas = counted(status.offline_replicas, "replica", "replicas");
+        let sentence = html! { (node(id)) " cannot use " (replicas) ". Its log says why." };
+        findings.push(finding(Level::Critical, sentence));
+    }
+    let held_up = html! { "read_committed consumers wait for it: see the " a href="/transactions" { "transactions" } "." };
+    for (affected, problem, effect) in [
+        (
+            &status.failed_fetchers,
+            "has stopped following the leader of",
+            html! { "Its log says why." },
+        ),
+        (
+            &status.uncleanable,
+            "cannot compact",
+            html! { "Such a log grows. The node's log says why." },
+        ),
+        (
+            &status.late_transactions,
+            "has a transaction beyond its timeout in",
+            held_up,
+        ),
+        (
+            &status.late_copies,
+            "is late with the copies to remote storage of",
+            html! { "Their segments stay on its disk. Check the bucket, the copy quota and open transactions." },
+        ),
+    ] {
+        if 0 < affected.count {
+            let partitions = counted(affected.count, "partition", "partitions");
+            let sentence =
+                html! { (node(id)) " " (problem) " " (partitions) (naming(affected)) " " (effect) };
+            findings.push(finding(Level::Warning, sentence));
+        }
+    }
+    findings
+}
+
+fn of_services(id: i32, status: &NodeStatus, now: i64) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if status.is_cut_off {
+        let sentence =
+            html! { (node(id)) " gets no response to its heartbeats from a controller." };
+        findings.push(finding(Level::Warning, sentence));
+    }
+    for (listener, end) in &status.certificates {
+        let (level, verb) = match end.saturating_sub(now) {
+            ..=0 => (Level::Critical, " has expired"),
+            1..CERTIFICATE_NOTICE_MS => (Level::Warning, " expires"),
+            _ => continue,
+        };
+        let sentence = html! { (node(id)) " has a certificate that" (verb) " at " (fmt::time(*end)) ", on the listener " (listener) "." };
+        findings.push(finding(level, sentence));
+    }
+    let age = status
+        .registry_age_ms
+        .filter(|age| REGISTRY_AGE_MAX_MS < *age);
+    if age.is_some() || status.is_registry_unread {
+        let sentence = html! {
+            (node(id)) " has not read the topic of the " a href=(ui::url("/schemas", &[])) { "schema registry" } " to its end "
+            @match age { Some(age) => { "for " (fmt::duration(age)) } None => "yet" }
+            ". It serves only the schemas that it knows."
+        };
+        findings.push(finding(Level::Warning, sentence));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        pages::{nodes::survey::Voter, topics::health::State, words::texts},
+        reports::history::Line,
+    };
+
+    /// The findings of the brokers 1 and 2 and the voters 1 to 3, after a change to a healthy cluster.
+    fn findings(change: impl FnOnce(&mut Survey, &mut Broker, &mut [Voter])) -> Vec<String> {
+        let (mut survey, mut second) = (Survey::default(), Broker::default());
+        let mut voters = [1, 2, 3].map(|id| Voter {
+            id,
+            ..Voter::default()
+        });
+        survey.brokers.insert(1, Broker::default());
+        change(&mut survey, &mut second, &mut voters);
+        survey.brokers.insert(2, second);
+        survey.quorum = Quorum::Led {
+            leader: 1,
+            epoch: 1,
+            high_watermark: 9,
+            voters: voters.into(),
+        };
+        texts(&of_cluster(&survey))
+    }
+
+    #[test]
+    fn a_node_that_is_away_has_one_finding_with_its_effect() {
+        assert_eq!(findings(|_, _, _| ()), [""; 0]);
+        let fenced = findings(|survey, broker, voters| {
+            (broker.is_fenced, broker.silence) = (true, Some(String::new()));
+            voters[1].is_silent = true;
+            let status = NodeStatus {
+                fenced_at: [(2, 1000)].into(),
+                ..NodeStatus::default()
+            };
+            survey.brokers.entry(1).or_default().status = Some(status);
+            let share = survey.health.by_node.entry(2).or_default();
+            share.troubled.insert(State::UnderMinIsr, 14);
+        });
+        let sentence =
+            "Critical: Node 2 is away since 1970-01-01 00:00:01; 14 partitions refuse acks=all.";
+        assert_eq!(fenced, [sentence]);
+
+        let silent = findings(|survey, broker, _| {
+            broker.silence = Some("Node 2 does not respond: it was silent for 2s".to_owned());
+            survey.health.by_node.entry(2).or_default().leaders = 1;
+        });
+        let sentence = "Critical: Node 2 does not respond (it was silent for 2s). It is not fenced yet, and leads 1 partition.";
+        assert_eq!(silent, [sentence]);
+    }
+
+    #[test]
+    fn voters_are_away_or_behind_and_two_of_three_cost_the_majority() {
+        let behind =
+            findings(|_, _, voters| (voters[2].is_behind, voters[2].lag) = (true, Some(7)));
+        assert_eq!(
+            behind,
+            ["Warning: Node 3, a controller, is behind the metadata log by 7 records."]
+        );
+        let one = findings(|_, _, voters| voters[2].is_silent = true);
+        assert_eq!(
+            one,
+            [
+                "Warning: Node 3, a controller, is away: it does not respond to the active controller."
+            ]
+        );
+        let two =
+            findings(|_, _, voters| (voters[1].is_silent, voters[2].is_silent) = (true, true));
+        assert!(
+            two[0].starts_with("Critical: The controller quorum has no majority"),
+            "{two:?}"
+        );
+    }
+
+    #[test]
+    fn a_brokers_alerts_begin_at_their_thresholds() {
+        let alerts = |certificate_end, registry_age, refused_ago: usize| {
+            findings(|_, broker, _| {
+                broker.status = Some(NodeStatus {
+                    certificates: vec![("SSL".to_owned(), certificate_end)],
+                    registry_age_ms: Some(registry_age),
+                    ..NodeStatus::default()
+                });
+                let values = [vec![Some(0.5)], vec![Some(0.0); refused_ago]].concat();
+                broker
+                    .lines
+                    .insert(REFUSED_CONNECTIONS.to_owned(), Line { end_ms: 0, values });
+            })
+        };
+        assert_eq!(
+            alerts(CERTIFICATE_NOTICE_MS, REGISTRY_AGE_MAX_MS, 30),
+            [""; 0]
+        );
+        let found = alerts(0, 120_000, 29);
+        let parts = [
+            "last 5 minutes, about 5.",
+            "certificate that has expired",
+            "to its end for 2 min",
+        ];
+        assert_eq!(found.len(), parts.len());
+        for (sentence, part) in found.iter().zip(parts) {
+            assert!(sentence.contains(part), "{sentence}");
+        }
+    }
+}

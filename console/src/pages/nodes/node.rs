@@ -1,0 +1,210 @@
+//! One node: its findings, disks, charts and listeners, and its settings.
+
+use axum::http::StatusCode;
+use maud::{Markup, html};
+use replication::cluster::Endpoint;
+use security::acl::Operation;
+
+use super::{
+    disk::{self, Disk},
+    findings,
+    survey::{Broker, Quorum, Survey},
+};
+use crate::{
+    context::Cx,
+    pages::{
+        settings::{self, Kind},
+        words::{counted, known},
+    },
+    reports::{
+        connections::Connections,
+        history::{
+            BYTES_IN, BYTES_OUT, CONNECTIONS, CPU, Line, MEMORY, PRODUCE_P99, RECORDS_IN, REQUESTS,
+            SIZE,
+        },
+        status::NodeStatus,
+        topics::DiskUsage,
+    },
+    ui::{self, Failure, Page, Section, Table, Unit, fmt},
+};
+
+pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+    let id = node_id(&cx, Operation::DESCRIBE, "DESCRIBE")?;
+    let usage = async {
+        let registered = cx.image().brokers.get(&id).cloned()?;
+        if registered.fenced && id != cx.config().node_id {
+            return None;
+        }
+        let (topics, clients) = (
+            DiskUsage { topic: None },
+            Connections {
+                topic: None,
+                client: None,
+            },
+        );
+        Some(tokio::join!(cx.query(id, &topics), cx.query(id, &clients)))
+    };
+    let (survey, usage) = tokio::join!(Survey::take(&cx), usage);
+    if !survey.node_ids().contains(&id) {
+        return Err(not_found(id));
+    }
+
+    let (broker, voter) = (survey.brokers.get(&id), survey.voter(id));
+    let subtitle = html! {
+        @if let Some(broker) = broker {
+            @let share = survey.health.by_node.get(&id);
+            (super::state(broker)) " Leads " (counted(share.map_or(0, |it| it.leaders), "partition", "partitions"))
+            ", and has " (counted(share.map_or(0, |it| it.replicas), "replica", "replicas")) ". "
+        }
+        @if let (Some(voter), Quorum::Led { leader, .. }) = (voter, &survey.quorum) {
+            "In the quorum: " (super::voter_state(voter, *leader))
+        }
+    };
+    let (mut filling, mut missing) = (None, Vec::new());
+    match usage {
+        Some((Ok(topics), clients)) => {
+            missing.extend(clients.as_ref().err().map(|refusal| (id, refusal.clone())));
+            let connections = clients.map(|it| it.connections).unwrap_or_default();
+            let mut findings = Vec::from_iter(disk::fastest(&topics, &connections));
+            let table = disk::topics(&cx, &topics, &connections);
+            findings.extend(disk::topic_findings(&cx, &[(id, topics)]));
+            filling = Some(html! { (ui::findings(findings)) (table) });
+        }
+        // A silent node has a finding.
+        Some((Err(refusal), _)) if broker.is_some_and(|it| it.silence.is_none()) => {
+            missing.push((id, refusal))
+        }
+        _ => (),
+    }
+    let status = broker.and_then(|it| it.status.as_ref());
+    let body = html! {
+        (ui::findings(findings::of_node(&survey, id)))
+        @if let Some(broker) = broker.filter(|_| status.is_some()) {
+            (ui::card("Disks", disk::table(&cx, Disk::all(id, broker).collect())))
+            @if let Some(filling) = filling { (ui::card("What fills the disks", filling)) }
+            (charts(broker))
+        }
+        @if broker.is_some() {
+            (ui::card("Listeners", listeners(&cx, id, status)))
+        } @else {
+            p.muted { "This node is only a controller. It has no partitions, and the console has no metrics of it." }
+        }
+    };
+    Ok(frame(&cx, id)
+        .subtitle(subtitle)
+        .missing(&missing)
+        .live()
+        .body(body))
+}
+
+pub(super) async fn settings(cx: Cx) -> Result<Page, Failure> {
+    let id = node_id(&cx, Operation::DESCRIBE_CONFIGS, "DESCRIBE_CONFIGS")?;
+    if !cx.image().brokers.contains_key(&id) {
+        return Err(not_found(id));
+    }
+    let name = id.to_string();
+    let (mut own, mut loggers) = tokio::try_join!(
+        settings::describe(&cx, id, Kind::Broker, &name),
+        settings::describe(&cx, id, Kind::Loggers, &name)
+    )?;
+    let shows_defaults = !cx.params.get("defaults").is_empty();
+    own.retain(|it| shows_defaults || !settings::is_default(it));
+    // The root logger comes first, and then the loggers that differ from it.
+    let root = loggers.iter().find(|it| it.name.as_str() == "root");
+    let root = root.and_then(|it| it.value.clone());
+    loggers.sort_by_key(|it| (it.name.as_str() != "root", it.value == root));
+
+    let toggle = match shows_defaults {
+        true => {
+            html! { a href=(ui::url("/node/settings", &[("id", &name)])) { "Hide the defaults" } }
+        }
+        false => {
+            html! { a href=(ui::url("/node/settings", &[("id", &name), ("defaults", "1")])) { "Show the defaults too" } }
+        }
+    };
+    let body = html! {
+        (ui::card("Settings", settings::table(&cx, Kind::Broker, &name, own)))
+        (ui::card("Log levels", settings::table(&cx, Kind::Loggers, &name, loggers)))
+    };
+    let set = ui::action(
+        &cx,
+        "Change a setting",
+        "set-config",
+        &[("type", "brokers"), ("name", &name)],
+    );
+    Ok(frame(&cx, id).subtitle(toggle).actions(set).body(body))
+}
+
+/// The node that the URL names, if the user has this permission on the cluster.
+fn node_id(cx: &Cx, operation: Operation, label: &str) -> Result<i32, Failure> {
+    if !cx.access().has_cluster(operation) {
+        return Err(Failure::forbidden(format!("{label} on the cluster")));
+    }
+    Ok(cx.params.number("id")?.unwrap_or(cx.config().node_id))
+}
+
+fn not_found(id: i32) -> Failure {
+    Failure::new(
+        StatusCode::NOT_FOUND,
+        format!("Node {id} is not a registered broker."),
+    )
+}
+
+fn frame(cx: &Cx, id: i32) -> Page {
+    let page = Page::new(cx, Section::Nodes, format!("Node {id}"));
+    let tabs = [("Overview", "/node"), ("Settings", "/node/settings")];
+    let tabs = tabs.map(|(label, path)| (label, ui::url(path, &[("id", &id.to_string())])));
+    match cx.image().brokers.contains_key(&id) {
+        true => page.tabs(&tabs),
+        false => page,
+    }
+}
+
+fn charts(broker: &Broker) -> Markup {
+    let none = Line::default();
+    let line = |metric: &str| broker.lines.get(metric).unwrap_or(&none);
+    ui::grid(html! {
+        (ui::chart("Traffic", Unit::ByteRate, &[("In", line(BYTES_IN)), ("Out", line(BYTES_OUT))]))
+        (ui::chart("Records and requests", Unit::Rate, &[("Records in", line(RECORDS_IN)), ("Requests", line(REQUESTS))]))
+        (ui::chart("Produce latency", Unit::Millis, &[("p99", line(PRODUCE_P99))]))
+        (ui::chart("Size", Unit::Bytes, &[("Logs", line(SIZE))]))
+        (ui::chart("CPU", Unit::Count, &[("% of a core", line(CPU))]))
+        (ui::chart("Memory", Unit::Bytes, &[("Resident", line(MEMORY))]))
+        (ui::chart("Connections", Unit::Count, &[("Open", line(CONNECTIONS))]))
+    })
+}
+
+fn listeners(cx: &Cx, id: i32, status: Option<&NodeStatus>) -> Markup {
+    const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+    let endpoints: Vec<Endpoint> = cx
+        .image()
+        .brokers
+        .get(&id)
+        .map(|it| it.endpoints.clone())
+        .unwrap_or_default();
+    let certificates = status.map_or(&[][..], |it| &it.certificates[..]);
+    // A controller's listener may have a certificate, and is not advertised to clients.
+    let mut names: Vec<&str> = endpoints.iter().map(|it| &*it.name).collect();
+    names.extend(certificates.iter().map(|(name, _)| &**name));
+    names.sort_unstable();
+    names.dedup();
+    let endpoint = |name: &str| endpoints.iter().find(|it| it.name == name);
+    Table::new(cx, "listeners", names)
+        .column("Listener", |name| name.to_string())
+        .column("Advertised address", |name| {
+            known(endpoint(name).map(|it| html! { span.mono { (it.address()) } }))
+        })
+        .column("Protocol", |name| {
+            let code = endpoint(name).and_then(|it| usize::try_from(it.security_protocol).ok());
+            known(code.and_then(|code| PROTOCOLS.get(code).copied()))
+        })
+        .column("Certificate expires", |name| {
+            known(
+                certificates
+                    .iter()
+                    .find(|(other, _)| other == name)
+                    .map(|(_, end)| fmt::time(*end)),
+            )
+        })
+        .render()
+}

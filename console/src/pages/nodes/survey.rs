@@ -1,0 +1,229 @@
+//! The facts about all nodes, gathered at once. They need no active controller.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use kafka_protocol::messages::{
+    DescribeQuorumRequest,
+    describe_quorum_request::{PartitionData, TopicData},
+    describe_quorum_response::{self, ReplicaState},
+};
+use network::clock;
+use security::acl::Operation;
+
+use crate::{
+    context::{Cx, Gathered, TIMEOUT},
+    pages::topics::health::Health,
+    reports::{
+        Refusal,
+        history::{History, Line, Lines, Subject},
+        status::{NodeStatus, Status},
+    },
+};
+
+/// A voter that is silent for less is not called away, however short `controller.quorum.fetch.timeout.ms` is.
+const SILENCE_MIN: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    /// Milliseconds since the epoch.
+    pub(crate) now: i64,
+    pub(crate) brokers: BTreeMap<i32, Broker>,
+    pub(crate) quorum: Quorum,
+    /// Of the topics that the user may see.
+    pub(crate) health: Health,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Broker {
+    pub(crate) is_fenced: bool,
+    pub(crate) is_stopping: bool,
+    /// The sentence that says why it has not responded.
+    pub(crate) silence: Option<String>,
+    /// `None` and empty without a response, or without DESCRIBE on the cluster.
+    pub(crate) status: Option<NodeStatus>,
+    pub(crate) lines: Lines,
+}
+
+#[derive(Debug, Default)]
+pub(crate) enum Quorum {
+    /// The user lacks DESCRIBE on the cluster.
+    #[default]
+    Forbidden,
+    /// No active controller has responded. These are the voters, as far as this node knows them.
+    Silent(Vec<i32>),
+    Led {
+        leader: i32,
+        epoch: i32,
+        high_watermark: i64,
+        voters: Vec<Voter>,
+    },
+}
+
+/// As the active controller sees it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Voter {
+    pub(crate) id: i32,
+    /// The committed records that it lacks, if that is known.
+    pub(crate) lag: Option<i64>,
+    /// When it last responded, in milliseconds since the epoch. `None` if not since the election.
+    pub(crate) heard_at: Option<i64>,
+    pub(crate) is_silent: bool,
+    /// It has not had all records for longer than an election timeout.
+    pub(crate) is_behind: bool,
+}
+
+impl Survey {
+    pub(crate) async fn take(cx: &Cx) -> Self {
+        let history = History {
+            subject: Subject::Node,
+        };
+        let (statuses, histories, quorum) = tokio::join!(
+            cx.query_all(&Status),
+            cx.query_all(&history),
+            Quorum::describe(cx)
+        );
+        let (image, config, access) = (cx.image(), cx.config(), cx.access());
+        let mut statuses_by_id = BTreeMap::from_iter(statuses.reports);
+        let mut refusals = BTreeMap::from_iter(statuses.missing);
+        let mut histories = BTreeMap::from_iter(histories.reports);
+        let brokers = image.brokers.iter().map(|(id, registered)| {
+            let broker = Broker {
+                is_fenced: registered.fenced,
+                is_stopping: registered.in_controlled_shutdown,
+                silence: match refusals.remove(id) {
+                    Some(Refusal::Failed(why)) => Some(why),
+                    Some(Refusal::Forbidden(_)) | None => None,
+                },
+                status: statuses_by_id.remove(id),
+                lines: histories.remove(id).unwrap_or_default(),
+            };
+            (*id, broker)
+        });
+        let visible = image.topics().filter(|it| access.sees_topic(&it.name));
+        Self {
+            now: clock::now(),
+            brokers: brokers.collect(),
+            quorum,
+            health: Health::of(&image, &config, visible.map(|it| &**it)),
+        }
+    }
+
+    /// Of all brokers and voters.
+    pub(crate) fn node_ids(&self) -> BTreeSet<i32> {
+        let mut ids: BTreeSet<i32> = self.brokers.keys().copied().collect();
+        match &self.quorum {
+            Quorum::Led { voters, .. } => ids.extend(voters.iter().map(|it| it.id)),
+            Quorum::Silent(voters) => ids.extend(voters),
+            Quorum::Forbidden => (),
+        }
+        ids
+    }
+
+    /// The lines of one metric, of the brokers that have it.
+    pub(crate) fn lines<'a>(&'a self, metric: &'a str) -> impl Iterator<Item = &'a Line> {
+        self.brokers
+            .values()
+            .filter_map(move |it| it.lines.get(metric))
+    }
+
+    /// When a fenced broker was fenced, if another one has seen that.
+    pub(crate) fn fenced_at(&self, id: i32) -> Option<i64> {
+        let statuses = self.brokers.values().filter_map(|it| it.status.as_ref());
+        statuses
+            .filter_map(|it| it.fenced_at.get(&id).copied())
+            .min()
+    }
+
+    pub(crate) fn voter(&self, id: i32) -> Option<&Voter> {
+        match &self.quorum {
+            Quorum::Led { voters, .. } => voters.iter().find(|it| it.id == id),
+            Quorum::Forbidden | Quorum::Silent(_) => None,
+        }
+    }
+
+    /// The notice for a page, if the user may not see the nodes' state.
+    pub(crate) fn missing(&self) -> Vec<(i32, Refusal)> {
+        let refusal = Refusal::Forbidden("DESCRIBE on the cluster".to_owned());
+        Vec::from_iter(matches!(self.quorum, Quorum::Forbidden).then_some((-1, refusal)))
+    }
+}
+
+impl Broker {
+    pub(crate) fn last(&self, metric: &str) -> Option<f64> {
+        self.lines.get(metric)?.last().map(f64::from)
+    }
+}
+
+impl Quorum {
+    async fn describe(cx: &Cx) -> Self {
+        if !cx.access().has_cluster(Operation::DESCRIBE) {
+            return Self::Forbidden;
+        }
+        let topic = TopicData::default()
+            .with_topic_name(client::topic_name(replication::controller::TOPIC))
+            .with_partitions(vec![PartitionData::default()]);
+        let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+        let mut client = cx.client();
+        let response = tokio::time::timeout(TIMEOUT, client.any(2, &request)).await;
+        let topics = response.into_iter().flatten().flat_map(|it| it.topics);
+        let config = cx.config();
+        match topics
+            .flat_map(|it| it.partitions)
+            .find(|it| it.error_code == 0)
+        {
+            Some(quorum) => Self::of(
+                &quorum,
+                config.controller_quorum_fetch_timeout.max(SILENCE_MIN),
+            ),
+            None => {
+                let (image, listener) = (cx.image(), config.controller_listener_name.as_deref());
+                let recorded = image.voters(listener.unwrap_or_default());
+                let mut ids: Vec<i32> = recorded.map(|(id, ..)| id).collect();
+                if ids.is_empty() {
+                    ids.extend(config.controller_quorum_voters.iter().map(|it| it.id));
+                }
+                Self::Silent(ids)
+            }
+        }
+    }
+
+    fn of(quorum: &describe_quorum_response::PartitionData, timeout: Duration) -> Self {
+        // The leader's own entry has the present by its clock.
+        let times = quorum
+            .current_voters
+            .iter()
+            .map(|it| it.last_fetch_timestamp);
+        let timeout_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
+        let overdue = times.max().unwrap_or(0).saturating_sub(timeout_ms);
+        let voter = |state: &ReplicaState| {
+            let is_known = 0 <= state.log_end_offset;
+            let lag = is_known.then(|| {
+                quorum
+                    .high_watermark
+                    .saturating_sub(state.log_end_offset)
+                    .max(0)
+            });
+            Voter {
+                id: state.replica_id.0,
+                lag,
+                heard_at: Some(state.last_fetch_timestamp).filter(|at| 0 <= *at),
+                is_silent: state.last_fetch_timestamp < overdue,
+                is_behind: lag != Some(0) && state.last_caught_up_timestamp < overdue,
+            }
+        };
+        Self::Led {
+            leader: quorum.leader_id.0,
+            epoch: quorum.leader_epoch,
+            high_watermark: quorum.high_watermark,
+            voters: quorum.current_voters.iter().map(voter).collect(),
+        }
+    }
+}
+
+/// The sum of a metric over all brokers.
+pub(crate) fn total(history: &Gathered<Lines>, metric: &str) -> Line {
+    Line::sum(history.reports.iter().filter_map(|(_, it)| it.get(metric)))
+}

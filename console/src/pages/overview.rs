@@ -1,0 +1,120 @@
+//! The first page. It answers "Is it the cluster?", also while no controller is active.
+
+use axum::{Router, routing::get};
+use maud::{Markup, html};
+
+use super::{
+    events,
+    nodes::{
+        disk::{self, Disk},
+        findings,
+        survey::{Quorum, Survey},
+    },
+    topics::{self, command},
+    words::{count, counted, finding, known},
+};
+use crate::{
+    context::Cx,
+    reports::{
+        events::Events,
+        history::{BYTES_IN, BYTES_OUT, Line, PRODUCE_P99, RECORDS_IN},
+    },
+    ui::{self, Failure, Finding, Level, Page, Section, Unit, fmt},
+};
+
+const EVENTS_MAX: usize = 8;
+
+pub(super) fn routes() -> Router {
+    Router::new().route("/", get(page))
+}
+
+async fn page(cx: Cx) -> Result<Page, Failure> {
+    let latest = Events {
+        group: None,
+        topic: None,
+        limit: EVENTS_MAX,
+    };
+    let (survey, events) = tokio::join!(Survey::take(&cx), events::card(&cx, &latest));
+    let mut findings = findings::of_cluster(&survey);
+    if findings.is_empty() {
+        findings.push(all_is_well(&survey));
+    }
+
+    let (image, config, access) = (cx.image(), cx.config(), cx.access());
+    let own = image
+        .topics()
+        .filter(|it| !topics::is_internal(&config, &it.name));
+    let own = own.filter(|it| access.sees_topic(&it.name));
+    let (topic_count, partitions) = own.fold((0, 0), |(topics, sum), it| {
+        (topics + 1, sum + it.partitions.len())
+    });
+    let [bytes_in, bytes_out, records_in] =
+        [BYTES_IN, BYTES_OUT, RECORDS_IN].map(|metric| Line::sum(survey.lines(metric)));
+    let p99 = Line::combine(survey.lines(PRODUCE_P99), f32::max);
+    let rate = |line: &Line| known(line.last().map(|it| fmt::byte_rate(it.into())));
+    let running = survey
+        .brokers
+        .values()
+        .filter(|it| !it.is_fenced && it.silence.is_none());
+    let disks = survey
+        .brokers
+        .iter()
+        .flat_map(|(id, broker)| Disk::all(*id, broker));
+    let disks: Vec<Disk<'_>> = disks.collect();
+
+    let body = html! {
+        (ui::findings(findings))
+        @if topic_count == 0 { (first_steps(&cx)) }
+        (ui::stats(&[
+            ("Brokers", html! { a href="/nodes" { (running.count()) " of " (survey.brokers.len()) } }),
+            ("Topics", html! { a href="/topics" { (count(topic_count)) } }),
+            ("Partitions", html! { (count(partitions)) }),
+            ("In", rate(&bytes_in)),
+            ("Out", rate(&bytes_out)),
+        ]))
+        @if !disks.is_empty() {
+            @if 0 < topic_count {
+                (ui::grid(html! {
+                    (ui::chart("Traffic", Unit::ByteRate, &[("In", &bytes_in), ("Out", &bytes_out)]))
+                    (ui::chart("Records", Unit::Rate, &[("In", &records_in)]))
+                    (ui::chart("Produce latency", Unit::Millis, &[("p99, slowest node", &p99)]))
+                }))
+            }
+            (ui::card("Disks", disk::table(&cx, disks)))
+        }
+        (events)
+    };
+    let page = Page::new(&cx, Section::Overview, "Overview");
+    Ok(page.missing(&survey.missing()).live().body(body))
+}
+
+/// Says only what was checked, which depends on the user's permissions.
+fn all_is_well(survey: &Survey) -> Finding {
+    let brokers = counted(survey.brokers.len(), "broker responds", "brokers respond");
+    let sentence = match survey.quorum {
+        Quorum::Forbidden => {
+            html! { (brokers) ", and every partition that you may see is in sync." }
+        }
+        _ => html! {
+            "The cluster is healthy: " (brokers)
+            @if 0 < survey.health.partitions { ", every partition is in sync," }
+            " and no node reports a problem."
+        },
+    };
+    finding(Level::Good, sentence)
+}
+
+fn first_steps(cx: &Cx) -> Markup {
+    let produce = format!(
+        "echo hello | {}",
+        command(cx, "produce", "--topic greetings")
+    );
+    let body = html! {
+        p { (topics::no_topics(cx)) " Create one, write a record and read it back. Any Kafka client can connect to the same address." }
+        (ui::command(command(cx, "topics", "--create --topic greetings")))
+        (ui::command(produce))
+        (ui::command(command(cx, "consume", "--topic greetings --from-beginning")))
+        p { (ui::action(cx, "Create topic", "create-topic", &[])) }
+    };
+    ui::card("Get started", body)
+}

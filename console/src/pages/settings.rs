@@ -1,0 +1,119 @@
+//! The settings of a topic or a node, each with its source.
+
+use config::Source;
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
+    describe_configs_response::DescribeConfigsResourceResult as Setting,
+};
+use maud::{Markup, html};
+
+use crate::{
+    context::Cx,
+    ui::{self, Failure, Level, Table, fmt},
+};
+
+/// The owner of settings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Topic,
+    Broker,
+    Loggers,
+}
+
+impl Kind {
+    /// Its resource type on the wire, and its entity type in `sordini configs`.
+    fn types(self) -> (i8, &'static str) {
+        match self {
+            Self::Topic => (2, "topics"),
+            Self::Broker => (4, "brokers"),
+            Self::Loggers => (8, "broker-loggers"),
+        }
+    }
+}
+
+/// All settings of the resource `name`, as `broker` has them. The broker leaves out the values of secrets.
+pub(super) async fn describe(
+    cx: &Cx,
+    broker: i32,
+    kind: Kind,
+    name: &str,
+) -> Result<Vec<Setting>, Failure> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(kind.types().0)
+        .with_resource_name(name.to_owned().into())
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default()
+        .with_resources(vec![resource])
+        .with_include_documentation(true);
+    let mut settings = Vec::new();
+    for result in cx.client().at(broker, 4, &request).await?.results {
+        client::refused(result.error_code, result.error_message.as_ref())?;
+        settings.extend(result.configs);
+    }
+    settings.sort_by(|a, b| (is_default(a), &a.name).cmp(&(is_default(b), &b.name)));
+    Ok(settings)
+}
+
+pub(super) fn is_default(setting: &Setting) -> bool {
+    setting.config_source == Source::Default.code()
+}
+
+pub(super) fn table(cx: &Cx, kind: Kind, name: &str, settings: Vec<Setting>) -> Markup {
+    let (id, labels) = match kind {
+        Kind::Loggers => ("loggers", ["Logger", "Level"]),
+        Kind::Topic | Kind::Broker => ("", ["Setting", "Value"]),
+    };
+    let mut table = Table::new(cx, id, settings)
+        .search(|it| it.name.as_str())
+        .column(labels[0], |it| {
+            let help = it.documentation.as_deref().filter(|text| !text.is_empty());
+            html! { span.mono title=[help] { (it.name.as_str()) } }
+        })
+        .sorted_by(|it| it.name.to_string())
+        .column(labels[1], value);
+    if kind != Kind::Loggers {
+        table = table
+            .column("Source", source)
+            .sorted_by(|it| it.config_source);
+    }
+    let change = move |setting: &Setting| {
+        let params = [
+            ("type", kind.types().1),
+            ("name", name),
+            ("key", setting.name.as_str()),
+            ("value", setting.value.as_deref().unwrap_or_default()),
+        ];
+        html! { @if !setting.read_only { (ui::action(cx, "Change", "set-config", &params)) } }
+    };
+    table.number("", change).render()
+}
+
+fn value(setting: &Setting) -> Markup {
+    let Some(value) = setting.value.as_deref() else {
+        return html! { span.muted { @if setting.is_sensitive { "hidden" } @else { "not set" } } };
+    };
+    let name = setting.name.as_str();
+    let readable = match value.parse::<i64>() {
+        Ok(i64::MAX) => Some("no limit".to_owned()),
+        Ok(ms @ 1000..) if name.ends_with(".ms") => Some(fmt::duration(ms)),
+        Ok(size @ 1024..) if name.ends_with(".bytes") => Some(fmt::bytes(size.unsigned_abs())),
+        _ => None,
+    };
+    html! { span.mono { (value) } @if let Some(readable) = readable { " " span.muted { "(" (readable) ")" } } }
+}
+
+fn source(setting: &Setting) -> Markup {
+    let sources = [
+        (Source::Topic, "this topic"),
+        (Source::DynamicBroker, "dynamic, this broker"),
+        (Source::DynamicDefaultBroker, "dynamic, all brokers"),
+        (Source::StaticBroker, "broker's start"),
+    ];
+    match sources
+        .iter()
+        .find(|it| it.0.code() == setting.config_source)
+    {
+        Some((_, label)) => ui::badge(Level::Info, label),
+        None => html! { span.muted { "default" } },
+    }
+}

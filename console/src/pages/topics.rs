@@ -1,0 +1,208 @@
+//! The list of topics, and the routes of a topic's pages.
+
+pub(super) mod health;
+
+mod overview;
+mod partitions;
+mod producers;
+mod tiered;
+
+use std::{collections::HashMap, sync::Arc};
+
+use axum::{Router, http::StatusCode, routing::get};
+use config::Config;
+use maud::{Markup, html};
+use replication::cluster::Topic;
+
+use self::health::State;
+use super::{
+    settings::{self, Kind},
+    words::{count, counted, key, known},
+};
+use crate::{
+    context::{Cx, Gathered},
+    reports::{
+        history::Line,
+        topics::{Load, Log, Rates, TopicLogs, Topics},
+    },
+    ui::{self, Ascending, Failure, Page, Section, Table, fmt, link},
+};
+
+pub(super) fn routes() -> Router {
+    Router::new()
+        .route("/topics", get(list))
+        .route("/topic", get(overview::page))
+        .route("/topic/partitions", get(partitions::page))
+        .route("/topic/producers", get(producers::page))
+        .route("/topic/settings", get(topic_settings))
+        .route("/topic/tiered", get(tiered::page))
+}
+
+struct Row<'a> {
+    topic: &'a Topic,
+    state: State,
+    size_bytes: u64,
+    /// Of each broker on which the topic is among the busiest.
+    rates: Vec<&'a Rates>,
+}
+
+impl Row<'_> {
+    fn rate(&self, of: fn(&Rates) -> f32) -> f64 {
+        self.rates.iter().map(|it| f64::from(of(it))).sum()
+    }
+
+    fn replication_factor(&self) -> usize {
+        let first = self.topic.partitions.values().next();
+        first.map_or(0, |it| it.factor_after_reassignment())
+    }
+}
+
+async fn list(cx: Cx) -> Result<Page, Failure> {
+    let loads = cx.query_all(&Topics).await;
+    let (image, config, access) = (cx.image(), cx.config(), cx.access());
+    let visible = image.topics().filter(|it| access.sees_topic(&it.name));
+    let (internal, mut topics): (Vec<_>, Vec<_>) =
+        visible.partition(|it| is_internal(&config, &it.name));
+    let shows_internal = !cx.params.get("internal").is_empty();
+    if shows_internal {
+        topics.extend(&internal);
+    }
+
+    let loads_of = || loads.reports.iter().map(|(_, load)| load);
+    let mut sizes: HashMap<&str, u64> = HashMap::new();
+    for (name, size) in loads_of().flat_map(|load| &load.sizes) {
+        *sizes.entry(name).or_default() += size;
+    }
+    let rows = topics.iter().map(|topic| {
+        let states = health::states(&image, &config, topic).map(|(.., state)| state);
+        let rates = loads_of().filter_map(|load| load.rates.get(&*topic.name));
+        Row {
+            topic,
+            state: states.max().unwrap_or(State::Healthy),
+            size_bytes: sizes.get(&*topic.name).copied().unwrap_or(0),
+            rates: rates.collect(),
+        }
+    });
+    let partitions = topics.iter().map(|it| it.partitions.len()).sum();
+    let subtitle = html! {
+        (counted(topics.len(), "topic", "topics")) " with " (counted(partitions, "partition", "partitions")) ". "
+        @if shows_internal {
+            a href="/topics" { "Hide internal topics" }
+        } @else if !internal.is_empty() {
+            a href="/topics?internal=1" { "Show " (counted(internal.len(), "internal topic", "internal topics")) }
+        }
+    };
+    let body = html! {
+        (ui::card("", table(&cx, rows.collect())))
+        @if loads_of().any(|load: &Load| load.has_more_rates) {
+            p.muted { "Each broker keeps the rates of its busiest topics only." }
+        }
+    };
+    Ok(Page::new(&cx, Section::Topics, "Topics")
+        .subtitle(subtitle)
+        .actions(ui::action(&cx, "Create topic", "create-topic", &[]))
+        .missing(&loads.missing)
+        .live()
+        .body(body))
+}
+
+fn table(cx: &Cx, rows: Vec<Row<'_>>) -> Markup {
+    let bytes_in: fn(&Rates) -> f32 = |it| it.bytes_in.last().unwrap_or(0.0);
+    let shown = |row: &Row<'_>, of: fn(&Rates) -> f32, format: fn(f64) -> String| {
+        known((!row.rates.is_empty()).then(|| format(row.rate(of))))
+    };
+    let mut table = Table::new(cx, "", rows)
+        .search(|row| &row.topic.name)
+        .column("Topic", |row| link::topic(&row.topic.name))
+        .sorted_by(|row| Arc::clone(&row.topic.name))
+        .column("Health", |row| row.state.badge())
+        .sorted_by(|row| std::cmp::Reverse(row.state))
+        .number("Partitions", |row| count(row.topic.partitions.len()))
+        .sorted_by(|row| row.topic.partitions.len())
+        .number("Replicas", |row| row.replication_factor())
+        .sorted_by(|row| row.replication_factor());
+    if cx.access().has_cluster(security::acl::Operation::DESCRIBE) {
+        table = table
+            .number("On disks", |row| fmt::bytes(row.size_bytes))
+            .sorted_by(|row| row.size_bytes);
+    }
+    table
+        .number("Records in", move |row| {
+            shown(row, |it| it.records_in, fmt::rate)
+        })
+        .sorted_by(|row| key(row.rate(|it| it.records_in)))
+        .number("In", move |row| shown(row, bytes_in, fmt::byte_rate))
+        .sorted_by(move |row| key(row.rate(bytes_in)))
+        .column("", |row| {
+            let line = Line::sum(row.rates.iter().map(|it| &it.bytes_in));
+            html! { @if 1 < line.values.len() { (ui::sparkline(&line.values)) } }
+        })
+        .number("Out", move |row| {
+            shown(row, |it| it.bytes_out, fmt::byte_rate)
+        })
+        .sorted_by(|row| key(row.rate(|it| it.bytes_out)))
+        .default_sort("Topic", Ascending)
+        .empty(ui::empty(
+            no_topics(cx),
+            Some(&command(cx, "topics", "--create --topic greetings")),
+        ))
+        .render()
+}
+
+async fn topic_settings(cx: Cx) -> Result<Page, Failure> {
+    let (page, topic) = frame(&cx)?;
+    let name = &*topic.name;
+    if !cx.access().sees_configs(name) {
+        return Err(Failure::forbidden(format!(
+            "DESCRIBE_CONFIGS on the topic {name}"
+        )));
+    }
+    let own_id = cx.config().node_id;
+    let settings = settings::describe(&cx, own_id, Kind::Topic, name).await?;
+    Ok(page.body(ui::card(
+        "",
+        settings::table(&cx, Kind::Topic, name, settings),
+    )))
+}
+
+/// The frame of a page of the topic that the URL names, and that topic.
+fn frame(cx: &Cx) -> Result<(Page, Arc<Topic>), Failure> {
+    let name = cx.params.get("name");
+    let page = ui::topic_page(cx, name)?;
+    let deleted = || Failure::new(StatusCode::NOT_FOUND, "The topic has just been deleted.");
+    Ok((page, cx.image().topic(name).cloned().ok_or_else(deleted)?))
+}
+
+/// The log of each partition whose leader has responded. After an election, two brokers may believe that they lead.
+fn leaders_logs<'a>(topic: &Topic, logs: &'a Gathered<TopicLogs>) -> HashMap<i32, &'a Log> {
+    let mut by_index = HashMap::new();
+    for (id, logs) in &logs.reports {
+        let is_leader = |index| {
+            topic
+                .partitions
+                .get(&index)
+                .is_some_and(|it| it.leader == *id)
+        };
+        let led = logs.led.iter().filter(|log| is_leader(log.index));
+        by_index.extend(led.map(|log| (log.index, log)));
+    }
+    by_index
+}
+
+pub(super) fn is_internal(config: &Config, topic: &str) -> bool {
+    protocol::topic_name::is_internal(topic) || config.state_topic(topic).is_some()
+}
+
+pub(super) fn no_topics(cx: &Cx) -> Markup {
+    match cx.access().is_guarded() {
+        true => html! { "There is no topic that you may see." },
+        false => html! { "There is no topic yet." },
+    }
+}
+
+/// The command line of a tool that connects to this broker.
+pub(super) fn command(cx: &Cx, tool: &str, arguments: &str) -> String {
+    let address = cx.address_of(cx.config().node_id);
+    let address = address.as_deref().unwrap_or("HOST:PORT");
+    format!("sordini {tool} --bootstrap-server {address} {arguments}")
+}

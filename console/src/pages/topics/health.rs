@@ -1,0 +1,188 @@
+//! The health of partitions, by the cluster's metadata.
+
+use std::{cell::LazyCell, collections::BTreeMap};
+
+use config::{Config, TopicConfig};
+use maud::{Markup, html};
+use replication::cluster::{ClusterImage, PartitionInfo, ResourceKind, Topic};
+
+use crate::{
+    pages::words::{counted, finding, naming},
+    reports::status::Affected,
+    ui::{self, Finding, Level},
+};
+
+/// The state of a partition, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum State {
+    Healthy,
+    UnderReplicated,
+    UnderMinIsr,
+    Offline,
+}
+
+/// The partitions that are not healthy, each under its worst state.
+#[derive(Debug, Default)]
+pub(crate) struct Health {
+    pub(crate) partitions: usize,
+    pub(crate) troubled: BTreeMap<State, Affected>,
+    pub(crate) by_node: BTreeMap<i32, Share>,
+}
+
+/// A node's share of the partitions.
+#[derive(Debug, Default)]
+pub(crate) struct Share {
+    pub(crate) replicas: usize,
+    pub(crate) leaders: usize,
+    /// The numbers of its partitions that are not healthy.
+    pub(crate) troubled: BTreeMap<State, usize>,
+}
+
+/// A topic's settings in force. Showing one needs DESCRIBE_CONFIGS.
+pub(crate) fn config_of(image: &ClusterImage, config: &Config, topic: &str) -> TopicConfig {
+    match image.config(ResourceKind::Topic, topic) {
+        Some(overrides) => config.topic(overrides),
+        None => config.topic(&BTreeMap::new()),
+    }
+}
+
+/// The partitions of a topic by index, with their states.
+pub(crate) fn states<'a>(
+    image: &'a ClusterImage,
+    config: &'a Config,
+    topic: &'a Topic,
+) -> impl Iterator<Item = (i32, &'a PartitionInfo, State)> {
+    // Resolving a topic's settings is slow, and healthy topics do not need it.
+    let min_isr = LazyCell::new(move || config_of(image, config, &topic.name).min_insync_replicas);
+    let partitions = topic.partitions.iter();
+    partitions.map(move |(index, info)| (*index, &**info, State::of(info, || *min_isr)))
+}
+
+impl State {
+    fn of(partition: &PartitionInfo, min_isr: impl FnOnce() -> usize) -> Self {
+        let (isr, replicas) = (partition.isr.len(), partition.replicas.len());
+        if !partition.has_leader() {
+            Self::Offline
+        } else if isr < replicas && isr < min_isr() {
+            Self::UnderMinIsr
+        } else if isr + partition.adding_replicas.len() < replicas {
+            // A replica that a reassignment adds is not missing.
+            Self::UnderReplicated
+        } else {
+            Self::Healthy
+        }
+    }
+
+    pub(crate) fn level(self) -> Level {
+        match self {
+            Self::Healthy => Level::Good,
+            Self::UnderReplicated => Level::Warning,
+            Self::UnderMinIsr | Self::Offline => Level::Critical,
+        }
+    }
+
+    pub(crate) fn badge(self) -> Markup {
+        let label = match self {
+            Self::Healthy => "healthy",
+            Self::UnderReplicated => "under-replicated",
+            Self::UnderMinIsr => "under min ISR",
+            Self::Offline => "offline",
+        };
+        ui::badge(self.level(), label)
+    }
+
+    /// `14 partitions refuse acks=all`
+    pub(crate) fn clause(self, count: usize) -> String {
+        let (one, many) = match self {
+            Self::Healthy => ("partition is healthy", "partitions are healthy"),
+            Self::UnderReplicated => (
+                "partition is under-replicated",
+                "partitions are under-replicated",
+            ),
+            Self::UnderMinIsr => ("partition refuses acks=all", "partitions refuse acks=all"),
+            Self::Offline => ("partition is offline", "partitions are offline"),
+        };
+        counted(count, one, many)
+    }
+}
+
+impl Health {
+    /// The caller leaves out the topics that the user may not see.
+    pub(crate) fn of<'a>(
+        image: &ClusterImage,
+        config: &Config,
+        topics: impl IntoIterator<Item = &'a Topic>,
+    ) -> Self {
+        let mut health = Self::default();
+        for topic in topics {
+            for (index, partition, state) in states(image, config, topic) {
+                health.add(&topic.name, index, partition, state);
+            }
+        }
+        health
+    }
+
+    fn add(&mut self, topic: &str, index: i32, partition: &PartitionInfo, state: State) {
+        self.partitions += 1;
+        if state != State::Healthy {
+            let affected = self.troubled.entry(state).or_default();
+            affected.add(topic, index, |_| true);
+        }
+        for id in &partition.replicas {
+            let share = self.by_node.entry(*id).or_default();
+            share.replicas += 1;
+            share.leaders += usize::from(*id == partition.leader);
+            if state != State::Healthy {
+                *share.troubled.entry(state).or_default() += 1;
+            }
+        }
+    }
+
+    /// Worst first.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let sentence = |(state, affected): (&State, &Affected)| {
+            let why = match state {
+                State::Offline => " Without a leader, nobody can read or write.",
+                State::UnderMinIsr => " The ISR is smaller than min.insync.replicas.",
+                State::UnderReplicated => {
+                    " A replica is away, or does not keep up with its leader."
+                }
+                State::Healthy => "",
+            };
+            let clause = state.clause(affected.count);
+            finding(state.level(), html! { (clause) (naming(affected)) (why) })
+        };
+        self.troubled.iter().rev().map(sentence).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_has_its_worst_state() {
+        for (leader, isr, adding, min_isr, state) in [
+            (1, &[1, 2, 3][..], &[][..], 5, State::Healthy),
+            (1, &[1, 2], &[3], 2, State::Healthy),
+            (1, &[1, 2], &[], 2, State::UnderReplicated),
+            (1, &[1], &[], 2, State::UnderMinIsr),
+            (-1, &[1], &[], 2, State::Offline),
+        ] {
+            let partition = PartitionInfo {
+                replicas: vec![1, 2, 3],
+                isr: isr.to_vec(),
+                removing_replicas: Vec::new(),
+                adding_replicas: adding.to_vec(),
+                leader,
+                leader_recovering: false,
+                leader_epoch: 0,
+                partition_epoch: 0,
+                directories: Vec::new(),
+                eligible_leader_replicas: Vec::new(),
+                last_known_eligible_leader_replicas: Vec::new(),
+            };
+            assert_eq!(State::of(&partition, || min_isr), state, "{partition:?}");
+        }
+    }
+}

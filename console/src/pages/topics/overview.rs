@@ -1,0 +1,130 @@
+//! A topic at a glance: its findings, its traffic and its policy.
+
+use config::TopicConfig;
+use maud::{Markup, html};
+
+use super::{
+    command, frame,
+    health::{Health, config_of},
+    leaders_logs,
+};
+use crate::{
+    context::Cx,
+    pages::{
+        nodes::{disk, survey::total},
+        words::{count, known},
+    },
+    reports::{
+        Refusal,
+        history::{BYTES_IN, BYTES_OUT, History, RECORDS_IN, SIZE, Subject},
+        topics::{DiskUsage, Logs},
+    },
+    ui::{self, Failure, Page, Unit, fmt},
+};
+
+pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+    let (page, topic) = frame(&cx)?;
+    let name = &*topic.name;
+    let logs = Logs {
+        topic: name.to_owned(),
+    };
+    let history = History {
+        subject: Subject::Topic(name.to_owned()),
+    };
+    let usage = DiskUsage {
+        topic: Some(name.to_owned()),
+    };
+    let (logs, history, mut usage) = tokio::join!(
+        cx.query_all(&logs),
+        cx.query_all(&history),
+        cx.query_all(&usage)
+    );
+    // Most users of a topic have no permission on the cluster, and need no reminder of that.
+    usage
+        .missing
+        .retain(|(_, why)| matches!(why, Refusal::Failed(_)));
+
+    let (image, config) = (cx.image(), cx.config());
+    let mut findings = Health::of(&image, &config, [&*topic]).findings();
+    findings.extend(disk::topic_findings(&cx, &usage.reports));
+
+    let led = leaders_logs(&topic, &logs);
+    let offsets = led
+        .values()
+        .map(|log| log.high_watermark.saturating_sub(log.start_offset));
+    let offsets =
+        (led.len() == topic.partitions.len()).then(|| offsets.fold(0, i64::saturating_add));
+    let sizes = logs.reports.iter().filter_map(|(_, logs)| logs.size_bytes);
+    let first = topic.partitions.values().next();
+    let stats = ui::stats(&[
+        ("Partitions", html! { (count(topic.partitions.len())) }),
+        (
+            "Replicas",
+            known(first.map(|it| it.factor_after_reassignment())),
+        ),
+        ("Offsets retained", known(offsets.map(fmt::count))),
+        (
+            "On all disks",
+            known(sizes.reduce(u64::saturating_add).map(fmt::bytes)),
+        ),
+    ]);
+
+    let [bytes_in, bytes_out, records_in, size] =
+        [BYTES_IN, BYTES_OUT, RECORDS_IN, SIZE].map(|metric| total(&history, metric));
+    // The sum lacks the brokers on which the topic is not among the busiest.
+    let holders = logs
+        .reports
+        .iter()
+        .filter(|(_, it)| it.size_bytes.is_some_and(|size| 0 < size));
+    let samplers = history
+        .reports
+        .iter()
+        .filter(|(_, it)| it.contains_key(SIZE));
+    let has_size = !size.values.is_empty() && holders.count() <= samplers.count();
+    let produce = format!(
+        "echo hello | {}",
+        command(&cx, "produce", &format!("--topic {name}"))
+    );
+    let body = html! {
+        (ui::findings(findings))
+        (stats)
+        @if !bytes_in.values.is_empty() {
+            (ui::grid(html! {
+                (ui::chart("Traffic", Unit::ByteRate, &[("In", &bytes_in), ("Out", &bytes_out)]))
+                (ui::chart("Records", Unit::Rate, &[("In", &records_in)]))
+                @if has_size { (ui::chart("Size", Unit::Bytes, &[("All replicas", &size)])) }
+            }))
+        } @else if offsets == Some(0) {
+            (ui::card("", ui::empty(html! { "The topic has no records." }, Some(&produce))))
+        } @else {
+            p.muted { "There are no charts. Every 10 s, each broker samples the topics with the most traffic." }
+        }
+        @if cx.access().sees_configs(name) {
+            (ui::card("Policy", policy(&config_of(&image, &config, name))))
+        }
+    };
+    let params = [("topic", name)];
+    let actions = html! {
+        (ui::action(&cx, "Add partitions", "add-partitions", &params))
+        (ui::action(&cx, "Delete records", "delete-records", &params))
+        (ui::action(&cx, "Delete topic", "delete-topic", &params))
+    };
+    let page = page.missing(&logs.missing).missing(&usage.missing);
+    Ok(page.actions(actions).live().body(body))
+}
+
+fn policy(config: &TopicConfig) -> Markup {
+    let segment = fmt::bytes(config.log.segment_bytes.into());
+    ui::facts(&[
+        ("Retention", html! { (disk::retention(config)) }),
+        (
+            "Segments",
+            html! { (segment) " or " (fmt::duration(config.log.segment_ms)) },
+        ),
+        ("Minimum ISR", html! { (config.min_insync_replicas) }),
+        (
+            "Largest batch",
+            html! { (fmt::bytes(config.max_message_bytes as u64)) },
+        ),
+    ])
+}

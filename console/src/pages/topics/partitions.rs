@@ -1,0 +1,111 @@
+//! A topic's partitions: their replicas, offsets and sizes.
+
+use std::cmp::Reverse;
+
+use maud::{Markup, html};
+use replication::cluster::PartitionInfo;
+
+use super::{
+    frame,
+    health::{self, State},
+    leaders_logs,
+};
+use crate::{
+    context::Cx,
+    pages::words::{known, nodes},
+    reports::topics::{Log, Logs},
+    ui::{self, Failure, Level, Page, Table, fmt, link},
+};
+
+struct Row<'a> {
+    index: i32,
+    info: &'a PartitionInfo,
+    state: State,
+    log: Option<&'a Log>,
+}
+
+pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+    let (page, topic) = frame(&cx)?;
+    let name = &*topic.name;
+    let logs = cx
+        .query_all(&Logs {
+            topic: name.to_owned(),
+        })
+        .await;
+    let (image, config, led) = (cx.image(), cx.config(), leaders_logs(&topic, &logs));
+    let rows = health::states(&image, &config, &topic).map(|(index, info, state)| Row {
+        index,
+        info,
+        state,
+        log: led.get(&index).copied(),
+    });
+    let table = Table::new(&cx, "", rows.collect::<Vec<_>>())
+        .column("Partition", |row| {
+            let index = row.index.to_string();
+            let records = ui::url("/topic/records", &[("name", name), ("partition", &index)]);
+            html! { a href=(records) { (index) } }
+        })
+        .sorted_by(|row| row.index)
+        .column("Health", |row| {
+            html! {
+                (row.state.badge())
+                @if row.info.is_reassigning() { " " (ui::badge(Level::Info, "reassigning")) }
+            }
+        })
+        .sorted_by(|row| Reverse(row.state))
+        .column("Leader", |row| {
+            known(row.info.has_leader().then(|| link::node(row.info.leader)))
+        })
+        .sorted_by(|row| row.info.leader)
+        .column("Replicas", |row| nodes(&row.info.replicas))
+        .column("Not in the ISR", |row| {
+            let replicas = row.info.replicas.iter().copied();
+            nodes(
+                &replicas
+                    .filter(|id| !row.info.isr.contains(id))
+                    .collect::<Vec<_>>(),
+            )
+        })
+        .number("Start offset", |row| {
+            known(row.log.map(|it| fmt::count(it.start_offset)))
+        })
+        .sorted_by(|row| row.log.map(|it| it.start_offset))
+        .number("High watermark", |row| {
+            known(row.log.map(|it| fmt::count(it.high_watermark)))
+        })
+        .sorted_by(|row| row.log.map(|it| it.high_watermark))
+        .number("Size", |row| {
+            known(row.log.and_then(|it| it.size_bytes).map(fmt::bytes))
+        })
+        .sorted_by(|row| row.log.and_then(|it| it.size_bytes))
+        .number("", |row| actions(&cx, name, row))
+        .render();
+    let add = ui::action(&cx, "Add partitions", "add-partitions", &[("topic", name)]);
+    Ok(page
+        .actions(add)
+        .missing(&logs.missing)
+        .live()
+        .body(ui::card("", table)))
+}
+
+fn actions(cx: &Cx, topic: &str, row: &Row<'_>) -> Markup {
+    let (info, index) = (row.info, row.index.to_string());
+    let replicas: Vec<String> = info.replicas.iter().map(i32::to_string).collect();
+    let replicas = replicas.join(",");
+    let params = [
+        ("topic", topic),
+        ("partition", &index),
+        ("replicas", &replicas),
+    ];
+    let preferred = info.preferred_leader();
+    html! {
+        @if info.leader != preferred && info.has_leader() && info.isr.contains(&preferred) {
+            (ui::action(cx, "Elect preferred leader", "elect-leaders", &params[..2])) " "
+        }
+        @if info.is_reassigning() {
+            (ui::action(cx, "Cancel", "cancel-reassignment", &params[..2]))
+        } @else {
+            (ui::action(cx, "Reassign", "reassign", &params))
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! A tiered topic: the local and remote ranges of its partitions, and the remote segments of one of them.
+
+use maud::{Markup, html};
+
+use super::{frame, leaders_logs};
+use crate::{
+    context::Cx,
+    pages::words::{known, nodes},
+    reports::topics::{Log, Logs, RemoteSegment, RemoteSegments, SEGMENTS_MAX, Tiered},
+    ui::{self, Failure, Level, Page, Table, fmt},
+};
+
+pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+    let (page, topic) = frame(&cx)?;
+    let name = &*topic.name;
+    if !replication::partitions::is_tiered(&cx.image(), &topic) {
+        let sentence =
+            html! { "The topic is not tiered: it does not have remote.storage.enable=true." };
+        return Ok(page.body(ui::empty(sentence, None)));
+    }
+    let partition = cx.params.number("partition")?.unwrap_or(0);
+    let offset = cx.params.number("offset")?.unwrap_or(0_i64).max(0);
+    let info = topic.partitions.get(&partition);
+    let leader = info.filter(|it| it.has_leader()).map(|it| it.leader);
+    let segments = async {
+        let query = RemoteSegments {
+            topic: name.to_owned(),
+            partition,
+            offset,
+        };
+        Some(cx.query(leader?, &query).await)
+    };
+    let logs = Logs {
+        topic: name.to_owned(),
+    };
+    let (logs, segments) = tokio::join!(cx.query_all(&logs), segments);
+
+    let led = leaders_logs(&topic, &logs);
+    let rows = topic.partitions.iter().filter_map(|(index, info)| {
+        let log = *led.get(index)?;
+        Some((log, log.tiered?, info.leader))
+    });
+    let segments = match segments {
+        Some(Ok(segments)) => remote_segments(&cx, name, partition, segments),
+        Some(Err(refusal)) => html! { p.muted { (refusal.to_string()) } },
+        None => html! { p.muted { "The partition does not exist, or has no leader." } },
+    };
+    let body = html! {
+        (ui::card("Partitions", ranges(&cx, name, rows.collect())))
+        (ui::card(&format!("Remote segments of partition {partition}"), segments))
+    };
+    Ok(page.missing(&logs.missing).body(body))
+}
+
+/// A row is a log, its tiered part and its leader.
+fn ranges(cx: &Cx, topic: &str, rows: Vec<(&Log, Tiered, i32)>) -> Markup {
+    Table::new(cx, "", rows)
+        .column("Partition", |(log, ..)| {
+            let index = log.index.to_string();
+            html! { a href=(ui::url("/topic/tiered", &[("name", topic), ("partition", &index)])) { (index) } }
+        })
+        .sorted_by(|(log, ..)| log.index)
+        .column("Leader", |(.., leader)| nodes(&[*leader]))
+        .column("Only remote", |(log, it, _)| range(log.start_offset, it.local_start_offset))
+        .column("Local", |(log, it, _)| range(it.local_start_offset, log.high_watermark))
+        .number("Remote size", |(_, it, _)| known(it.remote_bytes.map(fmt::bytes)))
+        .sorted_by(|(_, it, _)| it.remote_bytes)
+        .number("Local size", |(log, ..)| known(log.size_bytes.map(fmt::bytes)))
+        .sorted_by(|(log, ..)| log.size_bytes)
+        .number("Waiting for a copy", |(_, it, _)| known(it.copy_lag_bytes.map(fmt::bytes)))
+        .sorted_by(|(_, it, _)| it.copy_lag_bytes)
+        .empty(html! { p.muted { "No leader has responded." } })
+        .render()
+}
+
+fn remote_segments(cx: &Cx, topic: &str, partition: i32, segments: Vec<RemoteSegment>) -> Markup {
+    let last = segments.get(SEGMENTS_MAX - 1);
+    let next = last.map(|it| it.end_offset.saturating_add(1).to_string());
+    let table = Table::new(cx, "segments", segments)
+        .column("Offsets", |it| {
+            range(it.start_offset, it.end_offset.saturating_add(1))
+        })
+        .sorted_by(|it| it.start_offset)
+        .column("Newest record", |it| fmt::time(it.max_timestamp_ms))
+        .column("State", |it| {
+            ui::badge(
+                if it.state == "copied" {
+                    Level::Good
+                } else {
+                    Level::Info
+                },
+                &it.state,
+            )
+        })
+        .number("Size", |it| fmt::bytes(it.size_bytes))
+        .sorted_by(|it| it.size_bytes)
+        .empty(html! { p.muted { "There is none. A segment is copied after it is closed." } });
+    html! {
+        (table.render())
+        @if let Some(next) = &next {
+            @let partition = partition.to_string();
+            @let params = [("name", topic), ("partition", &partition), ("offset", next)];
+            p { a href=(ui::url("/topic/tiered", &params)) { "Segments from offset " (next) } }
+        }
+    }
+}
+
+/// The first and the last offset before `end`.
+fn range(start: i64, end: i64) -> Markup {
+    known((start < end).then(|| format!("{} to {}", fmt::count(start), fmt::count(end - 1))))
+}

@@ -1,0 +1,70 @@
+//! The parts of sentences about nodes and partitions.
+
+use maud::{Markup, Render, html};
+
+use crate::{
+    reports::status::Affected,
+    ui::{self, Finding, Level, fmt, link},
+};
+
+pub(super) fn finding(level: Level, sentence: Markup) -> Finding {
+    Finding { level, sentence }
+}
+
+pub(super) fn count(count: usize) -> String {
+    fmt::count(count.try_into().unwrap_or(i64::MAX))
+}
+
+/// `1 partition has`, or `2 partitions have`.
+pub(super) fn counted(number: usize, one: &str, many: &str) -> String {
+    format!("{} {}", count(number), if number == 1 { one } else { many })
+}
+
+/// A link that begins a sentence: `Node 2`.
+pub(super) fn node(id: i32) -> Markup {
+    html! { a href=(ui::url("/node", &[("id", &id.to_string())])) { "Node " (id) } }
+}
+
+/// Separates by commas.
+pub(super) fn list(items: impl IntoIterator<Item = impl Render>) -> Markup {
+    html! { @for (at, item) in items.into_iter().enumerate() { @if 0 < at { ", " } (item) } }
+}
+
+pub(super) fn nodes(ids: &[i32]) -> Markup {
+    list(ids.iter().map(|id| link::node(*id)))
+}
+
+/// The end of a sentence: `: a-0, a-1 and 12 more.`
+pub(super) fn naming(affected: &Affected) -> Markup {
+    let named = affected.named.iter();
+    let more = affected.count.saturating_sub(affected.named.len());
+    html! {
+        @if !affected.named.is_empty() {
+            ": " (list(named.map(|(topic, index)| link::partition(topic, *index))))
+            @if 0 < more { " and " (count(more)) " more" }
+        }
+        "."
+    }
+}
+
+/// A value, or a dash where it is not known.
+pub(super) fn known(value: Option<impl Render>) -> Markup {
+    html! { @match value { Some(value) => (value), None => span.muted { "–" } } }
+}
+
+/// A sort key for a rate.
+#[allow(clippy::cast_possible_truncation)] // The cast saturates.
+pub(super) fn key(rate: f64) -> i64 {
+    (rate * 1000.0) as i64
+}
+
+/// The sentences of findings without their markup, each after its level.
+#[cfg(test)]
+pub(super) fn texts(findings: &[Finding]) -> Vec<String> {
+    let text = |finding: &Finding| {
+        let parts = finding.sentence.0.split('<');
+        let text: String = parts.filter_map(|part| part.rsplit('>').next()).collect();
+        format!("{:?}: {text}", finding.level)
+    };
+    findings.iter().map(text).collect()
+}

@@ -1,0 +1,103 @@
+//! This broker's disks, and the causes of its alerts.
+
+use std::sync::Arc;
+
+use console::reports::{
+    Refusal,
+    status::{Affected, Directory, NodeStatus, Space, Status},
+};
+use network::clock;
+use replication::partition::{Name, Partition};
+use security::acl::access::Access;
+
+use super::topics::{blocking, describe_cluster, late_copies};
+use crate::{
+    broker::{
+        Broker,
+        late_transactions::{is_late, late_before},
+    },
+    request::Context,
+};
+
+pub(super) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    _: Status,
+) -> Result<NodeStatus, Refusal> {
+    describe_cluster(ctx)?;
+    blocking(broker, ctx, status).await
+}
+
+fn status(broker: &Broker, access: &Access) -> NodeStatus {
+    let (partitions, now) = (broker.partitions().all(), clock::now());
+    let (registry, age) = (&broker.fixed_config().registry, broker.registry().age());
+    let in_ms = |(listener, seconds): (String, u64)| {
+        let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
+        (listener, seconds.saturating_mul(1000))
+    };
+    let mut status = NodeStatus {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        directories: directories(broker, &partitions),
+        certificates: broker
+            .certificates()
+            .ends()
+            .into_iter()
+            .map(in_ms)
+            .collect(),
+        fenced_at: broker.history().fenced_at(),
+        is_cut_off: broker.is_cut_off(),
+        offline_replicas: broker.partitions().offline_count(),
+        registry_age_ms: age.and_then(|age| age.as_millis().try_into().ok()),
+        is_registry_unread: age.is_none()
+            && registry.listener.is_some()
+            && broker.image().topic(&registry.topic).is_some(),
+        ..NodeStatus::default()
+    };
+
+    let add = |affected: &mut Affected, name: &Name| {
+        affected.add(&name.topic, name.index, |topic| access.sees_topic(topic));
+    };
+    for followed in broker.partitions().fetchers().followed() {
+        if followed.has_failed {
+            add(&mut status.failed_fetchers, &followed.name);
+        }
+    }
+    let late_before = late_before(&broker.config(), now);
+    for partition in &partitions {
+        let (name, log) = (partition.name(), partition.log());
+        let is_led = partition.leadership().leader == broker.node_id();
+        if is_led && is_late(log.oldest_transaction(), late_before) {
+            add(&mut status.late_transactions, name);
+        }
+        if broker.cleaner().is_uncleanable(partition) {
+            add(&mut status.uncleanable, name);
+        }
+        if late_copies(broker, partition, now).is_some() {
+            add(&mut status.late_copies, name);
+        }
+    }
+    status
+}
+
+fn directories(broker: &Broker, partitions: &[Arc<Partition>]) -> Vec<Directory> {
+    let image = broker.image();
+    let opened = broker.partitions().directories().iter().map(|directory| {
+        let homes = partitions.iter().map(|partition| partition.home());
+        let here = homes.filter(|home| Arc::ptr_eq(&home.directory, directory));
+        let space = directory.space().ok().filter(|_| !directory.is_offline());
+        Directory {
+            path: directory.path().to_string_lossy().into_owned(),
+            space: space.map(|space| Space {
+                total_bytes: space.total,
+                usable_bytes: space.usable,
+            }),
+            log_bytes: here.map(|home| home.log.size()).sum(),
+            is_cordoned: image.has_cordoned(broker.node_id(), directory.id()),
+        }
+    });
+    let unusable = broker.partitions().unusable().iter().map(|path| Directory {
+        path: path.to_string_lossy().into_owned(),
+        ..Directory::default()
+    });
+    opened.chain(unusable).collect()
+}

@@ -1,0 +1,159 @@
+//! The traffic and the logs of the topics on this broker.
+
+use std::sync::Arc;
+
+use console::reports::{
+    Refusal,
+    history::{BYTES_IN, BYTES_OUT, Line, RECORDS_IN},
+    topics::{
+        Cause, Load, Log, Logs, Rates, RemoteSegment, RemoteSegments, SEGMENTS_MAX, Tiered,
+        TopicLogs, Topics,
+    },
+};
+use replication::partition::Partition;
+use security::acl::{Operation, access::Access};
+use tiered::segment::{Segment, State};
+
+use crate::{
+    broker::{
+        Broker,
+        tiering::{id_of, stats::Gauges},
+    },
+    request::Context,
+};
+
+/// The values of a sparkline: ten minutes.
+const RECENT_VALUES: usize = 60;
+
+/// A segment's copy is late after this wait, as in `prometheus/tiered-alerts.yml`.
+const LATE_COPY_MS: i64 = 15 * 60_000;
+
+pub(super) async fn load(broker: &Arc<Broker>, ctx: &Context, _: Topics) -> Result<Load, Refusal> {
+    blocking(broker, ctx, |broker, access| {
+        let mut load = Load::default();
+        if access.has_cluster(Operation::DESCRIBE) {
+            let sizes = broker.topic_sizes().into_iter();
+            let sizes = sizes.filter(|(name, size)| 0 < *size && access.sees_topic(name));
+            load.sizes = sizes.map(|(name, size)| (name.to_string(), size)).collect();
+        }
+        let busiest = &broker.history().topics;
+        load.has_more_rates = busiest.is_full();
+        for name in busiest.names().iter().filter(|it| access.sees_topic(it)) {
+            let mut lines = busiest.lines(name);
+            let mut bytes_in = lines.remove(BYTES_IN).unwrap_or_default();
+            let older = bytes_in.values.len().saturating_sub(RECENT_VALUES);
+            bytes_in.values.drain(..older);
+            let last = |metric: &str| lines.get(metric).and_then(Line::last).unwrap_or(0.0);
+            let rates = Rates {
+                bytes_in,
+                bytes_out: last(BYTES_OUT),
+                records_in: last(RECORDS_IN),
+            };
+            load.rates.insert(name.to_string(), rates);
+        }
+        load
+    })
+    .await
+}
+
+pub(super) async fn logs(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    Logs { topic }: Logs,
+) -> Result<TopicLogs, Refusal> {
+    describe_topic(ctx, &topic)?;
+    blocking(broker, ctx, move |broker, access| {
+        let sees_sizes = access.has_cluster(Operation::DESCRIBE);
+        let (mut size_bytes, mut led) = (0, Vec::new());
+        let replicas = broker.partitions().topic(&topic);
+        for partition in replicas.iter().flat_map(|topic| topic.iter()) {
+            let log = partition.log();
+            let size = log.size();
+            size_bytes += size;
+            if partition.leadership().leader != broker.node_id() {
+                continue;
+            }
+            let gauges = gauges(broker, partition).filter(|_| sees_sizes);
+            led.push(Log {
+                index: partition.name().index,
+                start_offset: log.start_offset(),
+                high_watermark: partition.high_watermark(),
+                size_bytes: sees_sizes.then_some(size),
+                tiered: log.config().tiering.map(|_| Tiered {
+                    local_start_offset: log.local_start_offset(),
+                    remote_bytes: gauges.map(|it| it.remote_bytes),
+                    copy_lag_bytes: gauges.map(|it| it.copy_lag_bytes),
+                }),
+            });
+        }
+        let size_bytes = sees_sizes.then_some(size_bytes);
+        TopicLogs { size_bytes, led }
+    })
+    .await
+}
+
+pub(super) async fn remote_segments(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    query: RemoteSegments,
+) -> Result<Vec<RemoteSegment>, Refusal> {
+    describe_topic(ctx, &query.topic)?;
+    describe_cluster(ctx)?;
+    let failed = |why: &str| Refusal::Failed(format!("Node {} {why}.", broker.node_id()));
+    let tiering = broker.tiering();
+    let tiering = tiering.ok_or_else(|| failed("has no tiered storage"))?;
+    let partition = broker.partition(&query.topic, query.partition);
+    let partition = partition.map_err(|_| failed("has no replica of this partition"))?;
+    let segments = tiering.known_segments(id_of(&partition), query.offset, SEGMENTS_MAX);
+    let segments = (segments.await)
+        .map_err(|err| failed(&format!("cannot read its index of remote segments: {err}")))?;
+    let shown = |segment: Segment| RemoteSegment {
+        start_offset: segment.start_offset,
+        end_offset: segment.end_offset,
+        size_bytes: segment.size_bytes,
+        max_timestamp_ms: segment.max_timestamp_ms,
+        state: match segment.state {
+            State::CopyStarted => "copying",
+            State::CopyFinished => "copied",
+            State::DeleteStarted | State::DeleteFinished => "deleting",
+        }
+        .to_owned(),
+    };
+    Ok(segments.into_iter().map(shown).collect())
+}
+
+/// `None` unless this broker leads the partition, and its oldest segment without a copy has waited too long.
+pub(super) fn late_copies(broker: &Broker, partition: &Partition, now: i64) -> Option<Cause> {
+    let gauges = gauges(broker, partition)?;
+    let (bytes, since) = (gauges.copy_lag_bytes, gauges.waiting_since_ms?);
+    (LATE_COPY_MS < now.saturating_sub(since)).then_some(Cause::LateCopies { bytes, since })
+}
+
+fn gauges(broker: &Broker, partition: &Partition) -> Option<Gauges> {
+    broker.remote_storage()?.stats().gauges(id_of(partition))
+}
+
+pub(super) fn describe_cluster(ctx: &Context) -> Result<(), Refusal> {
+    match ctx.access.has_cluster(Operation::DESCRIBE) {
+        true => Ok(()),
+        false => Err(Refusal::Forbidden("DESCRIBE on the cluster".to_owned())),
+    }
+}
+
+pub(super) fn describe_topic(ctx: &Context, name: &str) -> Result<(), Refusal> {
+    match ctx.access.sees_topic(name) {
+        true => Ok(()),
+        false => Err(Refusal::Forbidden(format!("DESCRIBE on the topic {name}"))),
+    }
+}
+
+/// Makes a report where it may walk all partitions, and wait for a disk.
+pub(super) async fn blocking<R: Send + 'static>(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    report: impl FnOnce(&Broker, &Access) -> R + Send + 'static,
+) -> Result<R, Refusal> {
+    let (broker, access) = (Arc::clone(broker), ctx.access.clone());
+    let made = tokio::task::spawn_blocking(move || report(&broker, &access)).await;
+    made.map_err(|err| Refusal::Failed(err.to_string()))
+}
