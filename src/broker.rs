@@ -15,6 +15,7 @@ mod following;
 mod for_clients;
 pub(crate) mod history;
 pub(crate) mod isr;
+pub(crate) mod lag;
 pub(crate) mod late_transactions;
 mod lifecycle;
 mod link;

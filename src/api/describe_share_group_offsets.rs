@@ -38,7 +38,7 @@ use crate::{
         Broker,
         share::{
             self,
-            lag::{extents, lag},
+            lag::{REQUEST_TIMEOUT, extents, lag},
             session::Place,
         },
     },
@@ -127,7 +127,12 @@ async fn describe(
             continue;
         }
         let place = |index| Place { topic_id, index };
-        let extents = extents(broker, indexes.iter().copied().map(place).collect()).await;
+        let extents = extents(
+            broker,
+            indexes.iter().copied().map(place).collect(),
+            REQUEST_TIMEOUT,
+        )
+        .await;
         let mut partitions = Vec::with_capacity(indexes.len());
         for partition_index in indexes {
             let key = Key {

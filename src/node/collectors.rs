@@ -2,7 +2,6 @@
 
 mod cluster;
 mod exporter;
-mod extents;
 mod fetchers;
 mod groups;
 mod label;

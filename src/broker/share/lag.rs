@@ -42,8 +42,12 @@ pub(crate) fn extent(partition: &Partition) -> Range<i64> {
     partition.log().start_offset()..partition.high_watermark()
 }
 
-/// The readable offsets on the leaders. A partition whose leader does not respond is left out.
-pub(crate) async fn extents(broker: &Arc<Broker>, places: BTreeSet<Place>) -> Extents {
+/// The readable offsets on the leaders. A partition whose leader does not respond within `wait` is left out.
+pub(crate) async fn extents(
+    broker: &Arc<Broker>,
+    places: BTreeSet<Place>,
+    wait: Duration,
+) -> Extents {
     let image = broker.image();
     let mut extents = Extents::new();
     let mut remote: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
@@ -62,10 +66,7 @@ pub(crate) async fn extents(broker: &Arc<Broker>, places: BTreeSet<Place>) -> Ex
     }
     let mut requests = JoinSet::new();
     for (leader, places) in remote {
-        requests.spawn(timeout(
-            REQUEST_TIMEOUT,
-            call(Arc::clone(broker), leader, places),
-        ));
+        requests.spawn(timeout(wait, call(Arc::clone(broker), leader, places)));
     }
     while let Some(response) = requests.join_next().await {
         if let Ok(Ok(Some(found))) = response {

@@ -1,23 +1,21 @@
 //! Groups, their lag and what they read, as `kafka_exporter` (danielqsj) and Kafka name it.
 //!
-//! - Everything is computed during a scrape. The coordinators are locked for the time of a copy. The ends of partitions are read
-//!   afterwards, so a lag is rather a little too large than too small.
-//! - The copy is bounded ([`ROWS_MAX`]), and so is the text. The sums of all groups come before the series of any partition, because
-//!   alerts need the sums.
+//! Everything is computed during a scrape, and the text is bounded. The sums of all groups come before the series of any partition,
+//! because alerts need the sums.
 
 use std::sync::Arc;
 
 use coordinator::group::stats::{GroupView, View};
 use tokio::runtime::Handle;
 
-use super::{extents::extents, label::shortened};
+use super::label::shortened;
 use crate::{
-    broker::{Broker, share::session::Place},
+    broker::{
+        Broker,
+        lag::{self, Ends, Remote},
+    },
     metrics::{Metric, Scrape, list},
 };
-
-/// Groups, their topics and their partitions, all counted together.
-const ROWS_MAX: usize = 200_000;
 
 /// Kafka's states of groups, all of which are shown, also when no group is in one.
 const CLASSIC_STATES: [(&str, &Metric); 5] = [
@@ -39,11 +37,7 @@ const STREAMS_STATES: [&str; 6] = [
 ];
 
 pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {
-    let mut view = View::default();
-    let mut room = ROWS_MAX;
-    let states = broker
-        .groups()
-        .each(|coordinator| coordinator.show(&mut view, &mut room));
+    let (mut view, states) = lag::view(broker);
     for (state, count) in [
         ("loading", states.loading),
         ("active", states.active),
@@ -57,34 +51,17 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
     view.groups
         .sort_unstable_by(|a, b| (a.member_count == 0, &a.id).cmp(&(b.member_count == 0, &b.id)));
 
-    let image = broker.image();
-    let place = |topic: &str, index| {
-        let topic_id = image.topic(topic)?.id;
-        Some(Place { topic_id, index })
-    };
-    let read = view.groups.iter().flat_map(|group| &group.topics);
-    let places = read.flat_map(|it| {
-        it.offsets
-            .iter()
-            .filter_map(|(index, _)| place(&it.name, *index))
-    });
-    let extents = extents(broker, runtime, places);
-    let lag_of = |topic: &str, index, offset| lag(offset, extents.get(&place(topic, index)?)?.end);
+    let ends = Ends::of(&view, broker, &Remote::for_scrape(runtime));
     let mut is_cut = vec![false; view.groups.len()];
     for scrape in [scrape_sums, scrape_partitions] {
         for (group, is_cut) in view.groups.iter().zip(&mut is_cut) {
             let before = to.series_left_out();
-            scrape(group, &lag_of, to);
+            scrape(group, &ends, to);
             *is_cut |= before < to.series_left_out();
         }
     }
     let left_out = view.left_out + is_cut.iter().filter(|it| **it).count();
     to.gauge(&list::GROUPS_LEFT_OUT, &[], left_out as f64);
-}
-
-/// `None` for a negative offset, by which a group commits that it has none. A group may also commit an offset beyond the end.
-fn lag(offset: i64, end: i64) -> Option<i64> {
-    (0 <= offset).then(|| end.saturating_sub(offset).max(0))
 }
 
 fn scrape_counts(view: &View, to: &mut Scrape<'_>) {
@@ -134,10 +111,7 @@ fn scrape_stats(broker: &Broker, to: &mut Scrape<'_>) {
     }
 }
 
-/// The lag of a topic's partition at an offset, if it is known.
-type LagOf<'a> = &'a dyn Fn(&str, i32, i64) -> Option<i64>;
-
-fn scrape_sums(group: &GroupView, lag_of: LagOf<'_>, to: &mut Scrape<'_>) {
+fn scrape_sums(group: &GroupView, ends: &Ends, to: &mut Scrape<'_>) {
     let id = shortened(&group.id);
     let id = ("consumergroup", &*id);
     to.gauge(&list::GROUP_MEMBERS, &[id], group.member_count as f64);
@@ -145,7 +119,7 @@ fn scrape_sums(group: &GroupView, lag_of: LagOf<'_>, to: &mut Scrape<'_>) {
         let (mut offsets, mut lags) = (0_i64, 0_i64);
         for &(index, offset) in &read.offsets {
             offsets = offsets.saturating_add(offset);
-            lags = lags.saturating_add(lag_of(&read.name, index, offset).unwrap_or(0));
+            lags = lags.saturating_add(ends.lag(&read.name, index, offset).unwrap_or(0));
         }
         let labels = [id, ("topic", &*read.name)];
         to.gauge(&list::GROUP_OFFSET_SUM, &labels, offsets as f64);
@@ -153,7 +127,7 @@ fn scrape_sums(group: &GroupView, lag_of: LagOf<'_>, to: &mut Scrape<'_>) {
     }
 }
 
-fn scrape_partitions(group: &GroupView, lag_of: LagOf<'_>, to: &mut Scrape<'_>) {
+fn scrape_partitions(group: &GroupView, ends: &Ends, to: &mut Scrape<'_>) {
     let id = shortened(&group.id);
     for read in &group.topics {
         for &(index, offset) in &read.offsets {
@@ -165,7 +139,10 @@ fn scrape_partitions(group: &GroupView, lag_of: LagOf<'_>, to: &mut Scrape<'_>) 
             ];
             to.gauge(&list::GROUP_OFFSET, &labels, offset as f64);
             // As `kafka_exporter` marks a partition without an offset.
-            if let Some(lag) = lag_of(&read.name, index, offset).or((offset < 0).then_some(-1)) {
+            if let Some(lag) = ends
+                .lag(&read.name, index, offset)
+                .or((offset < 0).then_some(-1))
+            {
                 to.gauge(&list::GROUP_LAG, &labels, lag as f64);
             }
         }

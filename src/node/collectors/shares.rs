@@ -9,14 +9,14 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use coordinator::share::Key;
 use tokio::runtime::Handle;
 
-use super::{extents::extents, label::shortened};
+use super::label::shortened;
 use crate::{
     broker::{
         Broker,
-        share::{lag, session::Place, stats},
+        lag::{self, Remote},
+        share::stats,
     },
     metrics::{Scrape, list},
 };
@@ -54,23 +54,10 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
 
 /// Records that are not finished, over all partitions of a topic.
 fn lags(broker: &Arc<Broker>, runtime: &Handle) -> BTreeMap<stats::Place, i64> {
-    let mut positions = Vec::new();
-    let coordinator = broker.shares().coordinator();
-    coordinator.each(|states| positions.extend(states.positions()));
-    let place = |key: &Key| Place {
-        topic_id: key.topic_id,
-        index: key.partition,
-    };
-    let extents = extents(broker, runtime, positions.iter().map(|(key, _)| place(key)));
-    let image = broker.image();
     let mut lags = BTreeMap::new();
-    for (key, position) in positions {
-        if let Some(topic) = image.topic_by_id(key.topic_id)
-            && let Some(extent) = extents.get(&place(&key))
-            && let Some(lag) = lag::lag(position, extent)
-        {
-            let row = (key.group_id, Arc::clone(&topic.name));
-            *lags.entry(row).or_default() += lag;
+    for queued in lag::queues(broker, &Remote::for_scrape(runtime), |_, _| true) {
+        if let Some(lag) = queued.lag {
+            *lags.entry((queued.group, queued.topic)).or_default() += lag;
         }
     }
     lags

@@ -1,0 +1,103 @@
+//! The lag of the groups that this broker coordinates, for metrics and for the console.
+//!
+//! - The coordinators are locked for the time of a copy. The ends of partitions are read afterwards, so a lag is rather a little too
+//!   large than too small.
+//! - These functions block until other brokers respond, or [`Remote`] gives up. Call them on a blocking thread.
+
+mod extents;
+
+use std::sync::Arc;
+
+use coordinator::{group::stats::View, share::Key};
+use replication::cluster::ClusterImage;
+
+pub(crate) use self::extents::Remote;
+use super::{
+    Broker,
+    coordinators::runtime::States,
+    share::{self, lag::Extents, session::Place},
+};
+
+/// Groups, their topics and their partitions, all counted together.
+const ROWS_MAX: usize = 200_000;
+
+/// The readable offsets of the partitions that some groups read.
+pub(crate) struct Ends {
+    image: Arc<ClusterImage>,
+    extents: Extents,
+}
+
+/// A partition of a share group.
+pub(crate) struct Queued {
+    pub(crate) group: Arc<str>,
+    pub(crate) topic: Arc<str>,
+    pub(crate) index: i32,
+    pub(crate) start_offset: i64,
+    /// The records that are not finished. `None` if the leader has not responded.
+    pub(crate) lag: Option<i64>,
+}
+
+/// A bounded copy of all groups and their offsets.
+pub(crate) fn view(broker: &Broker) -> (View, States) {
+    let (mut view, mut room) = (View::default(), ROWS_MAX);
+    let groups = broker.groups();
+    let states = groups.each(|coordinator| coordinator.show(&mut view, &mut room));
+    (view, states)
+}
+
+/// The partitions whose share coordinator this broker is, as far as `is_wanted` selects them by group and topic.
+pub(crate) fn queues(
+    broker: &Arc<Broker>,
+    remote: &Remote,
+    is_wanted: impl Fn(&str, &str) -> bool,
+) -> Vec<Queued> {
+    let mut positions = Vec::new();
+    let coordinator = broker.shares().coordinator();
+    coordinator.each(|states| positions.extend(states.positions()));
+    let image = broker.image();
+    let topic = |key: &Key| image.topic_by_id(key.topic_id).map(|it| &it.name);
+    positions.retain(|(key, _)| topic(key).is_some_and(|topic| is_wanted(&key.group_id, topic)));
+    let place = |key: &Key| Place {
+        topic_id: key.topic_id,
+        index: key.partition,
+    };
+    let extents = remote.extents(broker, positions.iter().map(|(key, _)| place(key)));
+    let queued = positions.into_iter().filter_map(|(key, position)| {
+        let extent = extents.get(&place(&key));
+        Some(Queued {
+            topic: Arc::clone(topic(&key)?),
+            index: key.partition,
+            start_offset: position.start_offset,
+            lag: extent.and_then(|extent| share::lag::lag(position, extent)),
+            group: key.group_id,
+        })
+    });
+    queued.collect()
+}
+
+impl Ends {
+    /// Of every partition that has an offset in `view`.
+    pub(crate) fn of(view: &View, broker: &Arc<Broker>, remote: &Remote) -> Self {
+        let image = broker.image();
+        let read = view.groups.iter().flat_map(|group| &group.topics);
+        let read = read.filter_map(|it| Some((image.topic(&it.name)?.id, &it.offsets)));
+        let places = read.flat_map(|(topic_id, offsets)| {
+            let indexes = offsets.iter().map(|(index, _)| *index);
+            indexes.map(move |index| Place { topic_id, index })
+        });
+        let extents = remote.extents(broker, places);
+        Self { image, extents }
+    }
+
+    /// The high watermark. `None` if the partition does not exist, or its leader has not responded.
+    pub(crate) fn get(&self, topic: &str, index: i32) -> Option<i64> {
+        let topic_id = self.image.topic(topic)?.id;
+        Some(self.extents.get(&Place { topic_id, index })?.end)
+    }
+
+    /// Also `None` for a negative offset, by which a group commits that it has none. A group may commit an offset beyond the end.
+    pub(crate) fn lag(&self, topic: &str, index: i32, offset: i64) -> Option<i64> {
+        let end = self.get(topic, index)?;
+        (0 <= offset).then(|| end.saturating_sub(offset).max(0))
+    }
+}
