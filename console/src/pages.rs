@@ -6,11 +6,14 @@ mod access;
 mod changes;
 mod clients;
 mod events;
-mod schemas;
+mod groups;
 mod nodes;
 mod overview;
+mod queues;
+mod schemas;
 mod settings;
 mod topics;
+mod transactions;
 mod words;
 
 use axum::{Router, http::StatusCode};
@@ -27,5 +30,8 @@ pub(crate) fn routes() -> Router {
         .merge(overview::routes())
         .merge(nodes::routes())
         .merge(topics::routes())
+        .merge(groups::routes())
+        .merge(queues::routes())
+        .merge(transactions::routes())
         .fallback(async || Failure::new(StatusCode::NOT_FOUND, "There is no such page."))
 }

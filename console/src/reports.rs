@@ -4,9 +4,11 @@
 
 pub mod connections;
 pub mod events;
+pub mod groups;
 pub mod history;
 pub mod status;
 pub mod topics;
+pub mod transactions;
 
 use std::fmt;
 

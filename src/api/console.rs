@@ -6,15 +6,19 @@
 mod connections;
 mod disk_usage;
 mod events;
+mod groups;
 mod history;
+mod inspect;
 mod status;
 mod topics;
+mod transactions;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use console::reports::{self, Query, Refusal};
 use protocol::{between_brokers::ConsoleResponse, error::ErrorCode};
+use security::acl::access::Access;
 
 use crate::{broker::Broker, request::Context};
 
@@ -47,7 +51,24 @@ pub(crate) async fn handle(
         reports::topics::Logs => topics::logs,
         reports::topics::RemoteSegments => topics::remote_segments,
         reports::topics::Topics => topics::load,
+        reports::groups::Groups => groups::list,
+        reports::groups::Group => groups::detail,
+        reports::groups::Offsets => groups::offsets,
+        reports::groups::Queues => groups::queues,
+        reports::groups::Inspect => inspect::handle,
+        reports::transactions::Transactions => transactions::handle,
     }
+}
+
+/// Makes a report on a thread that may walk all partitions, and wait for a disk or for other brokers.
+async fn blocking<R: Send + 'static>(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    report: impl FnOnce(&Arc<Broker>, &Access) -> R + Send + 'static,
+) -> Result<R, Refusal> {
+    let (broker, access) = (Arc::clone(broker), ctx.access.clone());
+    let made = tokio::task::spawn_blocking(move || report(&broker, &access)).await;
+    made.map_err(|err| Refusal::Failed(err.to_string()))
 }
 
 fn encode<Q: Query>(report: &Result<Q::Report, Refusal>) -> Result<Bytes, ErrorCode> {

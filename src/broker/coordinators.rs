@@ -10,8 +10,9 @@ pub(crate) mod verification;
 
 use std::sync::{Arc, OnceLock, Weak};
 
+use console::reports::events::Kind;
 use coordinator::{
-    group::{GroupCoordinator, Task, stats::Stats},
+    group::{GroupCoordinator, Task, rebalance::Rebalance, stats::Stats},
     share::{DeleteBefore, ShareCoordinator},
     transaction::TransactionCoordinator,
 };
@@ -39,10 +40,22 @@ pub(super) fn groups(
         match job.task {
             Task::Resolve(task) => drop(tokio::spawn(regex_resolver::resolve(broker, index, task))),
             Task::Initialize(_) => drop(tokio::spawn(share::persister::initialize(broker, job))),
-            Task::Report(_) => (),
+            Task::Report(rebalance) => broker.events().record(event_of(rebalance)),
         }
     };
     Runtime::new(topic_name::OFFSETS, host, empty, begin)
+}
+
+fn event_of(rebalance: Rebalance) -> Kind {
+    let member = rebalance.member.map(|it| {
+        let host = it.client_host.trim_start_matches('/');
+        format!("{} at {host}", it.client_id)
+    });
+    Kind::Rebalance {
+        group: rebalance.group_id.to_string(),
+        member: member.unwrap_or_default(),
+        cause: rebalance.cause,
+    }
 }
 
 pub(super) fn transactions(

@@ -3,6 +3,7 @@
 //! A line takes at most 1,440 bytes, and grows as it is filled. A topic or a group gets lines when it is first busy, and loses them
 //! after an idle hour, or to a much busier one.
 
+mod groups;
 mod sampler;
 
 use std::{
@@ -37,6 +38,8 @@ pub(crate) struct History {
     pub(crate) topics: Busiest,
     pub(crate) groups: Busiest,
     fenced_at: Mutex<BTreeMap<i32, i64>>,
+    /// Of each group that has offsets.
+    pub(crate) progress: Mutex<HashMap<Arc<str>, groups::Progress>>,
 }
 
 /// The lines of the busiest subjects of one kind, by name.
@@ -82,6 +85,7 @@ pub(crate) async fn keep(broker: Arc<Broker>) {
         let sampled = Arc::clone(&broker);
         let sampling = tokio::task::spawn_blocking(move || {
             sampler.sample(&sampled, now);
+            groups::sample(&sampled, now);
             sampler
         });
         match sampling.await {

@@ -2,6 +2,7 @@
 
 mod clients;
 mod cluster;
+mod groups;
 mod listener;
 mod login;
 

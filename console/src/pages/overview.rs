@@ -4,7 +4,7 @@ use axum::{Router, routing::get};
 use maud::{Markup, html};
 
 use super::{
-    events,
+    events, groups,
     nodes::{
         disk::{self, Disk},
         findings,
@@ -34,7 +34,11 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
         topic: None,
         limit: EVENTS_MAX,
     };
-    let (survey, events) = tokio::join!(Survey::take(&cx), events::card(&cx, &latest));
+    let (survey, events, behind) = tokio::join!(
+        Survey::take(&cx),
+        events::card(&cx, &latest),
+        groups::furthest_behind(&cx)
+    );
     let mut findings = findings::of_cluster(&survey);
     if findings.is_empty() {
         findings.push(all_is_well(&survey));
@@ -82,6 +86,7 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
             }
             (ui::card("Disks", disk::table(&cx, disks)))
         }
+        (behind)
         (events)
     };
     let page = Page::new(&cx, Section::Overview, "Overview");

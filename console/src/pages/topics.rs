@@ -16,6 +16,7 @@ use replication::cluster::Topic;
 
 use self::health::State;
 use super::{
+    groups,
     settings::{self, Kind},
     words::{count, counted, key, known},
 };
@@ -44,6 +45,8 @@ struct Row<'a> {
     size_bytes: u64,
     /// Of each broker on which the topic is among the busiest.
     rates: Vec<&'a Rates>,
+    /// How many groups have offsets in it, and the sum of their lags.
+    groups: Option<(usize, i64)>,
 }
 
 impl Row<'_> {
@@ -58,7 +61,7 @@ impl Row<'_> {
 }
 
 async fn list(cx: Cx) -> Result<Page, Failure> {
-    let loads = cx.query_all(&Topics).await;
+    let (loads, groups) = tokio::join!(cx.query_all(&Topics), groups::of_topics(&cx));
     let (image, config, access) = (cx.image(), cx.config(), cx.access());
     let visible = image.topics().filter(|it| access.sees_topic(&it.name));
     let (internal, mut topics): (Vec<_>, Vec<_>) =
@@ -81,6 +84,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
             state: states.max().unwrap_or(State::Healthy),
             size_bytes: sizes.get(&*topic.name).copied().unwrap_or(0),
             rates: rates.collect(),
+            groups: groups.get(&*topic.name).copied(),
         }
     });
     let partitions = topics.iter().map(|it| it.partitions.len()).sum();
@@ -141,6 +145,14 @@ fn table(cx: &Cx, rows: Vec<Row<'_>>) -> Markup {
             shown(row, |it| it.bytes_out, fmt::byte_rate)
         })
         .sorted_by(|row| key(row.rate(|it| it.bytes_out)))
+        .number("Groups", |row| {
+            count(row.groups.map_or(0, |(count, _)| count))
+        })
+        .sorted_by(|row| row.groups)
+        .number("Lag", |row| {
+            known(row.groups.map(|(_, lag)| fmt::count(lag)))
+        })
+        .sorted_by(|row| row.groups.map(|(_, lag)| lag))
         .default_sort("Topic", Ascending)
         .empty(ui::empty(
             no_topics(cx),

@@ -15,7 +15,10 @@ use storage::{
     retention::{Candidate, is_postponed},
 };
 
-use super::topics::{blocking, describe_cluster, late_copies};
+use super::{
+    blocking,
+    topics::{describe_cluster, late_copies},
+};
 use crate::{broker::Broker, request::Context};
 
 /// A report has so many of the fastest topics, and so many of the largest others.

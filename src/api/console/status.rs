@@ -10,7 +10,10 @@ use network::clock;
 use replication::partition::{Name, Partition};
 use security::acl::access::Access;
 
-use super::topics::{blocking, describe_cluster, late_copies};
+use super::{
+    blocking,
+    topics::{describe_cluster, late_copies},
+};
 use crate::{
     broker::{
         Broker,
@@ -25,7 +28,7 @@ pub(super) async fn handle(
     _: Status,
 ) -> Result<NodeStatus, Refusal> {
     describe_cluster(ctx)?;
-    blocking(broker, ctx, status).await
+    blocking(broker, ctx, |broker, access| status(broker, access)).await
 }
 
 fn status(broker: &Broker, access: &Access) -> NodeStatus {

@@ -11,9 +11,10 @@ use console::reports::{
     },
 };
 use replication::partition::Partition;
-use security::acl::{Operation, access::Access};
+use security::acl::Operation;
 use tiered::segment::{Segment, State};
 
+use super::blocking;
 use crate::{
     broker::{
         Broker,
@@ -145,15 +146,4 @@ pub(super) fn describe_topic(ctx: &Context, name: &str) -> Result<(), Refusal> {
         true => Ok(()),
         false => Err(Refusal::Forbidden(format!("DESCRIBE on the topic {name}"))),
     }
-}
-
-/// Makes a report where it may walk all partitions, and wait for a disk.
-pub(super) async fn blocking<R: Send + 'static>(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    report: impl FnOnce(&Broker, &Access) -> R + Send + 'static,
-) -> Result<R, Refusal> {
-    let (broker, access) = (Arc::clone(broker), ctx.access.clone());
-    let made = tokio::task::spawn_blocking(move || report(&broker, &access)).await;
-    made.map_err(|err| Refusal::Failed(err.to_string()))
 }

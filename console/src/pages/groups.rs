@@ -1,0 +1,215 @@
+//! Groups of all four kinds: their lists, one group, and the parts that other pages show of them.
+
+mod detail;
+pub(super) mod list;
+pub(super) mod members;
+mod verdict;
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashMap},
+};
+
+use axum::{Router, http::StatusCode, routing::get};
+use futures_util::future::join_all;
+use maud::{Markup, html};
+
+use self::list::Listing;
+use super::topics::command;
+use crate::{
+    context::{Cx, Gathered},
+    reports::{
+        Refusal,
+        groups::{Detail, INSPECTED_MAX, Inspect, Log, Offsets, Position, Reader},
+    },
+    ui::{self, Failure, Level, Page, Section, Table, fmt, link},
+};
+
+/// How many groups the overview names.
+const FURTHEST_COUNT: usize = 5;
+
+/// How many groups a sentence about a record names.
+const READERS_NAMED: usize = 20;
+
+/// The brokers without a report, and the reasons.
+pub(super) type Missing = Vec<(i32, Refusal)>;
+
+pub(super) fn routes() -> Router {
+    Router::new()
+        .route("/groups", get(all))
+        .route("/group", get(detail::page))
+        .route("/topic/groups", get(of_topic))
+}
+
+async fn all(cx: Cx) -> Page {
+    let listing = Listing::with_ages(&cx, None).await;
+    let page = Page::new(&cx, Section::Groups, "Groups").live();
+    let empty = html! { "There are no groups that you may see. A consumer creates its group when it joins." };
+    let empty = ui::empty(empty, Some(&consume_command(&cx, "TOPIC")));
+    page.missing(&listing.missing)
+        .body(listing.table(&cx, empty))
+}
+
+async fn of_topic(cx: Cx) -> Result<Page, Failure> {
+    let name = cx.params.get("name");
+    let page = ui::topic_page(&cx, name)?.live();
+    let listing = Listing::with_ages(&cx, Some(name)).await;
+    let empty = html! { "No group that you may see has committed an offset in this topic." };
+    let empty = ui::empty(empty, Some(&consume_command(&cx, name)));
+    Ok(page
+        .missing(&listing.missing)
+        .body(listing.table(&cx, empty)))
+}
+
+fn consume_command(cx: &Cx, topic: &str) -> String {
+    command(cx, "consume", &format!("--topic {topic} --group my-group"))
+}
+
+/// For each topic with offsets: how many groups read it, and the sum of their lags in records.
+pub(crate) async fn of_topics(cx: &Cx) -> HashMap<String, (usize, i64)> {
+    let mut topics: HashMap<String, (usize, i64)> = HashMap::new();
+    let rows = Listing::new(cx, None).await.rows;
+    for (topic, lag) in rows.into_iter().flat_map(|row| row.group.topics) {
+        let (count, sum) = topics.entry(topic).or_default();
+        (*count, *sum) = (*count + 1, sum.saturating_add(lag));
+    }
+    topics
+}
+
+/// A card with the groups that have the largest lag. Nothing if none has any.
+pub(crate) async fn furthest_behind(cx: &Cx) -> Markup {
+    let mut rows = Listing::with_ages(cx, None).await.rows;
+    rows.retain(|row| Some(0) < row.lag());
+    rows.sort_by_cached_key(|row| Reverse(row.lag()));
+    rows.truncate(FURTHEST_COUNT);
+    if rows.is_empty() {
+        return Markup::default();
+    }
+    let table = Table::new(cx, "behind", rows)
+        .column("Group", list::Row::link)
+        .column("State", |row| state_badge(&row.group.state))
+        .number("Lag", list::Row::lag_cell)
+        .number("Lag in time", |row| row.age.cell());
+    ui::card("Groups furthest behind", table.render())
+}
+
+/// The sentences about the groups that have passed the record at this offset, and those that have not.
+pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) -> Markup {
+    let partitions = vec![(topic.to_owned(), partition)];
+    let Gathered { reports, missing } = cx.query_all(&Offsets { partitions }).await;
+    let mut readers: Vec<Reader> = reports.into_iter().flat_map(|(_, it)| it).collect();
+    readers.sort_unstable_by(|a, b| a.group.cmp(&b.group));
+    let (beyond, before): (Vec<_>, Vec<_>) =
+        readers.iter().partition(|it| offset < it.position.offset);
+    let names = |readers: &[&Reader]| {
+        let (noun, verb) = if readers.len() == 1 {
+            ("group", "has")
+        } else {
+            ("groups", "have")
+        };
+        let links = some_of(readers.iter().map(|it| reader_link(it)), READERS_NAMED);
+        html! { "The " (noun) " " (links) " " (verb) }
+    };
+    html! {
+        @if readers.is_empty() { "No group that you may see has an offset in this partition. " }
+        @if !beyond.is_empty() { (names(&beyond)) " passed this record. " }
+        @if !before.is_empty() { (names(&before)) " not passed this record. " }
+        @for (node, _) in missing { "The groups of node " (node) " are missing. " }
+    }
+}
+
+pub(super) fn reader_link(reader: &Reader) -> Markup {
+    match reader.is_queue {
+        true => link::queue(&reader.group),
+        false => link::group(&reader.group),
+    }
+}
+
+pub(super) fn state_badge(state: &str) -> Markup {
+    let level = match state {
+        "Stable" => Level::Good,
+        "Empty" => Level::Info,
+        _ => Level::Warning,
+    };
+    ui::badge(level, state)
+}
+
+/// Links to the first few of these topics.
+pub(super) fn topic_links<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -> Markup {
+    some_of(topics.map(link::topic), 3)
+}
+
+/// The first `count` items with commas, and how many more there are.
+pub(super) fn some_of(items: impl ExactSizeIterator<Item = Markup>, count: usize) -> Markup {
+    let more = items.len().saturating_sub(count);
+    html! {
+        @for (at, item) in items.take(count).enumerate() { @if 0 < at { ", " } (item) }
+        @if 0 < more { " and " (more) " more" }
+    }
+}
+
+/// `1 record`, `1,234 records`.
+pub(super) fn records(count: i64) -> String {
+    let plural = if count == 1 { "" } else { "s" };
+    format!("{} record{plural}", fmt::count(count))
+}
+
+/// The coordinator's id and its report, from the reports of all brokers.
+pub(super) fn coordinator_of(
+    id: &str,
+    gathered: Gathered<Option<Detail>>,
+) -> Result<(i32, Detail, Missing), Failure> {
+    let Gathered { reports, missing } = gathered;
+    if let Some((node, detail)) = reports.into_iter().find_map(|(node, it)| Some((node, it?))) {
+        return Ok((node, detail, missing));
+    }
+    Err(match missing.first() {
+        None => Failure::new(
+            StatusCode::NOT_FOUND,
+            format!("The group \"{id}\" does not exist."),
+        ),
+        Some((_, refusal @ Refusal::Forbidden(_))) => refusal.clone().into(),
+        Some((node, why)) => Failure::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("The group \"{id}\" was not found, but node {node} may have it. {why}"),
+        ),
+    })
+}
+
+/// Has the leaders look at these positions, and returns their reports in the same order. It does not wait again for a broker in
+/// `missing`, and adds those that fail now.
+pub(super) async fn inspect(
+    cx: &Cx,
+    positions: &[&Position],
+    missing: &mut Missing,
+) -> Vec<Option<Log>> {
+    let image = cx.image();
+    let mut by_leader: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
+    for (at, position) in positions.iter().enumerate() {
+        let topic = image.topic(&position.topic);
+        if let Some(partition) = topic.and_then(|it| it.partitions.get(&position.partition)) {
+            by_leader.entry(partition.leader).or_default().push(at);
+        }
+    }
+    by_leader.retain(|leader, _| 0 <= *leader && missing.iter().all(|(node, _)| node != leader));
+    let queries = by_leader.into_iter().map(|(leader, places)| async move {
+        let chosen = places.iter().take(INSPECTED_MAX);
+        let positions = chosen.map(|at| positions[*at].clone()).collect();
+        (
+            leader,
+            cx.query(leader, &Inspect { positions }).await,
+            places,
+        )
+    });
+    let mut logs = vec![None; positions.len()];
+    for (leader, report, places) in join_all(queries.collect::<Vec<_>>()).await {
+        match report {
+            Ok(report) => places
+                .into_iter()
+                .zip(report)
+                .for_each(|(at, log)| logs[at] = log),
+            Err(refusal) => missing.push((leader, refusal)),
+        }
+    }
+    logs
+}

@@ -1,0 +1,334 @@
+//! The groups of all brokers, with their lag in records and in time.
+//!
+//! The lag in time is the age of the first unread record. Reading one for every partition would be too slow, so the groups that are not
+//! among the furthest behind get an estimate.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use futures_util::future::join;
+use maud::{Markup, html};
+use network::clock;
+
+use super::{Missing, inspect, state_badge, topic_links};
+use crate::{
+    context::Cx,
+    pages::words::{key, known},
+    reports::groups::{Groups, Log, Next, Outcomes, QueuePartition, Queues, SHARE, Summary},
+    ui::{self, Descending, Table, fmt, link},
+};
+
+/// The most partitions of queues whose first record is read.
+const QUEUE_PARTITIONS_MAX: usize = 500;
+
+pub(in crate::pages) struct Listing {
+    /// By id.
+    pub(in crate::pages) rows: Vec<Row>,
+    pub(in crate::pages) missing: Missing,
+    is_partial: bool,
+}
+
+pub(in crate::pages) struct Row {
+    pub(in crate::pages) group: Summary,
+    pub(in crate::pages) age: Age,
+    /// Of a queue.
+    pub(in crate::pages) outcomes: Outcomes,
+}
+
+/// The age of the oldest unread record, in milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::pages) enum Age {
+    Read(i64),
+    /// Only some of the partitions were read.
+    AtLeast(i64),
+    /// The lag divided by the rate at which records arrive.
+    Estimated(i64),
+    Unknown,
+}
+
+impl Listing {
+    /// Without ages. With `topic`, only that topic counts.
+    pub(super) async fn new(cx: &Cx, topic: Option<&str>) -> Self {
+        let topic = topic.map(str::to_owned);
+        Self::gather(
+            cx,
+            Groups {
+                topic,
+                only_queues: false,
+            },
+        )
+        .await
+    }
+
+    pub(super) async fn with_ages(cx: &Cx, topic: Option<&str>) -> Self {
+        Self::new(cx, topic).await.read_ages(cx).await
+    }
+
+    pub(in crate::pages) async fn of_queues(cx: &Cx) -> Self {
+        let query = Groups {
+            topic: None,
+            only_queues: true,
+        };
+        Self::gather(cx, query).await.read_ages(cx).await
+    }
+
+    async fn gather(cx: &Cx, query: Groups) -> Self {
+        let of_queues = Queues {
+            id: None,
+            topic: query.topic.clone(),
+        };
+        let (groups, queues) = join(cx.query_all(&query), cx.query_all(&of_queues)).await;
+        let is_partial = groups.reports.iter().any(|(_, list)| list.is_partial);
+        let summaries = groups.reports.into_iter().flat_map(|(_, list)| list.groups);
+        let rows = summaries.map(|group| Row {
+            group,
+            age: Age::Unknown,
+            outcomes: Outcomes::default(),
+        });
+        let mut rows: Vec<Row> = rows.collect();
+        rows.sort_unstable_by(|a, b| a.group.id.cmp(&b.group.id));
+        // For a moment, two brokers may take themselves for a group's coordinator.
+        rows.dedup_by(|a, b| a.group.id == b.group.id);
+
+        let mut partitions = Vec::new();
+        for (_, parts) in queues.reports {
+            partitions.extend(parts.partitions);
+            for (group, _, outcomes) in parts.outcomes {
+                if let Some(row) = find(&mut rows, &group) {
+                    row.outcomes.add(&outcomes);
+                }
+            }
+        }
+        add_queue_partitions(&mut rows, partitions);
+        rows.retain(|row| query.topic.is_none() || !row.group.topics.is_empty());
+        let missing = [groups.missing, queues.missing].concat();
+        Self {
+            rows,
+            missing,
+            is_partial,
+        }
+    }
+
+    async fn read_ages(mut self, cx: &Cx) -> Self {
+        let positions: Vec<_> = self.rows.iter().flat_map(|it| &it.group.lagging).collect();
+        let logs = inspect(cx, &positions, &mut self.missing).await;
+        let (mut logs, now) = (&logs[..], clock::now());
+        for row in &mut self.rows {
+            let own;
+            (own, logs) = logs.split_at(row.group.lagging.len());
+            row.age = row.age_by(own, now);
+        }
+        self
+    }
+
+    pub(super) fn table(self, cx: &Cx, empty: Markup) -> Markup {
+        let note = self.note();
+        let rate = |rate: Option<f64>| known(rate.map(fmt::rate));
+        let table = Table::new(cx, "", self.rows)
+            .search(|row| &row.group.id)
+            .column("Group", Row::link)
+            .sorted_by(|row| row.group.id.clone())
+            .column("Kind", |row| row.group.kind.clone())
+            .sorted_by(|row| row.group.kind.clone())
+            .column("State", |row| state_badge(&row.group.state))
+            .sorted_by(|row| row.group.state.clone())
+            .column("Topics", Row::topics_cell)
+            .number("Members", |row| row.group.member_count)
+            .sorted_by(|row| row.group.member_count)
+            .number("Consumed", |row| {
+                rate(row.group.rates.map(|it| it.consumed))
+            })
+            .sorted_by(|row| row.group.rates.map(|it| key(it.consumed)))
+            .number("Lag", Row::lag_cell)
+            .sorted_by(Row::lag)
+            .number("Lag in time", |row| row.age.cell())
+            .sorted_by(|row| row.age.ms())
+            .default_sort("Lag", Descending)
+            .empty(empty);
+        html! { (ui::card("", table.render())) (note) }
+    }
+
+    /// Explains the marks that the rows have.
+    pub(in crate::pages) fn note(&self) -> Markup {
+        let has = |is_it: fn(&Row) -> bool| self.rows.iter().any(is_it);
+        html! {
+            @if self.is_partial { p.notice { "Some groups are missing: a coordinator is loading them, or has more than this list can hold." } }
+            @if has(|row| Some(0) < row.lag()) {
+                p.muted {
+                    "The time is the age of the oldest record that waits, by its timestamp."
+                    @if has(|row| matches!(row.age, Age::Estimated(_))) {
+                        " ≈ marks an estimate: the lag divided by the rate at which records arrive. The group's page has the true age."
+                    }
+                    @if has(|row| row.group.is_partial || matches!(row.age, Age::AtLeast(_))) { " ≥ marks a value that lacks some partitions." }
+                }
+            }
+        }
+    }
+}
+
+impl Row {
+    /// In records. `None` if the group has no offsets.
+    pub(in crate::pages) fn lag(&self) -> Option<i64> {
+        self.group
+            .topics
+            .iter()
+            .map(|(_, lag)| *lag)
+            .reduce(i64::saturating_add)
+    }
+
+    pub(in crate::pages) fn link(&self) -> Markup {
+        match self.group.kind == SHARE {
+            true => link::queue(&self.group.id),
+            false => link::group(&self.group.id),
+        }
+    }
+
+    pub(in crate::pages) fn lag_cell(&self) -> Markup {
+        html! { @if self.group.is_partial { "≥ " } (known(self.lag().map(fmt::count))) }
+    }
+
+    pub(in crate::pages) fn topics_cell(&self) -> Markup {
+        topic_links(self.group.topics.iter().map(|(topic, _)| topic.as_str()))
+    }
+
+    /// `logs` belong to the group's listed lagging partitions.
+    #[expect(clippy::cast_possible_truncation, reason = "an estimate may saturate")]
+    fn age_by(&self, logs: &[Option<Log>], now: i64) -> Age {
+        let Some(lag) = self.lag() else {
+            return Age::Unknown;
+        };
+        let unlisted = self.group.lagging_count.saturating_sub(logs.len());
+        let unread = (0 < unlisted || self.group.is_partial).then_some(None);
+        let ages = logs.iter().map(|log| age_ms(log.as_ref(), now));
+        match (Age::oldest(ages.chain(unread)), self.group.rates) {
+            (Age::Unknown, Some(rates)) if 0.0 < rates.produced => {
+                Age::Estimated((lag as f64 / rates.produced * 1000.0) as i64)
+            }
+            (age, _) => age,
+        }
+    }
+}
+
+impl Age {
+    /// From the ages of partitions, of which some may be unknown.
+    pub(in crate::pages) fn oldest(ages: impl Iterator<Item = Option<i64>>) -> Self {
+        let (oldest, is_whole) = ages.fold((None, true), |(oldest, is_whole), age| {
+            (age.max(oldest), is_whole && age.is_some())
+        });
+        match oldest {
+            _ if is_whole => Self::Read(oldest.unwrap_or(0)),
+            Some(ms @ 1..) => Self::AtLeast(ms),
+            _ => Self::Unknown,
+        }
+    }
+
+    pub(in crate::pages) fn ms(self) -> Option<i64> {
+        match self {
+            Self::Read(ms) | Self::AtLeast(ms) | Self::Estimated(ms) => Some(ms),
+            Self::Unknown => None,
+        }
+    }
+
+    pub(in crate::pages) fn cell(self) -> Markup {
+        let mark = match self {
+            Self::AtLeast(_) => "≥ ",
+            Self::Estimated(_) => "≈ ",
+            Self::Read(_) | Self::Unknown => "",
+        };
+        html! { (mark) (age_cell(self.ms())) }
+    }
+}
+
+/// The age of a partition's first unread record, and 0 if there is none. `None` if it is unknown.
+pub(in crate::pages) fn age_ms(log: Option<&Log>, now: i64) -> Option<i64> {
+    match log?.next {
+        Next::Record {
+            timestamp: timestamp @ 0..,
+            ..
+        } => Some((now - timestamp).max(0)),
+        Next::Record { .. } | Next::Unknown => None,
+        Next::Nothing => Some(0),
+    }
+}
+
+pub(in crate::pages) fn age_cell(ms: Option<i64>) -> Markup {
+    known(ms.map(|ms| {
+        if ms == 0 {
+            "0 s".to_owned()
+        } else {
+            fmt::duration(ms)
+        }
+    }))
+}
+
+fn find<'a>(rows: &'a mut [Row], id: &str) -> Option<&'a mut Row> {
+    let at = rows.binary_search_by(|row| row.group.id.as_str().cmp(id));
+    rows.get_mut(at.ok()?)
+}
+
+/// A queue's offsets are at the share coordinators, and not at the coordinator of its group.
+fn add_queue_partitions(rows: &mut [Row], mut partitions: Vec<QueuePartition>) {
+    partitions.sort_unstable_by_key(|it| Reverse(it.length));
+    let mut lags: BTreeMap<(&str, &str), i64> = BTreeMap::new();
+    for (rank, it) in partitions.iter().enumerate() {
+        let Some(Row { group, .. }) = find(rows, &it.group) else {
+            continue;
+        };
+        let lag = lags.entry((&it.group, &it.start.topic)).or_default();
+        *lag = lag.saturating_add(it.length.unwrap_or(0));
+        group.is_partial |= it.length.is_none();
+        if Some(0) < it.length {
+            group.lagging_count += 1;
+            group
+                .lagging
+                .extend((rank < QUEUE_PARTITIONS_MAX).then(|| it.start.clone()));
+        }
+    }
+    for ((group, topic), lag) in lags {
+        if let Some(row) = find(rows, group) {
+            row.group.topics.push((topic.to_owned(), lag));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reports::groups::Rates;
+
+    #[test]
+    fn an_age_says_whether_it_was_read_in_full_in_part_or_not_at_all() {
+        let age = |timestamps: &[i64], rates| {
+            let topics = vec![("t".to_owned(), 50)];
+            let group = Summary {
+                topics,
+                lagging_count: 2,
+                rates,
+                ..Summary::default()
+            };
+            let row = Row {
+                group,
+                age: Age::Unknown,
+                outcomes: Outcomes::default(),
+            };
+            let log = |&timestamp| {
+                Some(Log {
+                    next: Next::Record {
+                        offset: 0,
+                        timestamp,
+                    },
+                    ..Log::default()
+                })
+            };
+            row.age_by(&timestamps.iter().map(log).collect::<Vec<_>>(), 9000)
+        };
+        let rates = Some(Rates {
+            produced: 10.0,
+            consumed: 0.0,
+        });
+        assert_eq!(age(&[8000, 2000], rates), Age::Read(7000));
+        assert_eq!(age(&[8000], rates), Age::AtLeast(1000));
+        assert_eq!(age(&[8000, -1], rates), Age::AtLeast(1000));
+        assert_eq!(age(&[], rates), Age::Estimated(5000));
+        assert_eq!(age(&[], None), Age::Unknown);
+    }
+}

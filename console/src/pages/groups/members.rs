@@ -1,0 +1,204 @@
+//! The members of a group or a queue, with what their connections show, and its rebalances.
+
+use std::{cmp::Reverse, collections::HashMap};
+
+use maud::{Markup, html};
+use network::clock;
+
+use super::some_of;
+use crate::{
+    context::Cx,
+    pages::words::known,
+    reports::{
+        connections::{Connection, Connections},
+        events::{Event, Events, Kind},
+        groups,
+    },
+    ui::{self, Level, Table, fmt, link},
+};
+
+/// A member counts as throttled for so long after a quota has delayed its Fetch. A delay may last many seconds.
+const THROTTLED_MS: i64 = 30_000;
+
+/// The most events that are read from a broker.
+const EVENTS_MAX: usize = 50;
+
+/// The most ranges of partitions that a member's row shows for a topic.
+const RANGES_MAX: usize = 12;
+
+#[derive(Debug, Default)]
+pub(in crate::pages) struct Member {
+    pub(super) facts: groups::Member,
+    /// Of its connections. `None` if there are none, or the user may not see them.
+    pub(super) principal: Option<String>,
+    pub(super) is_throttled: bool,
+}
+
+#[derive(Debug)]
+pub(in crate::pages) struct Rebalance {
+    pub(super) time_ms: i64,
+    /// Since `first_ms`.
+    pub(super) count: u64,
+    pub(super) first_ms: i64,
+    /// Empty if no member caused it.
+    pub(super) member: String,
+    pub(super) cause: String,
+}
+
+/// The connections of all brokers. Empty without DESCRIBE on the cluster.
+pub(in crate::pages) async fn connections(cx: &Cx) -> Vec<Connection> {
+    let reports = cx.query_all(&Connections::default()).await.reports;
+    reports
+        .into_iter()
+        .flat_map(|(_, it)| it.connections)
+        .collect()
+}
+
+/// Newest first. `None` without DESCRIBE on the cluster.
+pub(in crate::pages) async fn rebalances(cx: &Cx, group: &str) -> Option<Vec<Rebalance>> {
+    let query = Events {
+        group: Some(group.to_owned()),
+        topic: None,
+        limit: EVENTS_MAX,
+    };
+    let reports = Some(cx.query_all(&query).await.reports).filter(|it| !it.is_empty())?;
+    let events = reports.into_iter().flat_map(|(_, events)| events);
+    let rebalances = events.filter_map(
+        |Event {
+             first_ms,
+             last_ms,
+             count,
+             kind,
+         }| match kind {
+            Kind::Rebalance { member, cause, .. } => Some(Rebalance {
+                time_ms: last_ms,
+                count,
+                first_ms,
+                member,
+                cause,
+            }),
+            _ => None,
+        },
+    );
+    let mut rebalances: Vec<_> = rebalances.collect();
+    rebalances.sort_by_key(|it| Reverse(it.time_ms));
+    Some(rebalances)
+}
+
+/// A member's connections are those with its client id and its host.
+pub(in crate::pages) fn with_connections(
+    members: Vec<groups::Member>,
+    connections: &[Connection],
+) -> Vec<Member> {
+    let now = clock::now();
+    let mut clients: HashMap<(String, String), (&str, bool)> = HashMap::new();
+    for it in connections {
+        let key = (
+            it.client_id.clone(),
+            it.address.ip().to_canonical().to_string(),
+        );
+        let mut throttling = it
+            .throttling
+            .iter()
+            .filter(|it| it.request.ends_with("Fetch"));
+        let is_throttled = throttling.any(|it| now - it.last_ms < THROTTLED_MS);
+        clients.entry(key).or_insert((&it.principal, false)).1 |= is_throttled;
+    }
+    let members = members.into_iter().map(|facts| {
+        let client = clients.get(&(facts.client_id.clone(), facts.host.clone()));
+        Member {
+            principal: client.map(|(principal, _)| (*principal).to_owned()),
+            is_throttled: client.is_some_and(|(_, is_throttled)| *is_throttled),
+            facts,
+        }
+    });
+    members.collect()
+}
+
+impl Member {
+    /// Its client id, as a link if the client has a page.
+    pub(super) fn client(&self) -> Markup {
+        match &self.principal {
+            Some(principal) => link::client(&self.facts.client_id, principal),
+            None => html! { (self.facts.client_id) },
+        }
+    }
+
+    /// Reads `billing-1 at 10.0.0.7`.
+    pub(super) fn name(&self) -> Markup {
+        html! { (self.client()) " at " (self.facts.host) }
+    }
+
+    fn assignment(&self) -> Markup {
+        let topics = self.facts.assignment.iter();
+        let topics = topics
+            .map(|(topic, indexes)| html! { (link::topic(topic)) " (" (ranges(indexes)) ")" });
+        known((0 < topics.len()).then(|| some_of(topics, 5)))
+    }
+}
+
+pub(in crate::pages) fn members_card(cx: &Cx, members: &[Member]) -> Markup {
+    let count = |it: &&Member| {
+        it.facts
+            .assignment
+            .iter()
+            .map(|it| it.1.len())
+            .sum::<usize>()
+    };
+    let table = Table::new(cx, "members", members.iter().collect())
+        .search(|it| &it.facts.client_id)
+        .search(|it| &it.facts.host)
+        .column("Client", |it| {
+            html! {
+                (it.client())
+                @if it.facts.is_awaited { " " (ui::badge(Level::Warning, "Awaited")) }
+                @if it.is_throttled { " " (ui::badge(Level::Warning, "Throttled")) }
+            }
+        })
+        .sorted_by(|it| it.facts.client_id.clone())
+        .column("Host", |it| it.facts.host.clone())
+        .sorted_by(|it| it.facts.host.clone())
+        .column("Member id", |it| {
+            html! {
+                span.mono { (it.facts.id) }
+                @if let Some(id) = &it.facts.instance_id { " " span.muted { "static: " (id) } }
+            }
+        })
+        .column("Assignment", |it| it.assignment())
+        .number("Partitions", count)
+        .sorted_by(count)
+        .empty(html! { p.muted { "There are no members." } });
+    ui::card("Members", table.render())
+}
+
+pub(in crate::pages) fn rebalances_card(cx: &Cx, rebalances: Option<&[Rebalance]>) -> Markup {
+    let Some(rebalances) = rebalances else {
+        return Markup::default();
+    };
+    let table = Table::new(cx, "rebalances", rebalances.iter().collect())
+        .column("Time", |it| fmt::time(it.time_ms))
+        .column("Cause", |it| it.cause.clone())
+        .column("Member", |it| {
+            known(Some(&it.member).filter(|it| !it.is_empty()))
+        })
+        .number(
+            "Times",
+            |it| html! { (it.count) @if 1 < it.count { " since " (fmt::time(it.first_ms)) } },
+        )
+        .empty(html! { p.muted { "The brokers' latest events have no rebalance of this group." } });
+    ui::card("Recent rebalances", table.render())
+}
+
+/// Reads `0–3, 7`.
+fn ranges(indexes: &[i32]) -> Markup {
+    let mut indexes = indexes.to_vec();
+    indexes.sort_unstable();
+    let runs: Vec<&[i32]> = indexes
+        .chunk_by(|a, b| a.checked_add(1) == Some(*b))
+        .collect();
+    let runs = runs.into_iter().map(|run| match run {
+        [first, .., last] => html! { (first) "–" (last) },
+        _ => known(run.first()),
+    });
+    some_of(runs, RANGES_MAX)
+}

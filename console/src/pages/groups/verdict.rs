@@ -1,0 +1,448 @@
+//! Why a group is behind, from the facts to sentences (pure).
+//!
+//! A broker sees only commits, so every consumer stands still between two of them. A pause counts as trouble once it is longer than
+//! twice the group's own recent pauses, plus [`PAUSE_MS`].
+
+#[cfg(test)]
+mod tests;
+
+use maud::{Markup, html};
+
+use super::{
+    list::age_ms,
+    members::{Member, Rebalance},
+    records, some_of,
+};
+use crate::{
+    pages::{transactions::Open, words::finding},
+    reports::groups::{Commit, Log, Next, Rates},
+    ui::{Finding, Level, fmt, link},
+};
+
+/// Twice the default of `auto.commit.interval.ms`.
+const PAUSE_MS: i64 = 10_000;
+
+/// Kafka Streams commits every 30 s by default, which samples measure as a pause of 20 s.
+const STREAMS_PAUSE_MS: i64 = 20_000;
+
+/// A loss by retention that is nearer than this is critical.
+const LOSS_SOON_MS: i64 = 3_600_000;
+
+/// How many partitions or members a sentence names.
+const NAMED: usize = 3;
+
+pub(super) struct Facts<'a> {
+    pub(super) now: i64,
+    pub(super) kind: &'a str,
+    pub(super) state: &'a str,
+    pub(super) rates: Option<Rates>,
+    pub(super) usual_standing_ms: i64,
+    pub(super) members: &'a [Member],
+    pub(super) partitions: &'a [Partition],
+    pub(super) last_rebalance: Option<&'a Rebalance>,
+    pub(super) open: &'a Open,
+}
+
+/// A partition that has a committed offset or an owner.
+#[derive(Debug, Default)]
+pub(super) struct Partition {
+    /// The offset is -1 if nothing is committed.
+    pub(super) commit: Commit,
+    /// -1 if there is none.
+    pub(super) leader: i32,
+    /// `None` if the leader has not responded.
+    pub(super) log: Option<Log>,
+    /// An index into the members.
+    pub(super) owner: Option<usize>,
+    /// Members have other partitions, and none has this one. Offsets outlast a subscription.
+    pub(super) is_unassigned: bool,
+}
+
+/// Each cause that the facts show, or else how the group gets on. A loss by retention is added.
+pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let causes = [
+        facts.without_leader(),
+        facts.behind_transaction(),
+        facts.without_members(),
+        facts.rebalancing(),
+        facts.throttled().or_else(|| facts.stuck()),
+    ];
+    let mut findings: Vec<Finding> = causes.into_iter().flatten().collect();
+    if findings.is_empty() {
+        findings.push(facts.progress());
+    }
+    let is_troubled = findings.iter().any(|it| Level::Warning <= it.level);
+    findings.extend(facts.unassigned());
+    findings.extend(
+        facts
+            .lost()
+            .or_else(|| facts.loss_ahead().filter(|_| is_troubled)),
+    );
+    findings
+}
+
+impl Partition {
+    pub(super) fn is_committed(&self) -> bool {
+        0 <= self.commit.position.offset
+    }
+
+    /// In offsets, as Kafka's tools count it.
+    pub(super) fn lag(&self) -> Option<i64> {
+        let log = self.log.filter(|_| self.is_committed())?;
+        Some((log.high_watermark - self.commit.position.offset).max(0))
+    }
+
+    pub(super) fn age_ms(&self, now: i64) -> Option<i64> {
+        age_ms(self.log.as_ref().filter(|_| self.is_committed()), now)
+    }
+
+    pub(super) fn link(&self) -> Markup {
+        link::partition(&self.commit.position.topic, self.commit.position.partition)
+    }
+
+    /// The group has read all that precedes an open transaction.
+    pub(super) fn is_at_transaction(&self) -> bool {
+        let is_held = |log: Log| {
+            let stable = log.last_stable_offset;
+            // A group that is beyond the last stable offset reads uncommitted records.
+            self.commit.position.offset <= stable
+                && matches!(log.next, Next::Record { offset, .. } if stable <= offset)
+        };
+        self.is_committed() && self.log.is_some_and(is_held)
+    }
+
+    /// Transaction markers and aborted records count as lag, but no consumer has to process them.
+    fn has_unread(&self) -> bool {
+        Some(0) < self.lag() && self.log.is_some_and(|log| log.next != Next::Nothing)
+    }
+}
+
+impl Facts<'_> {
+    /// `None` unless the group is behind and faster than its producers.
+    pub(super) fn catch_up_ms(&self) -> Option<i64> {
+        let rates = self.rates.filter(|_| self.is_trailing())?;
+        time_ms(self.lag() as f64, rates.consumed - rates.produced)
+    }
+
+    fn without_leader(&self) -> Option<Finding> {
+        let offline: Vec<_> = self.partitions.iter().filter(|it| it.leader < 0).collect();
+        let verb = if offline.len() == 1 { "has" } else { "have" };
+        (!offline.is_empty()).then(|| {
+            finding(
+                Level::Critical,
+                html! {
+                    "The group cannot read " (links(&offline)) ", which " (verb) " no leader."
+                },
+            )
+        })
+    }
+
+    fn behind_transaction(&self) -> Option<Finding> {
+        let held = self
+            .partitions
+            .iter()
+            .filter(|it| it.is_at_transaction())
+            .map(|it| {
+                let at = &it.commit.position;
+                let hold = self.open.first_hold(&at.topic, at.partition);
+                let transaction = hold.and_then(|hold| self.open.transaction_of(hold));
+                let since_ms = transaction
+                    .map(|it| it.start_ms)
+                    .or(hold.map(|it| it.written_ms));
+                let open_ms = since_ms.map_or(0, |ms| self.now.saturating_sub(ms));
+                (it, transaction, open_ms.max(it.commit.standing_ms))
+            });
+        // Transactions that end within seconds are how such a producer works.
+        let held: Vec<_> = held.filter(|(.., open_ms)| PAUSE_MS <= *open_ms).collect();
+        let (partition, transaction, open_ms) = held.iter().max_by_key(|(.., open_ms)| *open_ms)?;
+        Some(finding(
+            Level::Warning,
+            html! {
+                "The group waits for "
+                @match transaction {
+                    Some(it) => { "the open transaction " (link::transaction(&it.id)) ", which began " (fmt::duration(*open_ms)) " ago" },
+                    None => { "an " a href="/transactions" { "open transaction" } },
+                }
+                ": it has reached the last stable offset of " (partition.link())
+                @if 1 < held.len() { " and of " (held.len() - 1) " more" }
+                ", which a read_committed consumer cannot pass."
+            },
+        ))
+    }
+
+    fn without_members(&self) -> Option<Finding> {
+        if !self.members.is_empty() {
+            return None;
+        }
+        let last_ms = self.partitions.iter().map(|it| it.commit.time_ms).max();
+        let silent_ms = last_ms.filter(|ms| 0 <= *ms).map(|ms| self.now - ms);
+        let is_moving =
+            self.rates.is_some_and(|it| 0.0 < it.consumed) && silent_ms < Some(6 * PAUSE_MS);
+        let lag = self.lag();
+        let level = if 0 < lag && !is_moving {
+            Level::Warning
+        } else {
+            Level::Info
+        };
+        Some(finding(
+            level,
+            html! {
+                "The group has no members"
+                @if 0 < lag { ", and is " (records(lag)) " behind" }
+                @if let Some(ms) = silent_ms { "; its last commit was " (fmt::duration(ms)) " ago" }
+                @if is_moving { ", so its consumers have just left or assign partitions to themselves" }
+                "."
+            },
+        ))
+    }
+
+    fn rebalancing(&self) -> Option<Finding> {
+        if self.members.is_empty() || self.state == "Stable" {
+            return None;
+        }
+        if self.state == "NotReady" {
+            let sentence = html! { "The group has no tasks to assign: a topic of its topology is missing, or has the wrong number of partitions." };
+            return Some(finding(Level::Warning, sentence));
+        }
+        let awaited: Vec<_> = self
+            .members
+            .iter()
+            .filter(|it| it.facts.is_awaited)
+            .collect();
+        Some(finding(
+            Level::Warning,
+            html! {
+                "The group is rebalancing"
+                @if !awaited.is_empty() { ", and waits for " (names(&awaited)) }
+                @if let Some(it) = self.last_rebalance {
+                    "; it began at " (fmt::time(it.time_ms))
+                    @if !it.member.is_empty() { " because of " (it.member) }
+                    " (" (it.cause) ")"
+                }
+                "."
+            },
+        ))
+    }
+
+    fn throttled(&self) -> Option<Finding> {
+        let throttled: Vec<_> = self.members.iter().filter(|it| it.is_throttled).collect();
+        (!throttled.is_empty() && 0 < self.lag()).then(|| finding(Level::Warning, html! {
+            "The group is throttled: a " a href="/access/quotas" { "quota" } " delays the fetches of " (names(&throttled))
+            ", and it is " (records(self.lag())) " behind."
+        }))
+    }
+
+    fn stuck(&self) -> Option<Finding> {
+        let standing = self
+            .unread()
+            .filter(|it| self.pause_max_ms() <= it.commit.standing_ms);
+        let standing: Vec<_> = standing.filter(|it| !it.is_at_transaction()).collect();
+        let longest = standing
+            .iter()
+            .max_by_key(|it| (it.commit.standing_ms, it.lag()));
+        let partition = longest.filter(|_| self.state == "Stable")?;
+        let (at, standing_ms) = (&partition.commit.position, partition.commit.standing_ms);
+        let offset = match partition.log?.next {
+            Next::Record { offset, .. } => offset,
+            _ => at.offset,
+        };
+        let owner = partition.owner.and_then(|owner| self.members.get(owner));
+        Some(finding(
+            Level::Critical,
+            html! {
+                "The group is stuck on record " (link::record(&at.topic, at.partition, offset)) " of " (partition.link()) ": "
+                @match owner { Some(owner) => (owner.name()), None => "it" }
+                " has not committed this record for at least " (fmt::duration(standing_ms))
+                @if 1 < standing.len() { ", and " (standing.len()) " partitions stand still in all" }
+                ". "
+                span.muted {
+                    "A consumer commits whole batches, so the record that it fails on may be a later one."
+                    @if standing_ms < 6 * PAUSE_MS && self.usual_standing_ms == 0 { " One that commits only once a minute looks the same for now." }
+                }
+            },
+        ))
+    }
+
+    /// The verdict on a stable group in which nothing blocks.
+    fn progress(&self) -> Finding {
+        let lag = self.lag();
+        let mut committed = self
+            .partitions
+            .iter()
+            .filter(|it| it.is_committed())
+            .peekable();
+        if committed.peek().is_none() {
+            let sentence = html! { "The group has not committed an offset in a topic that you may see, so its lag is unknown." };
+            return finding(Level::Info, sentence);
+        }
+        let unknown: Vec<_> = committed.filter(|it| it.log.is_none()).collect();
+        let (produced, consumed) = self
+            .rates
+            .map_or((0.0, 0.0), |it| (it.produced, it.consumed));
+        let speeds =
+            html! { "it commits " (fmt::rate(consumed)) " while " (fmt::rate(produced)) " arrive" };
+        let is_measured = self.is_trailing() && 0.0 < consumed;
+        let (level, sentence) = match self.catch_up_ms() {
+            Some(ms) => (
+                Level::Info,
+                html! {
+                    "The group is catching up: " (speeds) ", so its lag of " (records(lag)) " is gone in about " (fmt::duration(ms)) "."
+                },
+            ),
+            None if is_measured => (
+                Level::Warning,
+                html! {
+                    "The group is too slow: " (speeds) ", and it is " (records(lag)) " behind."
+                },
+            ),
+            None if !unknown.is_empty() => (
+                Level::Warning,
+                html! {
+                    "The lag in " (links(&unknown)) " is unknown, because the leader has not reported."
+                },
+            ),
+            None if lag == 0 => (Level::Good, html! { "The group is not behind." }),
+            None if lag as f64 <= consumed * self.pause_max_ms() as f64 / 1000.0 => (
+                Level::Good,
+                html! {
+                    "The group is not behind: its lag of " (records(lag)) " is what arrives between two commits."
+                },
+            ),
+            None => (
+                Level::Info,
+                html! {
+                    "The group has a lag of " (records(lag)) ", and may only be between two commits."
+                },
+            ),
+        };
+        finding(level, sentence)
+    }
+
+    fn unassigned(&self) -> Option<Finding> {
+        let left = self
+            .partitions
+            .iter()
+            .filter(|it| it.has_unread() && !self.is_read(it));
+        let left: Vec<_> = left.collect();
+        (!left.is_empty()).then(|| {
+            finding(
+                Level::Info,
+                html! {
+                    "No member is assigned " (links(&left)) ", so the lag there does not shrink."
+                },
+            )
+        })
+    }
+
+    fn lost(&self) -> Option<Finding> {
+        let deleted = |it: &Partition| {
+            Some(it.log?.start_offset - it.commit.position.offset).filter(|count| 0 < *count)
+        };
+        let passed = self
+            .partitions
+            .iter()
+            .filter(|it| it.is_committed() && self.is_read(it));
+        let passed: Vec<_> = passed.filter(|it| deleted(it).is_some()).collect();
+        let count = passed
+            .iter()
+            .filter_map(|it| deleted(it))
+            .reduce(i64::saturating_add)?;
+        Some(finding(
+            Level::Critical,
+            html! {
+                "The log of " (links(&passed)) " begins after the committed offset: up to " (records(count))
+                " that the group has not committed can no longer be read."
+            },
+        ))
+    }
+
+    /// Retention deletes whole segments, so a record may stay longer than this says.
+    fn loss_ahead(&self) -> Option<Finding> {
+        let total = self.lag();
+        let losses = self
+            .unread()
+            .filter_map(|it| Some((self.loss_ms(it, total)?, it)));
+        let (ms, partition) = losses.min_by_key(|(ms, _)| *ms)?;
+        let level = if ms < LOSS_SOON_MS {
+            Level::Critical
+        } else {
+            Level::Info
+        };
+        Some(finding(
+            level,
+            html! {
+                @if ms <= 0 { "Retention may delete unread records of " (partition.link()) " at any moment." }
+                @else { "If nothing changes, retention may delete unread records of " (partition.link()) " in about " (fmt::duration(ms)) "." }
+            },
+        ))
+    }
+
+    /// The group's rates are shared out among its partitions by their lag.
+    fn loss_ms(&self, partition: &Partition, total_lag: i64) -> Option<i64> {
+        let (log, lag) = (partition.log?, partition.lag()?);
+        let (produced, consumed) = self
+            .rates
+            .map_or((0.0, 0.0), |it| (it.produced, it.consumed));
+        let is_standing =
+            self.members.is_empty() || 0 < partition.commit.standing_ms || consumed == 0.0;
+        // The share of the arriving records that stays unread. The first unread record ages by as much of each second.
+        let unread = if is_standing {
+            1.0
+        } else {
+            1.0 - consumed / produced
+        };
+        let by_time = log.retention_ms.zip(partition.age_ms(self.now));
+        let by_time = by_time
+            .and_then(|(limit_ms, age_ms)| time_ms((limit_ms - age_ms) as f64 / 1000.0, unread));
+        let growth = produced * unread * lag as f64 / total_lag as f64;
+        let by_size = log
+            .retention_records
+            .and_then(|limit| time_ms((limit - lag) as f64, growth));
+        by_time.into_iter().chain(by_size).min()
+    }
+
+    /// During a rebalance, partitions are without an owner for a while.
+    fn is_read(&self, partition: &Partition) -> bool {
+        !partition.is_unassigned || self.state != "Stable"
+    }
+
+    fn unread(&self) -> impl Iterator<Item = &Partition> {
+        self.partitions
+            .iter()
+            .filter(|it| it.has_unread() && self.is_read(it))
+    }
+
+    fn lag(&self) -> i64 {
+        self.unread()
+            .filter_map(Partition::lag)
+            .fold(0, i64::saturating_add)
+    }
+
+    fn is_trailing(&self) -> bool {
+        let mut moving = self.unread().filter(|it| !it.is_at_transaction());
+        moving.any(|it| self.pause_max_ms() <= it.commit.trailing_ms)
+    }
+
+    fn pause_max_ms(&self) -> i64 {
+        let least_ms = if self.kind == "streams" {
+            STREAMS_PAUSE_MS
+        } else {
+            0
+        };
+        2 * self.usual_standing_ms.max(least_ms) + PAUSE_MS
+    }
+}
+
+/// How long `amount` lasts at a rate. `None` unless the rate is positive.
+#[expect(clippy::cast_possible_truncation, reason = "an estimate may saturate")]
+fn time_ms(amount: f64, per_second: f64) -> Option<i64> {
+    (0.0 < per_second).then(|| (amount / per_second * 1000.0) as i64)
+}
+
+fn links(partitions: &[&Partition]) -> Markup {
+    some_of(partitions.iter().map(|it| it.link()), NAMED)
+}
+
+fn names(members: &[&Member]) -> Markup {
+    some_of(members.iter().map(|it| it.name()), NAMED)
+}

@@ -1,0 +1,206 @@
+use super::*;
+use crate::reports::{
+    groups::{self, Position},
+    transactions::{Hold, Transaction},
+};
+
+const NOW: i64 = 100_000_000;
+
+/// A stable group whose member has committed offset 40 of 100 in `t-0`. The next record is a minute old.
+struct Scene {
+    kind: &'static str,
+    state: &'static str,
+    rates: Option<Rates>,
+    usual_standing_ms: i64,
+    members: Vec<Member>,
+    commit: Commit,
+    log: Log,
+    leader: i32,
+    is_unassigned: bool,
+    last_rebalance: Option<Rebalance>,
+    open: Open,
+}
+
+/// The findings after `change`, as one text without tags.
+fn verdict(change: impl FnOnce(&mut Scene)) -> String {
+    let facts = groups::Member {
+        client_id: "app".to_owned(),
+        host: "host".to_owned(),
+        ..Default::default()
+    };
+    let position = Position {
+        topic: "t".to_owned(),
+        partition: 0,
+        offset: 40,
+    };
+    let mut scene = Scene {
+        kind: "classic",
+        state: "Stable",
+        rates: None,
+        usual_standing_ms: 0,
+        members: vec![Member {
+            facts,
+            ..Member::default()
+        }],
+        commit: Commit {
+            position,
+            time_ms: NOW - 3_600_000,
+            ..Commit::default()
+        },
+        log: Log {
+            last_stable_offset: 100,
+            high_watermark: 100,
+            next: Next::Record {
+                offset: 40,
+                timestamp: NOW - 60_000,
+            },
+            ..Log::default()
+        },
+        leader: 1,
+        is_unassigned: false,
+        last_rebalance: None,
+        open: Open::default(),
+    };
+    change(&mut scene);
+    let partition = Partition {
+        commit: scene.commit,
+        leader: scene.leader,
+        log: Some(scene.log).filter(|_| 0 <= scene.leader),
+        owner: Some(0),
+        is_unassigned: scene.is_unassigned,
+    };
+    let found = findings(&Facts {
+        now: NOW,
+        kind: scene.kind,
+        state: scene.state,
+        rates: scene.rates,
+        usual_standing_ms: scene.usual_standing_ms,
+        members: &scene.members,
+        partitions: &[partition],
+        last_rebalance: scene.last_rebalance.as_ref(),
+        open: &scene.open,
+    });
+    let html: Vec<String> = found
+        .into_iter()
+        .map(|it| it.sentence.into_string())
+        .collect();
+    html.join(" ").split(['<', '>']).step_by(2).collect()
+}
+
+#[track_caller]
+fn check(expected: &str, change: impl FnOnce(&mut Scene)) {
+    let text = verdict(change);
+    assert!(text.contains(expected), "{text}");
+}
+
+fn rates(produced: f64, consumed: f64) -> Option<Rates> {
+    Some(Rates { produced, consumed })
+}
+
+#[test]
+fn a_group_is_stuck_only_after_a_longer_pause_than_its_own() {
+    let stuck =
+        "stuck on record 40 of t-0: app at host has not committed this record for at least 10 s.";
+    check(stuck, |it| it.commit.standing_ms = 10_000);
+    // An old commit and an old record do not show that the record has waited.
+    check("may only be between two commits", |_| ());
+    check("between two commits", |it| {
+        (it.commit.standing_ms, it.usual_standing_ms) = (30_000, 20_000)
+    });
+    check("between two commits", |it| {
+        (it.commit.standing_ms, it.kind) = (30_000, "streams")
+    });
+    check("is stuck", |it| {
+        (it.commit.standing_ms, it.usual_standing_ms) = (50_000, 20_000)
+    });
+}
+
+#[test]
+fn markers_and_partitions_of_an_old_subscription_make_no_group_stuck() {
+    let markers = verdict(|it| (it.commit.standing_ms, it.log.next) = (60_000, Next::Nothing));
+    assert_eq!(markers, "The group is not behind.");
+    let old = verdict(|it| (it.commit.standing_ms, it.is_unassigned) = (60_000, true));
+    assert!(
+        old.starts_with("The group is not behind. No member is assigned t-0"),
+        "{old}"
+    );
+}
+
+#[test]
+fn a_group_at_the_last_stable_offset_waits_for_a_transaction_that_lasts() {
+    let open_for = |ms: i64| {
+        verdict(|it| {
+            (it.log.last_stable_offset, it.commit.standing_ms) = (40, ms / 2);
+            let hold = Hold {
+                topic: "t".to_owned(),
+                start_offset: 40,
+                ..Hold::default()
+            };
+            let transaction = Transaction {
+                id: "pay".to_owned(),
+                partitions: vec![("t".to_owned(), vec![0])],
+                start_ms: NOW - ms,
+                ..Transaction::default()
+            };
+            it.open = Open::new(vec![transaction], vec![hold]);
+        })
+    };
+    let text = open_for(40_000);
+    assert!(
+        text.starts_with("The group waits for the open transaction pay, which began 40 s ago"),
+        "{text}"
+    );
+    assert!(!text.contains("stuck") && !open_for(200).contains("transaction"));
+    check("is stuck", |it| {
+        (it.log.last_stable_offset, it.commit.standing_ms) = (30, 10_000)
+    });
+}
+
+#[test]
+fn other_causes_are_named() {
+    check("cannot read t-0, which has no leader.", |it| it.leader = -1);
+    check(
+        "has no members, and is 60 records behind; its last commit was 1 h ago.",
+        |it| it.members.clear(),
+    );
+    check("a quota delays the fetches of app at host", |it| {
+        it.members[0].is_throttled = true
+    });
+    check("because of new at host (a member joins).", |it| {
+        (it.state, it.members[0].facts.is_awaited) = ("PreparingRebalance", true);
+        let (member, cause) = ("new at host".to_owned(), "a member joins".to_owned());
+        it.last_rebalance = Some(Rebalance {
+            time_ms: NOW,
+            count: 1,
+            first_ms: NOW,
+            member,
+            cause,
+        });
+    });
+}
+
+#[test]
+fn the_rates_tell_the_time_to_catch_up_or_to_a_loss() {
+    let trailing = |it: &mut Scene, produced, consumed| {
+        (it.commit.trailing_ms, it.rates) = (20_000, rates(produced, consumed));
+    };
+    check("is not behind: its lag of 60 records", |it| {
+        it.rates = rates(20.0, 20.0)
+    });
+    check("is gone in about 30 s.", |it| trailing(it, 1.0, 3.0));
+    check("too slow: it commits 1/s while 2/s arrive", |it| {
+        trailing(it, 2.0, 1.0)
+    });
+    // The first unread record ages by half a second each second, and has four minutes left.
+    check("of t-0 in about 8 min.", |it| {
+        trailing(it, 2.0, 1.0);
+        it.log.retention_ms = Some(300_000);
+    });
+    check("of t-0 in about 40 s.", |it| {
+        trailing(it, 2.0, 1.0);
+        (it.log.retention_ms, it.log.retention_records) = (Some(300_000), Some(100));
+    });
+    check("up to 5 records that the group has not committed", |it| {
+        it.log.start_offset = 45
+    });
+}

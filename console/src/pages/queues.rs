@@ -1,0 +1,267 @@
+//! Share groups as queues: their length, their locks, and the outcomes of their records.
+
+use std::collections::BTreeMap;
+
+use axum::{
+    Router,
+    response::{IntoResponse, Redirect, Response},
+    routing::get,
+};
+use config::ShareGroupConfig;
+use futures_util::future::join4;
+use maud::{Markup, html};
+use network::clock;
+use replication::cluster::ResourceKind;
+use security::acl::{Operation, ResourceType};
+
+use super::groups::{
+    coordinator_of, inspect,
+    list::{Age, Listing, Row, age_cell, age_ms},
+    members, records, state_badge,
+};
+use super::{topics::command, words::known};
+use crate::{
+    context::Cx,
+    reports::groups::{Group, Log, Next, Outcomes, QueuePartition, Queues, SHARE},
+    ui::{self, Descending, Failure, Finding, Level, Page, Section, Table, fmt, link},
+};
+
+const COUNTS_NOTE: &str = "Each leader counts outcomes from its start, and forgets them an hour after the queue's last consumer.";
+
+/// A queue's partition, and the age of its oldest unfinished record in milliseconds.
+struct Partition {
+    queued: QueuePartition,
+    log: Option<Log>,
+    age_ms: Option<i64>,
+}
+
+pub(super) fn routes() -> Router {
+    Router::new()
+        .route("/queues", get(all))
+        .route("/queue", get(one))
+}
+
+async fn all(cx: Cx) -> Page {
+    let listing = Listing::of_queues(&cx).await;
+    let page = Page::new(&cx, Section::Queues, "Queues")
+        .missing(&listing.missing)
+        .live();
+    let (note, has_rows) = (listing.note(), !listing.rows.is_empty());
+    let command = command(&cx, "share-consume", "--topic TOPIC --group my-queue");
+    let empty = html! { "There are no queues that you may see. A queue is a share group: its members take records one by one, and acknowledge each." };
+    let table = Table::new(&cx, "", listing.rows)
+        .search(|row| &row.group.id)
+        .column("Queue", Row::link)
+        .sorted_by(|row| row.group.id.clone())
+        .column("Topics", Row::topics_cell)
+        .number("Members", |row| row.group.member_count)
+        .sorted_by(|row| row.group.member_count)
+        .number("Length", Row::lag_cell)
+        .sorted_by(Row::lag)
+        .number("Oldest", |row| row.age.cell())
+        .sorted_by(|row| row.age.ms())
+        .number("Locked", |row| fmt::count(row.outcomes.locked))
+        .sorted_by(|row| row.outcomes.locked)
+        .number("Redelivered", |row| fmt::count(row.outcomes.redelivered))
+        .sorted_by(|row| row.outcomes.redelivered)
+        .number("Dead letters", |row| fmt::count(row.outcomes.dead_letters))
+        .sorted_by(|row| row.outcomes.dead_letters)
+        .default_sort("Length", Descending)
+        .empty(ui::empty(empty, Some(&command)));
+    page.body(
+        html! { (ui::card("", table.render())) (note) @if has_rows { p.muted { (COUNTS_NOTE) } } },
+    )
+}
+
+async fn one(cx: Cx) -> Result<Response, Failure> {
+    let id = cx.params.get("id");
+    let (group, queues) = (
+        Group { id: id.to_owned() },
+        Queues {
+            id: Some(id.to_owned()),
+            topic: None,
+        },
+    );
+    let (group, queues, connections, rebalances) = join4(
+        cx.query_all(&group),
+        cx.query_all(&queues),
+        members::connections(&cx),
+        members::rebalances(&cx, id),
+    )
+    .await;
+    let (coordinator, detail, mut missing) = coordinator_of(id, group)?;
+    if detail.kind != SHARE {
+        return Ok(Redirect::to(&ui::url("/group", &[("id", id)])).into_response());
+    }
+    missing.extend(queues.missing);
+    let (mut queued, mut total) = (Vec::new(), Outcomes::default());
+    let mut by_topic: BTreeMap<String, Outcomes> = BTreeMap::new();
+    for (_, parts) in queues.reports {
+        queued.extend(parts.partitions);
+        for (_, topic, outcomes) in parts.outcomes {
+            total.add(&outcomes);
+            by_topic.entry(topic).or_default().add(&outcomes);
+        }
+    }
+    queued.sort_unstable_by(|a, b| a.start.cmp(&b.start));
+    let starts: Vec<_> = queued.iter().map(|it| &it.start).collect();
+    let logs = inspect(&cx, &starts, &mut missing).await;
+    let now = clock::now();
+    let partitions = queued.into_iter().zip(logs).map(|(queued, log)| Partition {
+        age_ms: if queued.length == Some(0) {
+            Some(0)
+        } else {
+            age_ms(log.as_ref(), now)
+        },
+        queued,
+        log,
+    });
+    let partitions: Vec<Partition> = partitions.collect();
+    let length = partitions
+        .iter()
+        .filter_map(|it| it.queued.length)
+        .reduce(i64::saturating_add);
+    let oldest = length.map(|_| Age::oldest(partitions.iter().map(|it| it.age_ms)).cell());
+    let members = members::with_connections(detail.members, &connections);
+
+    let params = [("group", id), ("kind", SHARE)];
+    let page = Page::new(&cx, Section::Queues, id)
+        .subtitle(html! { (state_badge(&detail.state)) " A share group, coordinated by node " (link::node(coordinator)) })
+        .actions(html! {
+            (ui::action(&cx, "Reset offsets", "reset-offsets", &params))
+            (ui::action(&cx, "Change a setting", "set-config", &[("type", "groups"), ("name", id)]))
+            (ui::action(&cx, "Delete", "delete-group", &params))
+        })
+        .body(html! {
+            (ui::findings(findings(members.len(), length.unwrap_or(0), &total)))
+            (ui::stats(&[
+                ("Length", known(length.map(fmt::count))),
+                ("Oldest", known(oldest)),
+                ("Locked", html! { (fmt::count(total.locked)) }),
+                ("Redelivered", html! { (fmt::count(total.redelivered)) }),
+                ("Dead letters", html! { (fmt::count(total.dead_letters)) }),
+                ("Members", html! { (members.len()) }),
+            ]))
+            (partitions_card(&cx, partitions))
+            (outcomes_card(&cx, by_topic))
+            (members::members_card(&cx, &members))
+            @if let Some(config) = config(&cx, id) { (settings_card(&config)) }
+            (members::rebalances_card(&cx, rebalances.as_deref()))
+        });
+    Ok(page.missing(&missing).live().into_response())
+}
+
+fn findings(member_count: usize, length: i64, outcomes: &Outcomes) -> Vec<Finding> {
+    let given_up = outcomes.rejected + outcomes.exhausted;
+    let candidates = [
+        (
+            member_count == 0 && 0 < length,
+            Level::Warning,
+            html! {
+                "The queue has no members, and a length of " (records(length)) "."
+            },
+        ),
+        (
+            0 < outcomes.lost_letters,
+            Level::Critical,
+            html! {
+                "The dead letter topic lacks " (records(outcomes.lost_letters)) " that could not be written to it."
+            },
+        ),
+        (
+            0 < given_up,
+            Level::Info,
+            html! {
+                "The queue has given up on " (records(given_up)) ": " (fmt::count(outcomes.rejected)) " rejected by a member, and "
+                (fmt::count(outcomes.exhausted)) " at the delivery limit."
+            },
+        ),
+    ];
+    let found = candidates.into_iter().filter(|(holds, ..)| *holds);
+    found
+        .map(|(_, level, sentence)| Finding { level, sentence })
+        .collect()
+}
+
+fn partitions_card(cx: &Cx, partitions: Vec<Partition>) -> Markup {
+    let table = Table::new(cx, "", partitions)
+        .search(|it| &it.queued.start.topic)
+        .column("Partition", |it| {
+            link::partition(&it.queued.start.topic, it.queued.start.partition)
+        })
+        .sorted_by(|it| it.queued.start.clone())
+        .number("Start offset", |it| {
+            let at = &it.queued.start;
+            match it.log.map(|log| log.next) {
+                Some(Next::Record { offset, .. }) if offset == at.offset => {
+                    link::record(&at.topic, at.partition, offset)
+                }
+                _ => html! { (at.offset) },
+            }
+        })
+        .number("End offset", |it| {
+            known(it.log.map(|log| log.high_watermark))
+        })
+        .number("Length", |it| known(it.queued.length.map(fmt::count)))
+        .sorted_by(|it| it.queued.length)
+        .number("Oldest", |it| age_cell(it.age_ms))
+        .sorted_by(|it| it.age_ms)
+        .default_sort("Length", Descending)
+        .empty(html! { p.muted { "No member has fetched from a topic that you may see." } });
+    ui::card("Partitions", table.render())
+}
+
+fn outcomes_card(cx: &Cx, by_topic: BTreeMap<String, Outcomes>) -> Markup {
+    if by_topic.is_empty() {
+        return Markup::default();
+    }
+    let table = Table::new(cx, "outcomes", by_topic.into_iter().collect())
+        .column("Topic", |(topic, _)| link::topic(topic))
+        .number("Locked", |(_, it)| fmt::count(it.locked))
+        .number("Accepted", |(_, it)| fmt::count(it.accepted))
+        .number("Released", |(_, it)| fmt::count(it.released))
+        .number("Redelivered", |(_, it)| fmt::count(it.redelivered))
+        .number("Rejected", |(_, it)| fmt::count(it.rejected))
+        .number("At the delivery limit", |(_, it)| fmt::count(it.exhausted))
+        .number("Dead letters", |(_, it)| fmt::count(it.dead_letters));
+    ui::card(
+        "Outcomes",
+        html! { (table.render()) p.muted { (COUNTS_NOTE) } },
+    )
+}
+
+/// `None` without DESCRIBE_CONFIGS on the group.
+fn config(cx: &Cx, id: &str) -> Option<ShareGroupConfig> {
+    let image = cx.image();
+    let overrides = image
+        .config(ResourceKind::Group, id)
+        .cloned()
+        .unwrap_or_default();
+    let allowed =
+        cx.access()
+            .operations(1 << Operation::DESCRIBE_CONFIGS.0, ResourceType::GROUP, id);
+    (allowed != 0).then(|| cx.config().share_group(&overrides))
+}
+
+fn settings_card(config: &ShareGroupConfig) -> Markup {
+    let dead_letters = match &config.dead_letter_topic {
+        Some(topic) => link::topic(topic),
+        None => html! { "None: records that the queue gives up on are skipped" },
+    };
+    let facts = ui::facts(&[
+        (
+            "Lock duration",
+            html! { (fmt::duration(config.record_lock_duration_ms.into())) },
+        ),
+        (
+            "Locks for a partition",
+            html! { "At most " (fmt::count(config.partition_max_record_locks)) },
+        ),
+        (
+            "Deliveries of a record",
+            html! { "At most " (config.delivery_count_limit) },
+        ),
+        ("Dead letter topic", dead_letters),
+    ]);
+    ui::card("Settings", facts)
+}

@@ -1,0 +1,448 @@
+//! Open transactions, and the partitions and groups that they hold back.
+//!
+//! A transaction is *hanging* if it is open in a partition and its coordinator has ended it. No timeout ends such a transaction.
+
+use std::collections::{BTreeSet, HashMap};
+
+use axum::{Router, http::StatusCode, routing::get};
+use futures_util::future::join_all;
+use maud::{Markup, html};
+use network::clock;
+
+use super::groups::{Missing, reader_link, records, some_of, topic_links};
+use super::words::known;
+use crate::{
+    context::Cx,
+    reports::{
+        Query, Refusal,
+        groups::{Offsets, Reader},
+        transactions::{Hold, Transaction, Transactions},
+    },
+    ui::{self, Descending, Failure, Finding, Level, Page, Section, Table, fmt, link},
+};
+
+/// Coordinators and leaders report at different moments. A producer that has written more recently may just have ended its transaction.
+const HANGING_AFTER_MS: i64 = 60_000;
+
+/// A transaction that is open for longer gets a finding if a group waits for it.
+const LONG_MS: i64 = 10_000;
+
+/// Markers are written within milliseconds, unless a partition takes no writes.
+const MARKERS_LATE_MS: i64 = 10_000;
+
+/// The most findings of one kind.
+const FINDINGS_MAX: usize = 5;
+
+/// The transactions of all brokers.
+#[derive(Debug, Default)]
+pub(super) struct Open {
+    /// By ascending producer id.
+    transactions: Vec<Transaction>,
+    /// In the order of topics, partitions and start offsets.
+    holds: Vec<Hold>,
+    /// Every coordinator has listed all its open transactions.
+    is_complete: bool,
+    missing: Missing,
+}
+
+/// The groups that have an offset in each held partition.
+struct Readers(HashMap<(String, i32), Vec<Reader>>);
+
+/// A transaction with the partitions that it holds, and the groups that wait there.
+struct Row<'a> {
+    transaction: &'a Transaction,
+    holds: Vec<&'a Hold>,
+    waiting: Vec<&'a Reader>,
+}
+
+pub(super) fn routes() -> Router {
+    Router::new()
+        .route("/transactions", get(all))
+        .route("/transaction", get(one))
+}
+
+async fn all(cx: Cx) -> Page {
+    let open = Open::gather(&cx, None, &[]).await;
+    let (readers, now) = (Readers::gather(&cx, &open).await, clock::now());
+    let rows = open.rows(&readers);
+    let unowned = open
+        .holds
+        .iter()
+        .filter(|it| open.transaction_of(it).is_none());
+    let unowned: Vec<&Hold> = unowned
+        .filter(|it| HANGING_AFTER_MS <= now.saturating_sub(it.written_ms))
+        .collect();
+
+    let mut findings: Vec<_> = rows
+        .iter()
+        .filter_map(|row| row.finding(now))
+        .take(FINDINGS_MAX)
+        .collect();
+    let hanging = unowned
+        .iter()
+        .filter(|_| open.is_complete)
+        .take(FINDINGS_MAX);
+    findings.extend(hanging.map(|hold| Finding {
+        level: Level::Critical,
+        sentence: html! {
+            "A transaction of the producer " (hold.producer_id) " is hanging in " (link::partition(&hold.topic, hold.partition))
+            ": no coordinator has it open, so read_committed consumers cannot pass record "
+            (link::record(&hold.topic, hold.partition, hold.start_offset)) " until it is aborted."
+        },
+    }));
+    let empty = html! { "No transaction that you may see is open. One appears here from a transactional producer's first write until its commit or abort." };
+    let table = Table::new(&cx, "", rows)
+        .search(|row| &row.transaction.id)
+        .column("Transactional id", |row| {
+            link::transaction(&row.transaction.id)
+        })
+        .sorted_by(|row| row.transaction.id.clone())
+        .column("State", |row| row.transaction.state.clone())
+        .column("Topics", |row| {
+            topic_links(row.transaction.partitions.iter().map(|it| it.0.as_str()))
+        })
+        .column("Waiting groups", |row| group_links(&row.waiting))
+        .number("Held records", |row| known(row.held().map(fmt::count)))
+        .sorted_by(Row::held)
+        .number("Timeout", |row| {
+            fmt::duration(row.transaction.timeout_ms.into())
+        })
+        .number("Open for", |row| {
+            fmt::duration(now - row.transaction.start_ms)
+        })
+        .sorted_by(|row| now - row.transaction.start_ms)
+        .default_sort("Open for", Descending)
+        .empty(ui::empty(empty, None));
+    let body = html! {
+        (ui::findings(findings))
+        (ui::card("", table.render()))
+        @if !unowned.is_empty() {
+            @let title = if open.is_complete { "Hanging transactions" } else { "Open in a partition, and not in the list above" };
+            (ui::card(title, holds_table(&cx, unowned, &readers, open.is_complete)))
+        }
+    };
+    Page::new(&cx, Section::Transactions, "Transactions")
+        .missing(&open.missing)
+        .live()
+        .body(body)
+}
+
+async fn one(cx: Cx) -> Result<Page, Failure> {
+    let id = cx.params.get("id");
+    if !cx.access().sees_transactional_id(id) {
+        return Err(Failure::forbidden(format!(
+            "DESCRIBE on the transactional id {id}"
+        )));
+    }
+    let mut open = Open::gather(&cx, Some(id), &[]).await;
+    let Some(transaction) = open.transactions.first().cloned() else {
+        return Err(match open.missing.first() {
+            None => Failure::new(
+                StatusCode::NOT_FOUND,
+                format!("No coordinator has the transactional id \"{id}\"."),
+            ),
+            Some((_, refusal)) => refusal.clone().into(),
+        });
+    };
+    open.holds
+        .retain(|hold| hold.producer_id == transaction.producer_id);
+    let (readers, now) = (Readers::gather(&cx, &open).await, clock::now());
+    let row = Row::new(&transaction, open.holds.iter().collect(), &readers);
+    let is_hanging = |hold: &&Hold| {
+        !transaction.has(hold) && HANGING_AFTER_MS <= now.saturating_sub(hold.written_ms)
+    };
+    let (hanging, held): (Vec<&Hold>, _) = open.holds.iter().partition(is_hanging);
+    let ended = || Finding {
+        level: if hanging.is_empty() {
+            Level::Good
+        } else {
+            Level::Info
+        },
+        sentence: html! { "The coordinator has no open transaction of this id." },
+    };
+    let finding = if transaction.is_open {
+        row.finding(now)
+    } else {
+        Some(ended())
+    };
+    let start_ms = Some(transaction.start_ms).filter(|_| transaction.is_open);
+    let ends_ms = start_ms
+        .filter(|_| transaction.state == "Ongoing")
+        .map(|ms| ms + i64::from(transaction.timeout_ms));
+    let body = html! {
+        (ui::findings(finding.into_iter().collect()))
+        (ui::stats(&[
+            ("Open for", known(start_ms.map(|ms| fmt::duration(now - ms)))),
+            ("Times out in", known(ends_ms.map(|ms| fmt::duration(ms - now)))),
+            ("Held records", known(row.held().map(fmt::count))),
+            ("Waiting groups", html! { (row.waiting.len()) }),
+        ]))
+        @if !hanging.is_empty() { (ui::card("Hanging transactions", holds_table(&cx, hanging, &readers, true))) }
+        @if !held.is_empty() {
+            (ui::card("Partitions that it holds back", html! {
+                (holds_table(&cx, held, &readers, true))
+                p.muted {
+                    "Restarting the producer aborts the whole transaction, and so does its timeout. "
+                    "Aborting it in one partition is meant for hanging transactions: the producer could still commit the rest."
+                }
+            }))
+        }
+        (ui::card("Details", ui::facts(&[
+            ("Producer id", html! { (transaction.producer_id) }),
+            ("Producer epoch", html! { (transaction.producer_epoch) }),
+            ("Began", fmt::time(transaction.start_ms)),
+            ("Last change", fmt::time(transaction.update_ms)),
+            ("Timeout", html! { (fmt::duration(transaction.timeout_ms.into())) }),
+            ("Partitions", partition_links(&transaction)),
+        ])))
+    };
+    let level = if transaction.is_open {
+        Level::Info
+    } else {
+        Level::Good
+    };
+    let page =
+        Page::new(&cx, Section::Transactions, id).subtitle(ui::badge(level, &transaction.state));
+    Ok(page.missing(&open.missing).live().body(body))
+}
+
+impl Open {
+    pub(super) fn new(mut transactions: Vec<Transaction>, mut holds: Vec<Hold>) -> Self {
+        transactions.sort_unstable_by_key(|it| it.producer_id);
+        holds.sort_unstable_by(|a, b| {
+            (&a.topic, a.partition, a.start_offset).cmp(&(&b.topic, b.partition, b.start_offset))
+        });
+        Self {
+            transactions,
+            holds,
+            ..Self::default()
+        }
+    }
+
+    /// With `id`, that transactional id in any state. It does not wait again for a broker in `silent`.
+    pub(super) async fn gather(cx: &Cx, id: Option<&str>, silent: &[(i32, Refusal)]) -> Self {
+        let query = Transactions {
+            id: id.map(str::to_owned),
+        };
+        let (reports, missing) = query_others(cx, &query, silent).await;
+        let is_complete = missing.is_empty() && reports.iter().all(|it| it.is_complete);
+        let (mut transactions, mut holds) = (Vec::new(), Vec::new());
+        for report in reports {
+            transactions.extend(report.transactions);
+            holds.extend(report.holds);
+        }
+        Self {
+            is_complete,
+            missing,
+            ..Self::new(transactions, holds)
+        }
+    }
+
+    /// The transaction at the partition's last stable offset.
+    pub(super) fn first_hold(&self, topic: &str, partition: i32) -> Option<&Hold> {
+        let at = self
+            .holds
+            .partition_point(|it| (it.topic.as_str(), it.partition) < (topic, partition));
+        self.holds
+            .get(at)
+            .filter(|it| it.topic == topic && it.partition == partition)
+    }
+
+    /// `None` if the transaction is hanging, or the user may not see its id.
+    pub(super) fn transaction_of(&self, hold: &Hold) -> Option<&Transaction> {
+        let at = self
+            .transactions
+            .binary_search_by_key(&hold.producer_id, |it| it.producer_id);
+        self.transactions.get(at.ok()?).filter(|it| it.has(hold))
+    }
+
+    /// Oldest first.
+    fn rows<'a>(&'a self, readers: &'a Readers) -> Vec<Row<'a>> {
+        let mut holds: HashMap<i64, Vec<&Hold>> = HashMap::new();
+        for hold in self
+            .holds
+            .iter()
+            .filter(|it| self.transaction_of(it).is_some())
+        {
+            holds.entry(hold.producer_id).or_default().push(hold);
+        }
+        let rows = self.transactions.iter();
+        let rows = rows.map(|it| {
+            Row::new(
+                it,
+                holds.remove(&it.producer_id).unwrap_or_default(),
+                readers,
+            )
+        });
+        let mut rows: Vec<_> = rows.collect();
+        rows.sort_by_key(|row| row.transaction.start_ms);
+        rows
+    }
+}
+
+impl Transaction {
+    /// Whether the coordinator will write a marker to the held partition.
+    fn has(&self, hold: &Hold) -> bool {
+        let mut topics = self.partitions.iter();
+        topics.any(|(topic, indexes)| {
+            *topic == hold.topic && indexes.binary_search(&hold.partition).is_ok()
+        })
+    }
+}
+
+impl Readers {
+    async fn gather(cx: &Cx, open: &Open) -> Self {
+        let mut readers: HashMap<_, Vec<Reader>> = HashMap::new();
+        let partitions: BTreeSet<_> = open
+            .holds
+            .iter()
+            .map(|it| (it.topic.clone(), it.partition))
+            .collect();
+        if !partitions.is_empty() {
+            let query = Offsets {
+                partitions: partitions.into_iter().collect(),
+            };
+            for reader in query_others(cx, &query, &open.missing)
+                .await
+                .0
+                .into_iter()
+                .flatten()
+            {
+                let key = (reader.position.topic.clone(), reader.position.partition);
+                readers.entry(key).or_default().push(reader);
+            }
+        }
+        readers
+            .values_mut()
+            .for_each(|it| it.sort_unstable_by_key(|it| it.position.offset));
+        Self(readers)
+    }
+
+    /// The groups whose offset is at the transaction's first record. Some clients commit the offset of the marker before it.
+    fn waiting(&self, hold: &Hold) -> &[Reader] {
+        let readers = self
+            .0
+            .get(&(hold.topic.clone(), hold.partition))
+            .map_or(&[][..], Vec::as_slice);
+        let below = |offset| readers.partition_point(|it| it.position.offset < offset);
+        &readers[below(hold.start_offset - 1)..below(hold.start_offset + 1)]
+    }
+}
+
+impl<'a> Row<'a> {
+    fn new(transaction: &'a Transaction, holds: Vec<&'a Hold>, readers: &'a Readers) -> Self {
+        let mut waiting: Vec<&Reader> = holds.iter().flat_map(|it| readers.waiting(it)).collect();
+        waiting.sort_unstable_by_key(|it| &it.group);
+        waiting.dedup_by(|a, b| a.group == b.group);
+        Self {
+            transaction,
+            holds,
+            waiting,
+        }
+    }
+
+    /// `None` if it has not written yet, or the user may not read its topics.
+    fn held(&self) -> Option<i64> {
+        self.holds
+            .iter()
+            .map(|it| held(it))
+            .reduce(i64::saturating_add)
+    }
+
+    fn finding(&self, now: i64) -> Option<Finding> {
+        let (it, name) = (self.transaction, link::transaction(&self.transaction.id));
+        if it.state != "Ongoing" && MARKERS_LATE_MS <= now - it.update_ms {
+            let sentence = html! {
+                "The transaction " (name) " has been in " (it.state) " for " (fmt::duration(now - it.update_ms))
+                ": its marker cannot be written to at least one of " (partition_links(it)) "."
+            };
+            return Some(Finding {
+                level: Level::Critical,
+                sentence,
+            });
+        }
+        (LONG_MS <= now - it.start_ms && !self.waiting.is_empty()).then(|| Finding {
+            level: Level::Warning,
+            sentence: html! {
+                "The transaction " (name) " has been open for " (fmt::duration(now - it.start_ms)) ", and holds back "
+                (records(self.held().unwrap_or(0))) " from " (group_links(&self.waiting)) "."
+            },
+        })
+    }
+}
+
+/// The offsets that `read_committed` consumers cannot read yet.
+fn held(hold: &Hold) -> i64 {
+    (hold.high_watermark - hold.start_offset).max(0)
+}
+
+fn holds_table(cx: &Cx, holds: Vec<&Hold>, readers: &Readers, offers_abort: bool) -> Markup {
+    let table = Table::new(cx, "partitions", holds)
+        .search(|it| &it.topic)
+        .column("Partition", |it| link::partition(&it.topic, it.partition))
+        .column("Waiting groups", |it| {
+            group_links(&readers.waiting(it).iter().collect::<Vec<_>>())
+        })
+        .column("Last write", |it| fmt::time(it.written_ms))
+        .sorted_by(|it| it.written_ms)
+        .number("Producer id", |it| it.producer_id)
+        .number("First record", |it| {
+            link::record(&it.topic, it.partition, it.start_offset)
+        })
+        .number("Held records", |it| fmt::count(held(it)))
+        .sorted_by(|it| held(it));
+    if !offers_abort || cx.is_read_only() {
+        return table.render();
+    }
+    let abort = |it: &&Hold| {
+        let (partition, offset) = (it.partition.to_string(), it.start_offset.to_string());
+        let params = [
+            ("topic", it.topic.as_str()),
+            ("partition", &partition),
+            ("start_offset", &offset),
+        ];
+        ui::action(cx, "Abort", "abort-transaction", &params)
+    };
+    table.number("Action", abort).render()
+}
+
+fn group_links(readers: &[&Reader]) -> Markup {
+    known((!readers.is_empty()).then(|| some_of(readers.iter().map(|it| reader_link(it)), 3)))
+}
+
+fn partition_links(transaction: &Transaction) -> Markup {
+    let topics = transaction.partitions.iter();
+    let all: Vec<_> = topics
+        .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)))
+        .collect();
+    let links = all
+        .iter()
+        .map(|(topic, index)| link::partition(topic, *index));
+    known((!all.is_empty()).then(|| some_of(links, 10)))
+}
+
+/// Queries all brokers but those in `silent`, which stay missing.
+async fn query_others<Q: Query>(
+    cx: &Cx,
+    query: &Q,
+    silent: &[(i32, Refusal)],
+) -> (Vec<Q::Report>, Missing) {
+    if silent.is_empty() {
+        let gathered = cx.query_all(query).await;
+        return (
+            gathered.reports.into_iter().map(|(_, it)| it).collect(),
+            gathered.missing,
+        );
+    }
+    let mut nodes: Vec<i32> = cx.image().brokers.keys().copied().collect();
+    nodes.retain(|id| silent.iter().all(|(node, _)| node != id));
+    let queries: Vec<_> = nodes.iter().map(|id| cx.query(*id, query)).collect();
+    let (mut reports, mut missing) = (Vec::new(), silent.to_vec());
+    for (outcome, node) in join_all(queries).await.into_iter().zip(nodes) {
+        match outcome {
+            Ok(report) => reports.push(report),
+            Err(refusal) => missing.push((node, refusal)),
+        }
+    }
+    (reports, missing)
+}

@@ -1,0 +1,233 @@
+//! Groups, their offsets and their lag. Every report has only the groups and the topics on which the user has DESCRIBE.
+//!
+//! Times are in milliseconds, since the epoch where they are points in time.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Query, history::Lines};
+
+/// A group's lag in records, in its [`Lines`].
+pub const LAG: &str = "lag";
+/// The records a second that a group commits, in its [`Lines`].
+pub const CONSUMED: &str = "consumed";
+
+/// The kind of a queue's group.
+pub const SHARE: &str = "share";
+
+/// The most partitions of one [`Inspect`].
+pub const INSPECTED_MAX: usize = 10_000;
+
+/// The groups that a broker coordinates.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Groups {
+    /// Only this topic's offsets count. Groups without any are left out, but for queues.
+    pub topic: Option<String>,
+    pub only_queues: bool,
+}
+
+impl Query for Groups {
+    const NAME: &'static str = "groups";
+    type Report = List;
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct List {
+    pub groups: Vec<Summary>,
+    /// Some groups are missing, because a coordinator is loading or there are too many.
+    pub is_partial: bool,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Summary {
+    pub id: String,
+    /// `classic`, `consumer`, `share` or `streams`.
+    pub kind: String,
+    /// As ListGroups names it.
+    pub state: String,
+    pub member_count: usize,
+    /// The topics with committed offsets, each with its lag in records.
+    pub topics: Vec<(String, i64)>,
+    /// The lag lacks a partition whose leader has not responded.
+    pub is_partial: bool,
+    pub rates: Option<Rates>,
+    /// How many partitions have a lag.
+    pub lagging_count: usize,
+    /// Some of those partitions, in the groups that are furthest behind.
+    pub lagging: Vec<Position>,
+}
+
+/// Records a second over about the last minute, in the partitions for which a group has offsets.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Rates {
+    pub produced: f64,
+    pub consumed: f64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Position {
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
+}
+
+/// One group in full. Only its coordinator has it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Group {
+    pub id: String,
+}
+
+impl Query for Group {
+    const NAME: &'static str = "group";
+    type Report = Option<Detail>;
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Detail {
+    /// As in [`Summary`].
+    pub kind: String,
+    pub state: String,
+    pub members: Vec<Member>,
+    pub commits: Vec<Commit>,
+    pub rates: Option<Rates>,
+    /// The longest recent [`Commit::standing_ms`] that a commit has ended: the group's own pace.
+    pub usual_standing_ms: i64,
+    pub lines: Lines,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Member {
+    pub id: String,
+    pub instance_id: Option<String>,
+    pub client_id: String,
+    pub host: String,
+    /// Partitions by topic.
+    pub assignment: Vec<(String, Vec<i32>)>,
+    /// A rebalance cannot end before this member rejoins, assigns or revokes.
+    pub is_awaited: bool,
+}
+
+/// A partition's last commit. The two durations are measured between samples, and only while the group is stable.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Commit {
+    pub position: Position,
+    pub time_ms: i64,
+    /// For how long the offset has not moved although it was below the end.
+    pub standing_ms: i64,
+    /// For how long each sample has found the offset below the end of the sample before.
+    pub trailing_ms: i64,
+}
+
+/// What a consumer finds at these positions, of partitions that the broker leads.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Inspect {
+    pub positions: Vec<Position>,
+}
+
+impl Query for Inspect {
+    const NAME: &'static str = "inspect";
+    /// In the order of the positions.
+    type Report = Vec<Option<Log>>;
+}
+
+/// A partition as seen from a position.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub struct Log {
+    pub start_offset: i64,
+    pub last_stable_offset: i64,
+    pub high_watermark: i64,
+    pub next: Next,
+    /// `None` without a limit, and for a user without DESCRIBE_CONFIGS on the topic.
+    pub retention_ms: Option<i64>,
+    /// The same for `retention.bytes`, as a number of records of the present size.
+    pub retention_records: Option<i64>,
+}
+
+/// The first record at or after a position.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Next {
+    /// The timestamp is the largest of the record's batch.
+    Record { offset: i64, timestamp: i64 },
+    /// Only transaction markers and aborted records follow, or nothing.
+    Nothing,
+    /// It is in remote storage, or could not be read in time.
+    #[default]
+    Unknown,
+}
+
+/// The offsets that a broker's groups have in these partitions.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Offsets {
+    pub partitions: Vec<(String, i32)>,
+}
+
+impl Query for Offsets {
+    const NAME: &'static str = "offsets";
+    type Report = Vec<Reader>;
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Reader {
+    pub group: String,
+    pub is_queue: bool,
+    /// The committed offset, or a queue's start offset.
+    pub position: Position,
+}
+
+/// A broker's part of the share groups.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Queues {
+    /// Only this group.
+    pub id: Option<String>,
+    /// Only this topic.
+    pub topic: Option<String>,
+}
+
+impl Query for Queues {
+    const NAME: &'static str = "queues";
+    type Report = QueueParts;
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct QueueParts {
+    /// Those whose share coordinator the broker is.
+    pub partitions: Vec<QueuePartition>,
+    /// For the partitions that the broker leads: a group, a topic, and the outcomes of its records.
+    pub outcomes: Vec<(String, String, Outcomes)>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct QueuePartition {
+    pub group: String,
+    /// All records before it are finished.
+    pub start: Position,
+    /// The records that are not finished. `None` if the leader has not responded.
+    pub length: Option<i64>,
+}
+
+/// Numbers of records. All but `locked` count from the broker's start, or from the end of an idle hour.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub struct Outcomes {
+    pub locked: i64,
+    pub accepted: i64,
+    pub released: i64,
+    pub rejected: i64,
+    pub redelivered: i64,
+    /// They came back after their last allowed delivery.
+    pub exhausted: i64,
+    pub dead_letters: i64,
+    /// The dead letter topic should have them, and never will.
+    pub lost_letters: i64,
+}
+
+impl Outcomes {
+    pub fn add(&mut self, other: &Self) {
+        self.locked += other.locked;
+        self.accepted += other.accepted;
+        self.released += other.released;
+        self.rejected += other.rejected;
+        self.redelivered += other.redelivered;
+        self.exhausted += other.exhausted;
+        self.dead_letters += other.dead_letters;
+        self.lost_letters += other.lost_letters;
+    }
+}

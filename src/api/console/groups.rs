@@ -1,0 +1,298 @@
+//! The console's queries about groups and queues. They authorize as OffsetFetch and DescribeShareGroupOffsets do.
+
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use console::reports::{
+    Refusal,
+    groups::{
+        Commit, Detail, Group, Groups, List, Member, Offsets, Outcomes, Position, QueuePartition,
+        QueueParts, Queues, Reader, SHARE, Summary,
+    },
+};
+use coordinator::group::stats::{GroupView, MemberView};
+use security::acl::access::Access;
+
+use super::blocking;
+use crate::{
+    broker::{
+        Broker,
+        lag::{self, Ends, Remote},
+    },
+    process::lock,
+    request::Context,
+};
+
+/// The most lagging partitions that a list names, in all and for one group. The console reads a record of each.
+const LAGGING_MAX: usize = 500;
+const LAGGING_OF_GROUP_MAX: usize = 32;
+
+/// The most rows of the other reports.
+const ROWS_MAX: usize = 50_000;
+
+pub(super) async fn list(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    query: Groups,
+) -> Result<List, Refusal> {
+    blocking(broker, ctx, move |broker, access| {
+        let (mut view, states) = lag::view(broker);
+        let image = broker.image();
+        view.groups.retain_mut(|group| {
+            let is_queue = group.kind == SHARE;
+            if (query.only_queues && !is_queue) || !access.sees_group(&group.id) {
+                return false;
+            }
+            group.topics.retain_mut(|topic| {
+                topic.offsets.retain(|(_, offset)| 0 <= *offset);
+                !topic.offsets.is_empty()
+                    && is_chosen(query.topic.as_deref(), &topic.name)
+                    && image.topic(&topic.name).is_some()
+                    && access.sees_topic(&topic.name)
+            });
+            is_queue || query.topic.is_none() || !group.topics.is_empty()
+        });
+        let ends = Ends::of(&view, broker, &Remote::for_console());
+        let mut groups: Vec<_> = view
+            .groups
+            .iter()
+            .map(|it| (summary(it, &ends), it))
+            .collect();
+        let total = |it: &Summary| it.topics.iter().map(|it| i128::from(it.1)).sum::<i128>();
+        groups.sort_by_cached_key(|(summary, _)| Reverse(total(summary)));
+
+        let (progress, mut room) = (lock(&broker.history().progress), LAGGING_MAX);
+        let groups = groups.into_iter().map(|(mut summary, group)| {
+            if 0 < summary.lagging_count && 0 < room {
+                summary.lagging = lagging(group, &ends, room.min(LAGGING_OF_GROUP_MAX));
+                room -= summary.lagging.len();
+            }
+            let progress = progress.get(&group.id);
+            let progress = progress.filter(|it| it.topic_count() == group.topics.len());
+            summary.rates = progress.and_then(|it| it.rates());
+            summary
+        });
+        List {
+            groups: groups.collect(),
+            is_partial: 0 < view.left_out + states.loading + states.failed,
+        }
+    })
+    .await
+}
+
+pub(super) async fn detail(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    Group { id }: Group,
+) -> Result<Option<Detail>, Refusal> {
+    if !ctx.access.sees_group(&id) {
+        return Err(Refusal::Forbidden(format!("DESCRIBE on the group {id}")));
+    }
+    blocking(broker, ctx, move |broker, access| {
+        let (image, mut found) = (broker.image(), None);
+        let states = broker.groups().each(|coordinator| {
+            found = found.take().or_else(|| coordinator.detail(&id, &image));
+        });
+        let Some(group) = found else {
+            return match states.loading + states.failed {
+                0 => Ok(None),
+                _ => Err(Refusal::Failed(
+                    "Some of its groups are not loaded.".to_owned(),
+                )),
+            };
+        };
+        let commits = group.commits.iter().filter(|it| 0 <= it.offset);
+        let commits = commits.filter(|it| image.topic(&it.topic).is_some());
+        let sees_all = commits.clone().all(|it| access.sees_topic(&it.topic));
+        let commits = commits.filter(|it| sees_all || access.sees_topic(&it.topic));
+        let commits = commits.take(ROWS_MAX).map(|it| Commit {
+            position: position(&it.topic, it.partition, it.offset),
+            time_ms: it.timestamp,
+            ..Commit::default()
+        });
+        let mut detail = Detail {
+            kind: group.kind.to_owned(),
+            state: group.state.to_owned(),
+            commits: commits.collect(),
+            members: group
+                .members
+                .into_iter()
+                .map(|it| member(it, access))
+                .collect(),
+            ..Detail::default()
+        };
+        if let Some(progress) = lock(&broker.history().progress).get(&*id) {
+            progress.complete(&mut detail);
+        }
+        // Rates and lines are sums over all of the group's topics.
+        match sees_all {
+            true => detail.lines = broker.history().groups.lines(&id),
+            false => detail.rates = None,
+        }
+        Ok(Some(detail))
+    })
+    .await?
+}
+
+pub(super) async fn offsets(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    query: Offsets,
+) -> Result<Vec<Reader>, Refusal> {
+    blocking(broker, ctx, move |broker, access| {
+        let mut wanted: HashMap<&str, HashSet<i32>> = HashMap::new();
+        for (topic, index) in &query.partitions {
+            wanted.entry(topic).or_default().insert(*index);
+        }
+        wanted.retain(|topic, _| access.sees_topic(topic));
+        let mut readers = Vec::new();
+        let mut add = |group: &str, is_queue, topic: &str, index, offset| {
+            let is_wanted = wanted.get(topic).is_some_and(|it| it.contains(&index));
+            if is_wanted && 0 <= offset && readers.len() < ROWS_MAX && access.sees_group(group) {
+                readers.push(Reader {
+                    group: group.to_owned(),
+                    is_queue,
+                    position: position(topic, index, offset),
+                });
+            }
+        };
+        for group in &lag::view(broker).0.groups {
+            for topic in &group.topics {
+                for &(index, offset) in &topic.offsets {
+                    add(&group.id, false, &topic.name, index, offset);
+                }
+            }
+        }
+        let (image, mut queued) = (broker.image(), Vec::new());
+        let coordinator = broker.shares().coordinator();
+        coordinator.each(|states| queued.extend(states.positions()));
+        for (key, at) in queued {
+            if let Some(topic) = image.topic_by_id(key.topic_id) {
+                add(
+                    &key.group_id,
+                    true,
+                    &topic.name,
+                    key.partition,
+                    at.start_offset,
+                );
+            }
+        }
+        readers
+    })
+    .await
+}
+
+pub(super) async fn queues(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    query: Queues,
+) -> Result<QueueParts, Refusal> {
+    blocking(broker, ctx, move |broker, access| {
+        let is_wanted = |group: &str, topic: &str| {
+            is_chosen(query.id.as_deref(), group)
+                && is_chosen(query.topic.as_deref(), topic)
+                && access.sees_group(group)
+                && access.sees_topic(topic)
+        };
+        let partitions = lag::queues(broker, &Remote::for_console(), is_wanted).into_iter();
+        let partitions = partitions.take(ROWS_MAX).map(|it| QueuePartition {
+            group: it.group.to_string(),
+            start: position(&it.topic, it.index, it.start_offset),
+            length: it.lag,
+        });
+        let stats = broker.shares().stats().into_iter();
+        let stats = stats.filter(|((group, topic), _)| is_wanted(group, topic));
+        let outcomes = stats
+            .take(ROWS_MAX)
+            .map(|((group, topic), (locked, counts))| {
+                let read = |count: &AtomicU64| count.load(Relaxed).cast_signed();
+                let outcomes = Outcomes {
+                    locked,
+                    accepted: read(&counts.accepted),
+                    released: read(&counts.released),
+                    rejected: read(&counts.rejected),
+                    redelivered: read(&counts.redelivered),
+                    exhausted: read(&counts.exhausted),
+                    dead_letters: read(&counts.buried),
+                    lost_letters: read(&counts.lost),
+                };
+                (group.to_string(), topic.to_string(), outcomes)
+            });
+        QueueParts {
+            partitions: partitions.collect(),
+            outcomes: outcomes.collect(),
+        }
+    })
+    .await
+}
+
+fn summary(group: &GroupView, ends: &Ends) -> Summary {
+    let mut summary = Summary {
+        id: group.id.to_string(),
+        kind: group.kind.to_owned(),
+        state: group.state.to_owned(),
+        member_count: group.member_count,
+        ..Summary::default()
+    };
+    for topic in &group.topics {
+        let mut sum = 0_i64;
+        for &(index, offset) in &topic.offsets {
+            match ends.lag(&topic.name, index, offset) {
+                None => summary.is_partial = true,
+                Some(lag) => {
+                    sum = sum.saturating_add(lag);
+                    summary.lagging_count += usize::from(0 < lag);
+                }
+            }
+        }
+        summary.topics.push((topic.name.to_string(), sum));
+    }
+    summary
+}
+
+/// The `count` partitions with the largest lag.
+fn lagging(group: &GroupView, ends: &Ends, count: usize) -> Vec<Position> {
+    let mut lagging = Vec::new();
+    for topic in &group.topics {
+        for &(index, offset) in &topic.offsets {
+            let lag = ends.lag(&topic.name, index, offset).filter(|lag| 0 < *lag);
+            lagging.extend(lag.map(|lag| (Reverse(lag), &topic.name, index, offset)));
+        }
+    }
+    lagging.sort_unstable();
+    let largest = lagging.into_iter().take(count);
+    let largest = largest.map(|(_, topic, index, offset)| position(topic, index, offset));
+    largest.collect()
+}
+
+fn member(mut member: MemberView, access: &Access) -> Member {
+    member
+        .assignment
+        .retain(|(topic, indexes)| !indexes.is_empty() && access.sees_topic(topic));
+    Member {
+        id: member.id.to_string(),
+        instance_id: member.instance_id,
+        client_id: member.client_id,
+        host: member.client_host.trim_start_matches('/').to_owned(),
+        assignment: member.assignment,
+        is_awaited: member.is_awaited,
+    }
+}
+
+fn position(topic: &str, partition: i32, offset: i64) -> Position {
+    Position {
+        topic: topic.to_owned(),
+        partition,
+        offset,
+    }
+}
+
+fn is_chosen(only: Option<&str>, name: &str) -> bool {
+    only.is_none_or(|only| only == name)
+}

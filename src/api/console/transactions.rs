@@ -1,0 +1,111 @@
+//! The console's query for open transactions. It authorizes as DescribeTransactions and DescribeProducers do.
+
+use std::sync::Arc;
+
+use console::reports::{
+    Refusal,
+    transactions::{Hold, Report, Transaction, Transactions},
+};
+use coordinator::transaction::state::{State, Status};
+use network::clock;
+use security::acl::{Operation, ResourceType, access::Access};
+
+use super::blocking;
+use crate::{broker::Broker, request::Context};
+
+/// The most transactions and holds of a report. The oldest are kept.
+const ROWS_MAX: usize = 5000;
+
+/// The most partitions whose producers are read, which takes each partition's write lock for a moment.
+const PARTITIONS_MAX: usize = 1000;
+
+pub(super) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    query: Transactions,
+) -> Result<Report, Refusal> {
+    blocking(broker, ctx, move |broker, access| {
+        let is_wanted = |id: &str, state: &State| match &query.id {
+            Some(wanted) => wanted == id,
+            None => is_open(state),
+        };
+        let mut found = Vec::new();
+        let states = broker.transactions().runtime().each(|coordinator| {
+            let wanted = coordinator
+                .states()
+                .filter(|(id, state)| is_wanted(id, state));
+            found.extend(wanted.map(|(id, state)| (Arc::clone(id), state.clone())));
+        });
+        let count = found.len();
+        found.retain(|(id, _)| access.sees_transactional_id(id));
+        found.sort_unstable_by_key(|(_, state)| state.start_timestamp);
+        found.truncate(ROWS_MAX);
+        let is_loaded = states.loading + states.failed == 0;
+        Report {
+            is_complete: query.id.is_none() && is_loaded && found.len() == count,
+            transactions: found
+                .iter()
+                .map(|(id, it)| transaction(id, it, access))
+                .collect(),
+            holds: holds(broker, access),
+        }
+    })
+    .await
+}
+
+fn is_open(state: &State) -> bool {
+    matches!(
+        state.status,
+        Status::Ongoing | Status::PrepareCommit | Status::PrepareAbort
+    )
+}
+
+fn transaction(id: &str, state: &State, access: &Access) -> Transaction {
+    let topics = state
+        .partitions
+        .iter()
+        .filter(|(topic, _)| access.sees_topic(topic));
+    let topics =
+        topics.map(|(topic, indexes)| (topic.to_string(), indexes.iter().copied().collect()));
+    Transaction {
+        id: id.to_owned(),
+        producer_id: state.producer.id,
+        producer_epoch: state.producer.epoch,
+        state: format!("{:?}", state.status),
+        is_open: is_open(state),
+        start_ms: state.start_timestamp,
+        update_ms: state.last_update_timestamp,
+        timeout_ms: state.timeout_ms,
+        partitions: topics.collect(),
+    }
+}
+
+/// Skips a log whose producers nobody has needed since it was opened: it holds back no consumer.
+fn holds(broker: &Broker, access: &Access) -> Vec<Hold> {
+    let led = broker.partitions().all().into_iter();
+    let led = led.filter(|it| it.leadership().leader == broker.node_id());
+    let held = led.filter_map(|it| Some((it.log().oldest_transaction()?.last_timestamp, it)));
+    let reads =
+        |topic: &str| access.operations(1 << Operation::READ.0, ResourceType::TOPIC, topic) != 0;
+    let mut held: Vec<_> = held.filter(|(_, it)| reads(&it.name().topic)).collect();
+    held.sort_unstable_by_key(|(written_ms, _)| *written_ms);
+    let holds = held.iter().take(PARTITIONS_MAX).flat_map(|(_, partition)| {
+        let producers = partition.log().producers(clock::now()).unwrap_or_default();
+        producers
+            .into_iter()
+            .filter_map(move |(producer_id, producer)| {
+                Some(Hold {
+                    start_offset: producer.current_txn_first_offset?,
+                    topic: partition.name().topic.to_string(),
+                    partition: partition.name().index,
+                    producer_id,
+                    high_watermark: partition.high_watermark(),
+                    written_ms: match producer.last_seen {
+                        ..0 => producer.last_timestamp,
+                        seen_ms => seen_ms,
+                    },
+                })
+            })
+    });
+    holds.take(ROWS_MAX).collect()
+}

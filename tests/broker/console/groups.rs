@@ -1,0 +1,266 @@
+//! Groups, queues and transactions: real trouble gives the right sentence, and only to a user who may know it.
+
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, ConsumerGroupHeartbeatRequest, CreateAclsRequest,
+    FindCoordinatorRequest, GroupId, InitProducerIdRequest, JoinGroupRequest, OffsetCommitRequest,
+    TransactionalId,
+    alter_share_group_offsets_request::{
+        AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+    },
+    create_acls_request::AclCreation,
+    join_group_request::JoinGroupRequestProtocol,
+    offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+};
+use network::clock;
+use protocol::batch::Builder;
+use security::{
+    acl::{Operation, PatternType, Permission, ResourceType},
+    sasl::oauthbearer::unsecured_token,
+};
+
+use super::until_shown;
+use crate::{
+    common::{
+        Client, TestBroker, batch,
+        http::{CONSOLE, Http},
+        produce_request, topic_name,
+    },
+    registry::{cluster::until, security::SASL},
+};
+
+/// No session and no transaction times out during a test.
+const LONG_MS: i32 = 600_000;
+
+const SETTINGS: [(&str, &str); 9] = [
+    CONSOLE,
+    (
+        "authorizer.class.name",
+        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    ),
+    ("super.users", "User:ANONYMOUS;User:root"),
+    ("offsets.topic.num.partitions", "1"),
+    ("transaction.state.log.num.partitions", "1"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("group.consumer.session.timeout.ms", "600000"),
+    ("group.consumer.max.session.timeout.ms", "600000"),
+];
+
+/// A broker whose topic `orders` has three records.
+fn start() -> (TestBroker, Client) {
+    let broker = TestBroker::start_with(&[&SASL[..], &SETTINGS].concat());
+    let mut client = broker.client();
+    client.create_topic("orders", 1);
+    client.produce("orders", 0, batch(&["a", "b", "c"]));
+    for key_type in [0, 1] {
+        let find = FindCoordinatorRequest::default()
+            .with_key_type(key_type)
+            .with_coordinator_keys(vec!["k".into()]);
+        until("there is a coordinator", || {
+            client.call(4, &find).coordinators[0].error_code == 0
+        });
+    }
+    (broker, client)
+}
+
+fn console_of(broker: &TestBroker, user: &str) -> Http {
+    let form = format!(
+        "token={}",
+        unsecured_token(user, clock::now(), LONG_MS.into())
+    );
+    let response = broker.console().call("POST", "/login", &form);
+    let cookie = response.header("Set-Cookie").expect("a cookie");
+    broker
+        .console()
+        .with("Cookie", cookie.split(';').next().expect("a value"))
+}
+
+fn let_bob_describe(client: &mut Client, kind: ResourceType, name: &'static str) {
+    let acl = AclCreation::default()
+        .with_resource_type(kind.0)
+        .with_resource_name(name.into())
+        .with_resource_pattern_type(PatternType::LITERAL.0)
+        .with_principal("User:bob".into())
+        .with_host("*".into())
+        .with_operation(Operation::DESCRIBE.0)
+        .with_permission_type(Permission::ALLOW.0);
+    let request = CreateAclsRequest::default().with_creations(vec![acl]);
+    assert_eq!(client.call(3, &request).results[0].error_code, 0);
+}
+
+/// Returns the member's epoch. The epoch 0 joins, and -1 leaves.
+fn heartbeat(client: &mut Client, group: &'static str, epoch: i32) -> i32 {
+    let request = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(GroupId(group.into()))
+        .with_member_id("m".into())
+        .with_member_epoch(epoch)
+        .with_rebalance_timeout_ms(LONG_MS)
+        .with_subscribed_topic_names(Some(vec![topic_name("orders")]))
+        .with_topic_partitions(Some(Vec::new()));
+    let mut epoch = 0;
+    until("the coordinator is loaded", || {
+        let response = client.call(1, &request);
+        epoch = response.member_epoch;
+        response.error_code == 0
+    });
+    epoch
+}
+
+/// A member joins, and commits this offset.
+fn consume_to(client: &mut Client, group: &'static str, offset: i64) {
+    let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(topic_name("orders"))
+        .with_partitions(vec![partition]);
+    let request = OffsetCommitRequest::default()
+        .with_group_id(GroupId(group.into()))
+        .with_member_id("m".into())
+        .with_generation_id_or_member_epoch(heartbeat(client, group, 0))
+        .with_topics(vec![topic]);
+    assert_eq!(
+        client.call(9, &request).topics[0].partitions[0].error_code,
+        0
+    );
+}
+
+/// Writes one record in a transaction that stays open.
+fn begin_transaction(client: &mut Client, id: &'static str) {
+    let id = Some(TransactionalId(id.into()));
+    let init = InitProducerIdRequest::default()
+        .with_transactional_id(id.clone())
+        .with_transaction_timeout_ms(LONG_MS);
+    let mut producer = client.call(4, &init);
+    until("the coordinator is loaded", || {
+        producer = client.call(4, &init);
+        producer.error_code == 0
+    });
+    let mut batch = Builder::new()
+        .producer(producer.producer_id.0, producer.producer_epoch, 0)
+        .transactional();
+    batch.push(clock::now(), None, Some(b"d"), &[]);
+    let records = batch.build().expect("a batch").bytes().clone();
+    let request = produce_request("orders", 0, records).with_transactional_id(id);
+    assert_eq!(
+        client.call(12, &request).responses[0].partition_responses[0].error_code,
+        0
+    );
+}
+
+#[test]
+fn one_group_is_stuck_on_a_record_and_another_waits_for_a_transaction() {
+    let (broker, mut client) = start();
+    begin_transaction(&mut client, "payer");
+    consume_to(&mut client, "billing", 1);
+    consume_to(&mut client, "ledger", 3);
+
+    let root = console_of(&broker, "root");
+    until_shown(
+        &root,
+        "/group?id=billing",
+        "The group is stuck on record 1 of orders-0",
+    );
+    let waits = "The group waits for the open transaction payer";
+    assert!(!until_shown(&root, "/group?id=ledger", waits).contains("stuck"));
+    for target in ["/transactions", "/transaction?id=payer"] {
+        until_shown(&root, target, "holds back 1 record from ledger.");
+    }
+    until_shown(
+        &root,
+        "/topic/groups?name=orders",
+        "billing consumer Stable orders 1 0/s 3",
+    );
+
+    let bob = console_of(&broker, "bob");
+    assert_eq!(bob.get("/group?id=ledger").status, 403);
+    assert_eq!(bob.get("/transaction?id=payer").status, 403);
+    let_bob_describe(&mut client, ResourceType::GROUP, "ledger");
+    for target in ["/groups", "/group?id=ledger"] {
+        let text = until_shown(&bob, target, "Stable");
+        assert!(
+            !text.contains("orders") && !text.contains("billing"),
+            "{text}"
+        );
+    }
+    let_bob_describe(&mut client, ResourceType::TOPIC, "orders");
+    until_shown(
+        &bob,
+        "/group?id=ledger",
+        "The group waits for an open transaction",
+    );
+    until_shown(
+        &bob,
+        "/transactions",
+        "No transaction that you may see is open.",
+    );
+
+    heartbeat(&mut client, "billing", -1);
+    let text = until_shown(
+        &root,
+        "/group?id=billing",
+        "The group has no members, and is 3 records behind",
+    );
+    assert!(
+        text.contains("a member leaves") && text.contains("a member joins"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_rebalance_names_the_member_that_caused_it_and_its_reason() {
+    let (broker, mut first) = start();
+    let join = |instance: &'static str| {
+        JoinGroupRequest::default()
+            .with_group_id(GroupId("billing".into()))
+            .with_group_instance_id(Some(instance.into()))
+            .with_session_timeout_ms(LONG_MS)
+            .with_rebalance_timeout_ms(LONG_MS)
+            .with_protocol_type("consumer".into())
+            .with_protocols(vec![
+                JoinGroupRequestProtocol::default().with_name("range".into()),
+            ])
+            .with_reason(Some(format!("{instance} has started").into()))
+    };
+    until("the first has joined", || {
+        first.call(9, &join("a")).error_code == 0
+    });
+    let mut second = broker.client();
+    second.send(9, &join("b"));
+    let root = console_of(&broker, "root");
+    let text = until_shown(
+        &root,
+        "/group?id=billing",
+        "at 127.0.0.1 (a member joins: b has started).",
+    );
+    assert!(
+        text.contains("The group is rebalancing, and waits for"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_queue_has_a_length_without_members() {
+    let (broker, mut client) = start();
+    let partition = AlterShareGroupOffsetsRequestPartition::default().with_start_offset(1);
+    let topic = AlterShareGroupOffsetsRequestTopic::default()
+        .with_topic_name(topic_name("orders"))
+        .with_partitions(vec![partition]);
+    let request = AlterShareGroupOffsetsRequest::default()
+        .with_group_id(GroupId("jobs".into()))
+        .with_topics(vec![topic]);
+    until("the queue has a start offset", || {
+        let response = client.call(0, &request);
+        response.error_code == 0 && response.responses[0].partitions[0].error_code == 0
+    });
+    let root = console_of(&broker, "root");
+    until_shown(
+        &root,
+        "/queue?id=jobs",
+        "The queue has no members, and a length of 2 records.",
+    );
+    until_shown(&root, "/queues", "jobs orders 0 2");
+    until_shown(&root, "/groups", "jobs share Empty orders 0 – 2");
+
+    let bob = console_of(&broker, "bob");
+    assert_eq!(bob.get("/queue?id=jobs").status, 403);
+    until_shown(&bob, "/queues", "There are no queues that you may see.");
+}
