@@ -66,12 +66,11 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         unlisted,
         missing,
     } = gather(&cx, None).await?;
-    clients.sort_by(|a, b| b.rates().bytes_in.total_cmp(&a.rates().bytes_in));
-    clients.sort_by_key(|it| {
-        (
-            Reverse(it.trouble().map(|it| it.level)),
-            it.connections.is_empty(),
-        )
+    // The bits of floats that are not negative have the order of their values.
+    clients.sort_by_cached_key(|it| {
+        let (level, rates) = (it.trouble().map(|it| it.level), it.rates());
+        let bytes = (rates.bytes_in + rates.bytes_out).to_bits();
+        Reverse((level, !it.connections.is_empty(), bytes))
     });
     let troubles = clients.iter().filter_map(Client::trouble);
     let findings = troubles.take(LIST_FINDINGS_MAX).map(|it| finding(&cx, it));
@@ -92,7 +91,6 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         .column("Software", |it| few(it.software()))
         .number("Connections", |it| it.connections.len())
         .sorted_by(|it| it.connections.len())
-        // The bits of floats that are not negative have the order of their values.
         .number("Requests", |it| fmt::rate(it.rates().requests))
         .sorted_by(|it| it.rates().requests.to_bits())
         .number("In", |it| fmt::byte_rate(it.rates().bytes_in))
@@ -287,7 +285,7 @@ fn finding(cx: &Cx, cause: &Cause) -> Finding {
     let has_remedies = !cause.remedies.is_empty() && !cx.is_read_only();
     Finding {
         level: cause.level,
-        sentence: html! { (cause.sentence) @if has_remedies { .remedies { @for remedy in &cause.remedies { (remedy.button(cx)) " " } } } },
+        sentence: html! { (cause.sentence) @if has_remedies { .remedies { @for remedy in &cause.remedies { (remedy.button(cx)) } } } },
     }
 }
 
