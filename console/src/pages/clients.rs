@@ -70,7 +70,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
     clients.sort_by_cached_key(|it| {
         let (level, rates) = (it.trouble().map(|it| it.level), it.rates());
         let bytes = (rates.bytes_in + rates.bytes_out).to_bits();
-        Reverse((level, !it.connections.is_empty(), bytes))
+        Reverse((level, !it.is_broker(), !it.connections.is_empty(), bytes))
     });
     let troubles = clients.iter().filter_map(Client::trouble);
     let findings = troubles.take(LIST_FINDINGS_MAX).map(|it| finding(&cx, it));
@@ -88,7 +88,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         .sorted_by(|it| it.principal.clone())
         .column("State", Client::state)
         .column("Host", |it| few(it.hosts()))
-        .column("Software", |it| few(it.software()))
+        .column("Software", |it| few(it.software_names()))
         .number("Connections", |it| it.connections.len())
         .sorted_by(|it| it.connections.len())
         .number("Requests", |it| fmt::rate(it.rates().requests))
@@ -219,6 +219,13 @@ impl Client {
         self.causes.first().filter(|it| Level::Warning <= it.level)
     }
 
+    /// By the client ids that brokers give their own connections. Any client may use them, so this decides only the order.
+    fn is_broker(&self) -> bool {
+        self.id.starts_with("sordini-broker-")
+            || self.id.starts_with("sordini-witness-")
+            || self.id.starts_with("broker-") && self.id.contains("-fetcher-")
+    }
+
     fn state(&self) -> Markup {
         match self.trouble() {
             Some(cause) => ui::badge(cause.level, cause.label),
@@ -241,6 +248,13 @@ impl Client {
         let refused = self.events.iter().filter_map(|(_, it)| it.kind.client());
         let hosts = connected.chain(refused.map(|it| it.host));
         distinct(hosts.map(|host| host.to_string()))
+    }
+
+    /// Without their versions.
+    fn software_names(&self) -> Vec<String> {
+        let software = self.connections.iter().map(|(_, it)| it.software.as_str());
+        let names = software.filter_map(|it| it.split(' ').next());
+        distinct(names.map(str::to_owned))
     }
 
     fn software(&self) -> Vec<String> {
