@@ -60,7 +60,7 @@ use replication::{
 };
 use security::acl::access::Authorization;
 use storage::directory::Directory;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tracing::{error, warn};
 use uuid::Uuid;
 
@@ -134,6 +134,8 @@ pub struct Broker {
     shares: Shares,
     remote_storage: Option<Arc<RemoteStorage>>,
     registry: Registry,
+    /// The console's searches that may run at a time. The other processors are for producers and consumers.
+    scans: Arc<Semaphore>,
     /// Throttles messages about failed automatic topic creation and about faults of local partitions.
     log_throttle: LogThrottle,
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
@@ -254,6 +256,10 @@ impl Broker {
 
     pub(crate) fn registry(&self) -> &Registry {
         &self.registry
+    }
+
+    pub(crate) fn scans(&self) -> &Arc<Semaphore> {
+        &self.scans
     }
 
     /// The pending ISR proposals of the partitions that this broker leads.

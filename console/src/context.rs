@@ -14,6 +14,7 @@ use network::peer::relay::{self, Relay};
 use replication::cluster::ClusterImage;
 use security::acl::access::Access;
 use serde_json::Value;
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
     Console,
@@ -104,6 +105,14 @@ impl Cx {
         self.session
             .as_ref()
             .is_some_and(|id| self.console.login(id).is_none())
+    }
+
+    /// A response that outlasts its handler holds this.
+    pub(crate) fn stream_permit(&self) -> Result<OwnedSemaphorePermit, Failure> {
+        let permit = Arc::clone(&self.console.streams).try_acquire_owned();
+        let why =
+            "This node has too many searches, tails and exports. Close one, and reload the page.";
+        permit.map_err(|_| Failure::new(StatusCode::SERVICE_UNAVAILABLE, why))
     }
 
     pub(crate) fn is_read_only(&self) -> bool {

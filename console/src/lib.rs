@@ -4,6 +4,7 @@
 //! authorizes it as any client's. [`Node`] is all that the console knows of the process that it runs in.
 
 pub mod node;
+pub mod records;
 pub mod reports;
 
 mod assets;
@@ -24,11 +25,15 @@ use self::{node::Node, sessions::Sessions};
 /// So many pages are made at a time. Further requests wait, so that browsers cannot take the processors from producers.
 const PAGES_MAX: usize = 4;
 
+/// So many searches, tails and exports stream at a time. Further ones are refused.
+const STREAMS_MAX: usize = 16;
+
 /// The state of one node's console.
 struct Console {
     node: Arc<dyn Node>,
     sessions: Mutex<Sessions>,
     pages: Semaphore,
+    streams: Arc<Semaphore>,
 }
 
 /// The console's routes. Every request needs a [`node::Visitor`] as an extension. The caller refuses foreign hosts and origins.
@@ -37,6 +42,7 @@ pub fn routes(node: Arc<dyn Node>) -> Router {
         node,
         sessions: Mutex::default(),
         pages: Semaphore::new(PAGES_MAX),
+        streams: Arc::new(Semaphore::new(STREAMS_MAX)),
     });
     pages::routes()
         .layer(from_fn_with_state(Arc::clone(&console), guard::admit))

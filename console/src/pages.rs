@@ -10,6 +10,7 @@ mod groups;
 mod nodes;
 mod overview;
 mod queues;
+mod records;
 mod schemas;
 mod settings;
 mod topics;
@@ -33,5 +34,6 @@ pub(crate) fn routes() -> Router {
         .merge(groups::routes())
         .merge(queues::routes())
         .merge(transactions::routes())
+        .merge(records::routes())
         .fallback(async || Failure::new(StatusCode::NOT_FOUND, "There is no such page."))
 }

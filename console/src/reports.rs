@@ -6,6 +6,7 @@ pub mod connections;
 pub mod events;
 pub mod groups;
 pub mod history;
+pub mod records;
 pub mod status;
 pub mod topics;
 pub mod transactions;

@@ -9,6 +9,7 @@ mod events;
 mod groups;
 mod history;
 mod inspect;
+mod records;
 mod status;
 mod topics;
 mod transactions;
@@ -44,6 +45,8 @@ pub(crate) async fn handle(
     }
     table! {
         reports::history::History => history::handle,
+        reports::records::Bounds => records::bounds,
+        reports::records::Scan => records::scan,
         reports::connections::Connections => connections::handle,
         reports::events::Events => events::handle,
         reports::status::Status => status::handle,

@@ -13,7 +13,7 @@ use network::oauth::jwks;
 use replication::{partition, partitions::Partitions};
 use security::acl::access::Authorization;
 use storage::directory::Directory;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use super::{
     Broker, Contact, Link,
@@ -151,6 +151,7 @@ impl Broker {
             shares: share::Shares::new(share_coordinators, sessions_max, SESSION_PARTITIONS_MAX),
             remote_storage: remote_storage.map(Arc::new),
             registry: Registry::default(),
+            scans: Arc::new(Semaphore::new(2)),
             producer_ids: ProducerIds::default(),
             log_throttle: LogThrottle::default(),
             clients_faults: LogThrottle::default(),

@@ -10,6 +10,7 @@
 //!   epoch fences an earlier leader, so no two decisions rest on the same state.
 
 mod forwarding;
+mod readable;
 mod reading;
 mod writing;
 
@@ -39,6 +40,7 @@ use security::{
 use tokio::sync::{Notify, Semaphore};
 use uuid::Uuid;
 
+pub(crate) use self::readable::{Readable, Unreadable};
 use super::Broker;
 use crate::process::lock;
 

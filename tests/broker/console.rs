@@ -5,6 +5,7 @@ mod cluster;
 mod groups;
 mod listener;
 mod login;
+mod records;
 
 use std::{
     thread,

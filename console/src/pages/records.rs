@@ -1,0 +1,169 @@
+//! The records of a topic: browsing, searching and following them.
+//!
+//! The page searches for a moment, so that it is of use without script. A stream or a link goes on from there.
+
+mod export;
+mod progress;
+mod record;
+mod resend;
+mod search;
+mod status;
+mod streams;
+mod view;
+
+use std::time::{Duration, Instant};
+
+use axum::{
+    Router,
+    http::StatusCode,
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use chrono::DateTime;
+use maud::{Markup, html};
+
+use self::{
+    search::{Search, Start},
+    status::Activity,
+};
+use crate::{
+    context::Cx,
+    records::filter::{Filter, Mistake},
+    reports::records::{Detail, HITS_SIZE_MAX, Hit},
+    ui::{self, Failure},
+};
+
+const PATH: &str = "/topic/records";
+
+/// The page takes no further step after this time.
+const PAGE_TIME: Duration = Duration::from_millis(600);
+
+const PAGE_HITS: usize = 50;
+
+/// A stream adds hits to a page up to this number.
+const HITS_MAX: usize = 500;
+
+pub(super) fn routes() -> Router {
+    Router::new()
+        .route(PATH, get(page))
+        .route("/topic/records/stream", get(streams::serve))
+        .route("/topic/records/export", get(export::serve))
+        .route("/record", get(record::page))
+        .route("/record/download", get(record::download))
+        .route("/record/send", get(resend::preview).post(resend::send))
+        .route("/record/sent", get(resend::sent))
+}
+
+async fn page(cx: Cx) -> Result<Response, Failure> {
+    let deadline = Instant::now() + PAGE_TIME;
+    let page = ui::topic_page(&cx, cx.params.get("name"))?;
+    search::authorize(&cx, cx.params.get("name"))?;
+    let refused = |why: Markup| {
+        let body = html! { (form(&cx)) (why) };
+        (StatusCode::BAD_REQUEST, body)
+    };
+    let text = cx.params.get("filter");
+    let (status, body) = match Filter::parse(text) {
+        Err(mistake) => refused(wrong_filter(text, &mistake)),
+        Ok(_) => match Search::begin(&cx, Detail::Preview).await {
+            Ok(search) => (StatusCode::OK, results(&cx, search, deadline).await?),
+            Err(it) if it.status == StatusCode::BAD_REQUEST => {
+                refused(html! { p.error { (it.message) } })
+            }
+            Err(failure) => return Err(failure),
+        },
+    };
+    Ok((status, page.body(body)).into_response())
+}
+
+async fn results(cx: &Cx, mut search: Search, deadline: Instant) -> Result<Markup, Failure> {
+    let (mut hits, mut size) = (Vec::new(), 0);
+    while !search.is_tail() && search.can_go_on() && hits.len() < PAGE_HITS && size < HITS_SIZE_MAX
+    {
+        let found = search.step(PAGE_HITS - hits.len()).await?;
+        size += found.iter().map(Hit::size).sum::<usize>();
+        hits.extend(found);
+        if deadline <= Instant::now() {
+            break;
+        }
+    }
+    let hit_count = search.progress.hit_count;
+    let until = hit_count.saturating_add((HITS_MAX - hits.len()) as u64);
+    let until = until.to_string();
+    let path = "/topic/records/stream";
+    let stream = match search.is_tail() {
+        true => (search.url_of_rest(path, &[])).or_else(|| Some(search.url(path, &[]))),
+        false if search.is_filtered && search.can_go_on() => {
+            search.url_of_rest(path, &[("until", &until)])
+        }
+        false => None,
+    };
+    let status = status::render(&mut search, Activity::Paused).await;
+    let is_only = search.is_filtered && hits.len() == 1;
+    Ok(html! {
+        (form(cx))
+        div #stream-status { (status) }
+        @if !hits.is_empty() || stream.is_some() {
+            .record-list {
+                (view::heading())
+                .records data-stream=[stream] {
+                    @for hit in &hits { (view::row(&search.topic, hit, is_only)) }
+                }
+            }
+        }
+    })
+}
+
+fn form(cx: &Cx) -> Markup {
+    let params = &cx.params;
+    let starts = [
+        ("newest", "Newest first"),
+        ("oldest", "Oldest first"),
+        ("offset", "From an offset"),
+        ("time", "From a time"),
+        ("tail", "Follow new records"),
+    ];
+    let time = search::parse_time(params.get("time")).and_then(DateTime::from_timestamp_millis);
+    let time = time.map(|it| it.format("%Y-%m-%dT%H:%M:%S%.3f").to_string());
+    html! {
+        form.filters.record-search action=(PATH) {
+            input type="hidden" name="name" value=(params.get("name"));
+            input.mono type="search" name="filter" value=(params.get("filter")) aria-label="Filter" spellcheck="false"
+                autocomplete="off" placeholder="text, /regex/ or value.order.id = 4711";
+            select name="from" aria-label="Start" {
+                @for (name, label) in starts {
+                    option value=(name) selected[name == Start::name(params)] { (label) }
+                }
+            }
+            input.at-offset type="number" min="0" name="offset" value=(params.get("offset")) aria-label="Offset" placeholder="Offset";
+            input.at-time type="datetime-local" step="any" name="time" value=[time] aria-label="Time in UTC" title="Time in UTC";
+            input type="number" min="0" name="partition" value=(params.get("partition")) aria-label="Partition"
+                placeholder="All partitions";
+            button.primary { "Search" }
+        }
+        details.record-help {
+            summary { "Filter syntax" }
+            (ui::facts(&[
+                ("Text", html! { code { "out of stock" } " is found in the key, the value and the headers. Case matters." }),
+                ("Regex", html! { code { "/(?i)time-?out/" } }),
+                ("Field", html! {
+                    code { "value.order.id = 4711" } ", " code { "value.items[0].price >= 9.5" } ", "
+                    code { "key = \"a b\"" } ", " code { "header.trace-id ~ /^7f/" } ", " code { "value = null" }
+                }),
+                ("Operators", html! { code { "= != < <= > >= ~" } ", and " code { "and" } " between conditions" }),
+            ]))
+        }
+    }
+}
+
+fn wrong_filter(text: &str, mistake: &Mistake) -> Markup {
+    let (before, wrong, after) = (
+        &text[..mistake.place.start],
+        &text[mistake.place.clone()],
+        &text[mistake.place.end..],
+    );
+    html! {
+        p.error { "The filter is wrong at character " (before.chars().count() + 1) ". " (mistake.message) }
+        pre.code { (before) mark { @if wrong.is_empty() { " " } @else { (wrong) } } (after) }
+    }
+}

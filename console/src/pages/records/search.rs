@@ -1,0 +1,382 @@
+//! A search through the partitions of a topic, one step at all their leaders at a time.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use axum::http::StatusCode;
+use chrono::NaiveDateTime;
+use futures_util::future::join_all;
+use maud::Markup;
+use security::acl::Operation;
+
+use super::progress::{Place, Progress};
+use crate::{
+    context::{Cx, Params},
+    records::filter::Filter,
+    reports::{
+        Query, Refusal,
+        records::{Bounds, Detail, Hit, Order, Scan, Scanned, Span, Surplus},
+    },
+    ui::{self, Failure},
+};
+
+/// One request stops searching after this time, or after this many bytes.
+const TIME_MAX: Duration = Duration::from_secs(30);
+const SIZE_MAX: u64 = 1 << 30;
+
+/// The pause after a step that has got nowhere.
+const BACKOFF: Duration = Duration::from_millis(20);
+
+/// The parameters that say what is searched.
+const PARAMS: [&str; 6] = ["name", "filter", "from", "partition", "offset", "time"];
+
+pub(super) struct Search {
+    pub(super) cx: Cx,
+    pub(super) topic: String,
+    pub(super) filter: String,
+    pub(super) is_filtered: bool,
+    pub(super) start: Start,
+    pub(super) progress: Progress,
+    /// The partitions that this request has given up, with the reasons. Their spans stay in the progress.
+    pub(super) failed: BTreeMap<i32, String>,
+    pub(super) damage: Option<String>,
+    /// The offsets that a tail has yet to read.
+    pub(super) lag: u64,
+    /// The sentence about the groups that have passed the first hit, once it is known.
+    pub(super) readers: Option<Markup>,
+    detail: Detail,
+    /// They are searched before the others.
+    likely_partitions: Vec<i32>,
+    began_at: Instant,
+    size_before: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Start {
+    Newest,
+    Oldest,
+    Offset(i64),
+    /// In milliseconds since the epoch.
+    Time(i64),
+    Tail,
+}
+
+impl Search {
+    /// The search that the URL describes. It goes on from the parameter `rest`, if there is one.
+    pub(super) async fn begin(cx: &Cx, detail: Detail) -> Result<Self, Failure> {
+        Self::resume(cx, detail, cx.params.get("rest")).await
+    }
+
+    /// An empty `token` starts anew.
+    pub(super) async fn resume(cx: &Cx, detail: Detail, token: &str) -> Result<Self, Failure> {
+        let (topic, text) = (cx.params.get("name"), cx.params.get("filter"));
+        let partition_count = authorize(cx, topic)?;
+        let filter = Filter::parse(text).map_err(bad_request)?;
+        let mut search = Self {
+            filter: text.trim().to_owned(),
+            is_filtered: !filter.is_empty(),
+            start: Start::parse(&cx.params)?,
+            likely_partitions: filter.likely_partitions(partition_count),
+            ..Self::new(cx, topic, detail)
+        };
+        if token.is_empty() {
+            let partitions = match cx.params.number("partition")? {
+                None => 0..partition_count,
+                Some(index) if (0..partition_count).contains(&index) => index..index + 1,
+                Some(index) => {
+                    let last = partition_count - 1;
+                    return Err(bad_request(format_args!(
+                        "There is no partition {index}. The last one is {last}."
+                    )));
+                }
+            };
+            search.find_bounds(partitions.collect()).await?;
+        } else {
+            let progress = Progress::parse(token);
+            search.progress =
+                progress.ok_or_else(|| bad_request("The link is damaged. Search again."))?;
+        }
+        search.size_before = search.progress.counts.size;
+        Ok(search)
+    }
+
+    /// The record at exactly this offset.
+    pub(super) async fn one(
+        cx: &Cx,
+        topic: &str,
+        (partition, offset): (i32, i64),
+        detail: Detail,
+    ) -> Result<Hit, Failure> {
+        let missing = |why: &str| {
+            let place = format!("{topic}-{partition} has no record at offset {offset}.");
+            Failure::new(StatusCode::NOT_FOUND, format_args!("{place} {why}"))
+        };
+        if !(0..authorize(cx, topic)?).contains(&partition) {
+            return Err(missing("The topic has no such partition."));
+        }
+        let mut search = Self::new(cx, topic, detail);
+        (search.progress).set(Span::new(partition, offset, offset.saturating_add(1)));
+        while search.can_go_on() && search.began_at.elapsed() < TIME_MAX / 6 {
+            if let Some(hit) = search.step(1).await?.pop() {
+                return Ok(hit);
+            }
+        }
+        let why = search.failed.into_values().next().or(search.damage);
+        match why.or_else(|| {
+            (!search.progress.spans.is_empty()).then(|| "its leader is busy".to_owned())
+        }) {
+            Some(why) => Err(Failure::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                format_args!("The record cannot be read: {}.", why.trim_end_matches('.')),
+            )),
+            None => Err(missing(
+                "It is not written yet, or retention or compaction has removed it, or the offset is a transaction's marker.",
+            )),
+        }
+    }
+
+    pub(super) fn is_tail(&self) -> bool {
+        self.start == Start::Tail
+    }
+
+    /// Whether there is a span whose partition has not failed.
+    pub(super) fn can_go_on(&self) -> bool {
+        (self.progress.spans.keys()).any(|it| !self.failed.contains_key(it))
+    }
+
+    /// The limit that this request has reached, such as `30 s`.
+    pub(super) fn limit_reached(&self) -> Option<String> {
+        if SIZE_MAX <= self.progress.counts.size - self.size_before {
+            return Some(ui::fmt::bytes(SIZE_MAX));
+        }
+        (TIME_MAX <= self.began_at.elapsed()).then(|| format!("{} s", TIME_MAX.as_secs()))
+    }
+
+    /// Returns the next hits, after about 200 ms at most unless a leader is slow.
+    ///
+    /// # Errors
+    /// If the login has ended, the user may not read the topic any more, or the topic is gone.
+    pub(super) async fn step(&mut self, hits_max: usize) -> Result<Vec<Hit>, Failure> {
+        authorize(&self.cx, &self.topic)?;
+        let (order, surplus) = match self.start {
+            Start::Newest => (Order::NewestFirst, Surplus::Keep),
+            Start::Tail => (Order::OldestFirst, Surplus::Skip),
+            _ => (Order::OldestFirst, Surplus::Keep),
+        };
+        let mut queries = Vec::new();
+        for (leader, partitions) in self.by_leader(self.next_partitions()) {
+            let query = Scan {
+                topic: self.topic.clone(),
+                filter: self.filter.clone(),
+                spans: (partitions.iter().map(|it| self.progress.spans[it])).collect(),
+                order,
+                detail: self.detail,
+                hits_max,
+                surplus,
+            };
+            queries.push((leader, partitions, query));
+        }
+        let mut all = Scanned::default();
+        for scanned in self.query(queries).await? {
+            all.hits.extend(scanned.hits);
+            all.spans.extend(scanned.spans);
+            all.counts.add(scanned.counts);
+            all.lag = all.lag.saturating_add(scanned.lag);
+            self.failed.extend(scanned.failed);
+            self.damage = scanned.damage.or(self.damage.take());
+        }
+        all.trim(order, hits_max, surplus);
+        let progress = &mut self.progress;
+        let is_stuck = (all.spans.iter()).all(|it| progress.spans.get(&it.partition) == Some(it));
+        all.spans.into_iter().for_each(|span| progress.set(span));
+        progress.counts.add(all.counts);
+        progress.hit_count = progress.hit_count.saturating_add(all.hits.len() as u64);
+        progress.first_hit = progress.first_hit.or(all.hits.first().map(|hit| Place {
+            partition: hit.partition,
+            offset: hit.offset,
+            timestamp_ms: hit.timestamp_ms,
+        }));
+        self.lag = all.lag;
+        if is_stuck {
+            tokio::time::sleep(BACKOFF).await;
+        }
+        Ok(all.hits)
+    }
+
+    /// The same search from its start, at another path.
+    pub(super) fn url(&self, path: &str, more: &[(&str, &str)]) -> String {
+        let own = PARAMS.map(|name| (name, self.cx.params.get(name)));
+        let own = own.into_iter().filter(|(_, value)| !value.is_empty());
+        ui::url(path, &own.chain(more.iter().copied()).collect::<Vec<_>>())
+    }
+
+    /// The same search from here on. `None` if there are too many partitions for a URL.
+    pub(super) fn url_of_rest(&self, path: &str, more: &[(&str, &str)]) -> Option<String> {
+        let token = self.progress.token()?;
+        Some(self.url(path, &[more, &[("rest", token.as_str())]].concat()))
+    }
+
+    fn new(cx: &Cx, topic: &str, detail: Detail) -> Self {
+        Self {
+            cx: cx.clone(),
+            topic: topic.to_owned(),
+            filter: String::new(),
+            is_filtered: false,
+            start: Start::Oldest,
+            progress: Progress::default(),
+            failed: BTreeMap::new(),
+            damage: None,
+            lag: 0,
+            readers: None,
+            detail,
+            likely_partitions: Vec::new(),
+            began_at: Instant::now(),
+            size_before: 0,
+        }
+    }
+
+    async fn find_bounds(&mut self, partitions: Vec<i32>) -> Result<(), Failure> {
+        let mut queries = Vec::new();
+        for (leader, partitions) in self.by_leader(partitions) {
+            let query = Bounds {
+                topic: self.topic.clone(),
+                partitions: partitions.clone(),
+                since_ms: match self.start {
+                    Start::Time(time) => Some(time),
+                    _ => None,
+                },
+            };
+            queries.push((leader, partitions, query));
+        }
+        for bounded in self.query(queries).await? {
+            self.failed.extend(bounded.failed);
+            for span in bounded.spans {
+                let (start, end) = match self.start {
+                    Start::Offset(offset) => (span.start.max(offset), span.end),
+                    Start::Tail => (span.end, i64::MAX),
+                    _ => (span.start, span.end),
+                };
+                self.progress.set(Span { start, end, ..span });
+            }
+        }
+        self.progress.omitted = self.failed.keys().copied().collect();
+        self.progress.offset_count = self.progress.offsets_left();
+        Ok(())
+    }
+
+    fn next_partitions(&self) -> Vec<i32> {
+        let open = self.progress.spans.keys().copied();
+        let (mut likely, others): (Vec<_>, Vec<_>) = open
+            .filter(|it| !self.failed.contains_key(it))
+            .partition(|it| self.likely_partitions.contains(it));
+        if likely.is_empty() || self.is_tail() {
+            likely.extend(others);
+        }
+        likely
+    }
+
+    /// A partition without a leader fails.
+    fn by_leader(&mut self, partitions: Vec<i32>) -> BTreeMap<i32, Vec<i32>> {
+        let (image, mut led) = (self.cx.image(), BTreeMap::<_, Vec<_>>::new());
+        for index in partitions {
+            match image.partition(&self.topic, index).map(|it| it.leader) {
+                Some(leader @ 0..) => led.entry(leader).or_default().push(index),
+                _ => {
+                    self.failed.insert(index, "there is no leader".to_owned());
+                }
+            }
+        }
+        led
+    }
+
+    /// Sends each query to its leader, all at once. The partitions of a silent leader fail.
+    async fn query<Q: Query>(
+        &mut self,
+        queries: Vec<(i32, Vec<i32>, Q)>,
+    ) -> Result<Vec<Q::Report>, Failure> {
+        let mut calls = Vec::new();
+        for (leader, _, query) in &queries {
+            calls.push(self.cx.query(*leader, query));
+        }
+        let (outcomes, mut reports) = (join_all(calls).await, Vec::new());
+        for ((_, partitions, _), outcome) in queries.into_iter().zip(outcomes) {
+            match outcome {
+                Ok(report) => reports.push(report),
+                Err(Refusal::Failed(why)) => {
+                    (self.failed).extend(partitions.into_iter().map(|it| (it, why.clone())));
+                }
+                Err(refusal) => return Err(refusal.into()),
+            }
+        }
+        Ok(reports)
+    }
+}
+
+impl Start {
+    /// The parameter `from`. A link may leave it out.
+    pub(super) fn name(params: &Params) -> &str {
+        match params.get("from") {
+            "" if !params.get("offset").is_empty() => "offset",
+            "" if !params.get("time").is_empty() => "time",
+            "" => "newest",
+            name => name,
+        }
+    }
+
+    fn parse(params: &Params) -> Result<Self, Failure> {
+        match Self::name(params) {
+            "newest" => Ok(Self::Newest),
+            "oldest" => Ok(Self::Oldest),
+            "tail" => Ok(Self::Tail),
+            "offset" => (params.number("offset")?.map(Self::Offset))
+                .ok_or_else(|| bad_request("Enter the offset to start at.")),
+            "time" => parse_time(params.get("time"))
+                .map(Self::Time)
+                .ok_or_else(|| {
+                    bad_request("Enter the time to start at, in UTC, as in 2030-01-31 03:00.")
+                }),
+            _ => Err(bad_request(
+                "A search starts from newest, oldest, offset, time or tail.",
+            )),
+        }
+    }
+}
+
+/// Returns the number of the topic's partitions.
+///
+/// # Errors
+/// If the login has ended, without READ on the topic, and otherwise if there is no such topic.
+pub(super) fn authorize(cx: &Cx, topic: &str) -> Result<i32, Failure> {
+    if cx.is_logged_out() {
+        let why = "The login has ended. Log in again.";
+        return Err(Failure::new(StatusCode::UNAUTHORIZED, why));
+    }
+    let allowed = cx.access().topic(Operation::READ, topic);
+    allowed.map_err(|_| Failure::forbidden(format!("READ on the topic {topic}")))?;
+    partition_count(cx, topic)
+}
+
+/// The caller has authorized the user, because the error tells whether the topic exists.
+pub(super) fn partition_count(cx: &Cx, topic: &str) -> Result<i32, Failure> {
+    let count = cx.image().topic(topic).map(|it| it.partitions.len());
+    count.and_then(|it| it.try_into().ok()).ok_or_else(|| {
+        let why = format!("The topic \"{topic}\" does not exist.");
+        Failure::new(StatusCode::NOT_FOUND, why)
+    })
+}
+
+/// Milliseconds since the epoch, from that number or from a date and time in UTC.
+pub(super) fn parse_time(text: &str) -> Option<i64> {
+    let text = text.trim().trim_end_matches('Z').replace(' ', "T");
+    let formats = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M"];
+    let parse = |format| NaiveDateTime::parse_from_str(&text, format).ok();
+    let time = formats.into_iter().find_map(parse);
+    let time = time.map(|it| it.and_utc().timestamp_millis());
+    time.or(text.parse().ok()).map(|it| it.max(0))
+}
+
+pub(super) fn bad_request(why: impl std::fmt::Display) -> Failure {
+    Failure::new(StatusCode::BAD_REQUEST, why)
+}

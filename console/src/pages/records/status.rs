@@ -1,0 +1,229 @@
+//! The sentences above the hits: what a search has found, how far it has come, and what it could not look at.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+
+use super::{
+    PATH,
+    search::{Search, Start},
+};
+use crate::{
+    pages::groups,
+    ui::{self, Failure, Finding, Level},
+};
+
+/// So many partitions are named in a sentence.
+const NAMED_MAX: usize = 10;
+
+pub(super) enum Activity {
+    Running,
+    /// The page is complete without script. A stream may take over.
+    Paused,
+    /// It has reached this limit.
+    Stopped(String),
+    Failed(Failure),
+}
+
+pub(super) async fn render(search: &mut Search, activity: Activity) -> Markup {
+    if let Activity::Failed(failure) = &activity {
+        let what = if search.is_tail() { "tail" } else { "search" };
+        let sentence = html! { "The " (what) " has ended. " (failure.message) };
+        return ui::findings(vec![finding(Level::Warning, sentence)]);
+    }
+    let has_verdict = search.is_filtered && !search.is_tail();
+    if has_verdict
+        && search.readers.is_none()
+        && let Some(hit) = search.progress.first_hit
+    {
+        let (cx, topic) = (&search.cx, &search.topic);
+        search.readers = Some(groups::passed(cx, topic, hit.partition, hit.offset).await);
+    }
+    let search = &*search;
+    let progress = &search.progress;
+    let is_empty = progress.offset_count == 0 && progress.omitted.is_empty();
+    html! {
+        @if has_verdict && !is_empty { (ui::findings(vec![verdict(search)])) }
+        (ui::findings(gaps(search)))
+        @if is_empty {
+            (nothing(search))
+        } @else if search.is_tail() {
+            (following(search))
+        } @else {
+            (extent(search, &activity))
+        }
+    }
+}
+
+fn verdict(search: &Search) -> Finding {
+    let (topic, progress) = (&search.topic, &search.progress);
+    let so_far = match progress.spans.is_empty() {
+        true => "",
+        false => " so far",
+    };
+    let filter = html! { code { (search.filter) } };
+    let Some(hit) = progress.first_hit else {
+        let is_certain = progress.omitted.is_empty()
+            && (progress.counts.undecoded, progress.counts.unreadable) == (0, 0);
+        let subject = match is_certain {
+            true => "No record",
+            false => "No readable record",
+        };
+        return finding(
+            Level::Info,
+            html! { (subject) " matches " (filter) (so_far) "." },
+        );
+    };
+    let sentence = html! {
+        @if progress.hit_count == 1 {
+            "One record matches " (filter) (so_far) ": offset "
+        } @else {
+            (count(progress.hit_count)) " records match " (filter) (so_far) ". The first found is offset "
+        }
+        (ui::link::record(topic, hit.partition, hit.offset)) " of " (ui::link::partition(topic, hit.partition))
+        @if 0 <= hit.timestamp_ms { ", with the timestamp " (ui::fmt::time(hit.timestamp_ms)) }
+        ". "
+        @if let Some(readers) = &search.readers { (readers) }
+    };
+    finding(Level::Good, sentence)
+}
+
+/// What the search has not looked at.
+fn gaps(search: &Search) -> Vec<Finding> {
+    let (counts, mut by_reason) = (search.progress.counts, BTreeMap::<_, Vec<_>>::new());
+    let mut reasons: BTreeMap<i32, &str> = (search.progress.omitted.iter())
+        .map(|it| (*it, "no leader responded when the search began"))
+        .collect();
+    reasons.extend(search.failed.iter().map(|(it, why)| (*it, why.as_str())));
+    for (partition, why) in reasons {
+        by_reason.entry(why).or_default().push(partition);
+    }
+    let mut sentences = Vec::new();
+    for (why, partitions) in by_reason {
+        sentences.push(html! {
+            "Records of "
+            @for (at, index) in partitions.iter().take(NAMED_MAX).enumerate() {
+                @if at != 0 { ", " }
+                (ui::link::partition(&search.topic, *index))
+            }
+            @if NAMED_MAX < partitions.len() { " and " (partitions.len() - NAMED_MAX) " more" }
+            " are missing here: " (why.trim_end_matches('.')) "."
+        });
+    }
+    if counts.undecoded != 0 {
+        sentences.push(html! {
+            (counted(counts.undecoded, "record", "records")) " could not be decoded, so the filter saw only the bytes."
+        });
+    }
+    if counts.unreadable != 0 {
+        sentences.push(html! {
+            (counted(counts.unreadable, "batch", "batches")) " could not be read."
+            @if let Some(damage) = &search.damage { " The last is at " (damage) "." }
+        });
+    }
+    let sentences = sentences.into_iter();
+    sentences.map(|it| finding(Level::Warning, it)).collect()
+}
+
+fn extent(search: &Search, activity: &Activity) -> Markup {
+    let progress = &search.progress;
+    let (all, size) = (progress.offset_count, ui::fmt::bytes(progress.counts.size));
+    let done = all.saturating_sub(progress.offsets_left());
+    let onward = match (search.is_filtered, search.start) {
+        (true, _) => "Search on",
+        (false, Start::Newest) => "Older records",
+        (false, _) => "Newer records",
+    };
+    html! {
+        .record-progress {
+            @if search.is_filtered && done < all { (ui::meter(done as f64 / all as f64)) }
+            span.muted {
+                @match activity {
+                    Activity::Running => { "Searching… " }
+                    Activity::Stopped(limit) => { "Stopped at " (limit) ". " }
+                    _ => {}
+                }
+                @if search.is_filtered {
+                    "Searched " (count(done)) " of " (counted(all, "offset", "offsets")) (scope(search)) " (" (size) ")."
+                } @else {
+                    "Read " (count(done)) " of " (counted(all, "offset", "offsets")) (scope(search)) "."
+                }
+            }
+            @if !progress.spans.is_empty() && !matches!(activity, Activity::Running) {
+                @match search.url_of_rest(PATH, &[]) {
+                    Some(url) => { a.button href=(url) { (onward) } }
+                    None => { span { "There are too many partitions for a link that goes on. Choose one of them." } }
+                }
+            }
+            @if progress.hit_count != 0 && !matches!(activity, Activity::Running) {
+                a.button href=(search.url("/topic/records/export", &[])) { "Export as JSON lines" }
+            }
+        }
+    }
+}
+
+fn following(search: &Search) -> Markup {
+    let progress = &search.progress;
+    let newest = [("name", &*search.topic), ("filter", &*search.filter)];
+    html! {
+        .record-progress {
+            (ui::badge(Level::Good, "live"))
+            span.muted {
+                @if progress.hit_count == 0 {
+                    "Waiting for new records" (scope(search)) "."
+                } @else {
+                    (counted(progress.hit_count, "record", "records")) " shown" (scope(search)) "."
+                }
+                @if progress.counts.skipped != 0 {
+                    " " (count(progress.counts.skipped)) " skipped, because a tail shows at most 100 a second."
+                }
+                @if 1000 <= search.lag { " The tail is " (count(search.lag)) " offsets behind." }
+            }
+            noscript { "Following needs script. " a href=(ui::url(PATH, &newest)) { "Show the newest records" } }
+        }
+    }
+}
+
+fn nothing(search: &Search) -> Markup {
+    let cx = &search.cx;
+    let server = cx.address_of(cx.config().node_id).unwrap_or_default();
+    let command = format!(
+        "sordini produce --bootstrap-server {server} --topic {}",
+        search.topic
+    );
+    match search.start {
+        Start::Offset(_) | Start::Time(_) => {
+            let sentence = html! { "There are no records" (scope(search)) ". Start earlier." };
+            ui::empty(sentence, None)
+        }
+        _ => {
+            let sentence = html! { "There are no records" (scope(search)) ". Write one:" };
+            ui::empty(sentence, Some(&command))
+        }
+    }
+}
+
+/// The words that narrow "all records" down, with a space before them.
+fn scope(search: &Search) -> Markup {
+    let partition = search.cx.params.get("partition");
+    html! {
+        @if !partition.is_empty() { " in partition " (partition) }
+        @match search.start {
+            Start::Offset(offset) => { " from offset " (offset) " on" }
+            Start::Time(time) => { " since " (ui::fmt::time(time)) }
+            _ => {}
+        }
+    }
+}
+
+fn finding(level: Level, sentence: Markup) -> Finding {
+    Finding { level, sentence }
+}
+
+fn count(number: u64) -> String {
+    ui::fmt::count(number.try_into().unwrap_or(i64::MAX))
+}
+
+pub(super) fn counted(number: u64, one: &str, many: &str) -> String {
+    format!("{} {}", count(number), if number == 1 { one } else { many })
+}

@@ -1,0 +1,148 @@
+//! The server-sent events that continue a search, or follow the end of a topic.
+//!
+//! A step runs only when the browser takes the next event, so a closed page searches no further.
+
+use std::{
+    convert::Infallible,
+    time::{Duration, Instant},
+};
+
+use axum::{
+    http::HeaderMap,
+    response::{IntoResponse, Response, Sse, sse::Event},
+};
+use futures_util::{StreamExt, stream};
+use maud::{Markup, html};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::{
+    HITS_MAX,
+    search::Search,
+    status::{self, Activity},
+    view,
+};
+use crate::{
+    context::Cx,
+    reports::records::{Detail, Hit},
+    ui::{self, Failure},
+};
+
+const TAIL_HITS_PER_SECOND: usize = 100;
+
+/// The pause between the steps of a tail.
+const TAIL_PAUSE: Duration = Duration::from_millis(250);
+
+struct Stream {
+    search: Search,
+    /// The hits that a search may still send, or a tail in this second.
+    room: usize,
+    second_began_at: Instant,
+    last_status: String,
+    _permit: OwnedSemaphorePermit,
+}
+
+pub(super) async fn serve(cx: Cx, headers: HeaderMap) -> Response {
+    let stream = match Stream::open(&cx, &headers).await {
+        Ok(stream) => stream,
+        // A browser shows nothing of a stream's refusal, so the reason is an event too.
+        Err(failure) => {
+            let end = event("end", html! { p.error { (failure.message) } });
+            let events = Sse::new(stream::iter([Ok::<_, Infallible>(end)]));
+            return events.into_response();
+        }
+    };
+    let steps = stream::unfold(Some(stream), |stream| async move {
+        let mut stream = stream?;
+        let (events, goes_on) = stream.step().await;
+        Some((stream::iter(events), goes_on.then_some(stream)))
+    });
+    Sse::new(steps.flatten().map(Ok::<_, Infallible>)).into_response()
+}
+
+impl Stream {
+    async fn open(cx: &Cx, headers: &HeaderMap) -> Result<Self, Failure> {
+        let permit = cx.stream_permit()?;
+        let last_id = headers.get("last-event-id").and_then(|it| it.to_str().ok());
+        let tokens = [
+            last_id.unwrap_or_default(),
+            cx.params.get("last"),
+            cx.params.get("rest"),
+        ];
+        let token = tokens.into_iter().find(|it| !it.is_empty());
+        let search = Search::resume(cx, Detail::Preview, token.unwrap_or_default()).await?;
+        let until = cx.params.number("until")?.unwrap_or(u64::MAX);
+        let room = until.saturating_sub(search.progress.hit_count);
+        Ok(Self {
+            room: match search.is_tail() {
+                true => TAIL_HITS_PER_SECOND,
+                false => usize::try_from(room).map_or(HITS_MAX, |it| it.min(HITS_MAX)),
+            },
+            search,
+            second_began_at: Instant::now(),
+            last_status: String::new(),
+            _permit: permit,
+        })
+    }
+
+    /// The next events, and whether more follow.
+    async fn step(&mut self) -> (Vec<Event>, bool) {
+        let (name, found) = match self.search.is_tail() {
+            true => ("prepend", self.follow().await),
+            false => ("append", self.search_on().await),
+        };
+        let (hits, activity) = found.unwrap_or_else(|it| (Vec::new(), Activity::Failed(it)));
+        let goes_on = matches!(activity, Activity::Running);
+        let status = status::render(&mut self.search, activity).await;
+        let mut events = Vec::new();
+        if !hits.is_empty() {
+            let is_only = !self.search.is_tail() && self.search.progress.hit_count == 1;
+            let rows =
+                html! { @for hit in &hits { (view::row(&self.search.topic, hit, is_only)) } };
+            events.push(event(name, rows));
+        }
+        if !goes_on {
+            events.push(event("end", status));
+        } else if status.0 != self.last_status {
+            self.last_status.clone_from(&status.0);
+            events.push(event("status", status));
+        }
+        // The first event has the id, so that a browser that reconnects gets no hit twice.
+        if let (Some(first), Some(token)) = (events.first_mut(), self.search.progress.token()) {
+            *first = std::mem::take(first).id(token);
+        }
+        (events, goes_on)
+    }
+
+    async fn search_on(&mut self) -> Result<(Vec<Hit>, Activity), Failure> {
+        let mut hits = Vec::new();
+        if self.room != 0 {
+            hits = self.search.step(self.room).await?;
+        }
+        self.room -= hits.len();
+        let activity = match self.search.limit_reached() {
+            _ if !self.search.can_go_on() => Activity::Paused,
+            _ if self.room == 0 => Activity::Stopped(format!("{HITS_MAX} hits")),
+            Some(limit) => Activity::Stopped(limit),
+            None => Activity::Running,
+        };
+        Ok((hits, activity))
+    }
+
+    /// The hits come newest first.
+    async fn follow(&mut self) -> Result<(Vec<Hit>, Activity), Failure> {
+        tokio::time::sleep(TAIL_PAUSE).await;
+        if Duration::from_secs(1) <= self.second_began_at.elapsed() {
+            (self.second_began_at, self.room) = (Instant::now(), TAIL_HITS_PER_SECOND);
+        }
+        // A tail outlasts elections and restarts.
+        self.search.failed.clear();
+        let mut hits = self.search.step(self.room).await?;
+        self.room -= hits.len();
+        hits.reverse();
+        Ok((hits, Activity::Running))
+    }
+}
+
+fn event(name: &str, markup: Markup) -> Event {
+    Event::default().event(name).data(ui::fragment(markup))
+}

@@ -1,0 +1,140 @@
+//! A record as HTML.
+
+use maud::{Markup, html};
+use registry::json::Json;
+
+use super::status::counted;
+use crate::{
+    records::decoding::{PREVIEW_SIZE_MAX, cut},
+    reports::records::{Data, Format, Hit, Outcome},
+    ui::{self, Level},
+};
+
+/// Bytes of a key or a value in a closed row, and of a header in its table.
+const SUMMARY_SIZE_MAX: usize = 300;
+
+/// Deep nesting makes indented JSON a hundred times larger.
+const INDENTED_SIZE_MAX: usize = 4 * PREVIEW_SIZE_MAX;
+
+pub(super) fn heading() -> Markup {
+    html! {
+        .record-line.record-heading aria-hidden="true" {
+            span { "Timestamp" } span.number { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" }
+        }
+    }
+}
+
+/// One line, which opens to the whole record.
+pub(super) fn row(topic: &str, hit: &Hit, is_open: bool) -> Markup {
+    html! {
+        details.record open[is_open] {
+            summary.record-line {
+                span { (ui::fmt::time(hit.timestamp_ms)) }
+                span.number { (hit.partition) }
+                span.number { (hit.offset) }
+                span.mono { (summary(hit.key.as_ref())) }
+                span.mono { (mark(hit)) (summary(hit.value.as_ref())) }
+            }
+            .record-body {
+                (contents(topic, hit))
+                p { a.button href=(url("/record", topic, hit, &[])) { "Open the record" } }
+            }
+        }
+    }
+}
+
+/// The key, the value and the headers.
+pub(super) fn contents(topic: &str, hit: &Hit) -> Markup {
+    let download = |part: &str| url("/record/download", topic, hit, &[("part", part)]);
+    html! {
+        (part("Key", hit.key.as_ref(), &download("key")))
+        (part("Value", hit.value.as_ref(), &download("value")))
+        @if hit.header_count != 0 {
+            h3 { "Headers" }
+            dl.facts.record-headers {
+                @for (index, (name, value)) in hit.headers.iter().enumerate() {
+                    dt.mono { (summary(Some(name))) }
+                    dd {
+                        @match value {
+                            None => { span.muted { "null" } }
+                            Some(value) => {
+                                span.mono { (in_line(value, &value.text)) } " "
+                                span.muted { (value.format.name()) }
+                                @if value.is_cut { ", cut. " a href=(download(&index.to_string())) { "Download" } }
+                            }
+                        }
+                    }
+                }
+            }
+            @if hit.headers.len() < hit.header_count {
+                p.muted { "These are the first of " (counted(hit.header_count as u64, "header", "headers")) "." }
+            }
+        }
+    }
+}
+
+/// A path of the console with the place of the record.
+pub(super) fn url(path: &str, topic: &str, hit: &Hit, more: &[(&str, &str)]) -> String {
+    let (partition, offset) = (hit.partition.to_string(), hit.offset.to_string());
+    let place = [
+        ("topic", topic),
+        ("partition", &*partition),
+        ("offset", &*offset),
+    ];
+    ui::url(path, &[&place[..], more].concat())
+}
+
+fn part(label: &str, data: Option<&Data>, download: &str) -> Markup {
+    let Some(data) = data else {
+        return html! { h3 { (label) " " span.muted { "null" } } };
+    };
+    html! {
+        h3 {
+            (label) " "
+            span.muted {
+                (data.format.name())
+                @if let Some(schema) = &data.schema { ", schema " (schema) }
+                ", " (ui::fmt::bytes(data.size as u64))
+                @if data.is_cut { ", cut here" }
+            }
+            " " a href=(download) { "Download" }
+        }
+        @if let Some(failure) = &data.failure { p.error { "It cannot be decoded: " (failure) "." } }
+        @if data.size != 0 { (ui::code(indented(data).as_ref().unwrap_or(&data.text))) }
+    }
+}
+
+fn indented(data: &Data) -> Option<String> {
+    let text = Some(&data.text).filter(|_| data.format.is_json() && !data.is_cut)?;
+    let indented = format!("{:#}", Json::parse(text).ok()?);
+    Some(indented).filter(|it| it.len() <= INDENTED_SIZE_MAX)
+}
+
+fn summary(data: Option<&Data>) -> Markup {
+    let Some(data) = data else {
+        return html! { span.muted { "null" } };
+    };
+    let text = cut(&data.text, SUMMARY_SIZE_MAX);
+    html! {
+        @if data.size == 0 { span.muted { "empty" } }
+        (in_line(data, text))
+        @if text.len() < data.text.len() { "…" }
+    }
+}
+
+/// The line breaks of JSON and hex mean nothing. Those of a text stay, and the page shows them as escapes.
+fn in_line(data: &Data, text: &str) -> String {
+    match data.format {
+        Format::Utf8 => text.to_owned(),
+        _ => text.replace(['\n', '\r', '\t'], " "),
+    }
+}
+
+fn mark(hit: &Hit) -> Markup {
+    let has_failed = (hit.key.iter().chain(&hit.value)).any(|it| it.failure.is_some());
+    html! {
+        @if hit.transaction == Some(Outcome::Aborted) { (ui::badge(Level::Critical, "aborted")) " " }
+        @if hit.transaction == Some(Outcome::Open) { (ui::badge(Level::Warning, "open transaction")) " " }
+        @if has_failed { (ui::badge(Level::Warning, "not decoded")) " " }
+    }
+}

@@ -1,0 +1,125 @@
+//! The comparison of a field with a literal (pure).
+//!
+//! - A comparison holds if it holds for any value at the path. A path goes through every item of an array.
+//! - A missing field equals `null`, and satisfies no other comparison.
+//! - A number also equals a string that spells it, because Protobuf's JSON has 64-bit numbers as strings.
+
+use std::cmp::Ordering;
+
+use regex::bytes::Regex;
+use registry::json::Json;
+
+use super::{decoding::Content, number::Number};
+use crate::reports::records::Format;
+
+#[derive(Debug)]
+pub(super) enum Step {
+    Member(String),
+    Item(usize),
+}
+
+#[derive(Debug)]
+pub(super) enum Test {
+    /// It holds for the listed results of comparing the field with the literal.
+    Compare(&'static [Ordering], Literal),
+    Matches(Regex),
+    IsNull,
+    IsNotNull,
+}
+
+#[derive(Debug)]
+pub(super) struct Literal {
+    pub(super) text: String,
+    /// `None` for a text in quotes, whatever it spells.
+    pub(super) number: Option<Number>,
+}
+
+pub(super) const EQUAL: &[Ordering] = &[Ordering::Equal];
+pub(super) const UNEQUAL: &[Ordering] = &[Ordering::Less, Ordering::Greater];
+
+impl Test {
+    /// `content` is `None` for a null key or value, and for a missing header.
+    pub(super) fn holds(&self, content: Option<&Content<'_>>, path: &[Step]) -> bool {
+        let Some(content) = content else {
+            return matches!(self, Self::IsNull);
+        };
+        let format = content.by_schema().map(|(format, _)| format);
+        if path.is_empty() && format.is_none() {
+            return self.holds_for_bytes(content);
+        }
+        let format = format.unwrap_or(Format::Json);
+        (content.json()).is_some_and(|json| self.holds_at(json, path, format))
+    }
+
+    fn holds_for_bytes(&self, content: &Content<'_>) -> bool {
+        // Kafka's serializers write integers big-endian. Those of everyday size begin with a zero, which no text does.
+        let integer = match *content.bytes {
+            [0, b, c, d] => Some(i64::from_be_bytes([0, 0, 0, 0, 0, b, c, d])),
+            [0, ..] => content.bytes.try_into().ok().map(i64::from_be_bytes),
+            _ => None,
+        };
+        match (self, integer) {
+            (Self::Compare(..), Some(integer)) => {
+                self.holds_for_scalar(integer.to_string().as_bytes())
+            }
+            _ => self.holds_for_scalar(content.bytes),
+        }
+    }
+
+    fn holds_at(&self, json: &Json, path: &[Step], format: Format) -> bool {
+        match (json, path) {
+            (Json::Array(items), [Step::Item(index), rest @ ..]) => {
+                self.holds_at(items.get(*index).unwrap_or(&Json::Null), rest, format)
+            }
+            (Json::Array(_) | Json::Object(_), []) if matches!(self, Self::IsNotNull) => true,
+            (Json::Array(items), _) => items.iter().any(|it| self.holds_at(it, path, format)),
+            (Json::Object(members), _) => {
+                if let [Step::Member(wanted), rest @ ..] = path
+                    && let Some((_, member)) =
+                        (members.iter()).find(|(name, _)| is_named(name, wanted, format))
+                {
+                    return self.holds_at(member, rest, format);
+                }
+                match &members[..] {
+                    // Avro's JSON wraps the value of a union in an object, under the name of its type.
+                    [(_, only)] if format == Format::Avro => self.holds_at(only, path, format),
+                    _ => !path.is_empty() && matches!(self, Self::IsNull),
+                }
+            }
+            (Json::Null, _) | (_, [_, ..]) => matches!(self, Self::IsNull),
+            (Json::Bool(value), []) => self.holds_for_scalar(value.to_string().as_bytes()),
+            (Json::Number(text) | Json::String(text), []) => self.holds_for_scalar(text.as_bytes()),
+        }
+    }
+
+    fn holds_for_scalar(&self, scalar: &[u8]) -> bool {
+        match self {
+            Self::Compare(accepted, literal) => match literal.compare(scalar) {
+                Some(ordering) => accepted.contains(&ordering),
+                None => *accepted == UNEQUAL,
+            },
+            Self::Matches(regex) => regex.is_match(scalar),
+            Self::IsNull => false,
+            Self::IsNotNull => true,
+        }
+    }
+}
+
+impl Literal {
+    /// How `scalar` compares with the literal. `None` if only the literal is a number.
+    fn compare(&self, scalar: &[u8]) -> Option<Ordering> {
+        match &self.number {
+            Some(number) => Some(Number::parse(str::from_utf8(scalar).ok()?)?.compare(number)),
+            None => Some(scalar.cmp(self.text.as_bytes())),
+        }
+    }
+}
+
+/// Protobuf's JSON spells the field `order_id` as `orderId`. A path may have either.
+fn is_named(name: &str, wanted: &str, format: Format) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = u8> {
+        (name.bytes().filter(|it| *it != b'_')).map(|it| it.to_ascii_lowercase())
+    }
+    name == wanted
+        || (format == Format::Protobuf && wanted.contains('_') && letters(name).eq(letters(wanted)))
+}

@@ -1,0 +1,156 @@
+//! The filter of a search (pure).
+//!
+//! ```text
+//! filter      term { "and" term }
+//! term        text | "text" | /regex/ | field operator literal
+//! field       key path | value path | header.NAME
+//! path        { .name | ."name" | [index] }
+//! operator    = != < <= > >= ~
+//! ```
+//!
+//! A text or a regex looks at the key, the value and the headers. It looks at the decoded form of a key or value that has a schema.
+
+mod parser;
+
+use std::{fmt, ops::Range};
+
+use memchr::memmem::Finder;
+use protocol::{partitioner, record::View};
+use regex::bytes::Regex;
+use registry::framing::Part;
+
+use super::{
+    decoding::{Content, Schemas},
+    field::{EQUAL, Step, Test},
+};
+
+/// The empty filter matches every record.
+#[derive(Debug)]
+pub struct Filter {
+    terms: Vec<Term>,
+}
+
+/// Why a text is no filter.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Mistake {
+    /// The wrong bytes of the text, on boundaries of characters. Empty where something is missing.
+    pub place: Range<usize>,
+    pub message: String,
+}
+
+#[derive(Debug)]
+enum Term {
+    /// The spellings of one text.
+    Text(Vec<Finder<'static>>),
+    Regex(Regex),
+    Field(Part, Vec<Step>, Test),
+    Header(String, Test),
+}
+
+/// A record under examination.
+pub(super) struct Candidate<'a> {
+    pub(super) record: View<'a>,
+    pub(super) key: Option<Content<'a>>,
+    pub(super) value: Option<Content<'a>>,
+    pub(super) schemas: &'a Schemas<'a>,
+}
+
+impl Filter {
+    /// # Errors
+    /// The first mistake in `text`.
+    pub fn parse(text: &str) -> Result<Self, Mistake> {
+        parser::parse(text).map(|terms| Self { terms })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.terms.is_empty()
+    }
+
+    /// The partitions among `count` to which the Java client and librdkafka send the key that the filter requires.
+    pub(crate) fn likely_partitions(&self, count: i32) -> Vec<i32> {
+        let keys = self.terms.iter().filter_map(|term| match term {
+            Term::Field(Part::Key, path, Test::Compare(accepted, literal))
+                if path.is_empty() && *accepted == EQUAL =>
+            {
+                Some(literal.text.as_bytes())
+            }
+            _ => None,
+        });
+        let by_crc = |key| (crc32(key) % count.max(1).cast_unsigned()).cast_signed();
+        keys.flat_map(|key| [partitioner::of_key(key, count), by_crc(key)])
+            .collect()
+    }
+
+    /// False if none of these encoded records can match, unless it has a schema.
+    pub(super) fn may_match_within(&self, records: &[u8]) -> bool {
+        self.terms.iter().all(|term| match term {
+            Term::Text(spellings) => contains(spellings, records),
+            _ => true,
+        })
+    }
+
+    pub(super) fn matches(&self, candidate: &Candidate<'_>) -> bool {
+        self.terms.iter().all(|term| match term {
+            Term::Text(spellings) => candidate.has_text(|text| contains(spellings, text)),
+            Term::Regex(regex) => candidate.has_text(|text| regex.is_match(text)),
+            Term::Field(Part::Key, path, test) => test.holds(candidate.key.as_ref(), path),
+            Term::Field(Part::Value, path, test) => test.holds(candidate.value.as_ref(), path),
+            Term::Header(name, test) => candidate.has_header(name, test),
+        })
+    }
+}
+
+impl<'a> Candidate<'a> {
+    pub(super) fn new(record: View<'a>, schemas: &'a Schemas<'a>) -> Self {
+        Self {
+            key: Content::of(Part::Key, &record, schemas),
+            value: Content::of(Part::Value, &record, schemas),
+            record,
+            schemas,
+        }
+    }
+
+    pub(super) fn contents(&self) -> impl Iterator<Item = &Content<'a>> {
+        self.key.iter().chain(&self.value)
+    }
+
+    fn has_text(&self, is_wanted: impl Fn(&[u8]) -> bool) -> bool {
+        let is_in = |content: &Content<'_>| match content.by_schema() {
+            Some((_, json)) => is_wanted(json.as_bytes()),
+            None => is_wanted(content.bytes),
+        };
+        let mut headers = self.record.headers();
+        self.contents().any(is_in)
+            || headers.any(|(name, value)| is_wanted(name) || value.is_some_and(&is_wanted))
+    }
+
+    fn has_header(&self, name: &str, test: &Test) -> bool {
+        let mut named = (self.record.headers())
+            .filter(|(other, _)| *other == name.as_bytes())
+            .map(|(_, value)| value.map(|it| Content::plain(it, self.schemas)))
+            .peekable();
+        match named.peek() {
+            None => test.holds(None, &[]),
+            Some(_) => named.any(|value| test.holds(value.as_ref(), &[])),
+        }
+    }
+}
+
+impl fmt::Display for Mistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+fn contains(spellings: &[Finder<'_>], bytes: &[u8]) -> bool {
+    spellings.iter().any(|it| it.find(bytes).is_some())
+}
+
+/// The CRC-32 of zlib, by which librdkafka partitions.
+fn crc32(bytes: &[u8]) -> u32 {
+    let shift = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0xedb8_8320);
+    !(bytes.iter()).fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift))
+}
+
+#[cfg(test)]
+mod tests;

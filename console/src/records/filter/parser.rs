@@ -1,0 +1,314 @@
+//! The syntax of filters (pure).
+//!
+//! People paste log lines, paths and pieces of JSON. A term that is not clearly a field, a quotation or a regex is therefore a text.
+
+use std::cmp::Ordering::{self, Equal, Greater, Less};
+
+use memchr::memmem::Finder;
+use regex::bytes::{Regex, RegexBuilder};
+use registry::{framing::Part, json::Quoted};
+
+use super::{Mistake, Term};
+use crate::records::{
+    decoding::cut,
+    field::{EQUAL, Literal, Step, Test, UNEQUAL},
+    number::Number,
+};
+
+const SIZE_MAX: usize = 2000;
+const TERMS_MAX: usize = 16;
+
+/// Bytes of a compiled regex.
+const REGEX_SIZE_MAX: usize = 1 << 20;
+
+/// An operator comes before those that it begins with.
+const COMPARISONS: [(&str, &[Ordering]); 7] = [
+    ("==", EQUAL),
+    ("=", EQUAL),
+    ("!=", UNEQUAL),
+    ("<=", &[Less, Equal]),
+    ("<", &[Less]),
+    (">=", &[Greater, Equal]),
+    (">", &[Greater]),
+];
+
+const OPERATOR_STARTS: [char; 5] = ['=', '!', '<', '>', '~'];
+
+#[derive(Clone, Copy)]
+struct Parser<'a> {
+    text: &'a str,
+    /// Invariant: on a boundary of characters.
+    at: usize,
+}
+
+pub(super) fn parse(text: &str) -> Result<Vec<Term>, Mistake> {
+    if SIZE_MAX < text.len() {
+        return Err(Mistake {
+            place: cut(text, SIZE_MAX).len()..text.len(),
+            message: format!("A filter has at most {SIZE_MAX} bytes."),
+        });
+    }
+    let (mut parser, mut terms) = (Parser { text, at: 0 }, Vec::new());
+    while !parser.skip_spaces().is_empty() {
+        if !terms.is_empty() && !parser.take_and() {
+            return Err(parser.mistake(
+                "Expected \"and\" or the end. A value with spaces needs quotes, and there is no \"or\".",
+            ));
+        }
+        if parser.skip_spaces().is_empty() {
+            return Err(parser.mistake("Expected a condition after \"and\"."));
+        }
+        if terms.len() == TERMS_MAX {
+            return Err(parser.mistake(&format!("A filter has at most {TERMS_MAX} conditions.")));
+        }
+        terms.push(parser.term()?);
+    }
+    Ok(terms)
+}
+
+impl<'a> Parser<'a> {
+    fn term(&mut self) -> Result<Term, Mistake> {
+        if let Some(field) = self.field()? {
+            return Ok(field);
+        }
+        let start = self.at;
+        for delimiter in ['"', '/'] {
+            let mut ahead = *self;
+            if let Some(inner) = ahead.delimited(delimiter)
+                && ahead.is_at_end_of_term()
+            {
+                *self = ahead;
+                return match delimiter {
+                    '/' => self.regex(start, &inner).map(Term::Regex),
+                    _ => Ok(text_term(&inner)),
+                };
+            }
+        }
+        let mut ahead = *self;
+        let word = ahead.take_while(|c| !c.is_whitespace());
+        let next = ahead.skip_spaces().split(' ').next().unwrap_or_default();
+        if word.chars().all(|c| is_in_name(c) || c == '.')
+            && (next == "~" || COMPARISONS.iter().any(|(name, _)| *name == next))
+        {
+            return Err(self.mistake(&format!(
+                "A field begins with key, value or header, as in value.{word}. To find this text, put it in quotes."
+            )));
+        }
+        loop {
+            self.skip_spaces();
+            self.take_while(|c| !c.is_whitespace());
+            if self.is_at_end_of_term() {
+                return Ok(text_term(&self.text[start..self.at]));
+            }
+        }
+    }
+
+    /// `None` if the term is no comparison.
+    fn field(&mut self) -> Result<Option<Term>, Mistake> {
+        if self.take("header.") || self.take("headers.") {
+            let name = self.name(|c| !c.is_whitespace() && !OPERATOR_STARTS.contains(&c))?;
+            return Ok(Some(Term::Header(name, self.test()?)));
+        }
+        let mut ahead = *self;
+        let part = match ahead.take_while(is_in_name) {
+            "key" => Part::Key,
+            "value" => Part::Value,
+            _ => return Ok(None),
+        };
+        let rest = ahead.rest();
+        if !rest.starts_with(['.', '[']) && !rest.trim_start().starts_with(OPERATOR_STARTS) {
+            return Ok(None);
+        }
+        *self = ahead;
+        Ok(Some(Term::Field(part, self.path()?, self.test()?)))
+    }
+
+    fn path(&mut self) -> Result<Vec<Step>, Mistake> {
+        let mut path = Vec::new();
+        loop {
+            if self.take(".") {
+                path.push(Step::Member(self.name(is_in_name)?));
+            } else if self.take("[") {
+                let before = *self;
+                match self.take_while(|c| c.is_ascii_digit()).parse() {
+                    Ok(index) if self.take("]") => path.push(Step::Item(index)),
+                    _ => return Err(before.mistake("Expected an index, as in items[0].")),
+                }
+            } else {
+                return Ok(path);
+            }
+        }
+    }
+
+    fn name(&mut self, is_inside: impl Fn(char) -> bool) -> Result<String, Mistake> {
+        match self.quoted('"')? {
+            Some(name) => Ok(name),
+            None => match self.take_while(is_inside) {
+                "" => Err(self.mistake("Expected a name after the dot.")),
+                name => Ok(name.to_owned()),
+            },
+        }
+    }
+
+    fn test(&mut self) -> Result<Test, Mistake> {
+        self.skip_spaces();
+        if self.take("~") {
+            self.skip_spaces();
+            let start = self.at;
+            let pattern = match self.quoted('/')? {
+                Some(pattern) => pattern,
+                None => self.literal()?.0,
+            };
+            return self.regex(start, &pattern).map(Test::Matches);
+        }
+        let Some((_, accepted)) = COMPARISONS.into_iter().find(|(name, _)| self.take(name)) else {
+            return Err(self.mistake("Expected one of = != < <= > >= ~ after the field."));
+        };
+        self.skip_spaces();
+        let before = *self;
+        Ok(match self.literal()? {
+            (text, false) if text == "null" && accepted == EQUAL => Test::IsNull,
+            (text, false) if text == "null" && accepted == UNEQUAL => Test::IsNotNull,
+            (text, false) if text == "null" => {
+                return Err(before.mistake("Only = and != compare with null."));
+            }
+            (text, is_quoted) => {
+                let number = Number::parse(&text).filter(|_| !is_quoted);
+                Test::Compare(accepted, Literal { text, number })
+            }
+        })
+    }
+
+    /// The text, and whether it was in quotes.
+    fn literal(&mut self) -> Result<(String, bool), Mistake> {
+        for quote in ['"', '\''] {
+            if let Some(text) = self.quoted(quote)? {
+                return Ok((text, true));
+            }
+        }
+        if self.rest().is_empty() || self.rest().starts_with(OPERATOR_STARTS) {
+            return Err(self.mistake("Expected a value after the operator."));
+        }
+        Ok((self.take_while(|c| !c.is_whitespace()).to_owned(), false))
+    }
+
+    /// `None` if the rest does not begin with the delimiter.
+    fn quoted(&mut self, delimiter: char) -> Result<Option<String>, Mistake> {
+        match self.delimited(delimiter) {
+            None if self.rest().starts_with(delimiter) => Err(Mistake {
+                place: self.at..self.text.len(),
+                message: format!("The closing {delimiter} is missing."),
+            }),
+            inner => Ok(inner),
+        }
+    }
+
+    /// The text between two delimiters. A backslash escapes the delimiter, and in quotes also itself.
+    fn delimited(&mut self, delimiter: char) -> Option<String> {
+        let mut chars = self.rest().strip_prefix(delimiter)?.chars();
+        let mut inner = String::new();
+        loop {
+            match chars.next()? {
+                c if c == delimiter => break,
+                '\\' => match chars.next()? {
+                    c if c == delimiter || (c == '\\' && delimiter != '/') => inner.push(c),
+                    c => inner.extend(['\\', c]),
+                },
+                c => inner.push(c),
+            }
+        }
+        self.at = self.text.len() - chars.as_str().len();
+        Some(inner)
+    }
+
+    /// Compiles the pattern that was read from `start` on.
+    fn regex(&self, start: usize, pattern: &str) -> Result<Regex, Mistake> {
+        let regex = RegexBuilder::new(pattern)
+            .size_limit(REGEX_SIZE_MAX)
+            .build();
+        regex.map_err(|err| {
+            // The lines before the last one draw the pattern.
+            let message = err.to_string();
+            let reason = message.lines().last().unwrap_or_default();
+            let reason = reason.trim_start_matches("error: ").trim_end_matches('.');
+            Mistake {
+                place: start..self.at,
+                message: format!("The regular expression is invalid: {reason}."),
+            }
+        })
+    }
+
+    fn is_at_end_of_term(mut self) -> bool {
+        self.skip_spaces().is_empty() || self.take_and()
+    }
+
+    fn take_and(&mut self) -> bool {
+        let mut ahead = *self;
+        let is_and = (ahead.take_while(|c| !c.is_whitespace())).eq_ignore_ascii_case("and");
+        if is_and {
+            *self = ahead;
+        }
+        is_and
+    }
+
+    fn take(&mut self, token: &str) -> bool {
+        let is_there = self.rest().starts_with(token);
+        if is_there {
+            self.at += token.len();
+        }
+        is_there
+    }
+
+    fn take_while(&mut self, is_inside: impl Fn(char) -> bool) -> &'a str {
+        let rest = self.rest();
+        let size = rest.find(|c| !is_inside(c)).unwrap_or(rest.len());
+        self.at += size;
+        &rest[..size]
+    }
+
+    /// Returns the rest.
+    fn skip_spaces(&mut self) -> &'a str {
+        self.take_while(char::is_whitespace);
+        self.rest()
+    }
+
+    fn rest(&self) -> &'a str {
+        &self.text[self.at..]
+    }
+
+    /// Blames the next word.
+    fn mistake(mut self, message: &str) -> Mistake {
+        let start = self.at;
+        self.take_while(|c| !c.is_whitespace());
+        Mistake {
+            place: start..self.at,
+            message: message.to_owned(),
+        }
+    }
+}
+
+fn is_in_name(c: char) -> bool {
+    c.is_alphanumeric() || matches!(c, '_' | '-' | '$' | '@')
+}
+
+/// Finds the text as it is, and as it is in a JSON string. Some JSON writers, such as Python's, escape all but ASCII.
+fn text_term(text: &str) -> Term {
+    let quoted = Quoted(text).to_string();
+    let in_json = &quoted[1..quoted.len() - 1];
+    let in_ascii = |escape: fn(u16) -> String| {
+        let units = in_json.encode_utf16().map(|unit| match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
+            _ => escape(unit),
+        });
+        units.collect::<String>()
+    };
+    let mut spellings = vec![
+        text.to_owned(),
+        in_json.to_owned(),
+        in_ascii(|unit| format!("\\u{unit:04x}")),
+        in_ascii(|unit| format!("\\u{unit:04X}")),
+    ];
+    spellings.dedup();
+    let finders = spellings.iter().map(|it| Finder::new(it).into_owned());
+    Term::Text(finders.collect())
+}

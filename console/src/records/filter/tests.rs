@@ -1,0 +1,177 @@
+use std::sync::Arc;
+
+use proptest::proptest;
+use protocol::batch::Builder;
+use registry::{
+    framing::{SchemaId, prefix},
+    schema::{Format, Schema},
+};
+
+use super::*;
+use crate::reports::records::{Data, Detail};
+
+const AVRO: &str = r#"{"type": "record", "name": "Event", "fields": [{"name": "note", "type": ["null", "string"]},
+    {"name": "order", "type": ["null", {"type": "record", "name": "Order", "fields": [{"name": "id", "type": ["null", "long"]}]}]}]}"#;
+const PROTOBUF: &str = "syntax = \"proto3\"; message Order { int64 order_id = 1; }";
+
+fn schema(id: SchemaId) -> Result<Arc<Schema>, String> {
+    let (format, text) = match id {
+        SchemaId::Id(1) => (Format::Avro, AVRO),
+        SchemaId::Id(2) => (Format::Protobuf, PROTOBUF),
+        _ => return Err("unknown".to_owned()),
+    };
+    Ok(Arc::new(Schema::parse(format, text, &[]).unwrap()))
+}
+
+fn encoded(id: i32, indexes: &[u32], json: &str) -> Vec<u8> {
+    let payload = schema(SchemaId::Id(id)).unwrap().from_json(indexes, json);
+    [prefix(id, indexes), payload.unwrap()].concat()
+}
+
+fn with_record<T>(value: Option<&[u8]>, look: impl FnOnce(&Candidate<'_>) -> T) -> T {
+    let mut builder = Builder::new();
+    builder.push(0, Some(b"k 1"), value, &[(b"trace.id", Some(b"7f"))]);
+    let records = builder.build().unwrap().records(usize::MAX).unwrap();
+    let look_up = |_, id| schema(id);
+    let schemas = Schemas::new(&look_up);
+    look(&Candidate::new(
+        records.views().next().unwrap().unwrap(),
+        &schemas,
+    ))
+}
+
+#[track_caller]
+fn check(value: Option<&[u8]>, matching: &[&str], others: &[&str]) {
+    for (filters, expected) in [(matching, true), (others, false)] {
+        for text in filters {
+            let filter = Filter::parse(text).unwrap();
+            let matches = with_record(value, |it| filter.matches(it));
+            assert_eq!(matches, expected, "{text}");
+        }
+    }
+}
+
+fn shown(value: &[u8]) -> Data {
+    with_record(Some(value), |it| {
+        it.value.as_ref().unwrap().show(Detail::Preview)
+    })
+}
+
+#[test]
+fn texts_regexes_and_fields_find_json() {
+    let value = br#"{"order":{"id":9007199254740993,"sum":-1.50},"items":[{"sku":"007"},{"sku":"b"}],"to":"M\u00fcller /a/b"}"#;
+    let matching = [
+        "",
+        "Müller",
+        "/a/b",
+        r#""sku":"b""#,
+        "7f AND k 1",
+        r"/\d{16}/",
+        "value.order.id = 9007199254740993",
+        "value.order.id>9007199254740992 and value.order.sum = -15e-1",
+        "value.order.sum < -1.49",
+        "value.items.sku = b",
+        "value.items[0].sku = 007",
+        "value.items.sku != 7",
+        "value.absent = null and value.order != null",
+        "key = \"k 1\" and header.trace.id ~ /^7/ and header.other = null",
+    ];
+    let others = [
+        "müller",
+        "Müller and Meier",
+        "value.order.id = 9007199254740992",
+        "value.id = 9007199254740993",
+        "value.items[0].sku = b",
+        "value.items.sku = 7",
+        "value.absent != 1",
+        "value = null",
+        "key = k",
+    ];
+    check(Some(value), &matching, &others);
+    check(None, &["value = null"], &["value != null"]);
+    check(
+        Some(&4711_i64.to_be_bytes()),
+        &["value = 4711"],
+        &["value < 9"],
+    );
+}
+
+#[test]
+fn a_record_with_a_schema_is_searched_as_it_is_decoded() {
+    let avro = encoded(
+        1,
+        &[],
+        r#"{"note":null,"order":{"Order":{"id":{"long":4711}}}}"#,
+    );
+    let matching = ["4711", "value.order.id = 4711", "value.note = null"];
+    let others = ["value.order.id != 4711", "value.order.id = null"];
+    check(Some(&avro), &matching, &others);
+    let protobuf = encoded(2, &[0], r#"{"orderId":"9223372036854775807"}"#);
+    let matching = [
+        "value.order_id = 9223372036854775807",
+        "value.orderId > 9223372036854775806",
+    ];
+    check(Some(&protobuf), &matching, &["value.orderId < 10"]);
+}
+
+#[test]
+fn a_value_says_how_it_was_decoded_or_why_it_was_not() {
+    let avro = encoded(1, &[], r#"{"note":null,"order":null}"#);
+    for (value, format, text, failure) in [
+        (&avro[..], "Avro", r#"{"note":null,"order":null}"#, None),
+        (b"[1.50]", "JSON", "[1.50]", None),
+        (b"{oops", "UTF-8", "{oops", None),
+        (b"\xff\x01", "hex", "ff 01", None),
+        (
+            b"\0\0\0\0\x09",
+            "hex",
+            "00 00 00 00 09",
+            Some("schema 9: unknown"),
+        ),
+    ] {
+        let data = shown(value);
+        let found = (data.format.name(), &*data.text, data.failure.as_deref());
+        assert_eq!(found, (format, text, failure));
+    }
+    for long in ["€".repeat(6000).into_bytes(), vec![0xff; 6000]] {
+        let data = shown(&long);
+        assert!(data.is_cut && data.text.len() <= 16 << 10);
+    }
+}
+
+#[test]
+fn a_mistake_has_its_place() {
+    for (text, wrong, reason) in [
+        ("value.id 4711", "4711", "Expected one of"),
+        ("value.id =", "", "Expected a value"),
+        ("value.a = 1 or value.b = 2", "or", "Expected \"and\""),
+        ("ä and", "", "Expected a condition"),
+        ("key = \"a b", "\"a b", "The closing"),
+        ("x and /a(/", "/a(/", "unclosed group"),
+        ("value.items[x] = 1", "x]", "Expected an index"),
+        ("order.id = 4711", "order.id", "as in value.order.id"),
+    ] {
+        let mistake = Filter::parse(text).unwrap_err();
+        assert_eq!(&text[mistake.place.clone()], wrong, "{text}");
+        assert!(mistake.message.contains(reason), "{text}: {mistake}");
+    }
+}
+
+#[test]
+fn an_exact_key_has_the_partitions_of_both_partitioners() {
+    let likely = |text| Filter::parse(text).unwrap().likely_partitions(1000);
+    // The check value of CRC-32 is 3,421,780,262.
+    let by_murmur2 = partitioner::of_key(b"123456789", 1000);
+    assert_eq!(likely("key = 123456789"), [by_murmur2, 262]);
+    assert!(likely("key != 1 and key.id = 1").is_empty());
+}
+
+proptest! {
+    #[test]
+    fn any_text_is_a_filter_or_has_a_mistake(text in r#"(key|value|header|and|null|[ .\[\]"'/\\=!<~ä1e-]){0,12}"#) {
+        match Filter::parse(&text) {
+            Ok(filter) => { with_record(Some(b"[{}]"), |it| filter.matches(it)); }
+            Err(mistake) => assert!(text.get(mistake.place).is_some()),
+        }
+    }
+}

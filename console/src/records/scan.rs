@@ -1,0 +1,241 @@
+//! The search of one read of a log (pure).
+//!
+//! A scan can stop after any record. Its span then holds exactly the offsets that it has not searched.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use bytes::Bytes;
+use protocol::{
+    batch::{Batch, BatchError, Header},
+    compression::Compression,
+    record::{View, Views},
+};
+
+use super::{
+    decoding::{Content, Schemas, may_have_schema},
+    filter::{Candidate, Filter},
+};
+use crate::reports::records::{
+    Counts, Detail, HITS_SIZE_MAX, Hit, Order, Outcome, Scan, Span, Surplus,
+};
+
+/// Bytes that are read from the log at a time, unless the first batch is larger.
+pub const READ_SIZE: usize = 1 << 20;
+
+/// A batch that decompresses to more is passed over.
+const DECOMPRESSED_MAX: usize = 32 << 20;
+
+/// Records can only be walked forward, so this many are walked at a time, and then searched in either order.
+const BLOCK: usize = 256;
+
+/// A hit has at most so many headers, in a preview and otherwise.
+const PREVIEW_HEADERS_MAX: usize = 100;
+const HEADERS_MAX: usize = 10_000;
+
+pub struct Scanner<'a> {
+    pub query: &'a Scan,
+    pub filter: &'a Filter,
+    pub schemas: &'a Schemas<'a>,
+    /// Ends the scan early. The scan makes some progress in any case.
+    pub is_late: &'a dyn Fn() -> bool,
+}
+
+#[derive(Debug)]
+pub struct Found {
+    /// The rest of the span.
+    pub span: Span,
+    /// Those of transactions are all [`Outcome::Committed`]. Only the log knows better.
+    pub hits: Vec<Hit>,
+    pub counts: Counts,
+    /// The place of the last unreadable batch, and the reason.
+    pub damage: Option<String>,
+    hits_size: usize,
+}
+
+/// The offset at which the next read for a span that is not empty begins.
+pub fn next_read(span: &Span, order: Order) -> i64 {
+    match order {
+        Order::NewestFirst => span.end.saturating_sub(span.window.max(1)).max(span.start),
+        Order::OldestFirst => span.start,
+    }
+}
+
+impl Scanner<'_> {
+    /// Searches `bytes`, which the log has returned for [`next_read`]. Without a batch in them, the log has no record from there to
+    /// `high_watermark`.
+    pub fn scan(&self, span: Span, bytes: Bytes, high_watermark: i64) -> Found {
+        let (order, from) = (self.query.order, next_read(&span, self.query.order));
+        let mut batches = split(bytes);
+        let read_end = (batches.last()).map_or(high_watermark, |(it, _)| it.next_offset());
+        batches.retain(|(header, _)| header.base_offset < span.end);
+        let mut found = Found::new(span);
+        if order == Order::NewestFirst {
+            if read_end < span.end && !batches.is_empty() {
+                // The window holds more than one read, or spans two segments.
+                found.span.window = ((span.end - from) / 2).min(span.end - read_end);
+                return found;
+            }
+            let size: usize = batches.iter().map(|(header, _)| header.size).sum();
+            let percent = (READ_SIZE * 80 / size.max(1)).min(800) as i64;
+            found.span.window = (span.end - from).saturating_mul(percent) / 100;
+            batches.reverse();
+        }
+        for (header, bytes) in batches {
+            if self.scan_batch(&header, bytes, &mut found).is_break() {
+                return found;
+            }
+            found.pass(order, header.base_offset, header.last_offset());
+            found.span.reached_ms = Some(header.max_timestamp);
+            if (self.is_late)() {
+                return found;
+            }
+        }
+        found.pass(order, from, read_end - 1);
+        found
+    }
+
+    fn scan_batch(&self, header: &Header, bytes: Bytes, found: &mut Found) -> ControlFlow<()> {
+        if header.is_control() {
+            return Continue(());
+        }
+        found.counts.size += header.size as u64;
+        let may_match =
+            header.compression() != Compression::None || self.filter.may_match_within(&bytes);
+        let searched = Batch::parse(bytes).and_then(|batch| {
+            let records = batch.records(DECOMPRESSED_MAX)?;
+            let blocks = blocks(records.views(), may_match)?;
+            Ok(self.scan_blocks(header, blocks, may_match, found))
+        });
+        searched.unwrap_or_else(|err| {
+            found.pass_damage(header.base_offset, &err);
+            Continue(())
+        })
+    }
+
+    fn scan_blocks(
+        &self,
+        header: &Header,
+        mut blocks: Vec<Views<'_>>,
+        may_match: bool,
+        found: &mut Found,
+    ) -> ControlFlow<()> {
+        let is_backward = self.query.order == Order::NewestFirst;
+        if is_backward {
+            blocks.reverse();
+        }
+        for block in blocks {
+            let offsets = found.span.start..found.span.end;
+            let records = block.take(BLOCK).flatten();
+            let mut records: Vec<_> = records
+                .filter(|it| offsets.contains(&it.offset) && (may_match || may_have_schema(it)))
+                .collect();
+            if is_backward {
+                records.reverse();
+            }
+            for record in records {
+                self.scan_record(header, record, found);
+                found.pass(self.query.order, record.offset, record.offset);
+                found.span.reached_ms = Some(record.timestamp);
+                let is_done = self.query.surplus == Surplus::Keep && self.is_full(found);
+                if is_done || (self.is_late)() {
+                    return Break(());
+                }
+            }
+        }
+        Continue(())
+    }
+
+    fn scan_record(&self, header: &Header, record: View<'_>, found: &mut Found) {
+        let candidate = Candidate::new(record, self.schemas);
+        if !self.filter.matches(&candidate) {
+            found.counts.undecoded += u64::from(candidate.contents().any(Content::has_failed));
+        } else if self.query.surplus == Surplus::Skip && self.is_full(found) {
+            found.counts.skipped += 1;
+        } else {
+            let hit = hit(found.span.partition, header, &candidate, self.query.detail);
+            found.hits_size += hit.size();
+            found.hits.push(hit);
+        }
+    }
+
+    fn is_full(&self, found: &Found) -> bool {
+        self.query.hits_max <= found.hits.len() || HITS_SIZE_MAX <= found.hits_size
+    }
+}
+
+impl Found {
+    fn new(span: Span) -> Self {
+        Self {
+            span,
+            hits: Vec::new(),
+            counts: Counts::default(),
+            damage: None,
+            hits_size: 0,
+        }
+    }
+
+    /// Removes these offsets from the span, and all that come before them in the order.
+    fn pass(&mut self, order: Order, first: i64, last: i64) {
+        match order {
+            Order::NewestFirst => self.span.end = self.span.end.min(first),
+            Order::OldestFirst => self.span.start = self.span.start.max(last + 1),
+        }
+    }
+
+    fn pass_damage(&mut self, offset: i64, why: &BatchError) {
+        let partition = self.span.partition;
+        self.counts.unreadable += 1;
+        self.damage = Some(format!("offset {offset} of partition {partition}: {why}"));
+    }
+}
+
+/// The whole batches with which `bytes` begin.
+fn split(mut bytes: Bytes) -> Vec<(Header, Bytes)> {
+    let mut batches = Vec::new();
+    while let Ok(header) = Header::parse(&bytes)
+        && header.size <= bytes.len()
+    {
+        batches.push((header, bytes.split_to(header.size)));
+    }
+    batches
+}
+
+/// The beginning of each block in which a record may match. It checks all records.
+fn blocks(mut records: Views<'_>, may_match: bool) -> Result<Vec<Views<'_>>, BatchError> {
+    let mut blocks = Vec::new();
+    loop {
+        let (start, mut count, mut is_needed) = (records.clone(), 0, false);
+        for record in records.by_ref().take(BLOCK) {
+            let record = record?;
+            is_needed = is_needed || may_match || may_have_schema(&record);
+            count += 1;
+        }
+        blocks.extend(is_needed.then_some(start));
+        if count < BLOCK {
+            return Ok(blocks);
+        }
+    }
+}
+
+fn hit(partition: i32, header: &Header, candidate: &Candidate<'_>, detail: Detail) -> Hit {
+    let record = &candidate.record;
+    let show = |bytes| Content::plain(bytes, candidate.schemas).show(detail);
+    let headers = record.headers().take(match detail {
+        Detail::Preview => PREVIEW_HEADERS_MAX,
+        Detail::Export | Detail::Raw => HEADERS_MAX,
+    });
+    Hit {
+        partition,
+        offset: record.offset,
+        timestamp_ms: record.timestamp,
+        key: candidate.key.as_ref().map(|it| it.show(detail)),
+        value: candidate.value.as_ref().map(|it| it.show(detail)),
+        headers: (headers.map(|(name, value)| (show(name), value.map(show)))).collect(),
+        header_count: record.headers().count(),
+        producer_id: header.producer_id,
+        transaction: header.is_transactional().then_some(Outcome::Committed),
+    }
+}
+
+#[cfg(test)]
+mod tests;

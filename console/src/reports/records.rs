@@ -1,0 +1,270 @@
+//! The queries of a search for records, to the leader of the partitions. Both need READ on the topic.
+//!
+//! The leader remembers nothing. A search is a row of short steps, and its whole state is the [`Span`]s that are left.
+
+use std::collections::HashMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::Query;
+
+/// The hits of one step have at most this many bytes of text, unless the first alone has more.
+pub const HITS_SIZE_MAX: usize = 2 << 20;
+
+/// The offsets that partitions have now, up to their high watermarks.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Bounds {
+    pub topic: String,
+    pub partitions: Vec<i32>,
+    /// Each span starts at the first record of this time or later, in milliseconds since the epoch.
+    pub since_ms: Option<i64>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Bounded {
+    pub spans: Vec<Span>,
+    /// The other partitions, with the reasons.
+    pub failed: Vec<(i32, String)>,
+}
+
+/// One step of a search.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Scan {
+    pub topic: String,
+    pub filter: String,
+    pub spans: Vec<Span>,
+    pub order: Order,
+    pub detail: Detail,
+    pub hits_max: usize,
+    pub surplus: Surplus,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Scanned {
+    pub hits: Vec<Hit>,
+    /// The rest of each span of the query.
+    pub spans: Vec<Span>,
+    pub counts: Counts,
+    /// The partitions that cannot be read now, with the reasons.
+    pub failed: Vec<(i32, String)>,
+    /// The place of the last unreadable batch, and the reason.
+    pub damage: Option<String>,
+    /// The offsets between the starts of the spans and the high watermarks.
+    pub lag: u64,
+}
+
+/// The offsets of a partition that are still to be searched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Span {
+    pub partition: i32,
+    pub start: i64,
+    /// Exclusive.
+    pub end: i64,
+    /// The time of the record that was searched last. The leader goes on with the partition that has come least far.
+    pub reached_ms: Option<i64>,
+    /// A log can only be read forward, so [`Order::NewestFirst`] reads this many offsets before `end` next.
+    pub window: i64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Order {
+    NewestFirst,
+    OldestFirst,
+}
+
+/// The form of the keys, values and headers of hits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Detail {
+    /// Decoded, and cut at 16 KiB.
+    Preview,
+    /// Decoded and whole. Binary data is in Base64.
+    Export,
+    /// Whole, and all in Base64.
+    Raw,
+}
+
+/// The treatment of hits beyond the limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Surplus {
+    /// They stay in their span, for a later step.
+    Keep,
+    /// They are counted and passed over, for a tail. Its spans stay open beyond the end of the log.
+    Skip,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Counts {
+    /// The bytes of the batches that were searched, as the log has them.
+    pub size: u64,
+    /// Records that the filter needed decoded, and that could not be.
+    pub undecoded: u64,
+    /// Batches that are damaged or too large, and were passed over.
+    pub unreadable: u64,
+    /// See [`Surplus::Skip`].
+    pub skipped: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hit {
+    pub partition: i32,
+    pub offset: i64,
+    /// Negative if the record has none.
+    pub timestamp_ms: i64,
+    pub key: Option<Data>,
+    pub value: Option<Data>,
+    /// The first of `header_count` names and values.
+    pub headers: Vec<(Data, Option<Data>)>,
+    pub header_count: usize,
+    /// Negative without idempotence.
+    pub producer_id: i64,
+    pub transaction: Option<Outcome>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    Open,
+    Committed,
+    Aborted,
+}
+
+/// A key, a value, or a header's name or value.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Data {
+    pub format: Format,
+    pub text: String,
+    pub is_cut: bool,
+    /// In the record, in bytes.
+    pub size: usize,
+    /// The id or GUID of the schema that decoded it.
+    pub schema: Option<String>,
+    /// Why its schema did not decode it.
+    pub failure: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Format {
+    Avro,
+    Protobuf,
+    JsonSchema,
+    Json,
+    Utf8,
+    Hex,
+    Base64,
+}
+
+impl Query for Bounds {
+    const NAME: &'static str = "record-bounds";
+    type Report = Bounded;
+}
+
+impl Query for Scan {
+    const NAME: &'static str = "record-scan";
+    type Report = Scanned;
+}
+
+impl Scanned {
+    /// Merges the hits of all partitions by time, and removes those beyond `hits_max` or [`HITS_SIZE_MAX`]. Returns the partitions
+    /// whose spans got hits back.
+    pub fn trim(&mut self, order: Order, hits_max: usize, surplus: Surplus) -> Vec<i32> {
+        // Timestamps need not ascend with offsets. No hit may overtake another of its partition, or the span would have a hole.
+        let mut ranks = HashMap::new();
+        let ranked = self.hits.drain(..).map(|hit| {
+            let rank = ranks.entry(hit.partition).or_insert(i64::MIN);
+            *rank = order.rank(hit.timestamp_ms).max(*rank);
+            (*rank, hit)
+        });
+        let mut ranked: Vec<_> = ranked.collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        let (mut size, mut rewound) = (0, Vec::new());
+        for (_, hit) in ranked {
+            if self.hits.len() < hits_max && size < HITS_SIZE_MAX {
+                size += hit.size();
+                self.hits.push(hit);
+            } else if surplus == Surplus::Skip {
+                self.counts.skipped += 1;
+            } else if !rewound.contains(&hit.partition) {
+                rewound.push(hit.partition);
+                let mut spans = self.spans.iter_mut();
+                if let Some(span) = spans.find(|it| it.partition == hit.partition) {
+                    span.reached_ms = Some(hit.timestamp_ms);
+                    match order {
+                        Order::NewestFirst => span.end = hit.offset + 1,
+                        Order::OldestFirst => span.start = hit.offset,
+                    }
+                }
+            }
+        }
+        rewound
+    }
+}
+
+impl Span {
+    /// Enough for a page of records.
+    const FIRST_WINDOW: i64 = 64;
+
+    pub fn new(partition: i32, start: i64, end: i64) -> Self {
+        Self {
+            partition,
+            start,
+            end,
+            reached_ms: None,
+            window: Self::FIRST_WINDOW,
+        }
+    }
+
+    pub fn offset_count(&self) -> u64 {
+        self.end.saturating_sub(self.start).try_into().unwrap_or(0)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.end <= self.start
+    }
+}
+
+impl Order {
+    /// The lower rank comes first.
+    pub fn rank(self, timestamp_ms: i64) -> i64 {
+        match self {
+            Self::NewestFirst => !timestamp_ms,
+            Self::OldestFirst => timestamp_ms,
+        }
+    }
+}
+
+impl Counts {
+    pub fn add(&mut self, other: Self) {
+        self.size = self.size.saturating_add(other.size);
+        self.undecoded = self.undecoded.saturating_add(other.undecoded);
+        self.unreadable = self.unreadable.saturating_add(other.unreadable);
+        self.skipped = self.skipped.saturating_add(other.skipped);
+    }
+}
+
+impl Hit {
+    /// Its bytes in memory, roughly.
+    pub fn size(&self) -> usize {
+        let headers = self.headers.iter();
+        let headers = headers.flat_map(|(name, value)| std::iter::once(name).chain(value));
+        let all = self.key.iter().chain(&self.value).chain(headers);
+        all.map(|data| size_of::<Data>() + data.text.len()).sum()
+    }
+}
+
+impl Format {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Avro => "Avro",
+            Self::Protobuf => "Protobuf",
+            Self::JsonSchema => "JSON Schema",
+            Self::Json => "JSON",
+            Self::Utf8 => "UTF-8",
+            Self::Hex => "hex",
+            Self::Base64 => "Base64",
+        }
+    }
+
+    /// Whether the text is JSON.
+    pub fn is_json(self) -> bool {
+        !matches!(self, Self::Utf8 | Self::Hex | Self::Base64)
+    }
+}

@@ -1,0 +1,359 @@
+//! The console's search for records, at the leader of the partitions.
+//!
+//! A step ends in time for the console's timeout, also if it has got nowhere. The console then sends the next one.
+
+use std::{
+    cell::Cell,
+    cmp::Reverse,
+    collections::{BinaryHeap, HashSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use console::{
+    records::{
+        decoding::Schemas,
+        filter::Filter,
+        scan::{self, Found, READ_SIZE, Scanner},
+    },
+    reports::{
+        Refusal,
+        records::{Bounded, Bounds, Hit, Outcome, Scan, Scanned, Span, Surplus},
+    },
+};
+use network::clock;
+use replication::partition::{self, Isolation, Partition, Source};
+use security::acl::{Operation, access::Access};
+use storage::{aborted::Aborted, error::Error as StorageError};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    broker::{
+        Broker,
+        registry::{Readable, Unreadable},
+        tiering::{RemoteRecords, Wanted},
+    },
+    request::{Context, Error},
+};
+
+/// How long a step searches.
+const STEP: Duration = Duration::from_millis(200);
+
+/// How long a step waits for its turn, and how long for the registry.
+const WAIT_MAX: Duration = Duration::from_millis(600);
+
+/// The interval between looks at a read from remote storage. The read outlasts the step.
+const REMOTE_POLL: Duration = Duration::from_millis(5);
+
+const HITS_MAX: usize = 500;
+
+/// The leader epoch of a client that knows none.
+const ANY_EPOCH: i32 = -1;
+
+/// The state that a step shares with its blocking thread.
+struct Step {
+    broker: Arc<Broker>,
+    access: Access,
+    query: Scan,
+    filter: Filter,
+    deadline: Instant,
+    /// The thread holds it too, because a thread goes on when the query is dropped.
+    _turn: OwnedSemaphorePermit,
+}
+
+/// How current this broker's copy of the registry is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Freshness {
+    Unknown,
+    Current,
+    Unavailable,
+}
+
+pub(super) async fn bounds(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    query: Bounds,
+) -> Result<Bounded, Refusal> {
+    authorize(ctx, &query.topic)?;
+    let mut bounded = Bounded::default();
+    for index in query.partitions {
+        let span = async {
+            let partition = led(broker, &query.topic, index)?;
+            if !partition.knows_end() {
+                return Err(Error::OffsetNotAvailable);
+            }
+            let end = partition.high_watermark();
+            let start = match query.since_ms {
+                None => partition.log().start_offset(),
+                Some(time) => {
+                    let first = broker.offset_for_timestamp(&partition, time).await?;
+                    first.map_or(end, |it| it.offset)
+                }
+            };
+            Ok(Span::new(index, start, end))
+        };
+        match span.await {
+            Ok(span) => bounded.spans.push(span),
+            Err(err) => bounded.failed.push((index, err.to_string())),
+        }
+    }
+    Ok(bounded)
+}
+
+pub(super) async fn scan(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    mut query: Scan,
+) -> Result<Scanned, Refusal> {
+    authorize(ctx, &query.topic)?;
+    let filter = Filter::parse(&query.filter).map_err(|err| Refusal::Failed(err.to_string()))?;
+    query.hits_max = query.hits_max.min(HITS_MAX);
+    let mut scanned = Scanned {
+        spans: std::mem::take(&mut query.spans),
+        ..Scanned::default()
+    };
+    let turn = timeout(WAIT_MAX, Arc::clone(broker.scans()).acquire_owned()).await;
+    if let Ok(Ok(turn)) = turn {
+        let step = Step {
+            broker: Arc::clone(broker),
+            access: ctx.access.clone(),
+            query,
+            filter,
+            deadline: Instant::now() + STEP,
+            _turn: turn,
+        };
+        Arc::new(step).run(&mut scanned).await;
+    }
+    Ok(scanned)
+}
+
+impl Step {
+    /// Reads the partition that has come least far in time, again and again. So the hits of all partitions come in one order.
+    async fn run(self: Arc<Self>, scanned: &mut Scanned) {
+        let Scan {
+            order,
+            hits_max,
+            surplus,
+            ..
+        } = self.query;
+        let rank = |span: &Span| span.reached_ms.map(|time| order.rank(time));
+        let spans = scanned.spans.iter().enumerate();
+        let mut queue: BinaryHeap<_> = spans.map(|(at, it)| Reverse((rank(it), at))).collect();
+        let (mut freshness, mut finished) = (Freshness::Unknown, HashSet::new());
+        while let Some(Reverse((next_rank, at))) = queue.pop() {
+            let is_settled = surplus == Surplus::Keep
+                && hits_max <= scanned.hits.len()
+                && (scanned.hits.last()).map(|it| order.rank(it.timestamp_ms)) <= next_rank;
+            if is_settled || self.is_late() {
+                break;
+            }
+            let span = &mut scanned.spans[at];
+            if finished.contains(&span.partition) {
+                continue;
+            }
+            match self.advance(span, &mut freshness).await {
+                Ok(None) => (),
+                Ok(Some(found)) => {
+                    *span = found.span;
+                    queue.push(Reverse((rank(span), at)));
+                    scanned.counts.add(found.counts);
+                    scanned.damage = found.damage.or(scanned.damage.take());
+                    scanned.hits.extend(found.hits);
+                    finished.extend(scanned.trim(order, hits_max, surplus));
+                }
+                Err(err) => scanned.failed.push((span.partition, err.to_string())),
+            }
+        }
+        let lags = scanned.spans.iter().filter_map(|span| {
+            let partition = self.broker.partition(&self.query.topic, span.partition);
+            u64::try_from(partition.ok()?.high_watermark().checked_sub(span.start)?).ok()
+        });
+        scanned.lag = lags.sum();
+    }
+
+    /// Searches one read of the span. `None` if there is nothing to read now.
+    async fn advance(
+        self: &Arc<Self>,
+        span: &mut Span,
+        freshness: &mut Freshness,
+    ) -> Result<Option<Found>, Error> {
+        let partition = led(&self.broker, &self.query.topic, span.partition)?;
+        let (log, high_watermark) = (partition.log(), partition.high_watermark());
+        // Retention may have passed the search.
+        span.start = span.start.max(log.start_offset());
+        if self.query.surplus == Surplus::Keep && high_watermark < span.end {
+            if !partition.knows_end() {
+                return Ok(None);
+            }
+            span.end = high_watermark;
+        }
+        if span.is_empty() || high_watermark <= span.start {
+            return Ok(None);
+        }
+        let (span, offset) = (*span, scan::next_read(span, self.query.order));
+        let mut remote = None;
+        if offset < log.local_start_offset() {
+            remote = self.read_remote(&partition, offset).await?;
+            if remote.is_none() {
+                return Ok(None);
+            }
+        }
+        loop {
+            let (step, partition) = (Arc::clone(self), Arc::clone(&partition));
+            let (remote, known) = (remote.clone(), *freshness);
+            let search = move || step.search(&partition, span, remote, known);
+            let searched = tokio::task::spawn_blocking(search).await;
+            match searched.map_err(|_| Error::ShuttingDown)? {
+                Ok(Some(found)) => return Ok(Some(found)),
+                Ok(None) => *freshness = self.catch_up().await,
+                // The segment has left the disk meanwhile. The next step reads it from remote storage, or begins after it.
+                Err(partition::Error::Storage(
+                    StorageError::NotLocal { .. } | StorageError::OffsetOutOfRange { .. },
+                )) => return Ok(None),
+                Err(err) => return Err(err.into()),
+            }
+        }
+    }
+
+    /// `None` if the records have not come by the end of the step.
+    async fn read_remote(
+        &self,
+        partition: &Arc<Partition>,
+        offset: i64,
+    ) -> Result<Option<RemoteRecords>, Error> {
+        let tiering = self.broker.tiering().ok_or(Error::RemoteUnavailable)?;
+        let wanted = Wanted {
+            offset,
+            max_bytes: READ_SIZE,
+            // It lists the aborted transactions. Remote segments have no open ones.
+            isolation: Isolation::ReadCommitted,
+        };
+        while !self.is_late() {
+            if let Some(records) = tiering.poll_read(partition, wanted)? {
+                tiering.claim(partition, wanted, None);
+                return Ok(Some(records));
+            }
+            sleep(REMOTE_POLL).await;
+        }
+        Ok(None)
+    }
+
+    /// Blocks. `None` if a record names a schema that a current registry may have.
+    fn search(
+        &self,
+        partition: &Partition,
+        span: Span,
+        remote: Option<RemoteRecords>,
+        freshness: Freshness,
+    ) -> Result<Option<Found>, partition::Error> {
+        let (bytes, aborted, high_watermark) = match remote {
+            Some(it) => (it.bytes, Some(it.aborted), partition.high_watermark()),
+            None => {
+                let (bytes, high_watermark) = self.read_local(partition, &span)?;
+                (bytes, None, high_watermark)
+            }
+        };
+        // A slow read or a wait for the registry must not leave each step a single record.
+        let deadline = self.deadline.max(Instant::now() + STEP / 4);
+        let (readable, is_stale) = (Readable::new(&self.broker, &self.access), Cell::new(false));
+        let look_up = |part, id| {
+            let schema = readable.schema(&format!("{}-{part}", self.query.topic), id);
+            schema.map_err(|err| match (err, freshness) {
+                (Unreadable::Invalid(why), _) => why.to_string(),
+                (Unreadable::Forbidden, _) => {
+                    "reading it needs DESCRIBE on the topic of its subject".to_owned()
+                }
+                (Unreadable::Unknown, Freshness::Current) => {
+                    "the registry does not have it".to_owned()
+                }
+                (Unreadable::Unknown, _) => {
+                    is_stale.set(freshness == Freshness::Unknown);
+                    "the registry is not available".to_owned()
+                }
+            })
+        };
+        let scanner = Scanner {
+            query: &self.query,
+            filter: &self.filter,
+            schemas: &Schemas::new(&look_up),
+            is_late: &|| is_stale.get() || deadline <= Instant::now(),
+        };
+        let mut found = scanner.scan(span, bytes, high_watermark);
+        if is_stale.get() {
+            return Ok(None);
+        }
+        mark_transactions(&mut found.hits, partition, aborted)?;
+        Ok(Some(found))
+    }
+
+    /// The next batches of the span, and the high watermark. Blocks.
+    fn read_local(
+        &self,
+        partition: &Partition,
+        span: &Span,
+    ) -> Result<(Bytes, i64), partition::Error> {
+        let offset = scan::next_read(span, self.query.order);
+        let reader = (Isolation::ReadUncommitted, Source::Leader);
+        let read = partition.read(offset, READ_SIZE, true, reader, clock::now())?;
+        let bytes = read.slice.map(|slice| slice.read()).transpose()?;
+        Ok((bytes.unwrap_or_default(), read.high_watermark))
+    }
+
+    async fn catch_up(&self) -> Freshness {
+        match timeout(WAIT_MAX, self.broker.registry().catch_up(&self.broker)).await {
+            Ok(Ok(_)) => Freshness::Current,
+            Ok(Err(_)) | Err(_) => Freshness::Unavailable,
+        }
+    }
+
+    fn is_late(&self) -> bool {
+        self.deadline <= Instant::now()
+    }
+}
+
+fn authorize(ctx: &Context, topic: &str) -> Result<(), Refusal> {
+    let allowed = ctx.access.topic(Operation::READ, topic);
+    allowed.map_err(|_| Refusal::Forbidden(format!("READ on the topic {topic}")))
+}
+
+fn led(broker: &Broker, topic: &str, index: i32) -> Result<Arc<Partition>, Error> {
+    let partition = broker.partition(topic, index)?;
+    partition.check_epoch(ANY_EPOCH)?;
+    Ok(partition)
+}
+
+/// Sets the outcome of the hits of transactions. `aborted` is known for remote records. Blocks.
+fn mark_transactions(
+    hits: &mut [Hit],
+    partition: &Partition,
+    aborted: Option<Vec<Aborted>>,
+) -> Result<(), partition::Error> {
+    let offsets = (hits.iter().filter(|it| it.transaction.is_some())).map(|it| it.offset);
+    let (Some(first), Some(last)) = (offsets.clone().min(), offsets.max()) else {
+        return Ok(());
+    };
+    let (log, now) = (partition.log(), clock::now());
+    // The open ones come first, so that a transaction that is aborted meanwhile is never taken for committed.
+    let mut open = Vec::new();
+    if partition.end_for(Isolation::ReadCommitted, now)? <= last {
+        let producers = log.producers(now)?.into_iter();
+        open.extend(producers.filter_map(|(id, it)| Some((id, it.current_txn_first_offset?))));
+    }
+    let aborted = aborted.map_or_else(|| log.aborted(first, last + 1, now), Ok)?;
+    for hit in hits.iter_mut().filter(|it| it.transaction.is_some()) {
+        let (producer_id, offset) = (hit.producer_id, hit.offset);
+        let has_hit = |it: &Aborted| {
+            it.producer_id == producer_id && (it.first_offset..it.last_offset).contains(&offset)
+        };
+        if aborted.iter().any(has_hit) {
+            hit.transaction = Some(Outcome::Aborted);
+        } else if (open.iter()).any(|(id, start)| *id == producer_id && *start <= offset) {
+            hit.transaction = Some(Outcome::Open);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,217 @@
+//! Finding, following, exporting and resending records.
+
+use std::{
+    io::{BufRead, BufReader, Write},
+    net::TcpStream,
+};
+
+use kafka_protocol::messages::{CreateAclsRequest, create_acls_request::AclCreation};
+use protocol::batch::{Batch, Builder};
+use regex::Regex;
+use security::acl::{Operation, PatternType, Permission, ResourceType};
+
+use super::until_shown;
+use crate::{
+    common::{
+        Client, NOW, TestBroker, batch,
+        http::{CONSOLE, Http, REGISTRY, Response},
+        nodes::PATIENCE,
+        roaming::{Bootstrap, Transactions},
+    },
+    registry::security::SASL,
+};
+
+const ORDER: &str =
+    r#"{"type":"record","name":"Order","fields":[{"name":"id","type":["null","long"]}]}"#;
+
+/// The order 4711.
+fn order(schema_id: i32) -> Vec<u8> {
+    [&[0][..], &schema_id.to_be_bytes(), b"\x02\xce\x49"].concat()
+}
+
+fn write(client: &mut Client, topic: &str, partition: i32, time: i64, value: &[u8]) {
+    let mut builder = Builder::new();
+    let headers: [(&[u8], _); 2] = [(b"trace", Some(&b"\xff"[..])), (b"none", None)];
+    builder.push(time, Some(b"<k>"), Some(value), &headers);
+    let batch = builder.build().expect("a record").bytes().clone();
+    let response = client.produce(topic, partition, batch);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+}
+
+/// The first group of each match in the body.
+fn all(response: &Response, pattern: &str) -> Vec<String> {
+    let pattern = Regex::new(pattern).expect("it is valid");
+    let found = pattern.captures_iter(&response.body);
+    found.map(|it| it[1].replace("&amp;", "&")).collect()
+}
+
+fn set_acl(client: &mut Client, topic: &'static str, operation: Operation, permission: Permission) {
+    let acl = AclCreation::default()
+        .with_resource_type(ResourceType::TOPIC.0)
+        .with_resource_name(topic.into())
+        .with_resource_pattern_type(PatternType::LITERAL.0)
+        .with_principal("User:alice".into())
+        .with_host("*".into())
+        .with_operation(operation.0)
+        .with_permission_type(permission.0);
+    let request = CreateAclsRequest::default().with_creations(vec![acl]);
+    assert_eq!(client.call(3, &request).results[0].error_code, 0);
+}
+
+/// Opens the stream of a page. The result reads up to the next line with a text.
+fn follow(console: &Http, page: &str) -> impl FnMut(&str) + use<> {
+    let target = &all(&console.get(page), r#"data-stream="([^"]*)""#)[0];
+    let mut socket = TcpStream::connect(console.address).expect("it listens");
+    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let request = console.request("GET", target, "");
+    socket.write_all(request.as_bytes()).expect("it reads");
+    let mut lines = BufReader::new(socket).lines().map_while(Result::ok);
+    move |text| assert!(lines.any(|line| line.contains(text)), "no {text:?}")
+}
+
+#[test]
+fn an_order_is_found_decoded_exported_and_sent_again() {
+    let broker = TestBroker::start_with(&[CONSOLE, REGISTRY]);
+    let (mut client, console) = (broker.client(), broker.console());
+    client.create_topic("orders", 3);
+    client.create_topic("retries", 1);
+    let id = broker.registry().register("orders-value", "AVRO", ORDER);
+    write(
+        &mut client,
+        "orders",
+        0,
+        NOW,
+        b"{\"id\":\n9007199254740993}",
+    );
+    write(&mut client, "orders", 2, NOW, &order(id + 1));
+    write(&mut client, "orders", 2, NOW, &order(id));
+
+    for filter in ["4711", "value.id+%3D+4711"] {
+        let target = format!("/topic/records?name=orders&filter={filter}");
+        let text = until_shown(&console, &target, "4711: offset 1 of orders-2");
+        assert!(text.contains("Avro, schema 1, 8 B"), "{text}");
+        assert!(text.contains("1 record could not be decoded"), "{text}");
+    }
+    let undecodable = "/record?topic=orders&partition=2&offset=0";
+    let reason = "schema 2: the registry does not have it. 00 00 00 00 02 02 ce 49";
+    until_shown(&console, undecodable, reason);
+    let wrong = console.get("/topic/records?name=orders&filter=value.id+4711");
+    assert!(wrong.status == 400 && wrong.body.contains("value.id <mark>4711</mark>"));
+    let beyond = console.get("/record?topic=orders&partition=2&offset=2");
+    assert_eq!(beyond.status, 404);
+
+    let export = console.get("/topic/records/export?name=orders&partition=0");
+    let line = r#""value":{"id": 9007199254740993},"value_format":"JSON""#;
+    assert!(export.body.contains(line), "{export:?}");
+    let download = console.get("/record/download?topic=orders&partition=0&offset=0&part=key");
+    let content_type = download.header("Content-Type");
+    assert_eq!(content_type, Some("application/octet-stream"));
+    assert_eq!(download.body, "<k>");
+
+    let form = "topic=orders&partition=2&offset=1&to=retries";
+    let effect = "This appends one record to retries-0";
+    until_shown(&console, &format!("/record/send?{form}"), effect);
+    assert_eq!(console.call("POST", "/record/send", form).status, 303);
+    let mut last = |topic, partition, offset| {
+        let response = client.fetch(topic, partition, offset);
+        let bytes = response.responses[0].partitions[0].records.clone();
+        let batch = Batch::parse(bytes.expect("records")).expect("one batch");
+        let record = batch.records(usize::MAX).expect("it is plain").next();
+        let record = record.expect("a record").expect("it is valid");
+        (record.key, record.value, record.headers)
+    };
+    assert_eq!(last("retries", 0, 0), last("orders", 2, 1));
+}
+
+#[test]
+fn links_and_the_stream_go_through_all_partitions_by_time() {
+    let broker = TestBroker::start_with(&[CONSOLE]);
+    let (mut client, console) = (broker.client(), broker.console());
+    client.create_topic("orders", 3);
+    for at in 0..70 {
+        let (time, value) = (NOW + i64::from(at), format!("v{at}"));
+        write(&mut client, "orders", at % 3, time, value.as_bytes());
+    }
+    let walk = |params: &str| {
+        let mut next = Some(format!("/topic/records?name=orders&{params}"));
+        let mut found: Vec<i32> = Vec::new();
+        while let Some(target) = next {
+            let page = console.get(&target);
+            let values = all(&page, r"<code>v(\d+)</code>").into_iter();
+            found.extend(values.map(|it| it.parse::<i32>().expect("digits")));
+            next = all(&page, r#"href="([^"]*rest=[^"]*)""#).pop();
+        }
+        // A busy machine ends steps early, and then only the order within a partition holds.
+        found.sort_by_key(|it| it % 3);
+        found
+    };
+    let expected = |mut values: Vec<i32>| {
+        values.sort_by_key(|it| it % 3);
+        values
+    };
+    assert_eq!(walk(""), expected((0..70).rev().collect()));
+    let since = format!("from=time&time={}", NOW + 5);
+    assert_eq!(walk(&since), expected((5..70).collect()));
+    assert_eq!(walk("partition=1&offset=21"), [64, 67]);
+    follow(&console, "/topic/records?name=orders&filter=v")("70 records match");
+}
+
+#[test]
+fn records_of_open_and_aborted_transactions_are_marked() {
+    let broker = TestBroker::start_with(&[CONSOLE]);
+    broker.client().create_topic("orders", 1);
+    let mut producer =
+        Transactions::begin(&Bootstrap::from([(1, broker.address)]), "shop", "orders");
+    let record = |offset| format!("/record?topic=orders&partition=0&offset={offset}");
+    producer.write();
+    until_shown(&broker.console(), &record(0), "is still open");
+    producer.end();
+    producer.run_one();
+    until_shown(&broker.console(), &record(0), "was aborted");
+    until_shown(&broker.console(), &record(2), ", committed");
+}
+
+#[test]
+fn records_need_read_at_every_step_and_a_foreign_schema_needs_describe() {
+    let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let own = [
+        CONSOLE,
+        ("authorizer.class.name", authorizer),
+        ("super.users", "User:ANONYMOUS"),
+    ];
+    let broker = TestBroker::start_with(&[&SASL[..], &own].concat());
+    let mut admin = broker.client();
+    admin.create_topic("orders", 1);
+    let login = (broker.console()).call("POST", "/login", "user=alice&password=geheim");
+    let cookie = login
+        .header("Set-Cookie")
+        .and_then(|it| it.split(';').next());
+    let alice = broker.console().with("Cookie", cookie.expect("a cookie"));
+
+    set_acl(&mut admin, "secret", Operation::WRITE, Permission::ALLOW);
+    set_acl(&mut admin, "orders", Operation::DESCRIBE, Permission::ALLOW);
+    let (page, needs_read) = ("/topic/records?name=orders", "READ on the topic orders");
+    until_shown(&alice, page, needs_read);
+    let registry = broker.registry().with_password("alice", "geheim");
+    let id = registry.register("secret-value", "AVRO", ORDER);
+    write(&mut admin, "orders", 0, NOW, &order(id));
+    let place = "topic=orders&partition=0&offset=0&name=orders&part=key";
+    for path in ["/record", "/record/download", "/topic/records/export"] {
+        assert_eq!(alice.get(&format!("{path}?{place}")).status, 403, "{path}");
+    }
+
+    set_acl(&mut admin, "orders", Operation::READ, Permission::ALLOW);
+    until_shown(&alice, page, "4711");
+    assert_eq!(alice.call("POST", "/record/send", place).status, 403);
+    set_acl(&mut admin, "secret", Operation::DESCRIBE, Permission::DENY);
+    let text = until_shown(&alice, page, "needs DESCRIBE on the topic of its subject");
+    assert!(!text.contains("\"long\""), "{text}");
+
+    let tail = "/topic/records?name=orders&from=tail&filter=new";
+    let mut until_sent = follow(&alice, tail);
+    let values = [&["old"; 50][..], &["new"; 130]].concat();
+    admin.produce("orders", 0, batch(&values));
+    until_sent("100 records shown. 30 skipped");
+    set_acl(&mut admin, "orders", Operation::READ, Permission::DENY);
+    until_sent("The tail has ended. This needs READ on the topic orders.");
+}
