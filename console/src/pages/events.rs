@@ -75,7 +75,7 @@ pub(super) fn table(cx: &Cx, id: &str, events: Vec<Seen>, empty: Markup) -> Mark
         .column("Event", |(_, event)| {
             html! { .sentence { (sentence(&event.kind)) (repeats(event)) } }
         })
-        .number("Seen by", |(node, _)| link::node(*node))
+        .number("Node", |(node, _)| link::node(*node))
         .empty(empty)
         .render()
 }

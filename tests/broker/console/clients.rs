@@ -218,8 +218,8 @@ fn a_refused_batch_is_shown_with_its_reason_also_after_its_client_has_left() {
     let oversized = produce_request("small", 0, batch(&[&"x".repeat(6000)]));
     assert!(client.try_call(9, &oversized).is_err());
 
-    let text = until_shown(&console, "/clients", "test User:ANONYMOUS");
-    assert!(!text.contains("Connected"), "{text}");
+    // The client's host, and no connection.
+    until_shown(&console, "/clients", "127.0.0.1 0 0/s");
     let size = large.len();
     for sentence in [
         &format!(
