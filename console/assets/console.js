@@ -188,7 +188,7 @@ function options(Plot, element, { unit, series }) {
     cursor: { y: false, drag: { x: false }, sync: { key: "page" } },
     scales: { y: { range: (_, __, max) => [0, Math.max(max * 1.1, incrs || unit === "Count" ? 4 : 1)] } },
     axes: [
-      { ...axis, size: 24, space: 80, grid: { show: false }, values: (_, ticks, __, ___, step) => ticks.map((ms) => timeOfDay(new Date(ms)).slice(0, step < 60000 ? 8 : 5)) },
+      { ...axis, size: 26, space: 100, grid: { show: false }, values: (_, ticks, __, ___, step) => ticks.map((ms) => timeOfDay(new Date(ms)).slice(0, step < 60000 ? 8 : 5)) },
       { ...axis, size: incrs ? 68 : 52, space: 32, incrs, grid: { stroke: color("border"), width: 1 }, values: (_, ticks) => ticks.map((it) => format(it, unit)) },
     ],
     series: [{}, ...lines.map((stroke) => ({ stroke, fill: lines.length < 3 ? `${stroke}14` : undefined, width: 1.5, points: { show: false } }))],
