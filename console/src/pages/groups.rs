@@ -99,8 +99,10 @@ pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) ->
     let Gathered { reports, missing } = cx.query_all(&Offsets { partitions }).await;
     let mut readers: Vec<Reader> = reports.into_iter().flat_map(|(_, it)| it).collect();
     readers.sort_unstable_by(|a, b| a.group.cmp(&b.group));
-    let (beyond, before): (Vec<_>, Vec<_>) =
+    let (beyond, mut before): (Vec<_>, Vec<_>) =
         readers.iter().partition(|it| offset < it.position.offset);
+    // A queue finishes records in any order, so it may have finished one beyond its start offset.
+    before.retain(|it| !it.is_queue);
     let names = |readers: &[&Reader]| {
         let (noun, verb) = if readers.len() == 1 {
             ("group", "has")
@@ -111,7 +113,7 @@ pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) ->
         html! { "The " (noun) " " (links) " " (verb) }
     };
     html! {
-        @if readers.is_empty() { "No group that you may see has an offset in this partition. " }
+        @if beyond.is_empty() && before.is_empty() { "No group that you may see is known to have passed this record. " }
         @if !beyond.is_empty() { (names(&beyond)) " passed this record. " }
         @if !before.is_empty() { (names(&before)) " not passed this record. " }
         @for (node, _) in missing { "The groups of node " (node) " are missing. " }

@@ -257,7 +257,7 @@ impl Facts<'_> {
                 ". "
                 span.muted {
                     "A consumer commits whole batches, so the record that it fails on may be a later one."
-                    @if standing_ms < 6 * PAUSE_MS && self.usual_standing_ms == 0 { " One that commits only once a minute looks the same for now." }
+                    @if standing_ms < 6 * PAUSE_MS && self.usual_standing_ms == 0 { " A healthy consumer that commits only once a minute would look the same so far." }
                 }
             },
         ))
