@@ -230,7 +230,7 @@ fn hex(bytes: &[u8]) -> String {
     let mut text = String::new();
     for (index, byte) in bytes.iter().take(PREVIEW_SIZE_MAX / 3 + 2).enumerate() {
         if index != 0 {
-            text.push(if index % 16 == 0 { '\n' } else { ' ' });
+            text.push(if index.is_multiple_of(16) { '\n' } else { ' ' });
         }
         write!(text, "{byte:02x}").expect("a string takes all text");
     }

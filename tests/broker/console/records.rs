@@ -209,9 +209,9 @@ fn records_need_read_at_every_step_and_a_foreign_schema_needs_describe() {
 
     let tail = "/topic/records?name=orders&from=tail&filter=new";
     let mut until_sent = follow(&alice, tail);
-    let values = [&["old"; 50][..], &["new"; 130]].concat();
+    let values = [&["old"; 50][..], &["new"; 1000]].concat();
     admin.produce("orders", 0, batch(&values));
-    until_sent("100 records shown. 30 skipped");
+    until_sent("skipped, because a tail shows at most 100 a second");
     set_acl(&mut admin, "orders", Operation::READ, Permission::DENY);
     until_sent("The tail has ended. This needs READ on the topic orders.");
 }

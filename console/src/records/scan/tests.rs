@@ -85,13 +85,13 @@ proptest! {
             end += hole + count as i64;
         }
         let order = if is_backward { Order::NewestFirst } else { Order::OldestFirst };
-        let (query, calls) = (query("hit", order, hits_max + 1), Cell::new(0));
+        let (query, calls) = (query("hit", order, hits_max + 1), Cell::new(0_u32));
         let (mut span, mut offsets) = (Span::new(0, start, end.min(start + length)), Vec::new());
         while !span.is_empty() {
             let from = next_read(&span, order);
             let read = log.iter().filter(|it| from <= it.header().last_offset()).take(batches_per_read);
             let bytes = read.flat_map(|it| it.bytes().to_vec()).collect();
-            let found = scan(&query, span, bytes, &|| calls.replace(calls.get() + 1) % patience == 0);
+            let found = scan(&query, span, bytes, &|| calls.replace(calls.get() + 1).is_multiple_of(patience));
             let mut scanned = Scanned { hits: found.hits, spans: vec![found.span], ..Scanned::default() };
             scanned.trim(order, hits_max, Surplus::Keep);
             offsets.extend(scanned.hits.iter().map(|it| it.offset));
