@@ -45,8 +45,8 @@ kerberos: ## Test logins by Kerberos, with a key distribution center of the test
 lint: tiered-prerequisites ## Check formatting, clippy, go vet and licences
 	cargo fmt --all --check
 	$(cargo) clippy $(PRODUCT) --workspace --all-targets -- -D warnings
-	@# Without jemalloc and tiered storage. With a test among the targets, most dependencies are those that are checked already.
-	cargo clippy --release --locked --workspace --lib --test tidy --no-default-features -- -D warnings
+	@# Without jemalloc and tiered storage, and without the features that only tests turn on in dependencies.
+	cargo clippy --release --locked --workspace --exclude sordini-bench --no-default-features -- -D warnings
 	@scripts/prerequisites go
 	cd bench/load && unformatted=$$(gofmt -d .) && test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
 	cd bench/load && go vet .
