@@ -1,14 +1,16 @@
 //! The checks around every page: the login, the read-only mode, and the headers that restrict the browser.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Extension,
+    body::to_bytes,
     extract::{Request, State},
     http::{HeaderName, HeaderValue, StatusCode, header},
     middleware::Next,
     response::{IntoResponse, Redirect, Response},
 };
+use tokio::time::timeout;
 
 use crate::{
     Console,
@@ -17,6 +19,12 @@ use crate::{
     node::Visitor,
     ui::{self, Failure},
 };
+
+/// In bytes. It has room for a large schema.
+const FORM_SIZE_MAX: usize = 2 << 20;
+
+/// For a request's body, and again for its turn.
+const WAIT_MAX: Duration = Duration::from_secs(10);
 
 const HEADERS: [(HeaderName, &str); 5] = [
     (
@@ -53,12 +61,26 @@ pub(crate) async fn admit(
         return ui::failure_page(&cx, &read_only());
     }
     request.extensions_mut().insert(cx.clone());
-    let _turn = console.pages.acquire().await;
-    let mut response = next.run(request).await;
+    let mut response = in_turn(&console, request, next).await.into_response();
     match response.extensions_mut().remove::<Failure>() {
         Some(failure) => ui::failure_page(&cx, &failure),
         None => response,
     }
+}
+
+/// The body is read before the turn is taken, so that a slow sender holds up nobody.
+async fn in_turn(console: &Console, request: Request, next: Next) -> Result<Response, Failure> {
+    let (head, body) = request.into_parts();
+    let body = timeout(WAIT_MAX, to_bytes(body, FORM_SIZE_MAX)).await;
+    let Ok(Ok(body)) = body else {
+        let why = "The form is too large, or has not arrived in time.";
+        return Err(Failure::new(StatusCode::BAD_REQUEST, why));
+    };
+    let Ok(_turn) = timeout(WAIT_MAX, console.pages.acquire()).await else {
+        let why = "The console is busy with other pages. Try again.";
+        return Err(Failure::new(StatusCode::SERVICE_UNAVAILABLE, why));
+    };
+    Ok(next.run(Request::from_parts(head, body.into())).await)
 }
 
 pub(crate) fn read_only() -> Failure {

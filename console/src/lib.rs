@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 use self::{node::Node, sessions::Sessions};
 
 /// So many pages are made at a time. Further requests wait, so that browsers cannot take the processors from producers.
-const PAGES_MAX: usize = 4;
+const PAGES_MAX: usize = 8;
 
 /// So many searches, tails and exports stream at a time. Further ones are refused.
 const STREAMS_MAX: usize = 16;

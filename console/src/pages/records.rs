@@ -28,7 +28,7 @@ use self::{
 };
 use crate::{
     context::Cx,
-    records::filter::{Filter, Mistake},
+    records::filter::Mistake,
     reports::records::{Detail, HITS_SIZE_MAX, Hit},
     ui::{self, Failure},
 };
@@ -63,7 +63,7 @@ async fn page(cx: Cx) -> Result<Response, Failure> {
         (StatusCode::BAD_REQUEST, body)
     };
     let text = cx.params.get("filter");
-    let (status, body) = match Filter::parse(text) {
+    let (status, body) = match search::parse_filter(text).await? {
         Err(mistake) => refused(wrong_filter(text, &mistake)),
         Ok(_) => match Search::begin(&cx, Detail::Preview).await {
             Ok(search) => (StatusCode::OK, results(&cx, search, deadline).await?),

@@ -177,7 +177,13 @@ impl<'a> Content<'a> {
             Detail::Raw => None,
             Detail::Preview | Detail::Export => {
                 data.failure = self.decoded().and_then(|it| it.as_ref().err().cloned());
+                // Escapes would make such a text six times as large.
+                let has_escapes = |text: &&str| {
+                    text.bytes()
+                        .any(|it| it < b' ' && !it.is_ascii_whitespace())
+                };
                 self.text()
+                    .filter(|text| detail == Detail::Preview || !has_escapes(text))
             }
         };
         let text: Cow<'_, str> = match text {

@@ -37,6 +37,7 @@ use crate::{
         registry::{Readable, Unreadable},
         tiering::{RemoteRecords, Wanted},
     },
+    process::workers::block_in_place,
     request::{Context, Error},
 };
 
@@ -110,7 +111,6 @@ pub(super) async fn scan(
     mut query: Scan,
 ) -> Result<Scanned, Refusal> {
     authorize(ctx, &query.topic)?;
-    let filter = Filter::parse(&query.filter).map_err(|err| Refusal::Failed(err.to_string()))?;
     query.hits_max = query.hits_max.min(HITS_MAX);
     let mut scanned = Scanned {
         spans: std::mem::take(&mut query.spans),
@@ -118,6 +118,9 @@ pub(super) async fn scan(
     };
     let turn = timeout(WAIT_MAX, Arc::clone(broker.scans()).acquire_owned()).await;
     if let Ok(Ok(turn)) = turn {
+        // Regular expressions can take long to compile.
+        let filter = block_in_place(|| Filter::parse(&query.filter));
+        let filter = filter.map_err(|err| Refusal::Failed(err.to_string()))?;
         let step = Step {
             broker: Arc::clone(broker),
             access: ctx.access.clone(),

@@ -1,6 +1,9 @@
 //! The console's listener: when it is opened, and what it refuses.
 
-use std::net::TcpListener;
+use std::{
+    io::Write,
+    net::{TcpListener, TcpStream},
+};
 
 use protocol::{
     ApiKey,
@@ -92,6 +95,21 @@ fn every_page_restricts_the_browser_also_an_error() {
         );
         assert_eq!(response.header("Cache-Control"), Some("no-store"));
     }
+}
+
+#[test]
+fn forms_that_do_not_arrive_hold_up_no_page() {
+    let broker = TestBroker::start_with(&[CONSOLE]);
+    let console = broker.console();
+    let request = console.request("POST", "/change/create-topic", "x");
+    let stall = |_| {
+        let mut socket = TcpStream::connect(console.address).expect("it listens");
+        let head = request.strip_suffix('x').expect("the body");
+        socket.write_all(head.as_bytes()).expect("it reads");
+        socket
+    };
+    let _stalled: Vec<_> = (0..16).map(stall).collect();
+    assert_eq!(console.get("/topics").status, 200);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use security::acl::Operation;
 use super::progress::{Place, Progress};
 use crate::{
     context::{Cx, Params},
-    records::filter::Filter,
+    records::filter::{Filter, Mistake},
     reports::{
         Query, Refusal,
         records::{Bounds, Detail, Hit, Order, Scan, Scanned, Span, Surplus},
@@ -63,6 +63,13 @@ pub(super) enum Start {
     Tail,
 }
 
+/// Runs on a blocking thread, because regular expressions can take long to compile.
+pub(super) async fn parse_filter(text: &str) -> Result<Result<Filter, Mistake>, Failure> {
+    let text = text.to_owned();
+    let parsed = tokio::task::spawn_blocking(move || Filter::parse(&text)).await;
+    parsed.map_err(|err| Failure::new(StatusCode::INTERNAL_SERVER_ERROR, err))
+}
+
 impl Search {
     /// The search that the URL describes. It goes on from the parameter `rest`, if there is one.
     pub(super) async fn begin(cx: &Cx, detail: Detail) -> Result<Self, Failure> {
@@ -73,7 +80,7 @@ impl Search {
     pub(super) async fn resume(cx: &Cx, detail: Detail, token: &str) -> Result<Self, Failure> {
         let (topic, text) = (cx.params.get("name"), cx.params.get("filter"));
         let partition_count = authorize(cx, topic)?;
-        let filter = Filter::parse(text).map_err(bad_request)?;
+        let filter = parse_filter(text).await?.map_err(bad_request)?;
         let mut search = Self {
             filter: text.trim().to_owned(),
             is_filtered: !filter.is_empty(),
