@@ -43,6 +43,7 @@ pub(crate) async fn handle(
             }
         };
     }
+    broker.history().queried.notify_one();
     table! {
         reports::history::History => history::handle,
         reports::records::Bounds => records::bounds,

@@ -15,6 +15,7 @@ use std::{
 use console::reports::history::{Line, Lines, STEP_MS, Subject, VALUES_MAX};
 use network::clock;
 use replication::cluster::ClusterImage;
+use tokio::sync::Notify;
 
 use self::sampler::Sampler;
 use super::Broker;
@@ -38,6 +39,7 @@ pub(crate) struct History {
     pub(crate) topics: Busiest,
     pub(crate) groups: Busiest,
     fenced_at: Mutex<BTreeMap<i32, i64>>,
+    pub(crate) queried: Notify,
     /// Of each group that has offsets.
     pub(crate) progress: Mutex<HashMap<Arc<str>, groups::Progress>>,
 }
@@ -70,11 +72,11 @@ struct Rings {
     values: Vec<(Box<str>, VecDeque<f32>)>,
 }
 
-/// Takes a sample at each multiple of [`STEP_MS`]. Returns at once on a node without a console.
+/// Takes a sample at each multiple of [`STEP_MS`]. A node without a console begins when that of another node first queries it.
 pub(crate) async fn keep(broker: Arc<Broker>) {
     let config = broker.fixed_config();
-    if !config.is_broker || !config.console.is_wanted || config.console.listener.is_none() {
-        return;
+    if config.console.wanted_listener().is_none() {
+        broker.history().queried.notified().await;
     }
     let mut sampler = Sampler::new();
     loop {

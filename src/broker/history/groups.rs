@@ -20,7 +20,7 @@ use crate::{
 /// The share of its weight that an interval keeps in the rates, with each sample. It halves in half a minute.
 const DECAY: f64 = 0.8;
 
-/// For how long a pause counts as the group's own pace.
+/// For how long a pause counts whole as the group's own pace.
 const PACE_KEPT_MS: i64 = 600_000;
 
 /// A longer pause is trouble, and not a pace. This is the default of `max.poll.interval.ms`.
@@ -117,7 +117,8 @@ impl Progress {
         now: i64,
     ) -> Sample<2> {
         if PACE_KEPT_MS < now - self.pace.1 {
-            self.pace = (0, now);
+            // Half of it still covers a regular pause, which then renews it.
+            self.pace = (self.pace.0 / 2, now);
         }
         let (mut totals, mut is_whole) = (Totals::default(), true);
         let mut lagging = Vec::new();

@@ -347,8 +347,14 @@ impl Facts<'_> {
             .iter()
             .filter_map(|it| deleted(it))
             .reduce(i64::saturating_add)?;
+        // A consumer that has read a whole transaction commits the offset of its marker.
+        let may_be_markers = passed.iter().all(|it| deleted(it) == Some(1));
         Some(finding(
-            Level::Critical,
+            if may_be_markers {
+                Level::Info
+            } else {
+                Level::Critical
+            },
             html! {
                 "The log of " (links(&passed)) " begins after the committed offset: up to " (records(count))
                 " that the group has not committed can no longer be read."
