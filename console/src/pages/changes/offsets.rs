@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use axum::http::StatusCode;
 use client::{EARLIEST, LATEST, Partition, refused};
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use kafka_protocol::messages::{
     DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest,
     describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
@@ -93,14 +93,22 @@ pub(super) fn pinned(form: &Params) -> Offsets {
     pins.collect()
 }
 
-/// The groups with offsets in the topic, as far as the user may describe them.
-pub(super) async fn readers(cx: &Cx, topic: &str) -> Result<Vec<Reader>, Failure> {
-    let brokers = cx.client().brokers().await?.into_keys();
-    let readers: Vec<_> = brokers.map(|id| readers_at(cx, id, topic)).collect();
-    let mut readers: Vec<_> = try_join_all(readers).await?.into_iter().flatten().collect();
+/// The groups with offsets in the topic, as far as the user may describe them, and the brokers whose groups are unknown.
+pub(super) async fn readers(cx: &Cx, topic: &str) -> (Vec<Reader>, Vec<(i32, Failure)>) {
+    let image = cx.image();
+    let brokers = image.brokers.iter().filter(|(_, broker)| !broker.fenced);
+    let ids: Vec<i32> = brokers.map(|(id, _)| *id).collect();
+    let requests: Vec<_> = ids.iter().map(|id| readers_at(cx, *id, topic)).collect();
+    let (mut readers, mut missing) = (Vec::new(), Vec::new());
+    for (outcome, id) in join_all(requests).await.into_iter().zip(ids) {
+        match outcome {
+            Ok(found) => readers.extend(found),
+            Err(failure) => missing.push((id, failure)),
+        }
+    }
     readers.retain(|reader| !reader.offsets.is_empty());
     readers.sort_by(|a, b| a.group.cmp(&b.group));
-    Ok(readers)
+    (readers, missing)
 }
 
 async fn readers_at(cx: &Cx, broker: i32, topic: &str) -> Result<Vec<Reader>, Failure> {

@@ -319,14 +319,10 @@ async fn losses(
     doomed: &BTreeMap<Partition, Range<i64>>,
     is_whole_topic: bool,
 ) -> Vec<Finding> {
-    let readers = match offsets::readers(cx, topic).await {
-        Ok(readers) => readers,
-        Err(failure) => {
-            let sentence =
-                html! { "The groups that read the topic are unknown: " (failure.message) };
-            return vec![finding(Level::Warning, sentence)];
-        }
-    };
+    let (readers, missing) = offsets::readers(cx, topic).await;
+    let missing = missing.into_iter().map(|(id, failure)| html! {
+        "The groups of node " (link::node(id)) " may be hit too, and are unknown: " (failure.message)
+    });
     let mut hit = Vec::new();
     for reader in &readers {
         let unread = reader.offsets.iter().filter_map(|(partition, offset)| {
@@ -344,7 +340,7 @@ async fn losses(
         @if 0 < unread { " has not consumed up to " (ui::fmt::count(unread)) " of these records" } "."
     });
     let rest = (0 < rest).then(|| html! { "The deletion hits " (counted(rest, "more group")) "." });
-    let sentences = named.chain(rest);
+    let sentences = named.chain(rest).chain(missing);
     sentences.map(|it| finding(Level::Warning, it)).collect()
 }
 
