@@ -124,6 +124,19 @@ impl Cx {
         address_of(&*self.console.node, &self.image(), broker)
     }
 
+    /// The URL of this broker's schema registry, if it is on.
+    pub(crate) fn registry_url(&self) -> Option<String> {
+        let listener = self.console.node.registry_listener()?;
+        let is_encrypted = listener.security.protocol.is_encrypted();
+        let scheme = if is_encrypted { "https" } else { "http" };
+        if !listener.address.ip().is_unspecified() {
+            return Some(format!("{scheme}://{}", listener.address));
+        }
+        let advertised = self.address_of(self.config().node_id)?;
+        let (host, _) = advertised.rsplit_once(':')?;
+        Some(format!("{scheme}://{host}:{}", listener.address.port()))
+    }
+
     /// The transport of a Kafka client that acts as the user. An empty address is this broker.
     pub(crate) fn relay(&self) -> Arc<dyn Relay> {
         Arc::new(UsersRelay {

@@ -38,6 +38,9 @@ pub trait Node: fmt::Debug + Send + Sync {
         request: Request,
     ) -> BoxFuture<'a, io::Result<Bytes>>;
 
+    /// The listener of the schema registry, if it is on.
+    fn registry_listener(&self) -> Option<&HttpListener>;
+
     /// Serves a request to the schema registry's REST API. A broker without the registry's listener only reads.
     fn registry<'a>(
         &'a self,

@@ -132,6 +132,10 @@ impl Node for ConsoleNode {
         })
     }
 
+    fn registry_listener(&self) -> Option<&HttpListener> {
+        self.broker.fixed_config().registry.listener.as_ref()
+    }
+
     fn registry<'a>(
         &'a self,
         user: &'a User,

@@ -215,29 +215,12 @@ async fn set_compatibility(cx: Cx, form: Params) -> Result<Plan, Failure> {
 
 /// An error if this broker's registry is off.
 fn command(cx: &Cx, subject: &str) -> Result<Command, Failure> {
-    let config = cx.config();
-    if !config.registry.is_on {
+    if !cx.config().registry.is_on {
         return Err(invalid(
             "The schema registry is off. The setting sordini.registry.listener turns it on.",
         ));
     }
-    let url = config.registry.listener.as_ref().and_then(|listener| {
-        let scheme = if listener.security.protocol.is_encrypted() {
-            "https"
-        } else {
-            "http"
-        };
-        let advertised = cx.address_of(config.node_id)?;
-        Some(match listener.address.ip().is_unspecified() {
-            true => format!(
-                "{scheme}://{}:{}",
-                advertised.rsplit_once(':')?.0,
-                listener.address.port()
-            ),
-            false => format!("{scheme}://{}", listener.address),
-        })
-    });
-    let command = Command::bare("schemas").options("registry", url);
+    let command = Command::bare("schemas").options("registry", cx.registry_url());
     Ok(command.options("subject", Some(subject).filter(|it| !it.is_empty())))
 }
 
