@@ -188,8 +188,12 @@ impl Action {
                 }
             }
         };
+        // In one list, the risks would come before the effect that they refer to.
+        let mut effect = plan.findings;
+        let risks = effect.split_off(effect.len().min(1));
         let body = html! {
-            (ui::findings(plan.findings))
+            (ui::findings(effect))
+            (ui::findings(risks))
             @if let Some((title, details)) = plan.details { (ui::card(title, details)) }
             (plan.command.card())
             (confirmation)

@@ -27,7 +27,7 @@ const ROWS_MAX: usize = 200;
 pub(super) type Outcome = Result<String, Failure>;
 
 pub(super) struct Plan {
-    /// The effect, and its risks.
+    /// The effect, and then its risks.
     pub(super) findings: Vec<Finding>,
     /// The title and the body of a card.
     pub(super) details: Option<(&'static str, Markup)>,
