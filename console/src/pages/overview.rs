@@ -83,6 +83,9 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
                     (ui::chart("Records", Unit::Rate, &[("In", &records_in)]))
                     (ui::chart("Produce latency", Unit::Millis, &[("p99, slowest node", &p99)]))
                 }))
+                @if survey.brokers.values().any(|it| it.silence.is_some()) {
+                    p.muted { "Each broker keeps its own history, so the charts also lack the past of those that do not respond." }
+                }
             }
             (ui::card("Disks", disk::table(&cx, disks)))
         }

@@ -97,7 +97,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         }
     };
     let body = html! {
-        (ui::card("", table(&cx, rows.collect())))
+        (table(&cx, rows.collect()))
         @if loads_of().any(|load: &Load| load.has_more_rates) {
             p.muted { "Each broker keeps the rates of its busiest topics only." }
         }
@@ -171,10 +171,7 @@ async fn topic_settings(cx: Cx) -> Result<Page, Failure> {
     }
     let own_id = cx.config().node_id;
     let settings = settings::describe(&cx, own_id, Kind::Topic, name).await?;
-    Ok(page.body(ui::card(
-        "",
-        settings::table(&cx, Kind::Topic, name, settings),
-    )))
+    Ok(page.body(settings::table(&cx, Kind::Topic, name, settings)))
 }
 
 /// The frame of a page of the topic that the URL names, and that topic.

@@ -14,7 +14,7 @@ use crate::{
     },
     reports::{
         connections::Connection,
-        history::{Line, Trend, disk_used},
+        history::{Line, SIZE, Trend, disk_used},
         status::Directory,
         topics::{Cause, Obstacle, TopicUsage},
     },
@@ -118,7 +118,12 @@ pub(crate) fn table(cx: &Cx, disks: Vec<Disk<'_>>) -> Markup {
         .sorted_by(|it| it.directory.space.map(|it| it.usable_bytes))
         .number("Growth", |it| growth(it.trend))
         .sorted_by(|it| it.trend.map(|it| key(it.per_second)))
-        .number("Full in", |it| known(it.left_ms().map(roughly)))
+        .number("Full in", |it| html! {
+            @if let Some(trend) = it.trend.filter(|trend| it.left_ms().is_some() && trend.over_ms < TREND_MIN_MS) {
+                span.muted { "by the last " (fmt::duration(trend.over_ms)) " only: " }
+            }
+            (known(it.left_ms().map(roughly)))
+        })
         .sorted_by(|it| it.left_ms().unwrap_or(i64::MAX))
         .render()
 }
@@ -203,6 +208,20 @@ fn explain(id: i32, usage: &TopicUsage, obstacle: &Obstacle) -> Finding {
     }
 }
 
+/// Says that the topics are not the cause, if a disk fills within a day and they account for less than a tenth of its growth.
+pub(super) fn other_files(id: i32, broker: &Broker) -> Option<Finding> {
+    let logs = broker.lines.get(SIZE)?.trend()?.per_second.max(0.0);
+    let filling =
+        Disk::all(id, broker).filter(|it| it.left_ms().is_some_and(|ms| ms < 24 * HOUR_MS));
+    let mut growths = filling.filter_map(|it| Some((it.directory, it.trend?.per_second)));
+    let (directory, growth) = growths.find(|(_, growth)| 10.0 * logs < *growth)?;
+    let sentence = html! {
+        "The file system of " code { (directory.path) } " grows by " (fmt::byte_rate(growth)) ", and all logs of this node by only "
+        (fmt::byte_rate(logs)) ". The rest is in other files, which include deleted segments until file.delete.delay.ms has passed."
+    };
+    Some(finding(Level::Info, sentence))
+}
+
 /// Names the topic that grows fastest. `usages` are in the order of their report.
 pub(super) fn fastest(usages: &[TopicUsage], connections: &[Connection]) -> Option<Finding> {
     let usage = usages.first()?;
@@ -281,7 +300,10 @@ fn roughly(ms: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{pages::words::texts, reports::status::Space};
+    use crate::{
+        pages::words::texts,
+        reports::status::{NodeStatus, Space},
+    };
 
     /// The finding of a disk of 100 GiB.
     fn verdict(free_gib: u64, mib_per_second: f64, over_minutes: i64) -> String {
@@ -303,6 +325,38 @@ mod tests {
             trend: Some(trend),
         };
         texts(disk.finding().as_slice()).concat()
+    }
+
+    #[test]
+    fn growth_that_the_logs_do_not_explain_is_put_down_to_other_files() {
+        let blames_others = |log_growth: f32| {
+            let line = |growth| Line {
+                end_ms: 0,
+                values: vec![Some(0.0), Some(growth)],
+            };
+            let directory = Directory {
+                space: Some(Space {
+                    total_bytes: 1 << 30,
+                    usable_bytes: 1 << 20,
+                }),
+                ..Directory::default()
+            };
+            let broker = Broker {
+                status: Some(NodeStatus {
+                    directories: vec![directory],
+                    ..NodeStatus::default()
+                }),
+                lines: [
+                    (disk_used(""), line(1000.0)),
+                    (SIZE.to_owned(), line(log_growth)),
+                ]
+                .into(),
+                ..Broker::default()
+            };
+            other_files(1, &broker).is_some()
+        };
+        assert!(blames_others(99.0));
+        assert!(!blames_others(101.0));
     }
 
     #[test]

@@ -65,7 +65,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         Some((Ok(topics), clients)) => {
             missing.extend(clients.as_ref().err().map(|refusal| (id, refusal.clone())));
             let connections = clients.map(|it| it.connections).unwrap_or_default();
-            let mut findings = Vec::from_iter(disk::fastest(&topics, &connections));
+            let mut findings = Vec::from_iter(broker.and_then(|it| disk::other_files(id, it)));
+            findings.extend(disk::fastest(&topics, &connections));
             let table = disk::topics(&cx, &topics, &connections);
             findings.extend(disk::topic_findings(&cx, &[(id, topics)]));
             filling = Some(html! { (ui::findings(findings)) (table) });

@@ -95,7 +95,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
                 @if has_size { (ui::chart("Size", Unit::Bytes, &[("All replicas", &size)])) }
             }))
         } @else if offsets == Some(0) {
-            (ui::card("", ui::empty(html! { "The topic has no records." }, Some(&produce))))
+            (ui::empty(html! { "The topic has no records." }, Some(&produce)))
         } @else {
             p.muted { "There are no charts. Every 10 s, each broker samples the topics with the most traffic." }
         }

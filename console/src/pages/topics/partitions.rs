@@ -81,11 +81,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         .number("", |row| actions(&cx, name, row))
         .render();
     let add = ui::action(&cx, "Add partitions", "add-partitions", &[("topic", name)]);
-    Ok(page
-        .actions(add)
-        .missing(&logs.missing)
-        .live()
-        .body(ui::card("", table)))
+    Ok(page.actions(add).missing(&logs.missing).live().body(table))
 }
 
 fn actions(cx: &Cx, topic: &str, row: &Row<'_>) -> Markup {

@@ -33,7 +33,14 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         topic: Some(name.to_owned()),
         client: None,
     };
-    let (writers, producers) = tokio::join!(cx.query_all(&writers), describe(&cx, &topic, first));
+    let (writers, mut producers) =
+        tokio::join!(cx.query_all(&writers), describe(&cx, &topic, first));
+    // A silent node is named once.
+    let is_named = |id: &i32| {
+        let mut named = writers.missing.iter();
+        named.any(|(other, why)| other == id && matches!(why, Refusal::Failed(_)))
+    };
+    producers.missing.retain(|(id, _)| !is_named(id));
     let rows = producers
         .reports
         .into_iter()
