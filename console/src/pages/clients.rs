@@ -60,6 +60,20 @@ pub(super) fn tabs() -> [(&'static str, String); 2] {
     [("Clients", "/clients".into()), ("Events", "/events".into())]
 }
 
+/// A card with the worst troubles of clients. Nothing if there is none, or if the user may not see them.
+pub(super) async fn in_trouble(cx: &Cx) -> Markup {
+    let clients = gather(cx, None).await.map(|it| it.clients);
+    let mut troubles: Vec<&Cause> = clients
+        .iter()
+        .flatten()
+        .filter_map(Client::trouble)
+        .collect();
+    troubles.sort_by_key(|it| Reverse(it.level));
+    let worst = troubles.iter().take(LIST_FINDINGS_MAX);
+    let findings = ui::findings(worst.map(|it| finding(cx, it)).collect());
+    html! { @if !troubles.is_empty() { (ui::card("Clients in trouble", findings)) } }
+}
+
 async fn list(cx: Cx) -> Result<Page, Failure> {
     let Gathered {
         mut clients,

@@ -4,7 +4,7 @@ use axum::{Router, routing::get};
 use maud::{Markup, html};
 
 use super::{
-    events, groups,
+    clients, events, groups,
     nodes::{
         disk::{self, Disk},
         findings,
@@ -34,10 +34,11 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
         topic: None,
         limit: EVENTS_MAX,
     };
-    let (survey, events, behind) = tokio::join!(
+    let (survey, events, behind, clients) = tokio::join!(
         Survey::take(&cx),
         events::card(&cx, &latest),
-        groups::furthest_behind(&cx)
+        groups::furthest_behind(&cx),
+        clients::in_trouble(&cx)
     );
     let mut findings = findings::of_cluster(&survey);
     if findings.is_empty() {
@@ -89,6 +90,7 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
             }
             (ui::card("Disks", disk::table(&cx, disks)))
         }
+        (clients)
         (behind)
         (events)
     };

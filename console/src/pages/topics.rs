@@ -137,7 +137,7 @@ fn table(cx: &Cx, rows: Vec<Row<'_>>) -> Markup {
         .sorted_by(|row| key(row.rate(|it| it.records_in)))
         .number("In", move |row| shown(row, bytes_in, fmt::byte_rate))
         .sorted_by(move |row| key(row.rate(bytes_in)))
-        .column("", |row| {
+        .column("Last 10 min", |row| {
             let line = Line::sum(row.rates.iter().map(|it| &it.bytes_in));
             html! { @if 1 < line.values.len() { (ui::sparkline(&line.values)) } }
         })
