@@ -23,7 +23,7 @@ pub(crate) use self::{
         stats,
     },
     table::{
-        Order::{self, Ascending, Descending},
+        Order::{Ascending, Descending},
         Table,
     },
     visible::fragment,

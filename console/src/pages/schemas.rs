@@ -255,7 +255,7 @@ async fn of_topic(cx: Cx) -> Result<Page, Failure> {
         let format = latest.as_ref().map_or("", |it| &it.format);
         cards.push(ui::card(title, html! {
             (ui::facts(&facts))
-            @if let Some(latest) = &latest { (ui::code(&latest.pretty())) }
+            @if let Some(latest) = &latest { (ui::code(latest.pretty())) }
             div.actions {
                 (action(&cx, "Register schema", "register-schema", &[("subject", &subject), ("format", format)]))
                 @if sees_configs && check.is_none() && latest.is_some() { (ui::action(&cx, "Turn validation on", "set-config", &setting)) }
