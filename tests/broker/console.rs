@@ -1,5 +1,6 @@
 //! The web console, by HTTP. `compat-tests/console` tests it in a browser.
 
+mod changes;
 mod clients;
 mod cluster;
 mod groups;

@@ -20,7 +20,7 @@
 mod input;
 mod names;
 mod perf;
-mod transactions;
+pub(crate) mod transactions;
 
 use std::{
     cell::RefCell,

@@ -102,7 +102,7 @@ fn init(client: &mut Client, name: &'static str) -> (i64, i16) {
 }
 
 /// Writes an old transactional record to a partition of `orders`.
-fn write(client: &mut Client, name: &'static str, (id, epoch): (i64, i16), index: i32) {
+pub(crate) fn write(client: &mut Client, name: &'static str, (id, epoch): (i64, i16), index: i32) {
     let mut records = Builder::new().producer(id, epoch, 0).transactional();
     records.push(LONG_AGO_MS, None, Some(b"open"), &[]);
     let records = records.build().expect("a batch").bytes().clone();

@@ -1,0 +1,419 @@
+//! Changes: each does what its preview says, as does the command that the preview shows.
+
+use std::{path::Path, process::Command};
+
+use regex::Regex;
+
+use super::until_shown;
+use crate::{
+    common::{
+        TestBroker, batch,
+        http::{CONSOLE, Http, REGISTRY, Response},
+        peers::register,
+    },
+    registry::cluster::until,
+    tools::transactions::write,
+};
+
+const SETTINGS: [(&str, &str); 9] = [
+    (
+        "authorizer.class.name",
+        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    ),
+    ("allow.everyone.if.no.acl.found", "true"),
+    ("auto.leader.rebalance.enable", "false"),
+    ("offsets.topic.num.partitions", "1"),
+    ("offsets.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
+    ("transaction.partition.verification.enable", "false"),
+];
+
+/// `@` stands for the broker's address, and `%` for the registry's.
+const SETUP: &str = r#"
+for group in billing 'old group'; do
+    sordini groups @ --reset-offsets --group "$group" --topic a.b --to-offset 1 --execute
+done
+sordini acls @ --add --allow-principal User:eve --operation Read --group audit
+sordini configs @ --alter --user eve --add-config 'SCRAM-SHA-256=[password=x]'
+"#;
+
+/// The action with its values, a part of the preview, and a command that succeeds only after the change. None needs another.
+const CHANGES: [(&str, &str, &str); 21] = [
+    (
+        "create-topic?topic=new&partitions=3&configs=cleanup.policy%3Dcompact,delete",
+        "The topic new is created with 3 partitions and replication factor 1.",
+        "topics @ --describe --topic new | grep 'PartitionCount: 3.*compact,delete'",
+    ),
+    (
+        "add-partitions?topic=axb&partitions=4",
+        "axb grows from 1 to 4 partitions.",
+        "topics @ --describe --topic axb | grep 'PartitionCount: 4'",
+    ),
+    (
+        "set-config?type=topics&name=axb&key=cleanup.policy&value=compact,delete",
+        "Now delete inherited Afterwards compact,delete",
+        "configs @ --describe --topic axb | grep policy=compact,delete",
+    ),
+    (
+        "reset-offsets?group=billing&to=shift&value=2",
+        "a.b-0 1 3 skips 2",
+        "groups @ --describe --group billing | grep -E 'a.b +0 +3 '",
+    ),
+    (
+        "reset-offsets?group=jobs&kind=share&topic=a.b&to=latest",
+        "a.b-0 none 5 starts here",
+        "share-groups @ --describe --group jobs | grep -E 'a.b +0 +5 '",
+    ),
+    (
+        "delete-records?topic=a.b&offset=2",
+        "The group old group has not consumed up to 1 of these records.",
+        "get-offsets @ --topic a.b --time earliest | grep a.b:0:2",
+    ),
+    (
+        "delete-group?group=old+group",
+        "is deleted, with its offsets in 1 partition.",
+        "groups @ --describe --group 'old group' 2>&1 | grep 'not found'",
+    ),
+    (
+        "delete-topic?topic=a.b",
+        "The group billing loses its offsets in the topic, and has not consumed up to 2 of these records. \
+         The queue jobs loses its offsets in the topic.",
+        "topics @ --list --topic 'a.b' | xargs | grep -x axb",
+    ),
+    (
+        "add-acl?principal=User:o'hara&operation=write&resource_name=-x&pattern=prefixed",
+        "allows User:o'hara WRITE on every topic whose name begins with -x, from any host.",
+        "acls @ --list --topic=-x --resource-pattern-type prefixed | grep 'hara.*WRITE.*ALLOW'",
+    ),
+    (
+        "remove-acl?principal=User:eve&resource_type=Group&resource_name=audit",
+        "This is the last ACL of its pattern.",
+        "acls @ --list | grep -c eve | grep 0",
+    ),
+    (
+        "set-quota?user=<default>&client=app&key=consumer_byte_rate&value=1024",
+        "is set for user <default> with client app.",
+        "configs @ --describe --user-defaults --client app | grep consumer_byte_rate=1024",
+    ),
+    (
+        "set-password?user=bob",
+        "The user bob is created",
+        "configs @ --describe --user bob | grep 'SCRAM-SHA-256.*SCRAM-SHA-512'",
+    ),
+    (
+        "delete-user?user=eve",
+        "eve loses the password for SCRAM-SHA-256.",
+        "configs @ --describe --user eve | grep -c SCRAM | grep 0",
+    ),
+    (
+        "elect-leaders?topic=led",
+        "led-0 1 2",
+        "topics @ --describe --topic led | grep 'Leader: 2'",
+    ),
+    (
+        "reassign?topic=moved&partition=0&replicas=2",
+        "B are copied to node 2.",
+        r"topics @ --describe --topic moved | grep 'Replicas: 2\s'",
+    ),
+    (
+        "cancel-reassignment?topic=stuck&partition=0",
+        "The copy on node 3 is deleted.",
+        r"topics @ --describe --topic stuck | grep 'Replicas: 1\s'",
+    ),
+    (
+        "abort-transaction?topic=orders&partition=0&start_offset=0",
+        "The records of producer 4711 in orders-0 are aborted",
+        "transactions @ describe-producers --topic orders --partition 0 | grep '4711.*None'",
+    ),
+    (
+        "register-schema?subject=orders-value&schema=%22long%22",
+        r#"- "int" + "long""#,
+        "schemas % --describe --subject orders-value | grep long",
+    ),
+    (
+        "set-compatibility?subject=orders-value&level=FULL",
+        "changes from BACKWARD to FULL.",
+        "schemas % --get-compatibility --subject orders-value | grep FULL",
+    ),
+    (
+        "delete-subject?subject=old",
+        "old loses 1 version",
+        "schemas % --list | xargs | grep -x orders-value",
+    ),
+    (
+        "set-config?type=brokers&name=1&key=log.cleaner.threads&value=2",
+        "log.cleaner.threads is set for node 1.",
+        "configs @ --describe --broker 1 | grep threads=2",
+    ),
+];
+
+/// Brokers 1 and 2 run, and broker 3 is only registered.
+struct Cluster {
+    _second: TestBroker,
+    first: TestBroker,
+}
+
+impl Cluster {
+    fn start() -> Self {
+        let first =
+            TestBroker::start_with_controller(&[&SETTINGS[..], &[CONSOLE, REGISTRY]].concat());
+        let mut client = first.client();
+        for topic in ["a.b", "axb", "moved", "orders", "stuck"] {
+            client.create_topic_with(topic, 1, &[("retention.ms", "-1")]);
+        }
+        client.produce("a.b", 0, batch(&["0", "1", "2", "3", "4"]));
+        client.produce("moved", 0, batch(&["0"]));
+        write(&mut client, "forgotten", (4711, 3), 0);
+        for subject in ["orders-value", "old"] {
+            first.registry().register(subject, "AVRO", r#""int""#);
+        }
+        register(&mut first.controller_client(), &first, 3, 1);
+        let second = first.join(&SETTINGS);
+        client.create_topic_replicated("led", &[1, 2], &[]);
+        assert!(shell(&first, &format!("set -e{SETUP}")));
+        let console = first.console();
+        for values in ["led&replicas=2,1", "stuck&replicas=1,3"] {
+            let target = format!("reassign?partition=0&topic={values}");
+            assert_eq!(
+                confirm(&console, &target, &preview(&console, &target)).status,
+                200
+            );
+        }
+        Self {
+            _second: second,
+            first,
+        }
+    }
+
+    /// Makes each change by `make`, which gets its preview.
+    fn check_changes(&self, make: impl Fn(&str, &Response)) {
+        for (target, effect, check) in CHANGES {
+            let preview = preview(&self.first.console(), target);
+            assert!(
+                preview.text().contains(effect),
+                "{target}: {}",
+                preview.text()
+            );
+            let is_made = || shell(&self.first, &format!("sordini {check}"));
+            assert!(!is_made(), "the preview of {target} has changed something");
+            make(target, &preview);
+            until(target, is_made);
+        }
+    }
+}
+
+#[test]
+fn a_confirmation_does_what_the_preview_says() {
+    let cluster = Cluster::start();
+    cluster.check_changes(|target, preview| {
+        let result = confirm(&cluster.first.console(), target, preview);
+        assert_eq!(result.status, 200, "{target}: {}", result.text());
+        assert!(!result.body.contains("geheim"), "{target}");
+    });
+}
+
+#[test]
+fn the_command_of_a_preview_does_the_same() {
+    let cluster = Cluster::start();
+    cluster.check_changes(|target, preview| {
+        let command = found(
+            preview,
+            r#"(?s)class="command"><pre[^>]*><code>(.*?)</code>"#,
+        );
+        // The settings have port 0.
+        let command = command.replace("--registry http://127.0.0.1:0", "%");
+        assert!(shell(&cluster.first, &command), "{target}: {command}");
+    });
+}
+
+#[test]
+fn a_user_who_may_only_describe_is_refused_every_change() {
+    let cluster = Cluster::start();
+    let console = cluster.first.console();
+    let previews = CHANGES.map(|(target, ..)| (target, preview(&console, target)));
+    let allow = "sordini acls @ --add --allow-principal User:ANONYMOUS --operation Describe --operation DescribeConfigs";
+    let script =
+        format!("{allow} --topic '*' --group '*' && {allow} --operation ClusterAction --cluster");
+    assert!(shell(&cluster.first, &script));
+    for (target, preview) in previews {
+        let result = confirm(&console, target, &preview);
+        assert_eq!(result.status, 403, "{target}: {}", result.text());
+    }
+}
+
+#[test]
+fn a_read_only_console_changes_nothing() {
+    let broker = TestBroker::start_with(&[CONSOLE]);
+    broker.client().create_topic("orders", 1);
+    let target = "delete-topic?topic=orders";
+    let preview = preview(&broker.console(), target);
+    let broker = broker.restart(&[CONSOLE, ("sordini.console.read.only", "true")]);
+    assert_eq!(
+        broker.console().get(&format!("/change/{target}")).status,
+        403
+    );
+    assert_eq!(confirm(&broker.console(), target, &preview).status, 403);
+    assert!(shell(&broker, "sordini topics @ --list | grep orders"));
+}
+
+#[test]
+fn only_what_was_previewed_and_named_is_deleted() {
+    let broker = TestBroker::start_with(&[&SETTINGS[..], &[CONSOLE]].concat());
+    let (console, mut client) = (broker.console(), broker.client());
+    client.create_topic("orders", 1);
+    client.produce("orders", 0, batch(&["previewed"]));
+    let (records, topic) = ("delete-records?topic=orders", "delete-topic?topic=orders");
+    let (of_records, mut of_topic) = (preview(&console, records), preview(&console, topic));
+    client.produce("orders", 0, batch(&["later"]));
+    assert_eq!(confirm(&console, records, &of_records).status, 200);
+    assert!(shell(
+        &broker,
+        "sordini get-offsets @ --time earliest | grep orders:0:1"
+    ));
+
+    assert!(shell(&broker, "sordini topics @ --delete --topic orders"));
+    client.create_topic("orders", 2);
+    of_topic = confirm(&console, topic, &of_topic);
+    assert_eq!(of_topic.status, 409);
+    assert!(of_topic.text().contains("with its 2 partitions"));
+    of_topic.body = of_topic
+        .body
+        .replace("Type <code>orders", "Type <code>order");
+    assert_eq!(confirm(&console, topic, &of_topic).status, 400);
+    assert!(shell(&broker, "sordini topics @ --list | grep orders"));
+}
+
+#[test]
+fn the_value_of_a_secret_setting_is_never_shown() {
+    let broker = TestBroker::start_with(&[CONSOLE]);
+    let target = "set-config?type=brokers&name=1&key=listener.name.a.ssl.key.password&value=geheim";
+    let form = broker.console().get(&format!("/change/{target}"));
+    let preview = preview(&broker.console(), target);
+    assert!(preview.body.contains(r#"type="password""#));
+    let result = confirm(&broker.console(), target, &preview);
+    for page in [form, preview, result] {
+        assert!(!page.body.contains("geheim"), "{}", page.body);
+    }
+}
+
+#[test]
+fn subjects_are_listed_compared_and_tried() {
+    let broker = TestBroker::start_with(&[CONSOLE]);
+    until_shown(&broker.console(), "/schemas", "sordini.registry.listener=");
+    let broker = broker.restart(&[CONSOLE, REGISTRY]);
+    let (console, registry) = (broker.console(), broker.registry());
+    let validation = [("confluent.value.schema.validation", "true")];
+    broker.client().create_topic_with("orders", 1, &validation);
+    registry.register(
+        "a%20b%2Fc",
+        "AVRO",
+        r#"{"type":"fixed","name":"Id","size":4}"#,
+    );
+    registry.register("orders-value", "AVRO", r#"["null"]"#);
+    let second = r#"{"schema":"[\"null\",\"Id\"]","references":[{"name":"Id","subject":"a b/c","version":1}]}"#;
+    registry.call("POST", "/subjects/orders-value/versions", second);
+    for (target, part) in [
+        (
+            "/schemas",
+            "a b/c AVRO BACKWARD 1 1 1 orders-value AVRO BACKWARD 2 2 3",
+        ),
+        (
+            "/subject?name=orders-value",
+            "Refers to a b/c, version 1 as Id",
+        ),
+        ("/subject?name=orders-value", r#"+ "Id""#),
+        (
+            "/subject?name=a+b%2Fc",
+            "Referred to by orders-value, version 2",
+        ),
+        (
+            "/topic/schema?name=orders",
+            "registered under orders-value.",
+        ),
+    ] {
+        let text = console.get(target).text();
+        assert!(text.contains(part), "{target}: {text}");
+    }
+    let tried = preview(
+        &console,
+        "register-schema?subject=orders-value&schema=%22int%22",
+    );
+    assert!(
+        tried
+            .text()
+            .contains("is not compatible with orders-value at the level BACKWARD")
+    );
+    assert!(!tried.body.contains(r#"value="apply""#));
+    assert!(tried.text().contains("oldSchemaVersion: 2"));
+}
+
+#[test]
+fn a_subject_is_hidden_from_a_user_who_may_not_describe_its_topic() {
+    let broker = TestBroker::start_with(&[&SETTINGS[..], &[CONSOLE, REGISTRY]].concat());
+    broker
+        .registry()
+        .register("wages-value", "AVRO", r#""int""#);
+    until_shown(&broker.console(), "/schemas", "wages");
+    assert!(shell(
+        &broker,
+        "sordini acls @ --add --allow-principal User:eve --topic wages"
+    ));
+    assert!(!broker.console().get("/schemas").body.contains("wages"));
+    assert_eq!(
+        broker.console().get("/subject?name=wages-value").status,
+        403
+    );
+}
+
+#[track_caller]
+fn preview(console: &Http, target: &str) -> Response {
+    let (action, values) = target.split_once('?').expect("it has values");
+    let preview = console.call("POST", &format!("/change/{action}"), values);
+    assert_eq!(preview.status, 200, "{target}: {}", preview.text());
+    preview
+}
+
+/// Fills in and submits the form of a preview.
+fn confirm(console: &Http, target: &str, preview: &Response) -> Response {
+    let (action, _) = target.split_once('?').expect("it has values");
+    let previewed = found(preview, r#"name="previewed" value="([^"]*)""#);
+    let previewed = previewed
+        .replace('%', "%25")
+        .replace('&', "%26")
+        .replace('+', "%2B");
+    let name = found(preview, "Type <code>([^<]*)");
+    let form = format!("step=apply&previewed={previewed}&name={name}&secret=geheim");
+    console.call("POST", &format!("/change/{action}"), &form)
+}
+
+/// The text of the pattern's group in a page. Empty if there is none.
+fn found(page: &Response, pattern: &str) -> String {
+    let captures = Regex::new(pattern)
+        .expect("it is valid")
+        .captures(&page.body);
+    let text = captures.map(|it| it[1].to_owned()).unwrap_or_default();
+    text.replace("&quot;", "\"").replace("&amp;", "&")
+}
+
+/// Whether a script succeeds.
+fn shell(broker: &TestBroker, script: &str) -> bool {
+    let running = broker.running.as_ref().expect("it runs");
+    let mut script = script.replace(" @ ", &format!(" -b {} ", broker.address));
+    if let Some(address) = running.registry_address() {
+        script = script.replace(" % ", &format!(" --registry http://{address} "));
+    }
+    let directory = Path::new(env!("CARGO_BIN_EXE_sordini")).parent();
+    let path = format!("{}:/usr/bin:/bin", directory.expect("it has one").display());
+    let mut shell = Command::new("bash");
+    let shell = shell
+        .args(["-c", &script])
+        .envs([("PATH", &*path), ("PASSWORD", "geheim")]);
+    let output = shell.output().expect("bash runs");
+    eprint!(
+        "{}",
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+    );
+    output.status.success()
+}
