@@ -1,0 +1,76 @@
+"""Three nodes with SASL, ACLs and a schema registry. The test uses the console of the first."""
+
+import base64
+import contextlib
+import functools
+import http.client
+import json
+import pathlib
+import signal
+import urllib.parse
+
+from browsing.waiting import require, until
+from browsing.wire import Client
+from nodes import Node, run, sordini, write_properties
+
+PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret"'
+ACCOUNTS = f'{PLAIN} user_admin="admin-secret" user_alice="alice-secret";'
+TOOL = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.jaas.config": f"{PLAIN};"}
+SETTINGS = {
+    "controller.listener.names": "CONTROLLER",
+    "inter.broker.listener.name": "BROKER",
+    "listener.security.protocol.map": "BROKER:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+    "sasl.enabled.mechanisms": "PLAIN,OAUTHBEARER",
+    "sasl.mechanism.inter.broker.protocol": "PLAIN",
+    "sasl.mechanism.controller.protocol": "PLAIN",
+    "listener.name.controller.sasl.enabled.mechanisms": "PLAIN",
+    "listener.name.controller.plain.sasl.jaas.config": ACCOUNTS,
+    "listener.name.broker.plain.sasl.jaas.config": ACCOUNTS,
+    "listener.name.broker.oauthbearer.sasl.jaas.config": "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:admin",
+    "auto.create.topics.enable": "false",
+    "group.initial.rebalance.delay.ms": "0",
+    "offsets.topic.num.partitions": "3",
+    "transaction.state.log.num.partitions": "3",
+}
+
+
+class Cluster:
+    def __init__(self, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+        self.processes = processes
+        *ports, console_port = run.free_ports(4)
+        self.registry_port, self.console = console_port + 1, f"http://localhost:{console_port}"
+        self.nodes = [Node(directory, node_id, "broker,controller", port) for node_id, port in enumerate(ports, 1)]
+        self.properties = directory / "admin.properties"
+        write_properties(self.properties, TOOL)
+        voters = {"controller.quorum.voters": ",".join(f"{node.id}@{node.controller_address}" for node in self.nodes)}
+        first = {"sordini.console.listener": f"127.0.0.1:{console_port}", "sordini.registry.listener": f"127.0.0.1:{self.registry_port}"}
+        for node in self.nodes:
+            node.configure(SETTINGS | voters | (first if node.id == 1 else dict.fromkeys(first, "127.0.0.1:0")))
+            node.start("sordini", {})
+            processes.callback(node.stop, signal.SIGKILL)
+        for node in self.nodes:
+            node.until(f"node {node.id} serves", functools.partial(node.has_logged, "Kafka Server started"))
+        until(lambda: require(self.tool("cluster", "list-endpoints").count("127.0.0.1") == 3, "a broker is fenced"))
+        self.admin = self.client("setup", "admin")
+
+    def client(self, client_id: str, user: str) -> Client:
+        return Client(self.processes, self.nodes[0].port, client_id, user)
+
+    def tool(self, *arguments: object) -> str:
+        """Runs one of sordini's tools as the super user."""
+        return sordini(*arguments, "--bootstrap-server", self.nodes[0].broker_address, "--command-config", self.properties)
+
+    def register(self, subject: str, schema_type: str, schema: str) -> bytes:
+        """Returns the prefix of the records that have this schema."""
+        def post() -> int:
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.registry_port, timeout=run.WAIT_TIMEOUT)) as connection:
+                headers = {"Authorization": "Basic " + base64.b64encode(b"admin:admin-secret").decode(), "Content-Type": "application/json"}
+                body = json.dumps({"schemaType": schema_type, "schema": schema})
+                connection.request("POST", f"/subjects/{urllib.parse.quote(subject, safe='')}/versions", body, headers)
+                response = json.load(connection.getresponse())
+            require("id" in response, f"{subject} is not registered: {response}")
+            return int(response["id"])
+
+        return b"\0" + until(post).to_bytes(4)

@@ -1,0 +1,29 @@
+"""Waiting for a condition, by repeating the step that needs it."""
+
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+from nodes import run
+
+T = TypeVar("T")
+
+
+class NotYet(Exception):
+    """A step has failed, and may succeed when it is repeated."""
+
+
+def until(step: Callable[[], T]) -> T:
+    deadline = time.monotonic() + run.WAIT_TIMEOUT
+    while True:
+        try:
+            return step()
+        except NotYet as why:
+            if deadline < time.monotonic():
+                raise run.Failure(f"after {run.WAIT_TIMEOUT} s: {why}") from None
+        time.sleep(0.1)
+
+
+def require(condition: object, otherwise: str) -> None:
+    if not condition:
+        raise NotYet(otherwise)
