@@ -6,6 +6,7 @@ mod cluster;
 mod groups;
 mod listener;
 mod login;
+mod permissions;
 mod records;
 
 use std::{

@@ -42,7 +42,7 @@ const ADMINISTRATOR: &str = "127.0.0.1";
 const CLIENT: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 9);
 
 /// Every right that an operation on a resource can need.
-fn rights() -> Vec<(ResourceType, Operation)> {
+pub(crate) fn rights() -> Vec<(ResourceType, Operation)> {
     use Operation as O;
     let of = |kind, operations: &[Operation]| {
         let operations = operations.iter().map(|operation| (kind, *operation));
