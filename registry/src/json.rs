@@ -3,6 +3,8 @@
 //! Both are part of a schema's identity. `serde_json` keeps them only with features that would
 //! change every other use of it in the binary.
 
+pub(crate) mod output;
+
 use std::collections::HashMap;
 use std::fmt::{self, Write};
 

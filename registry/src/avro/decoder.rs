@@ -3,7 +3,10 @@
 //! A null and an empty record take no bytes, so a few bytes can claim any number of values. The payload's size therefore bounds the
 //! count of its values, and nothing is allocated for a claimed size.
 
-use std::fmt::{self, Display, Write};
+use std::{
+    fmt::{self, Display},
+    io::Write,
+};
 
 use super::{
     bounds::{DEPTH_MAX, spend},
@@ -11,15 +14,14 @@ use super::{
     model::{Body, Definition, Field, Kind, Model, Type},
     number,
 };
-use crate::{json::Quoted, source::Invalid};
+use crate::{
+    json::{Quoted, output::Text},
+    source::Invalid,
+};
 
 /// A payload may hold this many values, and [`VALUES_PER_BYTE`] more for each of its bytes.
 const VALUES_MIN: u64 = 1000;
 const VALUES_PER_BYTE: u64 = 16;
-
-/// The same for the bytes of its JSON, which repeats the schema's names.
-const JSON_SIZE_MIN: usize = 4 << 20;
-const JSON_SIZE_PER_BYTE: usize = 256;
 
 /// Takes the JSON text, piece by piece.
 trait Output {
@@ -28,11 +30,6 @@ trait Output {
 
 /// Formats nothing, so the compiler leaves only the checks of the decoder.
 struct Discard;
-
-struct Text {
-    text: String,
-    size_max: usize,
-}
 
 struct Decoder<'a, O> {
     definitions: &'a [Definition],
@@ -46,16 +43,7 @@ pub(super) fn validate(model: &Model, payload: &[u8]) -> Result<(), Invalid> {
 }
 
 pub(super) fn to_json(model: &Model, payload: &[u8]) -> Result<String, Invalid> {
-    let size_max = JSON_SIZE_MIN + JSON_SIZE_PER_BYTE * payload.len();
-    Ok(decode(
-        model,
-        payload,
-        Text {
-            text: String::new(),
-            size_max,
-        },
-    )?
-    .text)
+    decode(model, payload, Text::of(payload))?.finish()
 }
 
 fn decode<O: Output>(model: &Model, payload: &[u8], output: O) -> Result<O, Invalid> {
@@ -254,13 +242,7 @@ impl Output for Discard {
 
 impl Output for Text {
     fn write(&mut self, piece: impl Display) -> Result<(), Fault> {
-        match write!(self.text, "{piece}") {
-            Ok(()) if self.text.len() <= self.size_max => Ok(()),
-            _ => Err(Fault::new(format_args!(
-                "the JSON has more than {} bytes",
-                self.size_max
-            ))),
-        }
+        write!(self, "{piece}").map_err(Fault::new)
     }
 }
 

@@ -10,7 +10,7 @@ use super::descriptor;
 use super::syntax::File;
 use super::types::Types;
 use super::validate::{DEPTH_MAX, TOO_DEEP};
-use crate::source::Invalid;
+use crate::{json::output::Text, source::Invalid};
 
 pub(super) fn pool(files: &[Arc<File>], types: &Types) -> Result<DescriptorPool, Invalid> {
     // A `FileDescriptorSet`, whose field 1 has the files.
@@ -36,7 +36,9 @@ pub(super) fn pool(files: &[Arc<File>], types: &Types) -> Result<DescriptorPool,
 pub(super) fn to_json(descriptor: MessageDescriptor, payload: &[u8]) -> Result<String, Invalid> {
     let message = DynamicMessage::decode(descriptor, payload).map_err(Invalid::new)?;
     check_depth(&message, 1)?;
-    serde_json::to_string(&message).map_err(Invalid::new)
+    let mut text = Text::of(payload);
+    serde_json::to_writer(&mut text, &message).map_err(Invalid::new)?;
+    text.finish()
 }
 
 pub(super) fn from_json(descriptor: MessageDescriptor, json: &str) -> Result<Vec<u8>, Invalid> {

@@ -159,6 +159,18 @@ fn the_json_of_a_payload_is_bounded_in_size() {
 }
 
 #[test]
+fn the_json_of_a_large_payload_is_bounded_by_the_payloads_size() {
+    let to_json = |name_size: usize| {
+        let field = format!("{{'name':'{}','type':'boolean'}}", "a".repeat(name_size));
+        // One block of 2^18 items.
+        let payload = [&[0x80, 0x80, 0x20][..], &[0; 1 << 18], &[0]].concat();
+        schema(&array(&record("R", &field))).to_json(&payload)
+    };
+    assert!(to_json(30).is_ok());
+    assert_refused(to_json(40), "the JSON has more than");
+}
+
+#[test]
 fn branches_are_tried_in_bounded_steps() {
     let inner = record("S", "{'name':'a','type':['R','S']}");
     let schema = schema(&field(&format!("['R',{inner}]")));

@@ -231,3 +231,15 @@ fn each_of_many_required_fields_is_missed() {
         );
     }
 }
+
+#[test]
+fn the_json_of_a_payload_is_bounded_in_size() {
+    let name = "A".repeat(500);
+    let schema = proto3(&format!(
+        "message M {{ repeated E e = 1; }} enum E {{ {name} = 0; }}"
+    ));
+    let to_json = |count| schema.to_json(&[0], &delimited(1, &vec![0; count]));
+    assert!(to_json(8000).is_ok());
+    let refusal = to_json(10_000).map(drop).unwrap_err().to_string();
+    assert!(refusal.contains("the JSON has more than"), "{refusal}");
+}

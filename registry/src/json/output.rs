@@ -1,0 +1,44 @@
+//! The JSON text of a binary payload.
+//!
+//! It repeats the schema's names, so a few bytes of payload can stand for any amount of text.
+
+use std::io::{self, Write};
+
+use crate::source::Invalid;
+
+/// The text may have this many bytes, and [`SIZE_PER_BYTE`] more for each byte of the payload.
+const SIZE_MIN: usize = 4 << 20;
+const SIZE_PER_BYTE: usize = 32;
+
+/// A write fails if the text would outgrow its payload's limit.
+pub(crate) struct Text {
+    bytes: Vec<u8>,
+    size_max: usize,
+}
+
+impl Text {
+    pub(crate) fn of(payload: &[u8]) -> Self {
+        Self {
+            bytes: Vec::new(),
+            size_max: SIZE_MIN + SIZE_PER_BYTE * payload.len(),
+        }
+    }
+
+    pub(crate) fn finish(self) -> Result<String, Invalid> {
+        String::from_utf8(self.bytes).map_err(Invalid::new)
+    }
+}
+
+impl Write for Text {
+    fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
+        if self.size_max < self.bytes.len() + piece.len() {
+            let reason = format!("the JSON has more than {} bytes", self.size_max);
+            return Err(io::Error::other(reason));
+        }
+        self.bytes.write(piece)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
