@@ -41,8 +41,6 @@ const BY_NAME: i16 = 12;
 const LIST_OFFSETS: i16 = 11;
 const OFFSET_FOR_LEADER_EPOCH: i16 = 4;
 
-const FETCH_MAX_BYTES: i32 = 1 << 20;
-
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
 
@@ -106,20 +104,21 @@ impl Target {
         only(results, |it| it.error_code).map(drop)
     }
 
-    /// Committed batches from the one with `offset` on, about a megabyte. Does not wait for new ones.
+    /// Committed batches from the one with `offset` on. The first may have more than `max_bytes`. Does not wait for new ones.
     pub(crate) async fn fetch(
         &self,
         broker: &Broker,
         offset: i64,
+        max_bytes: i32,
     ) -> Result<Vec<Batch>, ErrorCode> {
         if let Some(partition) = self.local(broker)? {
-            return read(&partition, offset, Source::Leader).await;
+            return read(&partition, offset, max_bytes, Source::Leader).await;
         }
         let partition = FetchPartition::default()
             .with_partition(self.index)
             .with_current_leader_epoch(self.leader_epoch)
             .with_fetch_offset(offset)
-            .with_partition_max_bytes(FETCH_MAX_BYTES);
+            .with_partition_max_bytes(max_bytes);
         let topic = FetchTopic::default()
             .with_topic(self.name())
             .with_partitions(vec![partition]);
@@ -283,12 +282,13 @@ impl Target {
 pub(crate) async fn read(
     partition: &Arc<Partition>,
     offset: i64,
+    max_bytes: i32,
     source: Source,
 ) -> Result<Vec<Batch>, ErrorCode> {
     let partition = Arc::clone(partition);
     let read = tokio::task::spawn_blocking(move || {
         let reader = (Isolation::ReadUncommitted, source);
-        let read = partition.read(offset, FETCH_MAX_BYTES as usize, true, reader, clock::now())?;
+        let read = partition.read(offset, max_bytes as usize, true, reader, clock::now())?;
         Ok(read.slice.map(|slice| slice.read()).transpose()?)
     });
     let records = read.await.unwrap_or(Err(PartitionError::ShuttingDown));

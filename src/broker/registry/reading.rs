@@ -34,6 +34,9 @@ const QUIET_FAILURE_MAX: Duration = Duration::from_secs(10);
 /// A reader that was away for longer starts over, because compaction may have removed tombstones that it has not seen.
 const ABSENCE_MAX: Duration = Duration::from_secs(3600);
 
+/// Each read makes a new snapshot, which copies the parts of the state that it changes. Large reads share those copies.
+const FETCH_MAX_BYTES: i32 = 8 << 20;
+
 /// Skipped records beyond this many are only counted.
 const SKIPPED_LOGGED_MAX: u64 = 100;
 
@@ -147,7 +150,8 @@ impl Registry {
         let mut snapshot = self.continued(target, end);
         while snapshot.next_offset < end {
             let next = snapshot.next_offset;
-            let fetched = target.fetch(broker, next).await.map(|mut batches| {
+            let fetched = target.fetch(broker, next, FETCH_MAX_BYTES).await;
+            let fetched = fetched.map(|mut batches| {
                 // Later ones may not be on the disk yet.
                 batches.retain(|batch| batch.header().base_offset < end);
                 batches
@@ -203,7 +207,8 @@ impl Registry {
             });
         }
         while snapshot.topic_id == topic_id && snapshot.next_offset < replica.high_watermark() {
-            let read = own_client::read(&replica, snapshot.next_offset, Source::AnyReplica);
+            let next = snapshot.next_offset;
+            let read = own_client::read(&replica, next, FETCH_MAX_BYTES, Source::AnyReplica);
             let batches = read.await.ok().filter(|batches| !batches.is_empty())?;
             snapshot = self.replay(snapshot, batches).await.ok()?;
         }

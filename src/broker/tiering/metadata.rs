@@ -31,6 +31,8 @@ use crate::{broker::own_client::Target, controller::internal_topics, process::lo
 const BACKOFF: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
+const FETCH_MAX_BYTES: i32 = 1 << 20;
+
 /// The readers of the metadata partitions, by partition.
 #[derive(Default)]
 pub(super) struct Readers(Mutex<HashMap<i32, Arc<Reader>>>);
@@ -217,7 +219,7 @@ impl Tiering {
             return Err(ErrorCode::OffsetNotAvailable.into());
         }
         while next < end {
-            next = match target.fetch(&self.broker, next).await {
+            next = match target.fetch(&self.broker, next, FETCH_MAX_BYTES).await {
                 Ok(batches) if batches.is_empty() => {
                     return Err(ErrorCode::OffsetNotAvailable.into());
                 }
