@@ -6,26 +6,26 @@
 
 mod extents;
 
-use std::sync::Arc;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use coordinator::{group::stats::View, share::Key};
-use replication::cluster::ClusterImage;
+use foldhash::fast::RandomState;
 
 pub(crate) use self::extents::Remote;
 use super::{
     Broker,
     coordinators::runtime::States,
-    share::{self, lag::Extents, session::Place},
+    share::{self, session::Place},
 };
 
 /// Groups, their topics and their partitions, all counted together.
 const ROWS_MAX: usize = 200_000;
 
-/// The readable offsets of the partitions that some groups read.
-pub(crate) struct Ends {
-    image: Arc<ClusterImage>,
-    extents: Extents,
-}
+/// The high watermarks of the topics that some groups read, by name and partition.
+pub(crate) struct Ends(HashMap<Arc<str>, Vec<Option<i64>>, RandomState>);
 
 /// A partition of a share group.
 pub(crate) struct Queued {
@@ -61,14 +61,14 @@ pub(crate) fn queues(
         topic_id: key.topic_id,
         index: key.partition,
     };
-    let extents = remote.extents(broker, positions.iter().map(|(key, _)| place(key)));
-    let queued = positions.into_iter().filter_map(|(key, position)| {
-        let extent = extents.get(&place(&key));
+    let places: Vec<_> = positions.iter().map(|(key, _)| place(key)).collect();
+    let queued = positions.into_iter().zip(remote.extents(broker, &places));
+    let queued = queued.filter_map(|((key, position), extent)| {
         Some(Queued {
             topic: Arc::clone(topic(&key)?),
             index: key.partition,
             start_offset: position.start_offset,
-            lag: extent.and_then(|extent| share::lag::lag(position, extent)),
+            lag: extent.and_then(|extent| share::lag::lag(position, &extent)),
             group: key.group_id,
         })
     });
@@ -76,23 +76,28 @@ pub(crate) fn queues(
 }
 
 impl Ends {
-    /// Of every partition that has an offset in `view`.
+    /// Of all partitions of the topics that have an offset in `view`.
     pub(crate) fn of(view: &View, broker: &Arc<Broker>, remote: &Remote) -> Self {
-        let image = broker.image();
         let read = view.groups.iter().flat_map(|group| &group.topics);
-        let read = read.filter_map(|it| Some((image.topic(&it.name)?.id, &it.offsets)));
-        let places = read.flat_map(|(topic_id, offsets)| {
-            let indexes = offsets.iter().map(|(index, _)| *index);
-            indexes.map(move |index| Place { topic_id, index })
+        let names: HashSet<_, RandomState> = read.map(|topic| &*topic.name).collect();
+        let image = broker.image();
+        let topics: Vec<_> = names.into_iter().filter_map(|it| image.topic(it)).collect();
+        let places = topics.iter().flat_map(|topic| {
+            let topic_id = topic.id;
+            (topic.partitions.keys()).map(move |&index| Place { topic_id, index })
         });
-        let extents = remote.extents(broker, places);
-        Self { image, extents }
+        let extents = remote.extents(broker, &places.collect::<Vec<_>>());
+        let mut ends = extents.into_iter().map(|extent| Some(extent?.end));
+        let by_topic = topics.into_iter().map(|topic| {
+            let own = ends.by_ref().take(topic.partitions.len());
+            (Arc::clone(&topic.name), own.collect())
+        });
+        Self(by_topic.collect())
     }
 
     /// The high watermark. `None` if the partition does not exist, or its leader has not responded.
     pub(crate) fn get(&self, topic: &str, index: i32) -> Option<i64> {
-        let topic_id = self.image.topic(topic)?.id;
-        Some(self.extents.get(&Place { topic_id, index })?.end)
+        *self.0.get(topic)?.get(usize::try_from(index).ok()?)?
     }
 
     /// Also `None` for a negative offset, by which a group commits that it has none. A group may commit an offset beyond the end.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    ops::Range,
     sync::{Arc, mpsc},
     time::Duration,
 };
@@ -10,10 +11,7 @@ use tokio::runtime::Handle;
 
 use crate::broker::{
     Broker,
-    share::{
-        lag::{self, Extents},
-        session::Place,
-    },
+    share::{lag, session::Place},
 };
 
 /// How long leaders may take if this broker has a replica in the ISR of each partition. A frozen broker delays every scrape
@@ -46,37 +44,45 @@ impl Remote {
     }
 
     /// Requests the offsets from the leaders: a follower learns the high watermark only with its next fetch, and a consumer may have
-    /// committed it by then. If a leader does not respond, a replica of the ISR on this broker stands in. Without one the partition is
-    /// left out.
+    /// committed it by then. If a leader does not respond, a replica of the ISR on this broker stands in. Without one the partition has
+    /// `None`. The result is in the order of `places`.
     pub(super) fn extents(
         &self,
         broker: &Arc<Broker>,
-        places: impl Iterator<Item = Place>,
-    ) -> Extents {
-        let (mut extents, mut remote) = (Extents::new(), BTreeSet::new());
-        for place in places.collect::<BTreeSet<_>>() {
-            let topic = broker.partitions().topic_by_id(place.topic_id);
-            if let Some(partition) = topic.and_then(|topic| topic.get(place.index).ok()) {
-                let leadership = partition.leadership();
-                if leadership.isr.contains(&broker.node_id()) {
-                    extents.insert(place, lag::extent(&partition));
+        places: &[Place],
+    ) -> Vec<Option<Range<i64>>> {
+        let (mut extents, mut remote) = (Vec::with_capacity(places.len()), Vec::new());
+        for of_topic in places.chunk_by(|a, b| a.topic_id == b.topic_id) {
+            let topic = broker.partitions().topic_by_id(of_topic[0].topic_id);
+            for place in of_topic {
+                let (mut extent, mut is_led) = (None, false);
+                if let Some(partition) = topic.as_ref().and_then(|it| it.get(place.index).ok()) {
+                    let leadership = partition.leadership();
+                    is_led = leadership.leader == broker.node_id();
+                    if leadership.isr.contains(&broker.node_id()) {
+                        extent = Some(lag::extent(&partition));
+                    }
                 }
-                if leadership.leader == broker.node_id() {
-                    continue;
-                }
+                remote.extend((!is_led).then_some(extents.len()));
+                extents.push(extent);
             }
-            remote.insert(place);
         }
         if !remote.is_empty() {
-            let timeout = match remote.iter().all(|place| extents.contains_key(place)) {
+            let timeout = match remote.iter().all(|&at| extents[at].is_some()) {
                 true => LEADER_TIMEOUT,
                 false => self.timeout,
             };
             let (sender, response) = mpsc::channel();
+            let wanted: BTreeSet<_> = remote.iter().map(|&at| places[at]).collect();
             let broker = Arc::clone(broker);
             self.runtime
-                .spawn(async move { sender.send(lag::extents(&broker, remote, timeout).await) });
-            extents.extend(response.recv_timeout(2 * timeout).unwrap_or_default());
+                .spawn(async move { sender.send(lag::extents(&broker, wanted, timeout).await) });
+            let found = response.recv_timeout(2 * timeout).unwrap_or_default();
+            for at in remote {
+                if let Some(extent) = found.get(&places[at]) {
+                    extents[at] = Some(extent.clone());
+                }
+            }
         }
         extents
     }
