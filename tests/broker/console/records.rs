@@ -5,7 +5,10 @@ use std::{
     net::TcpStream,
 };
 
-use kafka_protocol::messages::{CreateAclsRequest, create_acls_request::AclCreation};
+use kafka_protocol::messages::{
+    CreateAclsRequest, CreatePartitionsRequest, create_acls_request::AclCreation,
+    create_partitions_request::CreatePartitionsTopic,
+};
 use protocol::batch::{Batch, Builder};
 use regex::Regex;
 use security::acl::{Operation, PatternType, Permission, ResourceType};
@@ -17,8 +20,9 @@ use crate::{
         http::{CONSOLE, Http, REGISTRY, Response},
         nodes::PATIENCE,
         roaming::{Bootstrap, Transactions},
+        topic_name,
     },
-    registry::security::SASL,
+    registry::{cluster::until, security::SASL},
 };
 
 const ORDER: &str =
@@ -154,6 +158,45 @@ fn links_and_the_stream_go_through_all_partitions_by_time() {
     assert_eq!(walk(&since), expected((5..70).collect()));
     assert_eq!(walk("partition=1&offset=21"), [64, 67]);
     follow(&console, "/topic/records?name=orders&filter=v")("70 records match");
+}
+
+#[test]
+fn a_tail_follows_a_partition_that_is_added() {
+    let broker = TestBroker::start_with(&[CONSOLE]);
+    let mut client = broker.client();
+    client.create_topic("orders", 1);
+    let mut until_sent = follow(&broker.console(), "/topic/records?name=orders&from=tail");
+
+    let more = CreatePartitionsTopic::default()
+        .with_name(topic_name("orders"))
+        .with_assignments(None)
+        .with_count(2);
+    let more = CreatePartitionsRequest::default()
+        .with_topics(vec![more])
+        .with_timeout_ms(10_000);
+    assert_eq!(client.call(3, &more).results[0].error_code, 0);
+    until("the partition takes records", || {
+        let response = client.produce("orders", 1, batch(&["first"]));
+        response.responses[0].partition_responses[0].error_code == 0
+    });
+    until_sent("<code>first</code>");
+}
+
+#[test]
+fn a_tail_follows_a_partition_that_gets_a_leader() {
+    let first = TestBroker::start_with_controller(&[CONSOLE]);
+    let mut second = first.join(&[]);
+    first.client().create_topic_on("orders", &[2]);
+    second.stop();
+    let (console, tail) = (first.console(), "/topic/records?name=orders&from=tail");
+    until_shown(&console, tail, "Records of orders-0 are missing here");
+    let mut until_sent = follow(&console, tail);
+
+    let second = first.rejoin(second, 2);
+    // A status without a finding.
+    until_sent(r#"data: <div class="record-progress">"#);
+    second.client().produce("orders", 0, batch(&["back"]));
+    until_sent("<code>back</code>");
 }
 
 #[test]

@@ -212,6 +212,19 @@ impl Search {
         Ok(all.hits)
     }
 
+    /// Makes a tail follow the partitions that were added since it began, and those that have got a leader since.
+    pub(super) async fn extend_tail(&mut self) -> Result<(), Failure> {
+        let partition_count = authorize(&self.cx, &self.topic)?;
+        let omitted = std::mem::take(&mut self.progress.omitted);
+        if self.cx.params.get("partition").is_empty() {
+            for index in (0..partition_count).filter(|it| omitted.binary_search(it).is_err()) {
+                let whole = Span::new(index, 0, i64::MAX);
+                self.progress.spans.entry(index).or_insert(whole);
+            }
+        }
+        self.find_bounds(omitted).await
+    }
+
     /// The same search from its start, at another path.
     pub(super) fn url(&self, path: &str, more: &[(&str, &str)]) -> String {
         let own = PARAMS.map(|name| (name, self.cx.params.get(name)));

@@ -136,6 +136,7 @@ impl Stream {
         }
         // A tail outlasts elections and restarts.
         self.search.failed.clear();
+        self.search.extend_tail().await?;
         let mut hits = self.search.step(self.room).await?;
         self.room -= hits.len();
         hits.reverse();

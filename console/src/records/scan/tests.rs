@@ -74,7 +74,7 @@ proptest! {
     fn the_steps_find_each_hit_once_and_in_order(
         sizes in vec((0..100_i64, 1..300_usize), 1..6),
         (start, length) in (0..300_i64, 1..2000_i64),
-        (is_backward, batches_per_read, hits_max, patience) in (any::<bool>(), 1..4_usize, 1..9_usize, 20..500_u32),
+        (is_backward, batches_per_read, hits_max, calls_per_step) in (any::<bool>(), 1..4_usize, 1..9_usize, 20..500_u32),
     ) {
         let (mut log, mut end, mut expected) = (Vec::new(), 0, Vec::new());
         for (hole, count) in sizes {
@@ -91,7 +91,7 @@ proptest! {
             let from = next_read(&span, order);
             let read = log.iter().filter(|it| from <= it.header().last_offset()).take(batches_per_read);
             let bytes = read.flat_map(|it| it.bytes().to_vec()).collect();
-            let found = scan(&query, span, bytes, &|| calls.replace(calls.get() + 1).is_multiple_of(patience));
+            let found = scan(&query, span, bytes, &|| calls.replace(calls.get() + 1).is_multiple_of(calls_per_step));
             let mut scanned = Scanned { hits: found.hits, spans: vec![found.span], ..Scanned::default() };
             scanned.trim(order, hits_max, Surplus::Keep);
             offsets.extend(scanned.hits.iter().map(|it| it.offset));
