@@ -87,7 +87,7 @@ pub(crate) async fn furthest_behind(cx: &Cx) -> Markup {
     }
     let table = Table::new(cx, "behind", rows)
         .column("Group", list::Row::link)
-        .column("State", |row| state_badge(&row.group.state))
+        .column("State", list::Row::state_cell)
         .number("Lag", list::Row::lag_cell)
         .number("Lag in time", |row| row.age.cell());
     ui::card("Groups furthest behind", table.render())

@@ -54,6 +54,10 @@ pub struct Summary {
     pub lagging_count: usize,
     /// Some of those partitions, in the groups that are furthest behind.
     pub lagging: Vec<Position>,
+    /// The longest [`Commit::standing_ms`], as of the last sample.
+    pub standing_ms: i64,
+    /// As in [`Detail`].
+    pub usual_standing_ms: i64,
 }
 
 /// Records a second over about the last minute, in the partitions for which a group has offsets.

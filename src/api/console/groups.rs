@@ -73,9 +73,9 @@ pub(super) async fn list(
                 summary.lagging = lagging(group, &ends, room.min(LAGGING_OF_GROUP_MAX));
                 room -= summary.lagging.len();
             }
-            let progress = progress.get(&group.id);
-            let progress = progress.filter(|it| it.topic_count() == group.topics.len());
-            summary.rates = progress.and_then(|it| it.rates());
+            if let Some(progress) = progress.get(&group.id) {
+                progress.complete_summary(&mut summary);
+            }
             summary
         });
         List {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use console::reports::groups::{CONSUMED, Detail, LAG, Rates};
+use console::reports::groups::{CONSUMED, Detail, LAG, Rates, Summary};
 use coordinator::group::stats::GroupView;
 
 use super::Sample;
@@ -79,7 +79,7 @@ pub(super) fn sample(broker: &Arc<Broker>, now: i64) {
 
 impl Progress {
     /// `None` before the second sample.
-    pub(crate) fn rates(&self) -> Option<Rates> {
+    fn rates(&self) -> Option<Rates> {
         let [produced, consumed, seconds] = self.recent;
         (0.0 < seconds).then(|| Rates {
             produced: produced / seconds,
@@ -87,9 +87,14 @@ impl Progress {
         })
     }
 
-    /// How many topics the rates are about.
-    pub(crate) fn topic_count(&self) -> usize {
-        self.topic_count
+    /// Adds what the samples show to a group's summary, unless that has only some of the group's topics.
+    pub(crate) fn complete_summary(&self, summary: &mut Summary) {
+        if summary.topics.len() == self.topic_count {
+            let since = self.lagging.iter().map(|it| it.standing_since).min();
+            summary.standing_ms = since.map_or(0, |since| self.sampled_ms - since);
+            summary.usual_standing_ms = self.pace.0;
+            summary.rates = self.rates();
+        }
     }
 
     /// Adds what the samples show to a group's current state.

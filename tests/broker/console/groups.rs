@@ -167,7 +167,7 @@ fn one_group_is_stuck_on_a_record_and_another_waits_for_a_transaction() {
     until_shown(
         &root,
         "/topic/groups?name=orders",
-        "billing consumer Stable orders 1 0/s 3",
+        "billing consumer Stable, stalled orders 1 0/s 3",
     );
 
     let bob = console_of(&broker, "bob");

@@ -9,12 +9,12 @@ use futures_util::future::join;
 use maud::{Markup, html};
 use network::clock;
 
-use super::{Missing, inspect, state_badge, topic_links};
+use super::{Missing, inspect, state_badge, topic_links, verdict::pause_max_ms};
 use crate::{
     context::Cx,
     pages::words::{key, known},
     reports::groups::{Groups, Log, Next, Outcomes, QueuePartition, Queues, SHARE, Summary},
-    ui::{self, Descending, Table, fmt, link},
+    ui::{self, Descending, Level, Table, fmt, link},
 };
 
 /// The most partitions of queues whose first record is read.
@@ -129,7 +129,7 @@ impl Listing {
             .sorted_by(|row| row.group.id.clone())
             .column("Kind", |row| row.group.kind.clone())
             .sorted_by(|row| row.group.kind.clone())
-            .column("State", |row| state_badge(&row.group.state))
+            .column("State", Row::state_cell)
             .sorted_by(|row| row.group.state.clone())
             .column("Topics", Row::topics_cell)
             .number("Members", |row| row.group.member_count)
@@ -179,6 +179,19 @@ impl Row {
         match self.group.kind == SHARE {
             true => link::queue(&self.group.id),
             false => link::group(&self.group.id),
+        }
+    }
+
+    /// Kafka calls a group stable also while it gets nowhere. The group's page has the cause.
+    pub(super) fn state_cell(&self) -> Markup {
+        let group = &self.group;
+        // A lag without an age may be only transaction markers.
+        let is_stalled = group.state == "Stable"
+            && Some(0) < self.age.ms()
+            && pause_max_ms(&group.kind, group.usual_standing_ms) <= group.standing_ms;
+        match is_stalled {
+            true => ui::badge(Level::Warning, "Stable, stalled"),
+            false => state_badge(&group.state),
         }
     }
 

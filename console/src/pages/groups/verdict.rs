@@ -430,13 +430,18 @@ impl Facts<'_> {
     }
 
     fn pause_max_ms(&self) -> i64 {
-        let least_ms = if self.kind == "streams" {
-            STREAMS_PAUSE_MS
-        } else {
-            0
-        };
-        2 * self.usual_standing_ms.max(least_ms) + PAUSE_MS
+        pause_max_ms(self.kind, self.usual_standing_ms)
     }
+}
+
+/// The shortest pause that counts as trouble for a group of this kind and pace.
+pub(super) fn pause_max_ms(kind: &str, usual_standing_ms: i64) -> i64 {
+    let least_ms = if kind == "streams" {
+        STREAMS_PAUSE_MS
+    } else {
+        0
+    };
+    2 * usual_standing_ms.max(least_ms) + PAUSE_MS
 }
 
 /// How long `amount` lasts at a rate. `None` unless the rate is positive.
