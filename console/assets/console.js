@@ -183,7 +183,7 @@ function options(Plot, element, { unit, series }) {
     height: element.clientHeight,
     ms: 1,
     tzDate: (ms) => Plot.tzDate(new Date(ms), "Etc/UTC"),
-    padding: [8, 24, 0, 0],
+    padding: [8, 30, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false }, sync: { key: "page" } },
     scales: { y: { range: (_, __, max) => [0, Math.max(max * 1.1, incrs || unit === "Count" ? 4 : 1)] } },

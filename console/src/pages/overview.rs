@@ -53,6 +53,7 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
     let (topic_count, partitions) = own.fold((0, 0), |(topics, sum), it| {
         (topics + 1, sum + it.partitions.len())
     });
+    let internal = survey.health.partitions.saturating_sub(partitions);
     let [bytes_in, bytes_out, records_in] =
         [BYTES_IN, BYTES_OUT, RECORDS_IN].map(|metric| Line::sum(survey.lines(metric)));
     let p99 = Line::combine(survey.lines(PRODUCE_P99), f32::max);
@@ -73,7 +74,10 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
         (ui::stats(&[
             ("Brokers", html! { a href="/nodes" { (running.count()) " of " (survey.brokers.len()) } }),
             ("Topics", html! { a href="/topics" { (count(topic_count)) } }),
-            ("Partitions", html! { (count(partitions)) }),
+            ("Partitions", html! {
+                (count(partitions))
+                @if 0 < internal { " " small.muted { "+ " (count(internal)) " internal" } }
+            }),
             ("In", rate(&bytes_in)),
             ("Out", rate(&bytes_out)),
         ]))
