@@ -285,7 +285,9 @@ fn unavailable(broker: &Broker, code: ErrorCode) -> rest::Error {
 fn reason(topic: &str, code: ErrorCode) -> String {
     match code {
         ErrorCode::UnknownTopicOrPartition => {
-            format!("The topic {topic} does not exist yet. The broker's log says why.")
+            format!(
+                "The topic {topic} does not exist yet. Its creation needs as many brokers as offsets.topic.replication.factor says."
+            )
         }
         ErrorCode::TopicAuthorizationFailed => {
             format!("The principal of this broker needs READ on the topic {topic}.")

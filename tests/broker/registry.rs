@@ -91,6 +91,29 @@ fn the_registry_opens_the_topic_of_another_one_and_skips_what_it_cannot_read() {
 }
 
 #[test]
+fn nothing_is_registered_in_a_topic_that_could_lose_schemas() {
+    for (partition_count, policy, remedy) in [
+        (1, "delete", "cleanup.policy=compact"),
+        (1, "compact,delete", "cleanup.policy=compact"),
+        (2, "compact", "one partition"),
+    ] {
+        let broker = TestBroker::start();
+        let configs = [("cleanup.policy", policy)];
+        (broker.client()).create_topic_with(TOPIC, partition_count, &configs);
+        let key = r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#;
+        let value = json!({"id": 41, "schema": record("A")}).to_string();
+        assert_eq!(produce(&broker, key, &value), 0);
+
+        let broker = broker.restart(&[REGISTRY]);
+        let registry = broker.registry();
+        assert_eq!(registry.register("s", "AVRO", &record("A")), 41);
+        let refusal = post(&registry, "t", "B");
+        assert_eq!(refusal.status, 422, "{policy}");
+        assert!(refusal.body.contains(remedy), "{}", refusal.body);
+    }
+}
+
+#[test]
 fn no_client_can_change_the_topic_while_the_registry_is_on() {
     let broker = TestBroker::start_with(&[REGISTRY]);
     broker.registry().register("s", "AVRO", &record("A"));

@@ -168,7 +168,7 @@ impl Types {
             .or_else(|| self.search(scope, name, named));
         kind.ok_or_else(|| {
             Invalid::new(format_args!(
-                "unknown type '{name}' in '{}'",
+                "unknown type '{name}' in '{}': an imported one needs a reference whose name is the import's path",
                 self[scope].name
             ))
         })

@@ -9,8 +9,10 @@ use hyper::Method;
 use network::clock;
 use protocol::{batch::Builder, error::ErrorCode};
 use registry::rest::{self, Decision};
+use replication::partition::Partition;
 use storage::producers::Origin;
 use tokio::time::{sleep, timeout_at};
+use tracing::warn;
 
 use super::{
     BACKOFF, Call, NOT_PERMITTED, Registry, Response, Snapshot, decide, forwarding, unavailable,
@@ -142,6 +144,12 @@ impl Registry {
         if decision.records.is_empty() {
             return Ok(decision.response);
         }
+        if let Some(why) = unsafe_topic(broker, &partition) {
+            if broker.is_new_fault(&why) {
+                warn!("the schema registry refuses changes: {why}");
+            }
+            return Ok(rest::Error::new(NOT_PERMITTED, why).response());
+        }
         let batch = batch.build().ok_or(ErrorCode::MessageTooLarge)?;
         let appended = partition.append_own(&batch, target.leader_epoch, Origin::Client, now);
         let appended = appended.map_err(code_of)?;
@@ -153,4 +161,20 @@ impl Registry {
         let _ = self.read_from(broker, target).await;
         Ok(decision.response)
     }
+}
+
+/// Why an id could get a second meaning. The topic may have been created while the registry was off, and nothing guarded it.
+fn unsafe_topic(broker: &Broker, partition: &Partition) -> Option<String> {
+    let topic = &partition.name().topic;
+    if 1 < broker.image().topic(topic)?.partitions.len() {
+        return Some(format!(
+            "The topic {topic} must have one partition, because the others are not read. Copy all of its records into a compacted topic \
+             with one, and name that in sordini.registry.topic."
+        ));
+    }
+    partition.log().config().delete.then(|| {
+        format!(
+            "The topic {topic} needs cleanup.policy=compact, because a node without sordini.registry.listener would delete its old schemas."
+        )
+    })
 }

@@ -23,6 +23,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini::broker::producer_ids",
     "sordini::broker::refusals",
     "sordini::broker::registry::reading",
+    "sordini::broker::registry::writing",
     "sordini::broker::running",
     "sordini::broker::start",
     "sordini::broker::start::binding",
