@@ -361,7 +361,7 @@ impl fmt::Display for Valid {
             Valid::Servers => f.write_str("host:port,host:port,..."),
             Valid::OffsetReset => f.write_str("[latest, earliest, by_duration:PnDTnHnMn.nS]"),
             Valid::Address => {
-                f.write_str("an IP address and a port such as 0.0.0.0:9404, or nothing")
+                f.write_str("an IP address and a port as in 0.0.0.0:PORT, or nothing")
             }
         }
     }

@@ -23,6 +23,22 @@ fn a_node_that_is_told_nothing_serves_plaintext_on_9092_from_the_working_directo
     assert_eq!(config.warnings(), [""; 0]);
 }
 
+#[test]
+fn a_host_that_no_header_could_match_is_refused() {
+    for service in ["console", "registry"] {
+        let load_with = |hosts| {
+            let file =
+                format!("sordini.{service}.listener=0.0.0.0:1\nsordini.{service}.hosts={hosts}");
+            load(&file, &[], &[])
+        };
+        assert!(load_with("a.example.com,*").is_ok());
+        for hosts in ["a.example.com:8081", "http://a", "a,*.example.com"] {
+            let refusal = load_with(hosts).expect_err(hosts).to_string();
+            assert!(refusal.contains("without a scheme"), "{refusal}");
+        }
+    }
+}
+
 /// As in the image: a configuration that sets anything must set everything that differs from Kafka's own defaults.
 #[test]
 fn built_in_values_count_only_while_nothing_is_set() {
