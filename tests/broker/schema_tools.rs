@@ -265,6 +265,17 @@ fn a_record_that_cannot_be_decoded_is_named_and_skipped_only_on_request() {
 }
 
 #[test]
+fn a_property_of_confluents_tools_gets_a_warning() {
+    let broker = TestBroker::start();
+    let property = "--property schema.registry.url=http://localhost:8081";
+    for tool in ["produce", "consume --from-beginning --max-messages 1"] {
+        let line = format!("{tool} -b {} --topic t {property}", broker.address);
+        let (_, said, code) = run(&line.split(' ').collect::<Vec<_>>(), "1\n");
+        assert!(code == 0 && said.contains("--registry"), "{tool}: {said}");
+    }
+}
+
+#[test]
 fn the_brokers_reason_against_a_record_is_shown_with_its_line() {
     let shell = Shell::start(&[]);
     let compact = [("cleanup.policy", "compact")];

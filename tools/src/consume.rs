@@ -151,6 +151,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let (file, pairs) = (options.consumer_config.as_ref(), &options.command_property);
     let properties = options.connection.properties(file, pairs)?;
     let config = config(&options, properties.clone(), &mut settings, console)?;
+    crate::warn_of_schema_properties(&options.formatting.formatter_property, console);
     let printer = Printer::new(&options.formatting, &options.connection, &properties)?;
     let subscription = match (options.topic.clone(), options.partition) {
         (Some(topic), Some(index)) => Subscription::Partition((topic, index)),

@@ -435,6 +435,16 @@ fn warn_of_retries(warning: Option<String>, console: &mut Console) {
     }
 }
 
+/// Kafka's tools pass over a property that they do not know. Whoever gives one of Confluent's tools expects serialized records.
+fn warn_of_schema_properties(properties: &[String], console: &mut Console) {
+    let keys = properties.iter().filter_map(|it| it.split('=').next());
+    for key in keys.filter(|it| it.starts_with("schema.registry.") || it.contains(".schema")) {
+        console.error(&format!(
+            "The property {key} has no effect. For records with a schema, use --registry URL."
+        ));
+    }
+}
+
 /// The value of an option that must be there.
 fn required<'a, T: ?Sized>(value: Option<&'a T>, option: &str) -> Result<&'a T, Failure> {
     value.ok_or_else(|| Failure::Usage(format!("Missing required argument \"[{option}]\"")))

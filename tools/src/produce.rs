@@ -154,6 +154,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         )));
     }
     let format = format(&options)?;
+    crate::warn_of_schema_properties(&options.reader_property, console);
     let mut settings = options.connection.settings("sordini-produce")?;
     let mut properties = properties(&options)?;
     for warning in adapt(&mut properties) {
