@@ -341,11 +341,11 @@ impl Fetcher {
         session.epoch = OPEN;
         self.look_up_soon();
         match refusal.code {
-            // Retention has passed the position, or the log was truncated: continue from the earliest offset.
+            // Retention has passed the position, or the log was truncated: continue from the earliest offset. That is out of range too
+            // if the metadata of remote segments is lost, so the lookup keeps its pause.
             ErrorCode::OffsetOutOfRange => {
                 self.positions.remove(&partition);
                 self.unplaced.insert(partition, EARLIEST);
-                self.look_up_at = Some(Instant::now());
                 Ok(())
             }
             code if code.is_retriable() => Ok(()),

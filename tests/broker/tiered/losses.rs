@@ -13,6 +13,7 @@ use super::{
     s3::Fault,
     until, until_equal,
 };
+use crate::tools::run;
 
 /// The bucket is searched for objects without metadata once in 1,000 rounds.
 const FAST_ROUNDS: &str = "remote.log.manager.task.interval.ms=2";
@@ -205,6 +206,12 @@ fn a_lost_metadata_topic_deletes_no_object() {
     assert_eq!(t.offset(EARLIEST), 0);
     assert_eq!(t.error_at(0), Some(ErrorCode::OffsetOutOfRange));
     assert_eq!(t.read(18, UNCOMMITTED), t.written(18, UNCOMMITTED));
+
+    // Its start is out of range again after each reset.
+    let address = cluster.bootstrap()[&1];
+    let consume = format!("consume -b {address} --topic t --from-beginning --timeout-ms 500");
+    let (_, said, _) = run(&consume.split(' ').collect::<Vec<_>>(), "");
+    assert!(said.contains("a total of 0 messages"), "{said}");
 }
 
 #[test]
