@@ -286,6 +286,20 @@ fn only_what_was_previewed_and_named_is_deleted() {
 }
 
 #[test]
+fn the_removal_of_an_unlimited_retention_gets_a_warning() {
+    let broker = TestBroker::start_with(&[CONSOLE]);
+    let mut client = broker.client();
+    client.create_topic_with("audit", 1, &[("retention.ms", "-1")]);
+    client.create_topic("clicks", 1);
+    let warns = |topic| {
+        let target =
+            format!("set-config?type=topics&name={topic}&key=retention.ms&operation=delete");
+        (preview(&broker.console(), &target).text()).contains("may delete records")
+    };
+    assert!(warns("audit") && !warns("clicks"));
+}
+
+#[test]
 fn the_value_of_a_secret_setting_is_never_shown() {
     let broker = TestBroker::start_with(&[CONSOLE]);
     let target = "set-config?type=brokers&name=1&key=listener.name.a.ssl.key.password&value=geheim";

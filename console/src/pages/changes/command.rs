@@ -7,6 +7,9 @@ use security::escape::is_special;
 
 use crate::{context::Cx, ui};
 
+/// Stands for a password, which no page shows.
+const PASSWORD: &str = r#""$PASSWORD""#;
+
 #[derive(Clone)]
 pub(super) struct Command {
     /// Quoted already.
@@ -57,7 +60,7 @@ impl Command {
     /// An option whose value has the shell's variable `PASSWORD` between `parts`.
     pub(super) fn option_with_password(mut self, name: &str, parts: &[String]) -> Self {
         let parts: Vec<String> = parts.iter().map(|it| Quoted(it).to_string()).collect();
-        self.line += &format!(" --{name} {}", parts.join("\"$PASSWORD\""));
+        self.line += &format!(" --{name} {}", parts.join(PASSWORD));
         self
     }
 
@@ -77,6 +80,7 @@ impl Command {
             @if self.exists {
                 (ui::command(self))
                 p.muted { "With TLS or SASL, add " code { "--command-config" } " and your client's properties file." }
+                @if self.line.contains(PASSWORD) { p.muted { "Set the shell's variable " code { "PASSWORD" } " first." } }
             } @else {
                 p.muted { "The options of " code { "sordini" } " cannot express this change." }
             }

@@ -115,7 +115,7 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
         code { (key) } @if is_set { " is set for " } @else { " is no longer set for " } (subject) "."
         @if form.get("type") == "broker-loggers" { " The change lasts until the node restarts." }
     };
-    let may_delete = may_delete_records(key, old_value, new_value);
+    let may_delete = (is_set || has_own) && may_delete_records(key, old_value, new_value);
     let (command, basis) = (command(&cx, &form, is_asked), format!("{old_value:?}"));
     let (done, key) = (format!("Changed {key} for {subject}."), key.to_owned());
     let mut plan = Plan::new(&cx, command, back, move |client, secret| async move {
@@ -192,10 +192,11 @@ fn command(cx: &Cx, form: &Params, has_password: bool) -> Command {
     }
 }
 
-/// Whether the change shortens the retention, or adds a cleanup policy.
+/// Whether the change shortens the retention, adds a cleanup policy, or ends tiering. `None` is a default whose value is unknown.
 fn may_delete_records(key: &str, old: Option<&str>, new: Option<&str>) -> bool {
     let limit = |value: Option<&str>| value?.parse::<u64>().ok();
     match key.strip_prefix("log.").unwrap_or(key) {
+        "retention.ms" if new.is_none() => true,
         "retention.ms" | "retention.bytes" => {
             limit(new).is_some_and(|new| limit(old).is_none_or(|old| new < old))
         }
@@ -203,6 +204,11 @@ fn may_delete_records(key: &str, old: Option<&str>, new: Option<&str>) -> bool {
             let has = |value: Option<&str>| value.is_some_and(|it| it.contains(policy));
             has(new) && !has(old)
         }),
+        "remote.storage.enable" => {
+            let is_on =
+                |value: Option<&str>| value.is_some_and(|it| it.eq_ignore_ascii_case("true"));
+            is_on(old) && !is_on(new)
+        }
         _ => false,
     }
 }
@@ -279,6 +285,8 @@ mod tests {
             ("log.retention.bytes", "-1", "5", true),
             ("cleanup.policy", "compact", "compact,delete", true),
             ("cleanup.policy", "compact,delete", "compact", false),
+            ("remote.storage.enable", "true", "False", true),
+            ("remote.storage.enable", "false", "true", false),
             ("segment.ms", "1000", "1", false),
         ] {
             let verdict = may_delete_records(key, Some(old), Some(new));

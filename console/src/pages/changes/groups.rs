@@ -141,7 +141,7 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
         client.commit(&id, &Committer::NOBODY, &new).await?;
         Ok(done)
     });
-    let creates = html! { "There is no such group yet. The reset creates it." };
+    let creates = html! { "There is no group of this kind and name. The reset creates it, unless a group of another kind has the name." };
     let plan = plan.effect(effect).warning_if(0 < skipped, skips);
     let plan = plan.warning_if(is_new, creates).basis(basis);
     Ok(plan.details("Offsets", details))

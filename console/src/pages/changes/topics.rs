@@ -1,6 +1,6 @@
 //! Creating and deleting topics, adding partitions, and deleting records.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use client::{Client, Partition, leaderless, refused, topic_name};
 use kafka_protocol::messages::{
@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
     delete_topics_request::DeleteTopicState,
 };
 use maud::html;
+use replication::cluster::Topic;
 use serde_json::json;
 
 use super::{
@@ -22,6 +23,7 @@ use super::{
 };
 use crate::{
     context::{Cx, Params},
+    pages::topics::is_internal,
     ui::{self, Failure, Finding, Level, Section, link},
 };
 
@@ -148,8 +150,19 @@ async fn send_create(
     Ok((result.num_partitions, result.replication_factor))
 }
 
+/// The form's topic, unless a deletion from it would damage the cluster.
+fn topic_of_users(cx: &Cx, form: &Params) -> Result<Arc<Topic>, Failure> {
+    let topic = offsets::topic(cx, form)?;
+    match is_internal(&cx.config(), &topic.name) {
+        true => Err(invalid(
+            "The brokers keep their own state in this topic, so the console deletes nothing from it.",
+        )),
+        false => Ok(topic),
+    }
+}
+
 async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
-    let topic = offsets::topic(&cx, &form)?;
+    let topic = topic_of_users(&cx, &form)?;
     let (name, id) = (form.get("topic"), topic.id);
     let partitions = offsets::partitions(&topic, &form)?;
     // A topic whose leaders are gone can still be deleted.
@@ -162,7 +175,6 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
         }
     };
     let losses = losses(&cx, name, &logs.unwrap_or_default(), true).await;
-    let is_internal = protocol::topic_name::is_internal(name);
     // The tool takes a regular expression.
     let command = Command::new(&cx, "topics")
         .words("--delete")
@@ -177,9 +189,8 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
         }
         Ok(format!("Deleted the topic {}.", topic.name))
     });
-    let warning = html! { "The brokers keep the state of groups or transactions in this topic." };
-    let plan = plan.effect(effect).warning_if(is_internal, warning);
-    Ok(plan.findings(losses).basis(id).confirmed_by(name))
+    let plan = plan.effect(effect).findings(losses);
+    Ok(plan.basis(id).confirmed_by(name))
 }
 
 async fn add_partitions(cx: Cx, form: Params) -> Result<Plan, Failure> {
@@ -217,7 +228,7 @@ async fn add_partitions(cx: Cx, form: Params) -> Result<Plan, Failure> {
 }
 
 async fn delete_records(cx: Cx, form: Params) -> Result<Plan, Failure> {
-    let topic = offsets::topic(&cx, &form)?;
+    let topic = topic_of_users(&cx, &form)?;
     let (name, wanted) = (form.get("topic"), form.number::<i64>("offset")?);
     let mut doomed = offsets::logs(&cx, &offsets::partitions(&topic, &form)?).await?;
     let (pinned, mut basis) = (offsets::pinned(&form), format!("{}\n", topic.id));
