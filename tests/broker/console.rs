@@ -18,7 +18,7 @@ use crate::common::{http::Http, nodes::PATIENCE};
 
 /// Returns the text of the page as soon as it has `part`.
 #[track_caller]
-fn until_shown(console: &Http, target: &str, part: &str) -> String {
+pub(crate) fn until_shown(console: &Http, target: &str, part: &str) -> String {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let text = console.get(target).text();

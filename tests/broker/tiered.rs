@@ -5,6 +5,7 @@
 
 mod check;
 mod cluster;
+mod console;
 mod copying;
 mod crashes;
 mod losses;

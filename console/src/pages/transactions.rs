@@ -91,6 +91,7 @@ async fn all(cx: Cx) -> Page {
         },
     }));
     let empty = html! { "No transaction that you may see is open. One appears here from a transactional producer's first write until its commit or abort." };
+    let has_table = !rows.is_empty() || unowned.is_empty();
     let table = Table::new(&cx, "", rows)
         .search(|row| &row.transaction.id)
         .column("Transactional id", |row| {
@@ -115,9 +116,9 @@ async fn all(cx: Cx) -> Page {
         .empty(ui::empty(empty, None));
     let body = html! {
         (ui::findings(findings))
-        (ui::card("", table.render()))
+        @if has_table { (ui::card("", table.render())) }
         @if !unowned.is_empty() {
-            @let title = if open.is_complete { "Hanging transactions" } else { "Open in a partition, and not in the list above" };
+            @let title = if open.is_complete { "Hanging transactions" } else { "Open in a partition, and not listed by a coordinator" };
             (ui::card(title, holds_table(&cx, unowned, &readers, open.is_complete)))
         }
     };

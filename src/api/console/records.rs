@@ -197,9 +197,14 @@ impl Step {
         if span.is_empty() || high_watermark <= span.start {
             return Ok(None);
         }
+        // The newest records must not depend on remote storage.
+        let local_start = log.local_start_offset();
+        if local_start < span.end {
+            span.window = span.window.min(span.end - local_start);
+        }
         let (span, offset) = (*span, scan::next_read(span, self.query.order));
         let mut remote = None;
-        if offset < log.local_start_offset() {
+        if offset < local_start {
             remote = self.read_remote(&partition, offset).await?;
             if remote.is_none() {
                 return Ok(None);

@@ -164,7 +164,7 @@ impl Cluster {
         settings.push(format!("sordini.metrics.listener={}", self.metrics[&id]));
         if self.metrics.len() == 1 {
             settings.push(format!("listeners=PLAINTEXT://{}", self.bootstrap()[&id]));
-            settings.push("sordini.console.listener=".to_owned());
+            settings.insert(0, "sordini.console.listener=".to_owned());
             self.nodes.start_with(id, settings.into_iter());
         } else {
             let settings: Vec<&str> = settings.iter().map(String::as_str).collect();

@@ -1,0 +1,47 @@
+//! The web console on a tiered topic.
+
+use std::{fs, net::SocketAddr};
+
+use tiered::metadata::TOPIC as METADATA_TOPIC;
+
+use super::cluster::Cluster;
+use crate::{common::http::Http, console::until_shown};
+
+fn start() -> (Cluster, Http) {
+    let mut cluster = Cluster::new(1, &[]);
+    // No other test uses the node's host.
+    let address = SocketAddr::new(cluster.bootstrap()[&1].ip(), 9480);
+    (cluster.settings).push(format!("sordini.console.listener={address}"));
+    let console = Http::new(address).with("Sec-Fetch-Site", "same-origin");
+    (cluster.started(), console)
+}
+
+#[test]
+fn a_search_finds_a_record_in_the_bucket_from_either_end() {
+    let (cluster, console) = start();
+    cluster.create_offloaded(3);
+    for from in ["newest", "oldest"] {
+        let target = format!("/topic/records?name=t&from={from}&filter=%22t-0+8+%22");
+        until_shown(&console, &target, "offset 7 of t-0");
+    }
+}
+
+#[test]
+fn the_newest_records_are_shown_while_the_bucket_is_away() {
+    let (cluster, console) = start();
+    cluster.create_offloaded(2);
+    fs::rename(cluster.bucket.path(), cluster.nodes.home(1).join("away")).unwrap();
+    let text = until_shown(&console, "/topic/records?name=t", "t-0 13 ");
+    assert!(text.contains("Records of t-0 are missing here"), "{text}");
+}
+
+#[test]
+fn nothing_is_deleted_from_the_metadata_topic() {
+    let (cluster, console) = start();
+    cluster.create_offloaded(1);
+    for action in ["/change/delete-topic", "/change/delete-records"] {
+        let response = console.call("POST", action, &format!("topic={METADATA_TOPIC}"));
+        assert_eq!(response.status, 400, "{action}");
+        assert!(response.text().contains("their own state"), "{action}");
+    }
+}
