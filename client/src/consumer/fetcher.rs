@@ -44,6 +44,8 @@ pub(super) struct Fetcher {
     positions: BTreeMap<Partition, i64>,
     /// The starting points (-1 end, -2 start) of partitions whose offset is not known yet.
     unplaced: BTreeMap<Partition, i64>,
+    /// The former positions of those that a broker has refused.
+    out_of_range: BTreeMap<Partition, i64>,
     /// By leader.
     sessions: BTreeMap<i32, Session>,
     /// When to look up offsets and leaders. `None` while every partition is in a session.
@@ -74,6 +76,7 @@ impl Fetcher {
             config,
             positions: BTreeMap::new(),
             unplaced: BTreeMap::new(),
+            out_of_range: BTreeMap::new(),
             sessions: BTreeMap::new(),
             look_up_at: None,
             sizes: Samples::default(),
@@ -94,6 +97,7 @@ impl Fetcher {
     pub(super) fn forget_all(&mut self) {
         self.positions.clear();
         self.unplaced.clear();
+        self.out_of_range.clear();
         self.assign(BTreeMap::new());
     }
 
@@ -170,7 +174,16 @@ impl Fetcher {
         let leaderless = self.client.take_leaderless(&mut wanted).await?;
         for (partition, listed) in self.client.list_offsets(&wanted).await? {
             self.unplaced.remove(&partition);
-            self.positions.insert(partition, listed?.offset);
+            let offset = listed?.offset;
+            // The metadata of remote segments is lost, and no further reset would help.
+            if self.out_of_range.remove(&partition) == Some(offset) {
+                let (topic, index) = partition;
+                let message = format!(
+                    "{topic}-{index} starts at offset {offset}, but its leader does not find the records there"
+                );
+                return Err(Refusal::new(ErrorCode::OffsetOutOfRange, message).into());
+            }
+            self.positions.insert(partition, offset);
         }
         if let Some((topic, index)) = leaderless.keys().next() {
             let message = format!("{topic}-{index} has no leader");
@@ -341,11 +354,12 @@ impl Fetcher {
         session.epoch = OPEN;
         self.look_up_soon();
         match refusal.code {
-            // Retention has passed the position, or the log was truncated: continue from the earliest offset. That is out of range too
-            // if the metadata of remote segments is lost, so the lookup keeps its pause.
+            // Retention has passed the position, or the log was truncated: continue from the earliest offset.
             ErrorCode::OffsetOutOfRange => {
-                self.positions.remove(&partition);
+                self.out_of_range
+                    .extend(self.positions.remove_entry(&partition));
                 self.unplaced.insert(partition, EARLIEST);
+                self.look_up_at = Some(Instant::now());
                 Ok(())
             }
             code if code.is_retriable() => Ok(()),

@@ -207,11 +207,13 @@ fn a_lost_metadata_topic_deletes_no_object() {
     assert_eq!(t.error_at(0), Some(ErrorCode::OffsetOutOfRange));
     assert_eq!(t.read(18, UNCOMMITTED), t.written(18, UNCOMMITTED));
 
-    // Its start is out of range again after each reset.
     let address = cluster.bootstrap()[&1];
-    let consume = format!("consume -b {address} --topic t --from-beginning --timeout-ms 500");
-    let (_, said, _) = run(&consume.split(' ').collect::<Vec<_>>(), "");
-    assert!(said.contains("a total of 0 messages"), "{said}");
+    let consume = format!("consume -b {address} --topic t --from-beginning");
+    let (_, said, code) = run(&consume.split(' ').collect::<Vec<_>>(), "");
+    assert!(
+        code == 1 && said.contains("t-0 starts at offset 0"),
+        "{said}"
+    );
 }
 
 #[test]
