@@ -38,7 +38,7 @@ impl HttpListener {
         let (named, hosts) = (read.text(keys.security_listener), read.list(keys.hosts));
         let address = read.text(keys.listener).parse().ok()?;
         if (hosts.iter()).any(|it| it != "*" && it.contains([':', '/', '*'])) {
-            let why = "it takes host names without a scheme, a port or a wildcard, or * alone";
+            let why = "it takes host names without a scheme, a port or a wildcard, or * alone. IP addresses need no entry";
             read.refuse(keys.hosts, why);
         }
         // The service is bound once, by the static configuration. It must not block a later change of the listeners.

@@ -435,7 +435,7 @@ fn warn_of_retries(warning: Option<String>, console: &mut Console) {
     }
 }
 
-/// Kafka's tools pass over a property that they do not know. Whoever gives one of Confluent's tools expects serialized records.
+/// Kafka's tools pass over a property that they do not know. A user who sets a property of Confluent's tools expects serialized records.
 fn warn_of_schema_properties(properties: &[String], console: &mut Console) {
     let keys = properties.iter().filter_map(|it| it.split('=').next());
     for key in keys.filter(|it| it.starts_with("schema.registry.") || it.contains(".schema")) {

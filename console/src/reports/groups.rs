@@ -54,9 +54,11 @@ pub struct Summary {
     pub lagging_count: usize,
     /// Some of those partitions, in the groups that are furthest behind.
     pub lagging: Vec<Position>,
-    /// The longest [`Commit::standing_ms`], as of the last sample.
-    pub standing_ms: i64,
+    /// The [`Commit::standing_ms`] of each of `lagging`. Empty before the first sample.
+    #[serde(default)]
+    pub standing_ms: Vec<i64>,
     /// As in [`Detail`].
+    #[serde(default)]
     pub usual_standing_ms: i64,
 }
 

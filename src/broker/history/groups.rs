@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use console::reports::groups::{CONSUMED, Detail, LAG, Rates, Summary};
+use console::reports::groups::{CONSUMED, Detail, LAG, Position, Rates, Summary};
 use coordinator::group::stats::GroupView;
 
 use super::Sample;
@@ -90,8 +90,7 @@ impl Progress {
     /// Adds what the samples show to a group's summary, unless that has only some of the group's topics.
     pub(crate) fn complete_summary(&self, summary: &mut Summary) {
         if summary.topics.len() == self.topic_count {
-            let since = self.lagging.iter().map(|it| it.standing_since).min();
-            summary.standing_ms = since.map_or(0, |since| self.sampled_ms - since);
+            summary.standing_ms = (summary.lagging.iter().map(|at| self.standing_ms(at))).collect();
             summary.usual_standing_ms = self.pace.0;
             summary.rates = self.rates();
         }
@@ -103,16 +102,19 @@ impl Progress {
         detail.usual_standing_ms = self.pace.0;
         for commit in &mut detail.commits {
             let at = &commit.position;
-            let Some(sampled) = self.find(&at.topic, at.partition) else {
-                continue;
-            };
-            if at.offset == sampled.offset {
-                commit.standing_ms = self.sampled_ms - sampled.standing_since;
-            }
-            if at.offset < sampled.end {
+            commit.standing_ms = self.standing_ms(at);
+            if let Some(sampled) = self.find(&at.topic, at.partition)
+                && at.offset < sampled.end
+            {
                 commit.trailing_ms = self.sampled_ms - sampled.trailing_since;
             }
         }
+    }
+
+    fn standing_ms(&self, at: &Position) -> i64 {
+        let sampled = self.find(&at.topic, at.partition);
+        let sampled = sampled.filter(|it| it.offset == at.offset);
+        sampled.map_or(0, |it| self.sampled_ms - it.standing_since)
     }
 
     fn advance(
@@ -223,7 +225,7 @@ impl Totals {
 
 #[cfg(test)]
 mod tests {
-    use console::reports::groups::{Commit, Position};
+    use console::reports::groups::Commit;
     use coordinator::group::stats::TopicView;
 
     use super::*;

@@ -31,8 +31,9 @@ fn the_newest_records_are_shown_while_the_bucket_is_away() {
     let (cluster, console) = start();
     cluster.create_offloaded(2);
     fs::rename(cluster.bucket.path(), cluster.nodes.home(1).join("away")).unwrap();
-    let text = until_shown(&console, "/topic/records?name=t", "t-0 13 ");
-    assert!(text.contains("Records of t-0 are missing here"), "{text}");
+    for part in ["t-0 13 ", "Records of t-0 are missing here"] {
+        until_shown(&console, "/topic/records?name=t", part);
+    }
 }
 
 #[test]

@@ -30,6 +30,8 @@ pub(in crate::pages) struct Listing {
 pub(in crate::pages) struct Row {
     pub(in crate::pages) group: Summary,
     pub(in crate::pages) age: Age,
+    /// An offset stands before an unread record. Kafka calls such a group stable.
+    is_stalled: bool,
     /// Of a queue.
     pub(in crate::pages) outcomes: Outcomes,
 }
@@ -82,6 +84,7 @@ impl Listing {
         let rows = summaries.map(|group| Row {
             group,
             age: Age::Unknown,
+            is_stalled: false,
             outcomes: Outcomes::default(),
         });
         let mut rows: Vec<Row> = rows.collect();
@@ -116,6 +119,7 @@ impl Listing {
             let own;
             (own, logs) = logs.split_at(row.group.lagging.len());
             row.age = row.age_by(own, now);
+            row.is_stalled = is_stalled(&row.group, own);
         }
         self
     }
@@ -182,16 +186,10 @@ impl Row {
         }
     }
 
-    /// Kafka calls a group stable also while it gets nowhere. The group's page has the cause.
     pub(super) fn state_cell(&self) -> Markup {
-        let group = &self.group;
-        // A lag without an age may be only transaction markers.
-        let is_stalled = group.state == "Stable"
-            && Some(0) < self.age.ms()
-            && pause_max_ms(&group.kind, group.usual_standing_ms) <= group.standing_ms;
-        match is_stalled {
+        match self.is_stalled {
             true => ui::badge(Level::Warning, "Stable, stalled"),
-            false => state_badge(&group.state),
+            false => state_badge(&self.group.state),
         }
     }
 
@@ -273,6 +271,15 @@ pub(in crate::pages) fn age_cell(ms: Option<i64>) -> Markup {
     }))
 }
 
+/// `logs` belong to the group's listed lagging partitions. A lag may be only transaction markers, which nobody has to commit.
+fn is_stalled(group: &Summary, logs: &[Option<Log>]) -> bool {
+    let pause_max_ms = pause_max_ms(&group.kind, group.usual_standing_ms);
+    let has_record =
+        |log: &Option<Log>| log.is_some_and(|it| matches!(it.next, Next::Record { .. }));
+    let mut partitions = group.standing_ms.iter().zip(logs);
+    group.state == "Stable" && partitions.any(|(ms, log)| pause_max_ms <= *ms && has_record(log))
+}
+
 fn find<'a>(rows: &'a mut [Row], id: &str) -> Option<&'a mut Row> {
     let at = rows.binary_search_by(|row| row.group.id.as_str().cmp(id));
     rows.get_mut(at.ok()?)
@@ -309,6 +316,24 @@ mod tests {
     use crate::reports::groups::Rates;
 
     #[test]
+    fn a_group_is_stalled_only_where_it_stands_before_a_record() {
+        let group = Summary {
+            state: "Stable".to_owned(),
+            standing_ms: vec![60_000, 0],
+            ..Summary::default()
+        };
+        let (offset, timestamp) = (0, 0);
+        let [unread, markers] = [Next::Record { offset, timestamp }, Next::Nothing].map(|next| {
+            Some(Log {
+                next,
+                ..Log::default()
+            })
+        });
+        assert!(is_stalled(&group, &[unread, markers]));
+        assert!(!is_stalled(&group, &[markers, unread]));
+    }
+
+    #[test]
     fn an_age_says_whether_it_was_read_in_full_in_part_or_not_at_all() {
         let age = |timestamps: &[i64], rates| {
             let topics = vec![("t".to_owned(), 50)];
@@ -321,6 +346,7 @@ mod tests {
             let row = Row {
                 group,
                 age: Age::Unknown,
+                is_stalled: false,
                 outcomes: Outcomes::default(),
             };
             let log = |&timestamp| {

@@ -13,7 +13,7 @@ const TOKEN_SIZE_MAX: usize = 28 << 10;
 pub(super) struct Progress {
     /// The offsets that are left, by partition. No span is empty.
     pub(super) spans: BTreeMap<i32, Span>,
-    /// The partitions whose offsets could not be had at the start, in ascending order.
+    /// The partitions whose offsets could not be had, in ascending order. Only a tail tries again.
     pub(super) omitted: Vec<i32>,
     /// Of all spans at the start.
     pub(super) offset_count: u64,

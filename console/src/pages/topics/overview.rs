@@ -106,8 +106,10 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let params = [("topic", name)];
     let actions = html! {
         (ui::action(&cx, "Add partitions", "add-partitions", &params))
-        (ui::action(&cx, "Delete records", "delete-records", &params))
-        (ui::action(&cx, "Delete topic", "delete-topic", &params))
+        @if !super::is_internal(&config, name) {
+            (ui::action(&cx, "Delete records", "delete-records", &params))
+            (ui::action(&cx, "Delete topic", "delete-topic", &params))
+        }
     };
     let page = page.missing(&logs.missing).missing(&usage.missing);
     Ok(page.actions(actions).live().body(body))
