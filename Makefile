@@ -89,4 +89,4 @@ tiered-prerequisites:
 
 prerequisites:
 	@scripts/prerequisites
-	@test -d $(CARGO_TARGET_DIR)/release || echo "The first build takes about eleven minutes on two cores. Later starts take seconds."
+	@test -d $(CARGO_TARGET_DIR)/release || echo "The first build takes more than 11 minutes on two cores. Later starts take seconds."
