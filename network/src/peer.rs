@@ -155,8 +155,11 @@ impl Peer {
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let mut version = API_VERSIONS;
         loop {
-            self.send(version, &request, timeout).await?;
-            let body = self.receive::<ApiVersionsRequest>(version, timeout).await?;
+            let frame = self.encode(version, &request)?;
+            let header_version = ApiVersionsResponse::header_version(version);
+            let body = self
+                .exchange(frame, ApiKey::ApiVersions, header_version, timeout)
+                .await?;
             let refused = body.first_chunk::<2>().is_some_and(|code| {
                 i16::from_be_bytes(*code) == ErrorCode::UnsupportedVersion.code()
             });
@@ -226,10 +229,12 @@ impl Peer {
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, Error> {
-        self.send(version, request, timeout).await?;
-        let body = self.receive::<R>(version, timeout).await?;
-        let known = versions::in_codec(key::<R>(), version);
-        self.decode(body, key::<R>(), known)
+        let frame = self.encode(version, request)?;
+        let header_version = R::Response::header_version(version);
+        let body = self
+            .exchange(frame, key::<R>(), header_version, timeout)
+            .await?;
+        self.decode(body, key::<R>(), versions::in_codec(key::<R>(), version))
     }
 
     /// The same for a version that only `protocol::messages` knows: the body is written already, and comes back unread.
@@ -240,19 +245,14 @@ impl Peer {
         body: &[u8],
         timeout: Duration,
     ) -> Result<Bytes, Error> {
-        self.write(
-            request,
-            version,
-            request.request_header_version(version),
-            timeout,
-            |frame| {
-                frame.put_slice(body);
-                Ok(())
-            },
-        )
-        .await?;
-        self.read(request, request.response_header_version(version), timeout)
-            .await
+        let mut frame = BytesMut::with_capacity(USUAL_SIZE);
+        let header_version = request.request_header_version(version);
+        self.put_frame(&mut frame, request, version, header_version, &|frame| {
+            frame.put_slice(body);
+            Ok(())
+        })?;
+        let header_version = request.response_header_version(version);
+        self.exchange(frame, request, header_version, timeout).await
     }
 
     /// Sends a request that has no response: a Produce with `acks=0`.
@@ -262,24 +262,32 @@ impl Peer {
         request: &R,
         timeout: Duration,
     ) -> Result<(), Error> {
-        let header_version = R::header_version(version);
-        self.write(key::<R>(), version, header_version, timeout, |frame| {
-            let encoded = request.encode(frame, versions::in_codec(key::<R>(), version));
-            encoded.map_err(|err| err.to_string())
-        })
-        .await
+        let frame = self.encode(version, request)?;
+        self.write(frame, timeout).await
     }
 
-    async fn write(
-        &mut self,
-        request: ApiKey,
-        version: i16,
-        header_version: i16,
-        timeout: Duration,
-        body: impl FnOnce(&mut BytesMut) -> Result<(), String>,
-    ) -> Result<(), Error> {
+    fn encode<R: Request>(&mut self, version: i16, request: &R) -> Result<BytesMut, Error> {
         let mut frame = BytesMut::with_capacity(USUAL_SIZE);
-        self.put_frame(&mut frame, request, version, header_version, body)?;
+        self.put_request(&mut frame, version, request)?;
+        Ok(frame)
+    }
+
+    /// Sends a frame, and returns the body of its response. Not generic, so that it is compiled once for all types of requests.
+    async fn exchange(
+        &mut self,
+        frame: BytesMut,
+        request: ApiKey,
+        response_header_version: i16,
+        timeout: Duration,
+    ) -> Result<Bytes, Error> {
+        self.write(frame, timeout).await?;
+        match tokio::time::timeout(timeout, self.frame(request)).await {
+            Ok(frame) => self.body(frame?, response_header_version, self.correlation_id),
+            Err(_) => Err(silent(&self.address, timeout)),
+        }
+    }
+
+    async fn write(&mut self, frame: BytesMut, timeout: Duration) -> Result<(), Error> {
         let stream = match &mut self.transport {
             Transport::Stream(stream) => stream,
             Transport::Relay(_, request) => {
@@ -294,13 +302,26 @@ impl Peer {
     }
 
     /// Appends a request with the next correlation id to `out`.
+    fn put_request<R: Request>(
+        &mut self,
+        out: &mut BytesMut,
+        version: i16,
+        request: &R,
+    ) -> Result<(), Error> {
+        let key = key::<R>();
+        self.put_frame(out, key, version, R::header_version(version), &|frame| {
+            let encoded = request.encode(frame, versions::in_codec(key, version));
+            encoded.map_err(|err| err.to_string())
+        })
+    }
+
     fn put_frame(
         &mut self,
         out: &mut BytesMut,
         request: ApiKey,
         version: i16,
         header_version: i16,
-        body: impl FnOnce(&mut BytesMut) -> Result<(), String>,
+        body: &dyn Fn(&mut BytesMut) -> Result<(), String>,
     ) -> Result<(), Error> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let header = RequestHeader::default()
@@ -320,28 +341,6 @@ impl Peer {
             .map_err(|_| unsendable("it is larger than 2 GiB".to_owned()))?;
         out[start..start + 4].copy_from_slice(&size.to_be_bytes());
         Ok(())
-    }
-
-    /// The body of the response to the request sent last.
-    async fn receive<R: Request>(
-        &mut self,
-        version: i16,
-        timeout: Duration,
-    ) -> Result<Bytes, Error> {
-        let header_version = R::Response::header_version(version);
-        self.read(key::<R>(), header_version, timeout).await
-    }
-
-    async fn read(
-        &mut self,
-        request: ApiKey,
-        header_version: i16,
-        timeout: Duration,
-    ) -> Result<Bytes, Error> {
-        match tokio::time::timeout(timeout, self.frame(request)).await {
-            Ok(frame) => self.body(frame?, header_version, self.correlation_id),
-            Err(_) => Err(silent(&self.address, timeout)),
-        }
     }
 
     /// The body of a frame that must be the response to the request with `correlation_id`.

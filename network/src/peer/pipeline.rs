@@ -88,14 +88,8 @@ impl<R: Request> Pipeline<R> {
     /// # Errors
     /// If the request does not fit the agreed version.
     pub fn push(&mut self, request: &R) -> Result<(), Error> {
-        let (key, version) = (key::<R>(), self.version);
-        let body = |frame: &mut BytesMut| {
-            let encoded = request.encode(frame, versions::in_codec(key, version));
-            encoded.map_err(|err| err.to_string())
-        };
-        let header_version = R::header_version(version);
         self.peer
-            .put_frame(&mut self.outbox, key, version, header_version, body)?;
+            .put_request(&mut self.outbox, self.version, request)?;
         let deadline = Instant::now() + self.options.timeout;
         self.in_flight
             .push_back((self.peer.correlation_id, deadline));
