@@ -2,7 +2,7 @@
 //!
 //! Only the rows of one page are rendered. An invalid parameter counts as missing, so an old link still shows the table.
 
-use std::cmp::Reverse;
+use std::cmp::Ordering;
 
 use maud::{Markup, Render, html};
 
@@ -40,7 +40,8 @@ struct Column<'a, T> {
 }
 
 type Text<'a, T> = Box<dyn Fn(&T) -> &str + 'a>;
-type Sort<'a, T> = Box<dyn Fn(&mut [&T], Order) + 'a>;
+/// Returns the positions of the rows in sorted order.
+type Sort<'a, T> = Box<dyn Fn(&[&T], Order) -> Vec<usize> + 'a>;
 
 impl<'a, T> Table<'a, T> {
     /// `id` is a prefix for the parameters, which tells the tables of one page apart. It is empty for a page's main table.
@@ -89,9 +90,12 @@ impl<'a, T> Table<'a, T> {
     /// Makes the column before this call sortable. Rows with equal keys keep their order.
     pub(crate) fn sorted_by<K: Ord>(mut self, key: impl Fn(&T) -> K + 'a) -> Self {
         if let Some(column) = self.columns.last_mut() {
-            column.sort = Some(Box::new(move |rows, order| match order {
-                Order::Ascending => rows.sort_by_cached_key(|row| key(row)),
-                Order::Descending => rows.sort_by_cached_key(|row| Reverse(key(row))),
+            column.sort = Some(Box::new(move |rows, order| {
+                let mut keys = Vec::with_capacity(rows.len());
+                for row in rows {
+                    keys.push(key(row));
+                }
+                sorted_positions(keys.len(), order, &|a, b| keys[a].cmp(&keys[b]))
             }));
         }
         self
@@ -172,7 +176,7 @@ impl<'a, T> Table<'a, T> {
         if let Some((label, order)) = self.sorting()
             && let Some(sort) = self.sort_of(label)
         {
-            sort(&mut rows, order);
+            rows = sort(&rows, order).iter().map(|at| rows[*at]).collect();
         }
         rows
     }
@@ -254,6 +258,20 @@ impl<'a, T> Table<'a, T> {
             id => format!("{id}.{name}"),
         }
     }
+}
+
+/// Not generic, because the standard library's sort would be compiled again for each column of each table.
+fn sorted_positions(
+    count: usize,
+    order: Order,
+    compare: &dyn Fn(usize, usize) -> Ordering,
+) -> Vec<usize> {
+    let mut positions: Vec<usize> = (0..count).collect();
+    positions.sort_by(|a, b| match order {
+        Order::Ascending => compare(*a, *b),
+        Order::Descending => compare(*b, *a),
+    });
+    positions
 }
 
 #[cfg(test)]
