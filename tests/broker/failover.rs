@@ -6,7 +6,7 @@ use std::time::Instant;
 use kafka_protocol::messages::MetadataRequest;
 
 use crate::common::{
-    nodes::{BROKER, Nodes, brokers, quorum},
+    nodes::{BROKER, Nodes, brokers, have_voters_caught_up, quorum},
     peers::closed_port,
     roaming::{Producer, Reader, are_in_sync, leader},
 };
@@ -101,11 +101,11 @@ fn only_an_address_that_has_accepted_shows_the_end_of_a_broker() {
     );
     let mut client = nodes.client(BROKER);
     client.create_topic("first", 1);
-    nodes.until("every controller has the metadata", BROKER, |client| {
-        let quorum = quorum(client);
-        let mut voters = quorum.current_voters.iter();
-        voters.all(|it| it.log_end_offset == quorum.high_watermark)
-    });
+    nodes.until(
+        "every controller has the metadata",
+        BROKER,
+        have_voters_caught_up,
+    );
     nodes.kill(quorum(&mut client).leader_id.0);
     client.create_topic("second", 1);
     let active = quorum(&mut client).leader_id.0;

@@ -17,7 +17,7 @@ use protocol::error::ErrorCode;
 
 use crate::common::{
     Client, batch,
-    nodes::{BROKER, Nodes, PATIENCE, brokers, quorum},
+    nodes::{BROKER, Nodes, PATIENCE, brokers, have_voters_caught_up, quorum},
     produce_request,
     roaming::{Producer, Reader, are_in_sync},
     topic_name, values,
@@ -311,7 +311,7 @@ fn a_node_that_was_alone_becomes_one_of_three() {
     cluster.until_told(&[1, 2, 3], "only one replica of __consumer_offsets:");
 
     // The others have the metadata as well, and do not need the first one any more.
-    cluster.until("every controller has everything", 1, all_have_everything);
+    cluster.until("every controller has everything", 1, have_voters_caught_up);
     cluster.kill(1);
     cluster.create("more", 2);
     assert!(has_topic(&mut cluster.client(3), "orders"));
@@ -331,7 +331,7 @@ fn a_broker_alone_goes_on_with_the_next_controller() {
     cluster.start(BROKER);
     let mut client = cluster.client(BROKER);
     client.create_topic("first", 1);
-    cluster.until("every controller votes", BROKER, all_have_everything);
+    cluster.until("every controller votes", BROKER, have_voters_caught_up);
     let active = quorum(&mut client).leader_id.0;
     cluster.kill(active);
     client.create_topic("second", 1);
@@ -365,7 +365,7 @@ fn a_node_waits_for_a_majority_however_long_that_takes_and_its_metrics_say_so() 
     let mut cluster = Nodes::new();
     cluster.start_all();
     cluster.create("first", 1);
-    cluster.until("every controller votes", 1, all_have_everything);
+    cluster.until("every controller votes", 1, have_voters_caught_up);
     cluster.ids().for_each(|id| cluster.kill(id));
 
     // The addresses of this node are free.
@@ -394,7 +394,7 @@ fn a_node_whose_disk_fails_while_it_waits_for_a_majority_ends() {
     let mut cluster = Nodes::new();
     cluster.start_all();
     cluster.create("first", 1);
-    cluster.until("every controller votes", 1, all_have_everything);
+    cluster.until("every controller votes", 1, have_voters_caught_up);
     cluster.ids().for_each(|id| cluster.kill(id));
     cluster.start_but(1, &["sordini.metrics.listener=127.0.0.1:0"]);
     cluster.until_told(&[1], "metrics are served");
@@ -416,7 +416,7 @@ fn a_broker_is_not_blamed_for_the_time_without_a_majority() {
     (1..=BROKER).for_each(|id| cluster.start_but(id, &short));
     let mut client = cluster.client(BROKER);
     client.create_topic("first", 1);
-    cluster.until("every controller votes", BROKER, all_have_everything);
+    cluster.until("every controller votes", BROKER, have_voters_caught_up);
     let active = quorum(&mut client).leader_id.0;
     let others: Vec<i32> = cluster.ids().filter(|id| *id != active).collect();
     others.iter().for_each(|id| cluster.kill(*id));
@@ -463,7 +463,7 @@ fn a_broker_that_was_told_of_one_controller_finds_the_next_one() {
     cluster.start_all();
     cluster.start(BROKER);
     cluster.create("first", BROKER);
-    cluster.until("every controller votes", BROKER, all_have_everything);
+    cluster.until("every controller votes", BROKER, have_voters_caught_up);
     let active = quorum(&mut cluster.client(BROKER)).leader_id.0;
 
     cluster.kill(BROKER);
@@ -544,12 +544,6 @@ fn a_producer_whose_coordinator_is_cut_off_is_sent_away() {
     cluster.kill(others[1]);
     let is_sent_away = answers(ErrorCode::CoordinatorNotAvailable);
     cluster.until("the producer looks for another", id, is_sent_away);
-}
-
-fn all_have_everything(client: &mut Client) -> bool {
-    let quorum = quorum(client);
-    let mut voters = quorum.current_voters.iter();
-    voters.all(|it| it.log_end_offset == quorum.high_watermark)
 }
 
 fn has_topic(client: &mut Client, topic: &str) -> bool {

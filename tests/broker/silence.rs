@@ -14,7 +14,7 @@ use tokio::runtime::Builder;
 use crate::{
     common::{
         TestBroker,
-        nodes::{BROKER, Nodes, PATIENCE, brokers, quorum},
+        nodes::{BROKER, Nodes, PATIENCE, brokers, have_voters_caught_up, quorum},
         peers::{heartbeat, register},
         roaming::{are_in_sync, leader},
     },
@@ -86,6 +86,7 @@ fn a_node_that_is_only_a_broker_leaves_a_frozen_controller_before_its_fetch_time
         let mut nodes = with_default_timeouts();
         nodes.has_broker_alone = true;
         (1..=BROKER).for_each(|id| nodes.start(id));
+        nodes.until("all voters have caught up", BROKER, have_voters_caught_up);
         let mut client = nodes.client(BROKER);
         let active = quorum(&mut client).leader_id.0;
         nodes.signal(active, SIGSTOP);

@@ -80,6 +80,22 @@ impl Drop for Process {
     }
 }
 
+/// A failed test shows the end of each node's log, because the directories are deleted with it.
+impl Drop for Nodes {
+    fn drop(&mut self) {
+        const LINES: usize = 40;
+        if !thread::panicking() {
+            return;
+        }
+        for (id, dir) in &self.dirs {
+            let log = fs::read_to_string(dir.path().join("log")).unwrap_or_default();
+            for line in log.lines().skip(log.lines().count().saturating_sub(LINES)) {
+                eprintln!("node {id}: {line}");
+            }
+        }
+    }
+}
+
 impl Nodes {
     pub(crate) fn new() -> Self {
         let network = NETWORKS.fetch_add(1, Relaxed);
@@ -385,6 +401,13 @@ pub(crate) fn quorum(client: &mut Client) -> describe_quorum_response::Partition
     let mut described = client.call(2, &quorum_request());
     assert_eq!(described.error_code, 0, "{described:?}");
     described.topics.remove(0).partitions.remove(0)
+}
+
+/// Until then a new cluster may not outlive its active controller: a voter without a log waits for all others.
+pub(crate) fn have_voters_caught_up(client: &mut Client) -> bool {
+    let quorum = quorum(client);
+    let mut voters = quorum.current_voters.iter();
+    voters.all(|it| it.log_end_offset == quorum.high_watermark)
 }
 
 pub(crate) fn quorum_request() -> DescribeQuorumRequest {

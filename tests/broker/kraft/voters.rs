@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use crate::common::{
     Client, TestBroker, fetch_request,
-    nodes::{Nodes, quorum, quorum_request},
+    nodes::{Nodes, have_voters_caught_up, quorum, quorum_request},
 };
 
 const DIRECTORY: Uuid = Uuid::from_u128(7);
@@ -248,13 +248,7 @@ fn a_voter_is_removed_with_one_response_whichever_listener_gets_the_request() {
     let unsupported = admin.call(0, &remove(3, DIRECTORY)).error_code;
     assert_eq!(unsupported, ErrorCode::UnsupportedVersion.code());
 
-    cluster.until("all voters have caught up", 1, |client| {
-        let quorum = quorum(client);
-        quorum
-            .current_voters
-            .iter()
-            .all(|it| it.log_end_offset == quorum.high_watermark)
-    });
+    cluster.until("all voters have caught up", 1, have_voters_caught_up);
     admin.set_feature("kraft.version", 1);
     cluster.until("the level is finalized", 1, |client| {
         kraft_version(client) == Some(1)
