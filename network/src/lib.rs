@@ -1,7 +1,7 @@
 //! Connections to other nodes and to issuers of tokens.
 //!
 //! A [`stream`] is a socket with or without TLS. A [`peer`] sends Kafka's requests over one. [`http`] sends an HTTP request.
-//! [`oauth`] reads keys and tokens from their issuers. The tasks of connections share a [`run_queue`].
+//! [`oauth`] reads keys and tokens from their issuers. The tasks of connections share a [`run_queue`], and [`task`] starts all others.
 //! [`clock`] and [`text_file`] are here because OAuth is the lowest code that needs them.
 
 pub mod clock;
@@ -10,4 +10,6 @@ pub mod oauth;
 pub mod peer;
 pub mod run_queue;
 pub mod stream;
+#[doc(hidden)]
+pub mod task;
 pub mod text_file;

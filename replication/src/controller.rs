@@ -49,6 +49,7 @@ pub mod witnesses;
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
+use network::task;
 use protocol::{
     program::Part,
     records::metadata::{MetadataRecord, UserScramCredentialRecord},
@@ -292,7 +293,7 @@ impl Controller {
         let voters = self.shared.voters.clone();
         let (mut observed, mut rosters) = (voters.watch_observed(), voters.watch_roster());
         let (ways, known) = watch::channel(None);
-        tokio::spawn(async move {
+        task::spawn(async move {
             loop {
                 let is_active = active.borrow_and_update().is_some();
                 let leader_id = leader.borrow_and_update().id;

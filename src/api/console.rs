@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use console::reports::{self, Query, Refusal};
+use network::task;
 use protocol::{between_brokers::ConsoleResponse, error::ErrorCode};
 use security::acl::access::Access;
 
@@ -71,7 +72,7 @@ async fn blocking<R: Send + 'static>(
     report: impl FnOnce(&Arc<Broker>, &Access) -> R + Send + 'static,
 ) -> Result<R, Refusal> {
     let (broker, access) = (Arc::clone(broker), ctx.access.clone());
-    let made = tokio::task::spawn_blocking(move || report(&broker, &access)).await;
+    let made = task::spawn_blocking(move || report(&broker, &access)).await;
     made.map_err(|err| Refusal::Failed(err.to_string()))
 }
 

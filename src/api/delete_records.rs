@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
     delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
 };
+use network::task;
 use protocol::topic_name;
 use replication::partition::{Partition, checkpoint_start_offsets};
 use security::acl::Operation;
@@ -45,7 +46,7 @@ pub(crate) async fn handle(
     let asked = Arc::new(req.topics);
     let deleted = {
         let (broker, ctx, asked) = (Arc::clone(broker), ctx.clone(), Arc::clone(&asked));
-        tokio::task::spawn_blocking(move || delete_all(&broker, &ctx, &asked))
+        task::spawn_blocking(move || delete_all(&broker, &ctx, &asked))
     };
     // It only fails when the broker stops: then there is no outcome.
     let deleted = deleted.await.unwrap_or_default();

@@ -39,6 +39,7 @@ use kafka_protocol::{
     messages::{FetchRequest, TopicName},
     protocol::StrBytes,
 };
+use network::task;
 use protocol::{
     error::ErrorCode,
     fetch::{FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData},
@@ -598,7 +599,7 @@ async fn warm(reads: &[One]) {
         .filter_map(One::slice)
         .filter(|slice| !slice.resident());
     let cold: Vec<Slice> = cold.cloned().collect();
-    let warmed = tokio::task::spawn_blocking(move || {
+    let warmed = task::spawn_blocking(move || {
         for slice in cold {
             // A read that failed will fail again where it can be answered.
             let _ = slice.warm();

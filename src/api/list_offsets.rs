@@ -28,6 +28,7 @@ use kafka_protocol::messages::{
     list_offsets_request::ListOffsetsPartition,
     list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
 };
+use network::task;
 use replication::partition::{Isolation, Partition};
 use security::acl::Operation;
 use storage::log::TimestampOffset;
@@ -192,7 +193,7 @@ async fn find(
         MAX_TIMESTAMP => {
             // Walks an index and a batch on disk, which may be cold.
             let searched = Arc::clone(&log);
-            let found = tokio::task::spawn_blocking(move || searched.offset_of_max_timestamp());
+            let found = task::spawn_blocking(move || searched.offset_of_max_timestamp());
             let found = found.await.map_err(|_| Error::ShuttingDown)?;
             let found = found.map_err(|err| Error::Partition(err.into()))?;
             found.or_else(|| Some(at(log.local_start_offset())))

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use network::task;
 use replication::partition::Partition;
 
 /// Loads what is not known yet, on a thread that may wait for the disk. `now` is in ms.
@@ -16,7 +17,7 @@ pub(super) async fn load<'a>(partitions: impl Iterator<Item = &'a Arc<Partition>
     if unknown.is_empty() {
         return;
     }
-    let loading = tokio::task::spawn_blocking(move || {
+    let loading = task::spawn_blocking(move || {
         for partition in unknown {
             // What cannot be read is said where it is asked for.
             let _ = partition.log().load_producers(now);

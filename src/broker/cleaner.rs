@@ -17,7 +17,7 @@ use std::{
 };
 
 use config::Config;
-use network::clock;
+use network::{clock, task};
 use replication::partition::{Home, Partition};
 use storage::{
     compaction::{Compacted, Dirty, Flow, Settings},
@@ -153,7 +153,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
         while jobs.len() < threads && !broker.is_stopping() {
             let looking = {
                 let broker = Arc::clone(&broker);
-                tokio::task::spawn_blocking(move || broker.cleaner().next(&broker))
+                task::spawn_blocking(move || broker.cleaner().next(&broker))
             };
             match looking.await {
                 Ok(Some(job)) => {

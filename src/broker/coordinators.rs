@@ -16,6 +16,7 @@ use coordinator::{
     share::{DeleteBefore, ShareCoordinator},
     transaction::TransactionCoordinator,
 };
+use network::task;
 use protocol::topic_name;
 use tracing::warn;
 
@@ -38,8 +39,8 @@ pub(super) fn groups(
         };
         let index = job.partition.name().index;
         match job.task {
-            Task::Resolve(task) => drop(tokio::spawn(regex_resolver::resolve(broker, index, task))),
-            Task::Initialize(_) => drop(tokio::spawn(share::persister::initialize(broker, job))),
+            Task::Resolve(task) => drop(task::spawn(regex_resolver::resolve(broker, index, task))),
+            Task::Initialize(_) => drop(task::spawn(share::persister::initialize(broker, job))),
             Task::Report(rebalance) => broker.events().record(event_of(rebalance)),
         }
     };
@@ -65,7 +66,7 @@ pub(super) fn transactions(
     let done_by = Arc::clone(done_by);
     let begin = move |job| {
         if let Some(broker) = done_by.get().and_then(Weak::upgrade) {
-            tokio::spawn(markers::write(broker, job));
+            task::spawn(markers::write(broker, job));
         }
     };
     let empty = TransactionCoordinator::default;
@@ -76,14 +77,14 @@ pub(super) fn shares(host: Host) -> Runtime<ShareCoordinator> {
     let begin = |job: Job<ShareCoordinator>| {
         let DeleteBefore(offset) = job.task;
         // It deletes files, which may wait for the disk.
-        tokio::task::spawn_blocking(move || {
+        drop(task::spawn_blocking(move || {
             if let Err(err) = job.partition.delete_records(offset) {
                 warn!(
                     target: LOG,
                     partition = %job.partition.name(), %err, "cannot delete old states of share groups"
                 );
             }
-        });
+        }));
     };
     Runtime::new(
         topic_name::SHARE_STATE,

@@ -13,7 +13,7 @@ use std::{
 };
 
 use console::reports::history::{Line, Lines, STEP_MS, Subject, VALUES_MAX};
-use network::clock;
+use network::{clock, task};
 use replication::cluster::ClusterImage;
 use tokio::sync::Notify;
 
@@ -85,7 +85,7 @@ pub(crate) async fn keep(broker: Arc<Broker>) {
         // The timer's clock and the wall clock drift apart.
         let now = (clock::now() + STEP_MS / 2) / STEP_MS * STEP_MS;
         let sampled = Arc::clone(&broker);
-        let sampling = tokio::task::spawn_blocking(move || {
+        let sampling = task::spawn_blocking(move || {
             sampler.sample(&sampled, now);
             groups::sample(&sampled, now);
             sampler

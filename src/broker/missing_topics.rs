@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use config::StateTopic;
+use network::task;
 use protocol::topic_name;
 use replication::{
     controller::topics::NewTopic,
@@ -49,7 +50,7 @@ impl Broker {
             return;
         }
         let broker = Arc::clone(self);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let wanted = topics.clone();
             match broker.link().create_topics(topics).await {
                 Ok(outcomes) => {

@@ -17,7 +17,7 @@ use kafka_protocol::{
     },
     protocol::Request,
 };
-use network::clock;
+use network::{clock, task};
 use protocol::{batch::Batch, error::ErrorCode};
 use replication::{
     admission,
@@ -286,7 +286,7 @@ pub(crate) async fn read(
     source: Source,
 ) -> Result<Vec<Batch>, ErrorCode> {
     let partition = Arc::clone(partition);
-    let read = tokio::task::spawn_blocking(move || {
+    let read = task::spawn_blocking(move || {
         let reader = (Isolation::ReadUncommitted, source);
         let read = partition.read(offset, max_bytes as usize, true, reader, clock::now())?;
         Ok(read.slice.map(|slice| slice.read()).transpose()?)

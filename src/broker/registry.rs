@@ -28,6 +28,7 @@ use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use config::StateTopic;
 use hyper::http;
+use network::task;
 use protocol::{ApiKey, error::ErrorCode};
 use registry::{
     rest::{self, Decision, Operation, Request, Resource, Server},
@@ -250,7 +251,7 @@ async fn blocking<T: Send + 'static>(
     let permit = permit
         .map_err(|_| rest::Error::new(TIMED_OUT, "The registry is busy with other requests."))?;
     // The thread holds the permit, because it goes on when the client disconnects.
-    let done = tokio::task::spawn_blocking(move || {
+    let done = task::spawn_blocking(move || {
         let _permit = permit;
         work()
     });

@@ -38,7 +38,7 @@ use coordinator::{
     },
     timers::Timers,
 };
-use network::clock;
+use network::{clock, task};
 use protocol::error::ErrorCode;
 use replication::{
     cluster::ResourceKind,
@@ -171,7 +171,7 @@ impl Shares {
             record_size: AtomicUsize::new(RECORD_SIZE),
         });
         open.insert(key, Arc::clone(&share));
-        tokio::spawn(load(Arc::clone(broker), Arc::clone(&share)));
+        task::spawn(load(Arc::clone(broker), Arc::clone(&share)));
         Ok(share)
     }
 
@@ -253,7 +253,7 @@ impl Shares {
         let shares: Vec<Arc<Share>> = of_group.cloned().collect();
         drop(open);
         let (broker, member) = (Arc::clone(broker), member.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             for share in &shares {
                 let rules = rules(&share.config(&broker));
                 let given_back = share.change(|records| records.release(&member.id, &rules));
@@ -452,7 +452,7 @@ fn store(
     write: Write,
 ) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
     let (broker, share) = (Arc::clone(broker), Arc::clone(share));
-    let task = tokio::spawn(async move {
+    let task = task::spawn(async move {
         let request = Request::Write(
             share.key.clone(),
             persister::write(&write, state_epoch, share.leader_epoch),

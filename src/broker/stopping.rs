@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
+use network::task;
 use tokio::task::JoinHandle;
 
 use super::Broker;
@@ -87,7 +88,7 @@ impl Broker {
         F: Future<Output = ()> + Send + 'static,
     {
         let (broker, task) = (Arc::clone(self), task(Arc::clone(self)));
-        tokio::spawn(async move { broker.until_stop(task).await.unwrap_or_default() })
+        task::spawn(async move { broker.until_stop(task).await.unwrap_or_default() })
     }
 
     /// The broker cannot go on.

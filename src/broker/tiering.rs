@@ -32,6 +32,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use config::TieringConfig;
+use network::task;
 use replication::partition::{self, Partition};
 use storage::log::Log;
 use tiered::{
@@ -262,7 +263,7 @@ impl Tiering {
         work: impl FnOnce() -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let _thread = self.remote.index_threads.acquire().await;
-        let done = tokio::task::spawn_blocking(work).await;
+        let done = task::spawn_blocking(work).await;
         done.unwrap_or(Err(Error::Superseded))
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use network::clock;
+use network::{clock, task};
 use replication::controller::witnesses::{Evidence, Report};
 use tokio::sync::Notify;
 use tracing::warn;
@@ -39,7 +39,7 @@ impl ActiveController {
             let (id, responds) = (suspect.id, self.responds(suspect));
             let evidence = Arc::clone(&own.evidence);
             // The probe has a timeout.
-            tokio::spawn(async move {
+            task::spawn(async move {
                 if responds.await {
                     lock(&evidence).hear(id, clock::steady_now());
                 }

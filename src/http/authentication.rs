@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use config::{HttpListener, Sasl, Users};
 use console::node::Visitor;
-use network::clock;
+use network::{clock, task};
 use replication::cluster::ClusterImage;
 use security::{
     http::Credentials,
@@ -123,7 +123,7 @@ impl Authenticator {
         }
         let permit = Arc::clone(&self.deriving).acquire_owned().await;
         let (verifier, password) = (Arc::clone(&self.verifier), password.clone());
-        let verified = tokio::task::spawn_blocking(move || {
+        let verified = task::spawn_blocking(move || {
             let (_permit, mut credentials) = (permit, credentials.iter());
             credentials.any(|(hash, credential)| verifier.verify(*hash, credential, &password))
         });

@@ -11,6 +11,7 @@ use axum::{
     routing::get,
 };
 use bytes::Bytes;
+use network::task;
 use security::http::Allowed;
 use tokio::sync::Semaphore;
 
@@ -71,7 +72,7 @@ async fn scrape(
     let permit = permits.acquire_owned().await.or(Err(failed))?;
     // With ten thousand partitions this takes milliseconds that no other task should wait for. The thread keeps the permit,
     // because it goes on when the connection is closed.
-    let page = tokio::task::spawn_blocking(move || with_permit(metrics.render(), permit));
+    let page = task::spawn_blocking(move || with_permit(metrics.render(), permit));
     page.await.or(Err(failed))
 }
 

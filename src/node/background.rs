@@ -3,7 +3,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use network::clock;
+use network::{clock, task};
 use replication::{cluster::ClusterImage, partition::Partition};
 use storage::{directory::Directory, error::Error, log::Postponed};
 use tokio::{
@@ -40,15 +40,15 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
     to_tell.notify_one();
     let config = broker.config();
     vec![
-        tokio::spawn(follow(Arc::clone(broker), images, Arc::clone(&to_tell))),
+        task::spawn(follow(Arc::clone(broker), images, Arc::clone(&to_tell))),
         broker.spawn_until_stop(|broker| tell(broker, Arc::clone(&to_tell))),
         broker.spawn_until_stop(keep_time),
         broker.spawn_until_stop(call_controller),
         broker.spawn_until_stop(tier),
         broker.spawn_until_stop(history::keep),
         broker.spawn_until_stop(|broker| async move { broker.registry().follow(&broker).await }),
-        tokio::spawn(cleaner::run(Arc::clone(broker))),
-        tokio::spawn(watch_directories(Arc::clone(broker), to_tell)),
+        task::spawn(cleaner::run(Arc::clone(broker))),
+        task::spawn(watch_directories(Arc::clone(broker), to_tell)),
         every(broker, TICK, finish_pending),
         every(broker, activity::SAMPLE_INTERVAL, activity::sample_all),
         every(broker, MINUTE, Broker::count_refusals),
@@ -153,7 +153,7 @@ async fn watch_directories(broker: Arc<Broker>, to_tell: Arc<Notify>) {
 /// Runs `work` where it may wait for the disk.
 async fn blocking(broker: &Arc<Broker>, work: impl FnOnce(&Broker) + Send + 'static) {
     let broker = Arc::clone(broker);
-    let done = tokio::task::spawn_blocking(move || work(&broker)).await;
+    let done = task::spawn_blocking(move || work(&broker)).await;
     if let Err(err) = done {
         error!(target: LOG, %err, "a background task failed");
     }
@@ -161,7 +161,7 @@ async fn blocking(broker: &Arc<Broker>, work: impl FnOnce(&Broker) + Send + 'sta
 
 fn every(broker: &Arc<Broker>, period: Duration, work: fn(&Broker)) -> JoinHandle<()> {
     let broker = Arc::clone(broker);
-    tokio::spawn(async move {
+    task::spawn(async move {
         while let Some(()) = broker.until_stop(tokio::time::sleep(period)).await {
             blocking(&broker, work).await;
         }

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
 
+use network::task;
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
@@ -103,7 +104,7 @@ impl Running {
                 }
             }
         };
-        let _ = tokio::task::spawn_blocking(close_logs).await;
+        let _ = task::spawn_blocking(close_logs).await;
         info!(target: LOG, "stopped");
     }
 }

@@ -21,7 +21,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use config::{Config, Users, features};
-use network::{clock, oauth::jwks, stream::Security};
+use network::{clock, oauth::jwks, stream::Security, task};
 use replication::{
     cluster::Endpoint,
     controller::{
@@ -303,7 +303,7 @@ async fn join_cluster(
             directory.note_serving()?;
         }
         if !broker.fixed_config().first_topics.is_empty() {
-            tasks.push(tokio::spawn(Arc::clone(broker).create_first_topics()));
+            tasks.push(task::spawn(Arc::clone(broker).create_first_topics()));
         }
     }
     Ok(())
@@ -472,7 +472,7 @@ fn warn_of_metadata(broker: &Broker) {
 /// Resolves the hosts of `max.connections.per.ip.overrides`.
 async fn own_limits(config: &Config) -> Result<OwnLimits, StartError> {
     let limits = config.max_connections_per_ip_overrides.clone();
-    let looked_up = tokio::task::spawn_blocking(move || OwnLimits::resolve(&limits));
+    let looked_up = task::spawn_blocking(move || OwnLimits::resolve(&limits));
     let resolved = looked_up.await.expect("looking up does not panic");
     resolved.map_err(|Unresolved { host, source }| StartError::Host {
         key: OWN_LIMITS,

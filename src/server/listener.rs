@@ -8,7 +8,7 @@ use std::{
 };
 
 use config::{Config, Sasl};
-use network::run_queue;
+use network::{run_queue, task};
 use security::{quotas::rate::Rate, tls};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
@@ -203,7 +203,7 @@ impl Listener {
             counts.refused.fetch_add(1, Relaxed);
             debug!(%peer, "refusing a connection: connection_creation_rate is reached");
             // A client that is closed at once comes back at once.
-            tokio::spawn(async move {
+            task::spawn(async move {
                 tokio::time::sleep(held_for).await;
                 drop((socket, permit));
             });
@@ -247,7 +247,7 @@ impl Listener {
         let task = match role {
             Role::Broker => run_queue::spawn(serve),
             // Votes and heartbeats do not wait behind appends.
-            Role::Controller => tokio::spawn(serve),
+            Role::Controller => task::spawn(serve),
         };
         let name = Arc::clone(&self.name);
         broker.connections().remember(id, name, task.abort_handle());

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use console::node::{Request, User};
-use network::clock;
+use network::{clock, task};
 use protocol::{
     ApiKey,
     between_brokers::{ConsoleRequest, ConsoleResponse},
@@ -100,7 +100,7 @@ async fn serve_frame(
             false => dispatch(broker, ctx, request, None),
         };
     // A request that has begun to change something is finished, also if the browser has gone.
-    let reply = tokio::spawn(dispatched.charged(usage).reply()).await;
+    let reply = task::spawn(dispatched.charged(usage).reply()).await;
     let reply = match reply.or(Err(ErrorCode::UnknownServerError))? {
         Reply::Charged(reply, throttling) => {
             throttling.usage.close();

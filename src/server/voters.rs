@@ -14,7 +14,7 @@ use std::{
 };
 
 use config::{Config, Sasl};
-use network::{clock, stream::Stream};
+use network::{clock, stream::Stream, task};
 use protocol::frame::Inbox;
 use replication::controller::voters::{KEYS, Voters};
 use security::acl::authorizer::Authorizer;
@@ -201,7 +201,7 @@ impl Early {
                 authorizer: config.authorizer.clone(),
                 has_told: AtomicBool::new(false),
             });
-            tokio::spawn(accept(listener, voters.clone(), door, is_over.subscribe()))
+            task::spawn(accept(listener, voters.clone(), door, is_over.subscribe()))
         });
         Self {
             tasks: tasks.collect(),

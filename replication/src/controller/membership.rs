@@ -8,6 +8,7 @@
 
 use std::{collections::BTreeMap, io, time::Duration};
 
+use network::task;
 use protocol::records::control::{KRaftVersionFeature, VoterEndpoint, VoterNode};
 use storage::properties::encode_uuid;
 use tokio::{
@@ -469,7 +470,7 @@ fn check_observer(
 async fn finish(
     change: impl Future<Output = Result<(), Failure>> + Send + 'static,
 ) -> Result<Result<(), Refusal>, Error> {
-    match tokio::spawn(change).await.map_err(|_| Error::Stopped)? {
+    match task::spawn(change).await.map_err(|_| Error::Stopped)? {
         Ok(()) => Ok(Ok(())),
         Err(Failure::Refused(refusal)) => Ok(Err(refusal)),
         Err(Failure::Failed(err)) => Err(err),

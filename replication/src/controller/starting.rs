@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use network::task;
 use storage::directory::Directory;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
@@ -87,13 +88,13 @@ impl Controller {
                     .await
                     .map_err(|err| seat::cause(&failure, err))?;
             }
-            tokio::spawn(companions);
-            tokio::spawn(proposer.run());
+            task::spawn(companions);
+            task::spawn(proposer.run());
             return Ok(controller);
         }
         let (is_seated, seated) = oneshot::channel();
-        tokio::spawn(companions);
-        tokio::spawn(unseated.run(entrance, is_seated));
+        task::spawn(companions);
+        task::spawn(unseated.run(entrance, is_seated));
         let mut observed = voters.watch_observed();
         let failed = tokio::select! {
             _ = observed.wait_for(Option::is_some) => None,
@@ -196,7 +197,7 @@ impl Unseated {
 
     fn seated(self, seat: Seat) -> Proposer {
         let (failed, metrics, mut failure) = (self.failed, seat.raft.metrics(), seat.failure);
-        tokio::spawn(async move {
+        task::spawn(async move {
             // Both end when the journal fails, and it says more. It is closed when Raft has ended in good order.
             let why = tokio::select! {
                 biased;

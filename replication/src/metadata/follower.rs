@@ -21,6 +21,7 @@ use network::{
     peer,
     peer::Peer,
     stream::{Caller, Security},
+    task,
 };
 use protocol::{error::ErrorCode, program::Program, versions};
 use tokio::{
@@ -204,7 +205,7 @@ pub async fn follow(setup: Setup) -> Result<Followed, Error> {
             return Err(following.setup.is_a_controller());
         }
     }
-    let task = tokio::spawn(async move {
+    let task = task::spawn(async move {
         while !following.active.is_closed() {
             if let Err(err) = following.step().await {
                 return Some(err);

@@ -20,6 +20,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use network::task;
 use protocol::batch::{Batch, BatchError, Header};
 use storage::{
     directory::{Directory, State},
@@ -107,7 +108,7 @@ impl Partitions {
         drop(underway);
         let partitions = Arc::clone(self);
         // Nobody waits for it: what there is to say is logged, and the directories can be looked at.
-        drop(tokio::task::spawn_blocking(move || {
+        drop(task::spawn_blocking(move || {
             partitions.run(&relocation, clock);
         }));
     }

@@ -29,6 +29,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use network::task;
 use openraft::{
     AnyError, EntryPayload, ErrorSubject, ErrorVerb, LogState, OptionalSend, RaftLogReader,
     StorageError, StorageIOError,
@@ -528,9 +529,9 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         let appended =
             appended.map_err(|err| failed(ErrorSubject::Logs, ErrorVerb::Write, &err))?;
         let log = self.clone();
-        tokio::task::spawn_blocking(move || {
+        drop(task::spawn_blocking(move || {
             callback.log_io_completed(log.sync(&appended).map_err(io::Error::other));
-        });
+        }));
         Ok(())
     }
 

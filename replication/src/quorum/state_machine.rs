@@ -10,6 +10,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use network::task;
 use openraft::{
     AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
     StorageError, StorageIOError, storage::RaftStateMachine,
@@ -250,7 +251,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             membership: self.membership.clone(),
             end_offset: image.offset + 1,
         };
-        let written = tokio::task::spawn_blocking(move || -> Result<Checkpoint, Error> {
+        let written = task::spawn_blocking(move || -> Result<Checkpoint, Error> {
             log.flush()?;
             let checkpoint = Checkpoint::write(log.disk(), log.dir(), &image)?;
             log.damage().repaired();

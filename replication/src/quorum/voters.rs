@@ -42,7 +42,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use network::stream::Security;
+use network::{stream::Security, task};
 use protocol::{program::Part, records::control::VoterNode};
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -561,7 +561,7 @@ impl Voters {
 
     fn start_tasks(&self, member: Member) {
         let (voters, also) = (self.clone(), member.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! {
                 () = heartbeats::run(voters.clone(), also.clone()) => (),
                 () = waiting::run(voters.clone(), also.clone()) => (),
@@ -570,7 +570,7 @@ impl Voters {
                 () = voters.left() => (),
             }
         });
-        tokio::spawn(campaign::run(self.clone(), member));
+        task::spawn(campaign::run(self.clone(), member));
     }
 
     /// Refreshes the roster whenever it may have changed, for as long as Raft runs.

@@ -28,7 +28,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use network::{peer, peer::Peer, stream::Caller};
+use network::{peer, peer::Peer, stream::Caller, task};
 use protocol::error::ErrorCode;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::{error, info, warn};
@@ -568,7 +568,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Partition) -> Result<T, Trouble> + Send + 'static,
 ) -> Result<T, Trouble> {
     let partition = Arc::clone(partition);
-    let done = tokio::task::spawn_blocking(move || work(&partition)).await;
+    let done = task::spawn_blocking(move || work(&partition)).await;
     // Joining fails only if the broker stops.
     done.unwrap_or(Err(Trouble::Here(PartitionError::ShuttingDown)))
 }

@@ -6,7 +6,7 @@ use console::reports::{
     Refusal,
     connections::{Connection, Connections, LISTED_MAX, Report},
 };
-use network::clock;
+use network::{clock, task};
 use security::acl::{Operation, access::Access};
 
 use crate::{
@@ -23,7 +23,7 @@ pub(super) async fn handle(
         return Err(Refusal::Forbidden("DESCRIBE on the cluster".to_owned()));
     }
     let (broker, access) = (Arc::clone(broker), ctx.access.clone());
-    let report = tokio::task::spawn_blocking(move || report(&broker, &access, &query));
+    let report = task::spawn_blocking(move || report(&broker, &access, &query));
     report.await.map_err(|err| Refusal::Failed(err.to_string()))
 }
 

@@ -22,7 +22,7 @@ use console::{
         records::{Bounded, Bounds, Hit, Outcome, Scan, Scanned, Span, Surplus},
     },
 };
-use network::clock;
+use network::{clock, task};
 use replication::partition::{self, Isolation, Partition, Source};
 use security::acl::{Operation, access::Access};
 use storage::{aborted::Aborted, error::Error as StorageError};
@@ -214,7 +214,7 @@ impl Step {
             let (step, partition) = (Arc::clone(self), Arc::clone(&partition));
             let (remote, known) = (remote.clone(), *freshness);
             let search = move || step.search(&partition, span, remote, known);
-            let searched = tokio::task::spawn_blocking(search).await;
+            let searched = task::spawn_blocking(search).await;
             match searched.map_err(|_| Error::ShuttingDown)? {
                 Ok(Some(found)) => return Ok(Some(found)),
                 Ok(None) => *freshness = self.catch_up().await,

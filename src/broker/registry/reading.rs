@@ -6,6 +6,7 @@ use std::{
 };
 
 use coordinator::batches::DECOMPRESSED_MAX;
+use network::task;
 use protocol::{batch::Batch, error::ErrorCode};
 use registry::state::Replayed;
 use replication::{error::Reason, partition::Source};
@@ -220,7 +221,7 @@ impl Registry {
         snapshot: Arc<Snapshot>,
         batches: Vec<Batch>,
     ) -> Result<Arc<Snapshot>, ErrorCode> {
-        let replayed = tokio::task::spawn_blocking(move || {
+        let replayed = task::spawn_blocking(move || {
             let (mut snapshot, mut skipped) = (Snapshot::clone(&snapshot), Vec::new());
             for batch in &batches {
                 snapshot.replay(batch, &mut skipped);

@@ -1,6 +1,7 @@
 //! The batches in a range of the log. Acquiring records needs only their headers, so large ranges stay in their file.
 
 use bytes::Bytes;
+use network::task;
 use protocol::{
     batch::{HEADER_SIZE, Header},
     error::ErrorCode,
@@ -41,7 +42,7 @@ impl Batches {
         }
         let bytes = match slice.read_now() {
             Ok(Some(bytes)) => Ok(bytes),
-            _ => tokio::task::spawn_blocking(move || slice.read())
+            _ => task::spawn_blocking(move || slice.read())
                 .await
                 .map_err(|_| Error::ShuttingDown)?,
         };

@@ -14,7 +14,7 @@ mod letter;
 use std::{slice, sync::Arc, time::Duration};
 
 use config::ShareGroupConfig;
-use network::clock;
+use network::{clock, task};
 use protocol::{batch::Batch, error::ErrorCode};
 use replication::{
     cluster::ResourceKind,
@@ -59,7 +59,7 @@ impl From<ErrorCode> for Problem {
 /// Writes these records, which are stored as archiving, to the dead letter queue in the background.
 pub(super) fn bury(broker: &Arc<Broker>, share: &Arc<Share>, records: Vec<GivenUp>) {
     let (broker, share) = (Arc::clone(broker), Arc::clone(share));
-    tokio::spawn(async move {
+    task::spawn(async move {
         let writing = async {
             for given_up in &records {
                 write(&broker, &share, given_up).await;
@@ -224,7 +224,7 @@ async fn read(broker: &Arc<Broker>, share: &Share, offset: i64) -> Option<Origin
         }
         read => Content::InFile(read.ok()?.slice?),
     };
-    let reading = tokio::task::spawn_blocking(move || {
+    let reading = task::spawn_blocking(move || {
         let bytes = match content {
             Content::Copied(bytes) => bytes,
             Content::InFile(slice) => slice.read().ok()?,

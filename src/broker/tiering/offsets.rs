@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use network::task;
 use replication::partition::{self, Partition};
 use storage::log::TimestampOffset;
 
@@ -17,7 +18,7 @@ impl Broker {
     ) -> Result<Option<TimestampOffset>, RequestError> {
         let log = partition.log();
         // The local part comes first. A segment that leaves the disk meanwhile is in the index by then.
-        let local = tokio::task::spawn_blocking(move || {
+        let local = task::spawn_blocking(move || {
             let found = log.offset_for_timestamp(timestamp);
             found.map(|found| (found, log.local_start_offset()))
         });

@@ -4,6 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use axum::Router;
 use config::{Config, HttpListener};
+use network::task;
 use tokio::{
     sync::{mpsc::UnboundedReceiver, watch},
     task::JoinHandle,
@@ -64,7 +65,7 @@ pub(super) fn listen(
 }
 
 pub(super) fn serve(broker: &Arc<Broker>, listeners: Vec<Listener>) -> Vec<JoinHandle<()>> {
-    let serve = |listener: Listener| tokio::spawn(listener.serve(Arc::clone(broker)));
+    let serve = |listener: Listener| task::spawn(listener.serve(Arc::clone(broker)));
     listeners.into_iter().map(serve).collect()
 }
 
@@ -228,7 +229,7 @@ pub(super) fn serve_metrics(
     let routes = http::monitoring::routes(Arc::clone(metrics), access.readers, readiness);
     let scrapes = endpoint.serve_routes(routes, access.tls, http::Limits::MONITORING);
     let mut stopping = stopping.subscribe();
-    tokio::spawn(async move {
+    task::spawn(async move {
         tokio::select! {
             () = scrapes => (),
             _ = stopping.wait_for(|stopping| *stopping) => (),

@@ -17,7 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use network::clock;
+use network::{clock, task};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
@@ -192,7 +192,7 @@ impl Voters {
         for id in self.others() {
             let voters = self.clone();
             // A voter that misses it finds the leader silent.
-            tokio::spawn(async move { voters.ask(id, Request::Resign { term }, election).await });
+            task::spawn(async move { voters.ask(id, Request::Resign { term }, election).await });
         }
     }
 

@@ -8,6 +8,7 @@ use std::{
 };
 
 use coordinator::{Machine, batches::replay};
+use network::task;
 use protocol::batch::{Batch, Header};
 use replication::partition::Appended;
 use storage::{error::Error, log::Log};
@@ -43,12 +44,12 @@ impl<M: Machine> Runtime<M> {
     /// Loads the shard, and retries while its log cannot be read: nothing else would trigger another attempt.
     pub(super) fn start_loading(self: &Arc<Self>, shard: Arc<Shard<M>>) {
         let runtime = Arc::clone(self);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let mut rest = LOAD_REST;
             loop {
                 let opened = {
                     let (runtime, shard) = (Arc::clone(&runtime), Arc::clone(&shard));
-                    tokio::task::spawn_blocking(move || runtime.open(&shard)).await
+                    task::spawn_blocking(move || runtime.open(&shard)).await
                 };
                 let partition = shard.partition.name();
                 match opened {

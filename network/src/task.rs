@@ -1,0 +1,31 @@
+//! Starts tokio's tasks behind trait objects.
+//!
+//! tokio compiles its whole task machinery up to four times for each type of future or closure. With a type for each call, that is a
+//! fifth of the node's code. These functions cost an allocation or two for each task instead.
+
+use std::{any::Any, pin::Pin};
+
+use tokio::task::{JoinError, JoinHandle};
+
+/// Like [`tokio::spawn`], and compiled once for each type of output.
+pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    let task: Pin<Box<dyn Future<Output = T> + Send>> = Box::pin(task);
+    tokio::spawn(task)
+}
+
+/// Like [`tokio::task::spawn_blocking`], and compiled once. The work starts at once, and goes on if the future is dropped.
+///
+/// # Errors
+/// If the work panics, or the runtime shuts down before it has started.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, JoinError>> + Send {
+    let task = spawn_erased(Box::new(move || Box::new(work())));
+    async move { Ok(*task.await?.downcast().expect("`work` returns a `T`")) }
+}
+
+type Output = Box<dyn Any + Send>;
+
+fn spawn_erased(work: Box<dyn FnOnce() -> Output + Send>) -> JoinHandle<Output> {
+    tokio::task::spawn_blocking(work)
+}
