@@ -10,8 +10,8 @@ RUN apt-get update \
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/build/target \
-    scripts/with-rocksdb cargo build --release --locked --features gssapi,tiered --bin sordini \
- && install -m 755 target/release/sordini /usr/local/bin/sordini
+    scripts/with-rocksdb cargo build --profile dist --locked --features gssapi,tiered --bin sordini \
+ && install -m 755 target/dist/sordini /usr/local/bin/sordini
 
 FROM debian:bookworm-slim
 

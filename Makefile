@@ -4,6 +4,10 @@
 CARGO_TARGET_DIR ?= $(HOME)/.cache/sordini/target
 export CARGO_TARGET_DIR
 
+# One more than cargo's default, so that the node's crate, which takes longest, does not start last.
+CARGO_BUILD_JOBS ?= $(shell echo $$(($$(nproc) + 1)))
+export CARGO_BUILD_JOBS
+
 # For `make soak`: how many cases each property test tries, and how often the broker is killed, and how many faults a
 # cluster has. `SEED` chooses other moments and another order.
 CASES ?= 20000
@@ -15,12 +19,16 @@ RELEASED ?= 54c7dc0
 # For `make run`: cargo features besides the default ones, `tiered` and `gssapi`.
 FEATURES =
 
+# For `make package` and `make bench`: the cargo profile. `release` builds sooner, and makes a larger binary.
+PROFILE = dist
+
 # For `make s3`: the server's port. It takes the next seven too.
 S3_PORT ?= 8333
 
 # Every target that builds the whole product uses these two, so that the targets share what is compiled.
 cargo = scripts/with-rocksdb cargo
-PRODUCT = --release --locked --features tiered
+PRODUCT = --locked --features tiered
+TESTS = $(PRODUCT) --workspace --exclude sordini-bench
 
 .PHONY: help run s3 test lint fmt soak upgrade compat bench image package kerberos
 
@@ -34,19 +42,21 @@ run: prerequisites ## Build and start a broker on port 9092 with its data in ./d
 s3: ## Install SeaweedFS and start it as an S3 server on 127.0.0.1:8333, with the bucket `tiered` in ./s3-data
 	scripts/seaweedfs run s3-data $(S3_PORT)
 
-test: ## Run the tests of the product, which takes minutes once everything is built
+test: ## Run the tests of the product, or some of them (ARGS="--test broker produce_fetch::")
 	@scripts/prerequisites tests
-	$(cargo) test $(PRODUCT) --workspace --exclude sordini-bench
+	$(cargo) test $(TESTS) --no-fail-fast $(ARGS)
 
 kerberos: ## Test logins by Kerberos, with a key distribution center of the tests' own
 	@scripts/prerequisites gssapi
-	cargo test --release --locked -p sordini -p sordini-security --features gssapi --test gssapi
+	cargo test --locked -p sordini -p sordini-security --features gssapi --test gssapi
 
 lint: tiered-prerequisites ## Check formatting, clippy, go vet and licences
 	cargo fmt --all --check
-	$(cargo) clippy $(PRODUCT) --workspace --all-targets -- -D warnings
+	$(cargo) clippy $(TESTS) --all-targets -- -D warnings
 	@# Without jemalloc and tiered storage, and without the features that only tests turn on in dependencies.
-	cargo clippy --release --locked --workspace --exclude sordini-bench --no-default-features -- -D warnings
+	cargo clippy --locked --workspace --exclude sordini-bench --no-default-features -- -D warnings
+	@# The setting takes the place of the build script that compiles librdkafka, which only linking needs.
+	cargo clippy --config "target.$$(rustc --print host-tuple).rdkafka.rustc-link-lib=[]" --locked -p sordini-bench --all-targets -- -D warnings
 	@scripts/prerequisites go
 	cd bench/load && unformatted=$$(gofmt -d .) && test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
 	cd bench/load && go vet .
@@ -59,30 +69,33 @@ fmt: ## Format the code
 
 soak: ## Run the tests for longer: CASES of each property (20000), KILLS of the broker and faults of a cluster (200)
 	@scripts/prerequisites tests
-	PROPTEST_CASES=$(CASES) KILLS=$(KILLS) $(cargo) test $(PRODUCT) --workspace --exclude sordini-bench
+	PROPTEST_CASES=$(CASES) KILLS=$(KILLS) $(cargo) test $(TESTS) --release
 
 upgrade: tiered-prerequisites ## Build the last release from git, and upgrade a cluster of it node by node under load
 	mkdir -p $(CARGO_TARGET_DIR)/$(RELEASED)
 	git archive $(RELEASED) | tar -x -C $(CARGO_TARGET_DIR)/$(RELEASED)
 	cd $(CARGO_TARGET_DIR)/$(RELEASED) && cargo build --release --locked --target-dir target --bin sordini
-	SORDINI_RELEASED=$(CARGO_TARGET_DIR)/$(RELEASED)/target/release/sordini $(cargo) test $(PRODUCT) --test released upgrade
+	SORDINI_RELEASED=$(CARGO_TARGET_DIR)/$(RELEASED)/target/release/sordini $(cargo) test $(TESTS) --test released upgrade
 
 compat: binary ## Test with real clients, see compat-tests/README.md (ARGS="--broker both")
 	SORDINI=$(CARGO_TARGET_DIR)/release/sordini compat-tests/run $(ARGS)
 
-bench: binary ## Measure this broker and Apache Kafka, and write the figures into docs/benchmarks.md
+bench: packaged-binary ## Measure this broker and Apache Kafka, and write the figures into docs/benchmarks.md
 	@scripts/prerequisites go
-	SORDINI=$${SORDINI:-$(CARGO_TARGET_DIR)/release/sordini} cargo run --release --locked -p sordini-bench --features tls -- $(ARGS)
+	SORDINI=$${SORDINI:-$(CARGO_TARGET_DIR)/$(PROFILE)/sordini} cargo run --release --locked -p sordini-bench --features tls -- $(ARGS)
 
 image: ## Build the container image `sordini`, which can replace apache/kafka; needs only Docker with BuildKit
 	DOCKER_BUILDKIT=1 docker build -t sordini .
 
-package: binary ## Build a Debian package and a tarball in ./packages
-	packaging/build $(CARGO_TARGET_DIR)/release/sordini packages
+package: packaged-binary ## Build a Debian package and a tarball in ./packages
+	packaging/build $(CARGO_TARGET_DIR)/$(PROFILE)/sordini packages
 
-.PHONY: binary tiered-prerequisites prerequisites
+.PHONY: binary packaged-binary tiered-prerequisites prerequisites
 binary: tiered-prerequisites
-	$(cargo) build $(PRODUCT) --bin sordini
+	$(cargo) build $(PRODUCT) --release --bin sordini
+
+packaged-binary: tiered-prerequisites
+	$(cargo) build $(PRODUCT) --profile $(PROFILE) --bin sordini
 
 tiered-prerequisites:
 	@scripts/prerequisites tiered

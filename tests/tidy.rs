@@ -306,6 +306,36 @@ fn what_is_pure_neither_waits_nor_asks_for_the_time() {
     assert!(70 < count, "{count}");
 }
 
+/// `network::task` says why.
+#[test]
+fn the_node_and_replication_start_tasks_behind_trait_objects() {
+    for path in ["src", "replication/src"].into_iter().flat_map(sources) {
+        let text = code(&path);
+        for word in ["tokio::spawn(", "tokio::task::spawn_blocking("] {
+            assert!(!text.contains(word), "{} uses {word}", name(&path));
+        }
+    }
+}
+
+/// With `doctest = false`, such an example would never run.
+#[test]
+fn a_crate_without_doc_tests_has_no_example_in_rust() {
+    let skips = |it: &&str| read(&root().join(it).join("Cargo.toml")).contains("doctest = false");
+    for dir in CRATES.into_iter().filter(skips) {
+        for path in files_under(&format!("{dir}/src")) {
+            let text = read(&path);
+            let fences = text.lines().filter_map(|line| {
+                let line = line.trim_start();
+                line.strip_prefix("/// ```")
+                    .or(line.strip_prefix("//! ```"))
+            });
+            for language in fences.step_by(2) {
+                assert_eq!(language, "text", "{}", name(&path));
+            }
+        }
+    }
+}
+
 /// With it, a name or a record could become markup.
 #[test]
 fn the_console_escapes_all_text() {
