@@ -229,6 +229,7 @@ impl Parser<'_> {
         }
     }
 
+    #[inline(always)]
     fn list<T>(
         &mut self,
         close: &str,
@@ -247,6 +248,7 @@ impl Parser<'_> {
         }
     }
 
+    #[inline(always)]
     fn member(&mut self, depth: usize) -> Result<(String, Json), Invalid> {
         self.skip_spaces();
         let key = self.string()?;
@@ -273,6 +275,7 @@ impl Parser<'_> {
         Ok(Json::Number(self.text[start..self.at].to_owned()))
     }
 
+    #[inline(always)]
     fn digits(&mut self) -> Result<(), Invalid> {
         match self.take_while(|byte| byte.is_ascii_digit()) {
             "" => Err(self.error("expected a digit")),
@@ -284,9 +287,9 @@ impl Parser<'_> {
         if !self.take("\"") {
             return Err(self.error("expected a string"));
         }
-        let mut string = String::new();
+        let is_plain = |byte| !needs_escape(byte);
+        let mut string = self.take_while(is_plain).to_owned();
         loop {
-            string.push_str(self.take_while(|byte| !needs_escape(byte)));
             match self.peek() {
                 Some(b'"') => {
                     self.at += 1;
@@ -296,6 +299,7 @@ impl Parser<'_> {
                     self.at += 1;
                     let escaped = self.escaped();
                     string.push(escaped.ok_or_else(|| self.error("invalid escape"))?);
+                    string.push_str(self.take_while(is_plain));
                 }
                 Some(_) => return Err(self.error("a control character in a string")),
                 None => return Err(self.error("the string does not end")),
@@ -334,6 +338,7 @@ impl Parser<'_> {
         Some(unit)
     }
 
+    #[inline(always)]
     fn skip_spaces(&mut self) {
         self.take_while(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r'));
     }
@@ -342,14 +347,17 @@ impl Parser<'_> {
         self.text.as_bytes().get(self.at).copied()
     }
 
+    #[inline(always)]
     fn take(&mut self, token: &str) -> bool {
-        let found = self.peek() == token.bytes().next() && self.text[self.at..].starts_with(token);
+        let next = self.text.as_bytes().get(self.at..self.at + token.len());
+        let found = next == Some(token.as_bytes());
         if found {
             self.at += token.len();
         }
         found
     }
 
+    #[inline(always)]
     fn take_while(&mut self, wanted: impl Fn(u8) -> bool) -> &str {
         let start = self.at;
         while self.peek().is_some_and(&wanted) {
@@ -369,9 +377,7 @@ impl Parser<'_> {
 }
 
 fn without_repeated_keys(mut members: Vec<(String, Json)>) -> Vec<(String, Json)> {
-    let mut keys: Vec<&str> = members.iter().map(|(key, _)| key.as_str()).collect();
-    keys.sort_unstable();
-    if keys.windows(2).all(|pair| pair[0] != pair[1]) {
+    if !has_repeated_keys(&members) {
         return members;
     }
     let mut last_values = HashMap::new();
@@ -382,6 +388,18 @@ fn without_repeated_keys(mut members: Vec<(String, Json)>) -> Vec<(String, Json)
     members
         .filter_map(|(key, _)| last_values.remove_entry(key))
         .collect()
+}
+
+fn has_repeated_keys(members: &[(String, Json)]) -> bool {
+    /// So few keys are compared in pairs sooner than they are copied and sorted.
+    const FEW: usize = 8;
+    if members.len() <= FEW {
+        let is_repeated = |at: usize| members[..at].iter().any(|(key, _)| *key == members[at].0);
+        return (1..members.len()).any(is_repeated);
+    }
+    let mut keys: Vec<&str> = members.iter().map(|(key, _)| key.as_str()).collect();
+    keys.sort_unstable();
+    keys.windows(2).any(|pair| pair[0] == pair[1])
 }
 
 #[cfg(test)]

@@ -190,6 +190,7 @@ impl<'a, O: Output> Decoder<'a, O> {
         self.take(size)
     }
 
+    #[inline(always)]
     fn size(&mut self) -> Result<usize, Fault> {
         usize::try_from(self.long()?).map_err(|_| Fault::new("a size is negative"))
     }
@@ -204,6 +205,7 @@ impl<'a, O: Output> Decoder<'a, O> {
     }
 
     /// Reads a zigzag varint.
+    #[inline(always)]
     fn long(&mut self) -> Result<i64, Fault> {
         let (mut zigzag, mut shift) = (0_u64, 0);
         loop {
@@ -225,6 +227,7 @@ impl<'a, O: Output> Decoder<'a, O> {
         Ok(*chunk)
     }
 
+    #[inline(always)]
     fn take(&mut self, size: usize) -> Result<&'a [u8], Fault> {
         self.rest.split_off(..size).ok_or_else(truncated)
     }

@@ -42,6 +42,21 @@ fn an_error_names_its_place() {
 }
 
 #[test]
+fn a_repeated_key_is_found_in_objects_of_every_size() {
+    for size in 1..20 {
+        let members = |last: usize, value: &str| {
+            let member = |at| format!(r#""{at}":{}"#, if at == last { value } else { "0" });
+            (0..size).map(member).collect::<Vec<_>>().join(",")
+        };
+        for repeated in 0..size {
+            let text = format!(r#"{{{},"{repeated}":1}}"#, members(repeated, "0"));
+            let wanted = format!("{{{}}}", members(repeated, "1"));
+            assert_eq!(Json::parse(&text).unwrap().to_string(), wanted);
+        }
+    }
+}
+
+#[test]
 fn nesting_is_bounded() {
     for (open, close) in [("[", "]"), (r#"{"a":"#, "}")] {
         let nested = |depth| format!("{}1{}", open.repeat(depth), close.repeat(depth));

@@ -351,6 +351,7 @@ impl Index<Id> for Types {
 
 impl Scope {
     /// The first field with this number.
+    #[inline(always)]
     pub(super) fn field(&self, number: i32) -> Option<&Field> {
         let index = self.fields.partition_point(|it| it.number < number);
         self.fields.get(index).filter(|it| it.number == number)

@@ -57,6 +57,7 @@ impl WireType {
 }
 
 /// Takes a field from `input`, and returns its number and value.
+#[inline(always)]
 pub(super) fn field<'a>(input: &mut &'a [u8]) -> Result<(i32, Datum<'a>), Malformed> {
     let tag = varint(input)?;
     let number = i32::try_from(tag >> 3)
@@ -71,6 +72,7 @@ pub(super) fn field<'a>(input: &mut &'a [u8]) -> Result<(i32, Datum<'a>), Malfor
 }
 
 /// Takes a value without a tag. Of a group it takes nothing.
+#[inline(always)]
 pub(super) fn value<'a>(input: &mut &'a [u8], wire_type: WireType) -> Result<Datum<'a>, Malformed> {
     let (bits, bytes) = match wire_type {
         WireType::Varint => (varint(input)?, &[][..]),
@@ -124,6 +126,7 @@ fn group<'a>(input: &mut &'a [u8], end_tag: u64) -> Result<&'a [u8], Malformed> 
     }
 }
 
+#[inline(always)]
 fn varint(input: &mut &[u8]) -> Result<u64, Malformed> {
     let mut bits = 0;
     for shift in (0..64).step_by(7) {

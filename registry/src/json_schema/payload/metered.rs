@@ -77,6 +77,7 @@ impl Meter {
     }
 
     /// Returns whether the meter still runs.
+    #[inline(always)]
     fn spend(&self, steps: usize) -> bool {
         match self.steps.get().checked_sub(steps) {
             Some(left) => self.steps.set(left),
@@ -85,6 +86,7 @@ impl Meter {
         self.stop.get().is_none()
     }
 
+    #[inline(always)]
     fn spend_on(&self, text: &str) -> bool {
         self.spend(1 + text.len() / BYTES_PER_STEP)
     }
@@ -115,6 +117,7 @@ impl<'a, T> Watched<'a, T> {
         }
     }
 
+    #[inline(always)]
     fn child(&self, json: &'a Json) -> Option<Watched<'a, &'a Json>> {
         let mut child = self.with(json);
         child.depth += 1;
@@ -261,6 +264,7 @@ impl<'a> Array<'a, Metered> for Watched<'a, &'a [Json]> {
 impl<'a> Iterator for Watched<'a, slice::Iter<'a, Json>> {
     type Item = Watched<'a, &'a Json>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         let item = self.inner.next()?;
         self.child(item)
@@ -270,6 +274,7 @@ impl<'a> Iterator for Watched<'a, slice::Iter<'a, Json>> {
 impl<'a> Iterator for Watched<'a, slice::Iter<'a, Member>> {
     type Item = (&'a str, Watched<'a, &'a Json>);
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         let (name, value) = self.inner.next()?;
         self.meter.spend_on(name);
