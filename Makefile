@@ -4,10 +4,6 @@
 CARGO_TARGET_DIR ?= $(HOME)/.cache/sordini/target
 export CARGO_TARGET_DIR
 
-# One more than cargo's default, so that the node's crate, which takes longest, does not start last.
-CARGO_BUILD_JOBS ?= $(shell echo $$(($$(nproc) + 1)))
-export CARGO_BUILD_JOBS
-
 # For `make soak`: how many cases each property test tries, and how often the broker is killed, and how many faults a
 # cluster has. `SEED` chooses other moments and another order.
 CASES ?= 20000
@@ -102,4 +98,4 @@ tiered-prerequisites:
 
 prerequisites:
 	@scripts/prerequisites
-	@test -d $(CARGO_TARGET_DIR)/release || echo "The first build takes more than 11 minutes on two cores. Later starts take seconds."
+	@test -d $(CARGO_TARGET_DIR)/release || echo "The first build takes 10 to 13 minutes on two cores. Later starts take seconds."
