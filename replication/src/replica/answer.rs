@@ -45,7 +45,8 @@ impl Trouble {
     /// wait for a time.
     pub fn settle(&self, source: &mut Source, key: Key, backoff_max_ms: i64, now: i64) -> u32 {
         match self {
-            Self::Later(_) | Self::OutOfRange | Self::MovedToTier | Self::Unusable(_) => {
+            Self::Later(_) => return source.back_off_refused(key, backoff_max_ms, now),
+            Self::OutOfRange | Self::MovedToTier | Self::Unusable(_) => {
                 return source.back_off(key, backoff_max_ms, now);
             }
             Self::Here(PartitionError::FencedLeaderEpoch) => source.leave(key),
@@ -136,4 +137,50 @@ impl Answer {
 
 fn whole(records: Bytes) -> Result<Vec<Batch>, Trouble> {
     Batch::whole(records).map_err(|err| Trouble::Unusable(err.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// `replica.fetch.backoff.ms`
+    const BACKOFF_MAX_MS: i64 = 1000;
+
+    #[test]
+    fn a_leader_that_applies_its_election_late_is_fetched_from_within_100_ms() {
+        let waits = waits(&Trouble::Later("NotLeaderOrFollower".to_owned()));
+        let mut late_ms = 0;
+        for wait in &waits {
+            assert!(
+                *wait < 100 || 5000 <= late_ms,
+                "{wait} ms after {late_ms} ms"
+            );
+            late_ms += wait;
+        }
+        assert_eq!(waits.last(), Some(&BACKOFF_MAX_MS));
+    }
+
+    #[test]
+    fn damaged_records_are_fetched_ever_more_rarely() {
+        let waits = waits(&Trouble::Unusable("a bad CRC".to_owned()));
+        assert_eq!(waits[..7], [20, 40, 80, 160, 320, 640, 1000]);
+    }
+
+    /// The waits (ms) of a partition that has this trouble again and again.
+    fn waits(trouble: &Trouble) -> Vec<i64> {
+        let (mut source, key) = (Source::default(), (Uuid::nil(), 0));
+        let position = Position {
+            offset: 0,
+            last_epoch: -1,
+            log_start_offset: 0,
+        };
+        source.follow(key, 1, position);
+        let wait = |_| {
+            trouble.settle(&mut source, key, BACKOFF_MAX_MS, 0);
+            source.next_due().expect("the partition waits")
+        };
+        (0..100).map(wait).collect()
+    }
 }

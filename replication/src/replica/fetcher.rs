@@ -56,6 +56,8 @@ const EARLIEST: i64 = -2;
 
 /// Errors of a partition in a row after which they are logged. It has failed for more than half a second then.
 const LASTING: u32 = 6;
+/// The same for refusals, which are retried sooner.
+const LASTING_REFUSALS: u32 = 10;
 
 /// The pause after a request without an answer. Each further failure in a row doubles it.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -447,7 +449,7 @@ impl Fetcher {
         match trouble {
             // Most of these errors end when both brokers know the new leader.
             Trouble::Later(why) => {
-                if errors == LASTING {
+                if errors == LASTING_REFUSALS {
                     warn!(partition = %name, broker, why, "the leader refuses to serve the partition to this follower: trying again");
                 }
             }

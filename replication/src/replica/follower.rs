@@ -20,10 +20,14 @@ use uuid::Uuid;
 pub type Key = (Uuid, i32);
 
 /// The first wait after an error (ms). Each further error in a row doubles it, up to `replica.fetch.backoff.ms`.
-///
-/// After an election the brokers learn of the new leader one after the other. It refuses followers that ask a moment too
-/// early, and they should not wait for a whole second.
 const BACKOFF_MIN_MS: i64 = 20;
+
+/// The longest wait (ms) after each of the first [`QUICK_RETRIES`] refusals in a row, which span five seconds.
+///
+/// After an election the brokers learn of the new leader one after the other. It refuses followers until it has learnt of it too,
+/// and writes with `acks=all` then wait for their next Fetch.
+const QUICK_BACKOFF_MS: i64 = 80;
+const QUICK_RETRIES: u32 = 64;
 
 /// What a follower tells the leader about its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -249,6 +253,15 @@ impl Source {
         let errors = followed.errors;
         self.pause(key, State::Waiting(now.saturating_add(wait)));
         errors
+    }
+
+    /// Like [`Self::back_off`], after a refusal by a leader that may be ready at any moment.
+    pub(super) fn back_off_refused(&mut self, key: Key, max_ms: i64, now: i64) -> u32 {
+        let errors = self.partitions.get(&key).map_or(0, |it| it.errors);
+        match errors < QUICK_RETRIES {
+            true => self.back_off(key, max_ms.min(QUICK_BACKOFF_MS), now),
+            false => self.back_off(key, max_ms, now),
+        }
     }
 
     /// The partition has exceeded its quota, and is not fetched before `until`.
