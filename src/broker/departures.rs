@@ -53,19 +53,15 @@ impl Broker {
         }
         // The fetcher may learn of the end in the same moment as the client.
         tokio::task::yield_now().await;
-        let lost = fetchers.lost_within(ELECTION_MAX);
-        if lost.is_empty() {
+        let lost = || fetchers.lost_within(ELECTION_MAX);
+        if lost().is_empty() {
             return;
         }
-        let is_fenced = |image: &ClusterImage, id| image.brokers.get(id).is_none_or(|it| it.fenced);
-        let mut images = self.link.watch();
-        let elected = async {
-            let image = images.wait_for(|image| lost.iter().all(|id| is_fenced(image, id)));
-            let offset = image.await.map(|image| image.offset);
-            if let Ok(offset) = offset {
-                self.partitions.applied(offset).await;
-            }
-        };
+        let is_fenced =
+            |image: &ClusterImage, id| image.brokers.get(&id).is_none_or(|it| it.fenced);
+        let elected = self
+            .partitions
+            .applied_so(|image| lost().into_iter().all(|id| is_fenced(image, id)));
         // The broker may live, and only the connection have ended.
         let _ = tokio::time::timeout(ELECTION_MAX, elected).await;
     }

@@ -125,7 +125,17 @@ impl Partitions {
         } else if any_begun {
             self.remember(&new);
         }
-        self.applied.send_replace(Some(Arc::clone(image)));
+        // In one step: a request that finds a loss forgotten must also find the leaders that have replaced that broker.
+        self.applied.send_modify(|applied| {
+            *applied = Some(Arc::clone(image));
+            let serving = |image: &ClusterImage, id| {
+                let broker = image.brokers.get(&id).filter(|it| !it.fenced);
+                broker.map(|it| it.epoch)
+            };
+            self.fetchers.retain_losses(|id| {
+                serving(&previous, id).is_some_and(|it| serving(image, id) == Some(it))
+            });
+        });
     }
 
     /// Gives the open partitions their leaders and configs, unless they have those of a newer image. It may be called while an

@@ -410,7 +410,12 @@ impl Fetchers {
         self.shared.received_bytes.load(Ordering::Relaxed)
     }
 
-    /// Brokers that lead partitions, and that fetchers have lost within this time.
+    /// Forgets that fetchers have lost a broker, unless `keep` holds for its id.
+    pub(crate) fn retain_losses(&self, keep: impl Fn(i32) -> bool) {
+        self.shared.losses().retain(|broker, _| keep(*broker));
+    }
+
+    /// Brokers that lead partitions, and that fetchers have lost within this time. A loss ends when its broker is fenced or registers again.
     pub fn lost_within(&self, time: Duration) -> Vec<i32> {
         let losses = self.shared.losses();
         let lost = losses.iter().filter(|(_, at)| at.elapsed() < time);
