@@ -1,11 +1,12 @@
 //! The controllers' quorum: how they agree on the metadata log. It knows nothing of what is decided.
 //!
 //! ```text
-//! seat, migration -> opening, takeover, observer -> raft -> voters, state_machine -> inherited -> journal, quorum_state -> types
+//! seat, migration -> opening, takeover, observer -> raft -> voters, state_machine -> inherited -> journal, quorum_state -> identity, types
 //! ```
 
 pub(crate) mod existing_logs;
 pub(crate) mod formatted;
+pub(crate) mod identity;
 mod inherited;
 pub(crate) mod journal;
 pub mod migration;

@@ -121,6 +121,9 @@ impl Announcer {
         if !activation::is_registered(image, &self.registration) {
             return Some(Step::Register);
         }
+        if self.voters.is_replaced() {
+            return None;
+        }
         let known = image.voter(self.own.voter_id);
         let is_own = |it: &VoterNode| it.voter_directory_id == self.own.voter_directory_id;
         match known {

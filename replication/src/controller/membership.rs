@@ -180,7 +180,12 @@ impl Controller {
     async fn teach_and_promote(&self, node: VoterNode, deadline: Instant) -> Result<(), Failure> {
         let (id, directory) = (node.voter_id, node.voter_directory_id);
         self.change(Change::AddLearner(node.clone())).await?;
-        while self.voters().progress(id).caught_up.is_none() {
+        loop {
+            let has_caught_up = self.voters().progress(id).caught_up.is_some();
+            // The entries that promote it tell the other voters which journal it is.
+            if self.voters().enter_learner(id, directory).await? && has_caught_up {
+                break;
+            }
             if !self.is_active() || deadline <= Instant::now() {
                 self.change(Change::RemoveLearners).await?;
                 let why = format!(

@@ -11,6 +11,7 @@
 //! ```
 //!
 //! - An entry is acknowledged, and a vote given, only once it is on disk.
+//! - A record that would break an invariant of Raft is not written, and stops the controller like a failed write.
 //! - A failed write or fsync is reported and not tried again: Raft stops, and whoever watches
 //!   [`RaftLog::failure`] is told what has failed.
 //! - Memory holds where each entry is, not the entries: there may be as much of them as
@@ -26,7 +27,7 @@ use std::{
     ops::{Bound, RangeBounds},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use network::task;
@@ -36,9 +37,13 @@ use openraft::{
     storage::{LogFlushed, RaftLogStorage},
 };
 use storage::{disk::Disk, journal::Appended};
-use tokio::sync::{oneshot, watch};
+use tokio::{
+    sync::{oneshot, watch},
+    time::Instant,
+};
 
 use self::{record::Record, state::State};
+use super::identity::Identities;
 use super::types::{
     Entry, LogId, Membership, NodeId, Position, StoredMembership, TypeConfig, Vote, log_id,
 };
@@ -261,6 +266,13 @@ impl RaftLog {
         self.state().content.last()
     }
 
+    /// The index of the first of `ids` at which the journal has an entry of another term.
+    pub(crate) fn first_conflict(&self, mut ids: impl Iterator<Item = LogId>) -> Option<u64> {
+        let state = self.state();
+        let conflict = ids.find(|id| state.content.id_at(id.index).is_some_and(|own| own != *id));
+        conflict.map(|id| id.index)
+    }
+
     /// The membership in force: that of the newest entry with one, committed or not.
     pub(crate) fn membership(&self) -> Membership {
         self.state().content.membership()
@@ -283,10 +295,16 @@ impl RaftLog {
         indexes.map(entry).collect()
     }
 
-    /// Removes the file, durably.
+    /// Removes the file and its identity, durably.
     pub(crate) fn remove(self) -> Result<(), Error> {
         let (disk, path) = (&self.shared.disk, &self.shared.path);
-        let synced = |()| path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir));
+        // The journal goes first. Without its identity it would pass for one of generation 0.
+        let finish = |dir| {
+            disk.sync_dir(dir)?;
+            Identities::remove(&**disk, dir)?;
+            disk.sync_dir(dir)
+        };
+        let synced = |()| path.parent().map_or(Ok(()), finish);
         let removed = disk.remove_file(path).and_then(synced);
         removed.map_err(|source| Error::io("remove", path, source))
     }

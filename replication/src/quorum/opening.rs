@@ -5,6 +5,7 @@
 //!   00000000000000000000.log ...    the metadata log, ours and Apache Kafka's alike
 //!   *.checkpoint  quorum-state      Kafka's; we write them too
 //!   raft.journal                    ours: the node that wrote it is the controller of this log
+//!   raft.identities                 ours: which journal votes for each node id
 //!   raft/                           the same as format version 1 has it
 //! ```
 //!
@@ -168,8 +169,12 @@ pub(crate) async fn open(
         move || open_log(&setup.directory, setup.disk, &setup.log, setup.history)
     };
     let journal = {
-        let disk = setup.disk.clone();
-        move || RaftLog::open(disk, &dir)
+        let (disk, voters) = (setup.disk.clone(), voters.clone());
+        move || {
+            let journal = RaftLog::open(disk.clone(), &dir)?;
+            voters.open_identities(disk, dir, journal.is_some())?;
+            Ok(journal)
+        }
     };
     let (log, journal) = tokio::try_join!(blocking(log), blocking(journal))?;
     let journal = match journal {
@@ -192,6 +197,7 @@ pub(crate) async fn open(
     });
     let entrance = entrance.await?;
     if let Entrance::Journal((journal, _)) = &entrance {
+        voters.assume_identity();
         take_membership(setup, &log, journal).await?;
     }
     Ok((log, entrance))
@@ -259,7 +265,8 @@ async fn begin(setup: &Setup, log: &MetadataLog) -> Result<Option<Opened>, Error
     if !voters.roster().is_voter(node_id) {
         return Ok(None);
     }
-    let Some((vote, start)) = voters.join().await else {
+    let Some((vote, start)) = voters.join().await? else {
+        voters.open_identities(disk, dir, false)?;
         return Ok(None);
     };
     blocking(move || RaftLog::join(disk, &dir, &owner, vote, start).map(Some)).await
@@ -341,6 +348,9 @@ fn unless_foreign(
     let entrance = inherit(setup, log)?;
     if !matches!(entrance, Entrance::Journal(_)) {
         opened.0.remove()?;
+        setup
+            .voters
+            .open_identities(setup.disk.clone(), log.dir().to_owned(), false)?;
     }
     Ok(entrance)
 }

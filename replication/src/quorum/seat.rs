@@ -70,10 +70,14 @@ async fn journal(
     match entrance {
         Entrance::Journal(opened) => Ok(opened),
         Entrance::Waiting(inherited, directories) => {
-            takeover::run(&setup.voters, inherited, directories).await
+            let opened = takeover::run(&setup.voters, inherited, directories).await?;
+            // Only now: a node that waits writes nothing of ours into Apache Kafka's folder.
+            setup.voters.renew_identity(true).await?;
+            Ok(opened)
         }
         Entrance::Observer(inherited) => {
             let committed = setup.voters.invited().await;
+            setup.voters.renew_identity(false).await?;
             let (log, node_id) = (log.clone(), setup.node_id);
             let owner = owner(node_id, &setup.cluster_id);
             blocking(move || match inherited {

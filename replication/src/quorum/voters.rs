@@ -6,6 +6,7 @@
 //! roster      the nodes of the quorum and their addresses                      (pure)
 //! lanes       connections to the other voters, and Raft's requests on them
 //! serving     the responses to their requests
+//! credentials whose messages count: no disk that has been replaced
 //! joining     how a node begins that has no log: with the others, or after them
 //! campaign    notices that the leader has gone, and has the next one elected
 //! heartbeats  the leader is heard, also while a large append is under way
@@ -19,6 +20,7 @@
 //! - A quorum of one talks to nobody and has no timers, until a node is added.
 
 mod campaign;
+mod credentials;
 mod heartbeats;
 mod joining;
 mod kafka;
@@ -39,18 +41,19 @@ use std::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use network::{stream::Security, task};
 use protocol::{program::Part, records::control::VoterNode};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use uuid::Uuid;
 
 pub use self::message::Malformed;
 #[cfg(test)]
 pub(crate) use self::message::MemberLog;
 use self::{
+    credentials::Credentials,
     lanes::Lane,
     message::{Letter, Request, Standing},
     reception::Reception,
@@ -133,6 +136,7 @@ struct Shared {
     probes_leader: AtomicBool,
     cluster_id: OnceLock<String>,
     directory: OnceLock<Uuid>,
+    credentials: Credentials,
     roster: watch::Sender<Arc<Roster>>,
     /// The quorum has other nodes, or has had some since this process started.
     are_several: watch::Sender<bool>,
@@ -272,6 +276,7 @@ impl Voters {
                 probes_leader: AtomicBool::new(false),
                 cluster_id: cluster_id.map_or_else(OnceLock::new, OnceLock::from),
                 directory: OnceLock::new(),
+                credentials: Credentials::default(),
                 roster: watch::Sender::new(Arc::new(roster.clone())),
                 are_several: watch::Sender::new(ids.len() != 1),
                 lanes: Mutex::default(),
@@ -390,7 +395,7 @@ impl Voters {
         match place {
             Place::Waiting(_) => Part::Waiting,
             _ if self.is_superseded() => Part::Superseded,
-            _ if self.roster().is_voter(self.node_id()) => Part::Voter,
+            _ if self.has_vote() => Part::Voter,
             _ => Part::Observer,
         }
     }
@@ -660,6 +665,7 @@ impl Voters {
             cluster_id: self.cluster_id(),
             voters: self.ids().collect(),
             is_dynamic: self.roster().is_dynamic,
+            identities: Some(self.identities()),
             request,
         }
     }

@@ -290,6 +290,12 @@ impl Cluster {
         self.dirs.insert(id, formatted(id));
     }
 
+    /// Gives a node another disk, or an empty one, and returns the one that it had.
+    pub(crate) fn swap_disk(&mut self, id: i32, disk: Option<(TempDir, Uuid)>) -> (TempDir, Uuid) {
+        let disk = disk.unwrap_or_else(|| formatted(id));
+        self.dirs.insert(id, disk).expect("it had one")
+    }
+
     pub(crate) fn dir(&self, id: i32) -> &Path {
         self.dirs[&id].0.path()
     }

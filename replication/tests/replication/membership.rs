@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use protocol::program::Part;
 use sordini_replication::{
     cluster::Resource,
     controller::{Controller, NewVoter},
@@ -95,6 +96,68 @@ async fn a_static_quorum_does_not_change() {
         remove(&cluster, 3).await.unwrap_err().reason,
         Reason::UnsupportedVersion
     );
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_disk_has_no_vote_in_a_static_quorum() {
+    a_replaced_disk_has_no_vote(Vec::new()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_disk_has_no_vote_in_a_dynamic_quorum() {
+    a_replaced_disk_has_no_vote(vec![1, 2, 3]).await;
+}
+
+async fn a_replaced_disk_has_no_vote(initial: Vec<i32>) {
+    let mut cluster = Cluster::new(3);
+    cluster.initial = initial;
+    cluster.start_all().await;
+    cluster.kill(3).await;
+    let old = cluster.swap_disk(3, None);
+    let replace = async |cluster: &mut Cluster| {
+        if cluster.initial.is_empty() {
+            return cluster.start(3).await;
+        }
+        let leader = settle(cluster, &mut Vec::new(), "settled".to_owned()).await;
+        let directory = cluster.image(leader).voter(3).unwrap().voter_directory_id;
+        let removed = cluster.controller(leader).remove_voter(3, directory).await;
+        removed.unwrap().unwrap();
+        add(cluster, 3).await;
+    };
+    replace(&mut cluster).await;
+    settle(&cluster, &mut Vec::new(), "replaced".to_owned()).await;
+    cluster.agree_on("replaced", "1").await;
+    cluster.kill(2).await;
+    settle(&cluster, &mut Vec::new(), "without 2".to_owned()).await;
+    cluster.kill_all(&[1, 3]).await;
+
+    cluster.swap_disk(3, Some(old));
+    cluster.start(2).await;
+    cluster.start(3).await;
+    let observes = async {
+        while cluster.controller(3).voters().part() != Part::Observer {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        () = observes => (),
+        id = cluster.active() => panic!("node {id} is elected with the vote of the old disk"),
+    }
+    cluster.start(1).await;
+    let leader = settle(&cluster, &mut Vec::new(), "with 1".to_owned()).await;
+    assert!(cluster.decided(leader, "without 2").is_some());
+    cluster.kill(3).await;
+    cluster.start(3).await;
+    assert_eq!(cluster.controller(3).voters().part(), Part::Observer);
+
+    // As the warning advises.
+    cluster.kill(3).await;
+    std::fs::remove_dir_all(cluster.dir(3).join("__cluster_metadata-0")).unwrap();
+    replace(&mut cluster).await;
+    cluster.agree_on("without 2", "1").await;
+    cluster.kill(1).await;
+    settle(&cluster, &mut Vec::new(), "without 1".to_owned()).await;
     cluster.stop().await;
 }
 

@@ -92,6 +92,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini_replication::partitions::tiered",
     "sordini_replication::quorum::inherited",
     "sordini_replication::quorum::takeover",
+    "sordini_replication::quorum::voters::credentials",
     "sordini_replication::quorum::voters::kafka",
     "sordini_replication::replica::fetcher",
     "sordini_replication::replica::fetchers",

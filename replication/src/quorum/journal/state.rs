@@ -82,6 +82,56 @@ impl Content {
         Ok(())
     }
 
+    /// Checks that `records` keep Raft's invariants. Requests of peers that would not are refused before they get here.
+    fn check(&self, records: &[Record]) -> Result<(), String> {
+        let term_of = |id: Option<LogId>| id.map_or(0, |id| id.leader_id.term);
+        let (mut end, mut last_term) = (self.end(), term_of(self.last()));
+        let voted = self.vote.map_or(0, |vote| vote.leader_id.term);
+        let committed = self
+            .base
+            .as_ref()
+            .and_then(|it| it.applied)
+            .max(self.purged);
+        for record in records {
+            match record {
+                Record::Entry(entry) => {
+                    let (index, term) = (entry.log_id.index, entry.log_id.leader_id.term);
+                    if index != end {
+                        return Err(format!(
+                            "entry {index} would be written in the place of entry {end}"
+                        ));
+                    }
+                    if term < last_term {
+                        return Err(format!(
+                            "entry {index} of epoch {term} would follow one of epoch {last_term}"
+                        ));
+                    }
+                    (end, last_term) = (end.saturating_add(1), term);
+                }
+                Record::Vote(vote) if vote.leader_id.term < voted => {
+                    let term = vote.leader_id.term;
+                    return Err(format!(
+                        "a vote in epoch {term} would follow one in epoch {voted}"
+                    ));
+                }
+                Record::Truncate(index) if committed.is_some_and(|it| *index <= it.index) => {
+                    return Err(format!("the committed entry {index} would be removed"));
+                }
+                _ => (),
+            }
+        }
+        Ok(())
+    }
+
+    /// The id of the entry at `index`, if it is here or is the last one purged.
+    pub(super) fn id_at(&self, index: u64) -> Option<LogId> {
+        let Some(at) = index.checked_sub(self.first) else {
+            return self.purged.filter(|it| it.index == index);
+        };
+        let stored = self.entries.get(usize::try_from(at).ok()?)?;
+        Some(log_id(stored.term, index))
+    }
+
     /// The index after the last entry.
     pub(super) fn end(&self) -> u64 {
         self.first + self.entries.len() as u64
@@ -161,6 +211,11 @@ impl State {
     }
 
     pub(super) fn append(&mut self, records: Vec<Record>) -> Result<(), Error> {
+        self.content.check(&records).map_err(|why| {
+            Error::Corrupt(format!(
+                "{why}. This is a bug in sordini. Nothing has been written"
+            ))
+        })?;
         let bytes: Vec<Vec<u8>> = records.iter().map(Record::encode).collect();
         let places = self.journal.append(&bytes)?;
         for (record, place) in records.into_iter().zip(places) {
@@ -194,5 +249,43 @@ impl State {
             records.push(self.journal.read(stored.place)?);
         }
         State::create(disk, path, &records)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_that_breaks_an_invariant_is_not_written() {
+        let entry = |term, index| {
+            Record::Entry(Entry {
+                log_id: log_id(term, index),
+                payload: EntryPayload::Blank,
+            })
+        };
+        let (disk, dir) = (storage::disk::real(), tempfile::tempdir().unwrap());
+        let mut state = State::create(&*disk, &dir.path().join("journal"), &[]).unwrap();
+        let base = Record::Base(Base {
+            applied: Some(log_id(2, 1)),
+            membership: StoredMembership::default(),
+            end_offset: 1,
+        });
+        let vote = |term| Record::Vote(Vote::new(term, 1));
+        state
+            .append(vec![vote(3), entry(1, 0), entry(2, 1), entry(3, 2), base])
+            .unwrap();
+        let size = state.journal.size();
+        for (records, why) in [
+            (vec![entry(3, 3), entry(3, 5)], "in the place of entry 4"),
+            (vec![entry(2, 3)], "would follow one of epoch 3"),
+            (vec![vote(2)], "would follow one in epoch 3"),
+            (vec![Record::Truncate(1)], "committed entry 1"),
+        ] {
+            let err = state.append(records).unwrap_err().to_string();
+            assert!(err.contains(why), "{err}");
+            assert_eq!(state.journal.size(), size);
+        }
+        state.append(vec![Record::Truncate(2)]).unwrap();
     }
 }

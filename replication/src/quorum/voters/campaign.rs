@@ -11,14 +11,10 @@
 //! - For a while after it has heard a leader, Raft votes for nobody else. A voter that is asked for its vote ends that lease by
 //!   a term in which it votes for itself and asks nobody. Its pre-vote names that term, and the candidate goes beyond it.
 
-use std::{
-    collections::BTreeSet,
-    sync::atomic::Ordering::Relaxed,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use network::{clock, task};
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::Instant};
 use tracing::{info, warn};
 
 use super::{
@@ -63,7 +59,8 @@ pub(super) async fn run(voters: Voters, member: Member) {
     let mut tries = 0;
     while voters.member().is_some() {
         changes.borrow_and_update();
-        let is_voter = rosters.borrow_and_update().is_voter(voters.node_id());
+        rosters.mark_unchanged();
+        let is_voter = voters.has_vote();
         let (term, leader) = (voters.term(&member), voters.leader_of(&member));
         voters.tell(leader, term);
         leaders.borrow_and_update();

@@ -6,16 +6,13 @@
 //!
 //! A leader that cannot decide anything falls silent, so that the others elect another one. Raft itself would have it go on.
 
-use std::{
-    io,
-    time::{Duration, Instant},
-};
+use std::{io, time::Duration};
 
 use openraft::{
     EntryPayload,
     raft::{AppendEntriesRequest, AppendEntriesResponse},
 };
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::Instant};
 use tracing::error;
 
 use super::{
@@ -82,7 +79,7 @@ async fn reassure(voters: Voters, member: Member, id: NodeId) {
         let answered = voters.progress(id).answered;
         let due = answered.map(|at| at + voters.heartbeat_interval() / 2);
         if let Some(due) = due.filter(|due| Instant::now() < *due) {
-            tokio::time::sleep_until(due.into()).await;
+            tokio::time::sleep_until(due).await;
             continue;
         }
         if voters.may_lead(&member, id) {

@@ -3,13 +3,9 @@
 //! An answer counts only from a voter that knows this node too. Somebody may have copied the settings of another cluster, and
 //! left one address in them: the controller there would answer, and two clusters would begin with one id.
 
-use std::{
-    collections::BTreeSet,
-    io,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::Instant};
 use tracing::{error, info, warn};
 
 use super::{
@@ -20,6 +16,7 @@ use super::{
 use crate::{
     error::Error,
     quorum::{
+        identity::Identities,
         journal::{RaftLog, Start},
         types::{NodeId, Vote, membership_of},
     },
@@ -45,6 +42,14 @@ struct Changed {
     voters: Vec<NodeId>,
 }
 
+/// What another voter has responded.
+struct Response {
+    cluster_id: String,
+    standing: Standing,
+    /// `None` if its release knows none.
+    identities: Option<Arc<Identities>>,
+}
+
 impl Changed {
     fn log(&self) {
         let voters = &self.voters;
@@ -64,7 +69,7 @@ impl Voters {
                 Ok(others) => others,
                 Err(changed) => break changed.cluster_id,
             };
-            let known = others.into_iter().map(|(cluster_id, _)| cluster_id);
+            let known = others.into_iter().map(|it| it.cluster_id);
             let known: BTreeSet<String> = known.filter(|id| !id.is_empty()).collect();
             if 1 < known.len() {
                 return Err(Error::Setup(format!(
@@ -108,24 +113,40 @@ impl Voters {
     }
 
     /// What the first journal of one of several voters begins with. `None` if the voters are not those of the configuration any more.
-    pub(crate) async fn join(&self) -> Option<(Option<Vote>, Start)> {
+    pub(crate) async fn join(&self) -> Result<Option<(Option<Vote>, Start)>, Error> {
         *self.place() = Place::Empty;
-        let others = self.ask_all(|it| it.knows_log).await;
-        let others = others.inspect_err(Changed::log).ok()?;
-        let others: Vec<Standing> = others.into_iter().map(|(_, standing)| standing).collect();
+        // Until a voter knows the new identity, an earlier journal of this node can still add to its log.
+        let others = loop {
+            let own = self.identities().own;
+            let others = self.ask_all(|it| it.knows_log).await;
+            let Ok(others) = others.inspect_err(Changed::log) else {
+                return Ok(None);
+            };
+            let mut tables = others.iter().filter_map(|it| it.identities.as_ref());
+            if own.is_some() {
+                if tables.all(|it| it.table.get(&self.node_id()) == own.as_ref()) {
+                    break others;
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+            if own.is_none() || self.is_replaced() {
+                self.renew_identity(true).await?;
+            }
+        };
+        let others: Vec<Standing> = others.into_iter().map(|it| it.standing).collect();
         let Beginning { term, lost } = rules::beginning(&others);
         // As if it had been for itself, it is for nobody else.
         let vote = (0 < term).then(|| Vote::new(term, self.shared.node_id));
         let Some(lost) = lost else {
             info!(target: LOG, "no voter has any metadata: a new cluster begins");
-            return Some((vote, Start::First(membership_of(self.ids()))));
+            return Ok(Some((vote, Start::First(membership_of(self.ids())))));
         };
         info!(
             target: LOG,
             epoch = term,
             "other voters have metadata: this one gets it from their leader"
         );
-        Some((vote, Start::Return(lost, membership_of(self.ids()))))
+        Ok(Some((vote, Start::Return(lost, membership_of(self.ids())))))
     }
 
     /// This node was the only controller, and others are to vote as well. Waits until all of them are there, with nothing that
@@ -185,10 +206,7 @@ impl Voters {
     }
 
     /// The clusters of all other voters, and how they stand. Waits until each of them says enough.
-    async fn ask_all(
-        &self,
-        is_enough: fn(&Standing) -> bool,
-    ) -> Result<Vec<(String, Standing)>, Changed> {
+    async fn ask_all(&self, is_enough: fn(&Standing) -> bool) -> Result<Vec<Response>, Changed> {
         let mut asked = JoinSet::new();
         let mut missing: BTreeSet<NodeId> = self.others().into_iter().collect();
         for id in &missing {
@@ -216,7 +234,7 @@ impl Voters {
         &self,
         id: NodeId,
         is_enough: fn(&Standing) -> bool,
-    ) -> Result<(String, Standing), Changed> {
+    ) -> Result<Response, Changed> {
         let mut answered = None;
         loop {
             let patience = self.timeouts().election;
@@ -228,7 +246,11 @@ impl Voters {
                     self.check_unchanged(id, &reply.cluster_id).await?;
                 }
                 if self.is_known_to(id, &reply.cluster_id, &standing) {
-                    return Ok((reply.cluster_id, standing));
+                    return Ok(Response {
+                        cluster_id: reply.cluster_id,
+                        standing,
+                        identities: reply.identities,
+                    });
                 }
                 let answered: &Instant = answered.get_or_insert_with(Instant::now);
                 if ONE_SIDED_MAX <= answered.elapsed() {

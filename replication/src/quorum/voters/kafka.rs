@@ -3,10 +3,7 @@
 //! They take no part in Raft, and count for no majority. The leader tells them that it leads, and they fetch like observers. A node's
 //! program is found by ApiVersions before any request of ours, because Apache Kafka logs an error for each key that it does not know.
 
-use std::{
-    io,
-    time::{Duration, Instant},
-};
+use std::{io, time::Duration};
 
 use kafka_protocol::messages::{
     BeginQuorumEpochRequest, BrokerId, TopicName,
@@ -14,6 +11,7 @@ use kafka_protocol::messages::{
 };
 use network::peer::{self, Peer};
 use protocol::program::Program;
+use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use super::{

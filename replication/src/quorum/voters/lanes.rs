@@ -6,7 +6,7 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use network::{peer::wire::Wire, stream, stream::Security};
@@ -20,6 +20,7 @@ use openraft::{
         AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
     },
 };
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{
@@ -31,7 +32,10 @@ use super::{
 };
 use crate::{
     metadata::Monitor,
-    quorum::types::{LogId, NodeId, Position, TypeConfig, Vote},
+    quorum::{
+        identity::Identity,
+        types::{LogId, NodeId, Position, TypeConfig, Vote},
+    },
 };
 
 const LOG: &str = "sordini_replication::controller::voters::lanes";
@@ -55,6 +59,8 @@ const BACKOFF: Duration = Duration::from_millis(100);
 pub(super) struct Lane {
     pub(super) caller: stream::Caller,
     pub(super) runs: Mutex<Runs>,
+    /// The journal that has responded last.
+    pub(super) journal: Mutex<Option<Identity>>,
     address: String,
     idle: Mutex<Vec<Line>>,
     progress: Mutex<Progress>,
@@ -88,6 +94,7 @@ impl Lane {
         Lane {
             caller: security.caller(&format!("sordini-controller-{node_id}")),
             runs: Mutex::default(),
+            journal: Mutex::default(),
             address,
             idle: Mutex::default(),
             progress: Mutex::default(),
@@ -233,6 +240,7 @@ impl Voters {
         patience: Duration,
     ) -> io::Result<Reply> {
         let lane = self.lane(id)?;
+        self.check_not_replaced()?;
         let asking = async {
             let mut line = lane.line(patience).await?;
             let reply = self.ask_on(&mut line, id, request).await?;
@@ -278,10 +286,22 @@ impl Voters {
         id: NodeId,
         request: Request,
     ) -> io::Result<Reply> {
+        self.check_not_replaced()?;
+        self.enter_itself(false).await.map_err(io::Error::other)?;
         let letter = self.letter(id, request);
         let reply = line.send(&letter, self.monitor()).await?;
         if let Some(why) = self.fault(id, &letter.request, &reply) {
             return Err(invalid(why));
+        }
+        if reply.sender == id
+            && !reply.cluster_id.is_empty()
+            && reply.cluster_id == letter.cluster_id
+        {
+            let identities = reply.identities.as_ref();
+            self.meet(id, identities).await.map_err(invalid)?;
+            if let Ok(lane) = self.lane(id) {
+                *lock(&lane.journal) = identities.and_then(|it| it.own);
+            }
         }
         // Other requests are refused while one of them starts or stops, too.
         if let (Answer::Refused(why), Request::Ask(_) | Request::Describe { .. }) =
@@ -295,6 +315,17 @@ impl Voters {
             );
         }
         Ok(reply)
+    }
+
+    /// A replaced journal keeps silent, because voters of earlier releases would count it.
+    fn check_not_replaced(&self) -> io::Result<()> {
+        match self.is_replaced() && self.has_journal() {
+            true => Err(io::Error::new(
+                io::ErrorKind::NotConnected,
+                "this node has no vote",
+            )),
+            false => Ok(()),
+        }
     }
 
     /// A voter that sends requests to this node has its address.

@@ -2,9 +2,10 @@
 //!
 //! ```text
 //! request   sender i32, recipient i32, cluster id,
-//!           voters [i32], is dynamic (2+), body                under a key of our own, in Kafka's frame
+//!           voters [i32], is dynamic (2+), identities (3+),
+//!           body                                               under a key of our own, in Kafka's frame
 //! answer    oldest i16, newest i16                             which versions its sender knows
-//!           sender i32, cluster id
+//!           sender i32, cluster id, identities (3+)
 //!           0, body                                            done as asked
 //!           1, text                                            refused, and why
 //!           2                                                  done, with nothing to say
@@ -18,11 +19,12 @@
 //!   supported release needs it.
 //! - Everything is big-endian. Strings have their size before them as an i16, lists their count.
 //! - Version 1 knows only a quorum that never changes. Version 2 has memberships, and more kinds of requests under the first key.
+//!   Version 3 names the journals of the sender and of all voters that it knows.
 //! - Nothing is reserved for what is only announced, and records are views into the frame.
 
 mod fields;
 
-use std::{fmt, ops::RangeInclusive};
+use std::{fmt, ops::RangeInclusive, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
@@ -30,6 +32,7 @@ use uuid::Uuid;
 
 use self::fields::*;
 use crate::quorum::{
+    identity::Identities,
     journal::Base,
     types::{LogId, NodeId, Position, StoredMembership, TypeConfig, Vote, membership_of},
 };
@@ -44,10 +47,13 @@ pub(super) const APPEND: i16 = 20_002;
 pub(super) const SNAPSHOT: i16 = 20_003;
 
 /// The versions of all these messages that are known here.
-pub(super) const VERSIONS: RangeInclusive<i16> = 1..=2;
+pub(super) const VERSIONS: RangeInclusive<i16> = 1..=3;
 
 /// The first version in which voters can change, and take over from Apache Kafka.
 const DYNAMIC: i16 = 2;
+
+/// The first version with the identities of journals.
+const IDENTIFIED: i16 = 3;
 
 /// The most voters that a quorum can have.
 pub(crate) const VOTERS_MAX: usize = 99;
@@ -67,6 +73,8 @@ pub(super) struct Letter {
     pub(super) voters: Vec<NodeId>,
     /// These have changed, or may have: they need not be those of the recipient.
     pub(super) is_dynamic: bool,
+    /// `None` before version 3.
+    pub(super) identities: Option<Arc<Identities>>,
     pub(super) request: Request,
 }
 
@@ -118,6 +126,8 @@ pub(super) struct Reply {
     pub(super) sender: NodeId,
     /// Empty if the sender does not know it yet.
     pub(super) cluster_id: String,
+    /// `None` before version 3.
+    pub(super) identities: Option<Arc<Identities>>,
     pub(super) answer: Answer,
 }
 
@@ -274,6 +284,7 @@ impl Letter {
         if DYNAMIC <= version {
             out.put_u8(self.is_dynamic.into());
         }
+        put_identities(&mut out, self.identities.as_deref(), version);
         match &self.request {
             Request::Ask(None) => out.put_u8(0),
             Request::Ask(Some(bid)) => {
@@ -325,6 +336,7 @@ impl Letter {
         let cluster_id = text(body)?;
         let voters = ids(body)?;
         let is_dynamic = DYNAMIC <= version && flag(body)?;
+        let identities = identities(body, version)?;
         // Before version 2 the only membership is that of the first entry.
         let only = (version < DYNAMIC).then(|| membership_of(voters.iter().copied()));
         let request = match key {
@@ -390,6 +402,7 @@ impl Letter {
             cluster_id,
             voters,
             is_dynamic,
+            identities,
             request,
         };
         match letter.fits(version) {
@@ -414,10 +427,11 @@ pub(super) fn known_versions() -> BytesMut {
 }
 
 impl Reply {
-    pub(super) fn encode(&self) -> Bytes {
+    pub(super) fn encode(&self, version: i16) -> Bytes {
         let mut out = known_versions();
         out.put_i32(self.sender);
         put_text(&mut out, &self.cluster_id);
+        put_identities(&mut out, self.identities.as_deref(), version);
         out.put_u8(match self.answer {
             Answer::Refused(_) => 1,
             Answer::Done => 2,
@@ -468,6 +482,7 @@ impl Echo {
             return Ok(Echo::Versions(known));
         }
         let (sender, cluster_id) = (body.try_get_i32()?, text(body)?);
+        let identities = identities(body, version)?;
         let answer = match body.try_get_u8()? {
             0 => Answer::decode(key, body)?,
             1 => Answer::Refused(text(body)?),
@@ -479,6 +494,7 @@ impl Echo {
         Ok(Echo::Reply(Reply {
             sender,
             cluster_id,
+            identities,
             answer,
         }))
     }

@@ -1,9 +1,8 @@
 //! The responses to other controllers' requests.
 
-use std::time::Instant;
-
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
+use tokio::time::Instant;
 
 use super::{
     Member, Place, Voters, Waiting,
@@ -18,6 +17,8 @@ use crate::{
     error::Error,
     quorum::types::{NodeId, TypeConfig, Vote},
 };
+
+const CONTRADICTS: &str = "it has committed other entries";
 
 impl Voters {
     /// Answers a frame that came under one of [`KEYS`]. Whoever sends what is malformed is no voter: its connection is to be
@@ -36,7 +37,11 @@ impl Voters {
                 let letter = Letter::decode(key, version, frame)?;
                 letter.check()?;
                 self.note_request(&letter);
-                let answer = match self.refusal(&letter) {
+                let refusal = match self.refusal(&letter) {
+                    None => self.check_sender(&letter).await.err(),
+                    refusal => refusal,
+                };
+                let answer = match refusal {
                     Some(why) => {
                         self.tell_of_refusal(&letter, &why);
                         Answer::Refused(why)
@@ -46,9 +51,10 @@ impl Voters {
                 let reply = Reply {
                     sender: self.shared.node_id,
                     cluster_id: self.cluster_id(),
+                    identities: Some(self.identities()),
                     answer,
                 };
-                reply.encode()
+                reply.encode(version)
             }
             // The sender asks again in one of these.
             false => message::known_versions().freeze(),
@@ -106,6 +112,18 @@ impl Voters {
         }
         (letter.request.needs_cluster() && (ours.is_empty() || theirs.is_empty()))
             .then(|| "it is not known yet which cluster this is".to_owned())
+    }
+
+    /// Learns from the letter which journals vote. An error says why it counts for nothing.
+    async fn check_sender(&self, letter: &Letter) -> Result<(), String> {
+        let identities = letter.identities.as_ref();
+        let is_of_cluster = !letter.cluster_id.is_empty() && letter.cluster_id == self.cluster_id();
+        self.meet(letter.sender, identities.filter(|_| is_of_cluster))
+            .await?;
+        let by_older_leader = identities.is_none() && matches!(letter.request, Request::Append(_));
+        self.enter_itself(by_older_leader)
+            .await
+            .map_err(|err| err.to_string())
     }
 
     async fn reply(&self, letter: Letter) -> Answer {
@@ -201,8 +219,15 @@ impl Voters {
                 if let Some(refused) = self.hear(&member, sender, &piece.vote) {
                     return refused;
                 }
+                let applied = member.raft.metrics().borrow().last_applied;
                 match piece.vote < member.vote() {
                     true => Answer::Snapshot(member.vote()),
+                    false
+                        if applied
+                            .is_some_and(|it| piece.last.index <= it.index && it < piece.last) =>
+                    {
+                        Answer::Refused(CONTRADICTS.to_owned())
+                    }
                     false => member.reception.take(&member.raft, piece).await,
                 }
             }
@@ -279,6 +304,17 @@ impl Voters {
         if is_heartbeat && vote == member.vote() {
             // Raft may be waiting for the disk.
             return Answer::Append(AppendEntriesResponse::Success);
+        }
+        // A leader of an earlier term may have other entries, and hears of its successor from Raft.
+        let ids = request.entries.iter().map(|entry| entry.log_id);
+        if self.term(member) <= vote.leader_id.term
+            && let Some(index) = member
+                .log
+                .first_conflict(request.prev_log_id.into_iter().chain(ids))
+            && let Ok(Some(committed)) = member.raft.with_raft_state(|it| it.committed).await
+            && index <= committed.index
+        {
+            return Answer::Refused(CONTRADICTS.to_owned());
         }
         match member.raft.append_entries(request).await {
             Ok(response) => {

@@ -1,4 +1,4 @@
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use network::stream::Security;
@@ -22,6 +22,7 @@ use super::{
     rules::{Beginning, agreed, beginning, is_within_reach},
     waiting,
 };
+use crate::quorum::identity::{Identities, Identity};
 use crate::quorum::journal::Base;
 use crate::quorum::types::{
     Batches, Entry, LogId, Position, StoredMembership, Vote, dynamic_membership, log_id,
@@ -47,7 +48,7 @@ fn what_is_sent_is_what_arrives() {
     }
     for (key, answer) in answers() {
         let reply = reply(answer);
-        let arrived = Echo::decode(key, *VERSIONS.end(), reply.encode());
+        let arrived = Echo::decode(key, *VERSIONS.end(), reply.encode(NEWEST));
         assert_eq!(arrived, Ok(Echo::Reply(reply)));
     }
 }
@@ -59,7 +60,10 @@ fn version_1_has_only_a_quorum_that_never_changes() {
     let head = [&[0, 0, 0, 1, 0, 0, 0, 2, 0, 22], CLUSTER.as_bytes()].concat();
     let voters = [0, 0, 0, 3, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3];
     assert_eq!(ask.encode(1), [&head[..], &voters, &[0]].concat());
-    let snapshot = letter(Request::Snapshot(piece()));
+    let snapshot = Letter {
+        identities: None,
+        ..letter(Request::Snapshot(piece()))
+    };
     let arrived = Letter::decode(SNAPSHOT, 1, snapshot.encode(1)).unwrap();
     assert_eq!(format!("{arrived:?}"), format!("{snapshot:?}"));
     assert!(
@@ -87,7 +91,7 @@ fn what_is_cut_or_goes_on_is_no_message() {
         assert!(Letter::decode(18, NEWEST, body).is_err(), "another key");
     }
     for (key, answer) in answers() {
-        let body = reply(answer).encode();
+        let body = reply(answer).encode(NEWEST);
         for size in 0..body.len() {
             assert!(Echo::decode(key, *VERSIONS.end(), body.slice(..size)).is_err());
         }
@@ -336,7 +340,7 @@ async fn a_process_in_the_place_of_a_voter_is_not_believed() {
         sender: 9,
         ..reply(newer)
     };
-    let why = answered_with(vec![false_voter.encode()]).await;
+    let why = answered_with(vec![false_voter.encode(NEWEST)]).await;
     assert!(why.contains("node 9 answers in its place"), "{why}");
 }
 
@@ -474,8 +478,20 @@ fn is_refused(request: Request) -> bool {
     arrived.and_then(|letter| letter.check()).is_err()
 }
 
+fn identities() -> Arc<Identities> {
+    let journal = Identity {
+        generation: 2,
+        directory: Uuid::from_u128(7),
+    };
+    Arc::new(Identities {
+        own: Some(journal),
+        table: [(1, journal)].into(),
+    })
+}
+
 fn letter(request: Request) -> Letter {
     Letter {
+        identities: Some(identities()),
         sender: 1,
         recipient: 2,
         cluster_id: CLUSTER.to_owned(),
@@ -488,6 +504,7 @@ fn letter(request: Request) -> Letter {
 /// As node 1 of the same cluster gives it.
 fn reply(answer: Answer) -> Reply {
     Reply {
+        identities: Some(identities()),
         sender: 1,
         cluster_id: CLUSTER.to_owned(),
         answer,

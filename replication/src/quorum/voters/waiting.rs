@@ -30,7 +30,7 @@ pub(super) async fn run(voters: Voters, member: Member) {
             }
             // The metadata comes from a leader that this node does not vote for.
             Err(_) if voters.shared.observed.borrow().is_some() => (),
-            Err(_) if !voters.roster().is_voter(voters.node_id()) => (),
+            Err(_) if !voters.has_vote() => (),
             Err(_) => {
                 let others = voters.ask_those_who_answer().await;
                 let own = voters.stand(&member, None).await;

@@ -1,13 +1,14 @@
 //! The fields of voters' messages, as bytes and back (pure).
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 use uuid::Uuid;
 
-use super::{DYNAMIC, Description, Malformed, MemberLog, State, VOTERS_MAX, malformed};
+use super::{DYNAMIC, Description, IDENTIFIED, Malformed, MemberLog, State, VOTERS_MAX, malformed};
 use crate::quorum::{
+    identity::Identities,
     journal::Base,
     types::{
         Batches, Entry, LogId, Membership, NodeId, Position, StoredMembership, Vote, log_id,
@@ -101,6 +102,23 @@ pub(super) fn description(body: &mut Bytes) -> Result<Description, Malformed> {
         _ => return Err(malformed("an unknown state")),
     };
     Ok(Description { directory, state })
+}
+
+pub(super) fn put_identities(out: &mut BytesMut, identities: Option<&Identities>, version: i16) {
+    if IDENTIFIED <= version {
+        identities.unwrap_or(&Identities::default()).encode(out);
+    }
+}
+
+pub(super) fn identities(
+    body: &mut Bytes,
+    version: i16,
+) -> Result<Option<Arc<Identities>>, Malformed> {
+    let read = || Identities::decode(body).ok_or_else(|| malformed("identities that are none"));
+    (IDENTIFIED <= version)
+        .then(read)
+        .map(|it| it.map(Arc::new))
+        .transpose()
 }
 
 pub(super) fn put_position(out: &mut BytesMut, position: Position) {
