@@ -1,7 +1,8 @@
 //! Which program a node runs, as its ApiVersions response tells.
 //!
 //! sordini adds a tagged field to that response, but only for a client that calls its own software `sordini`. The field is a text of
-//! words with spaces between them: the version, and on a node with a controller that controller's part in the quorum.
+//! words with spaces between them: the version, and on a node with a controller that controller's part in the quorum. In a
+//! dynamic quorum the word `voters=1,2,3` follows, because no request of Kafka's reports the voters while there is no leader.
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiVersionsResponse;
@@ -13,6 +14,8 @@ pub const NAME: &str = "sordini";
 
 /// Far above Apache Kafka's tags.
 const TAG: i32 = 20_000;
+
+const VOTERS: &str = "voters=";
 
 /// The program behind a listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,6 +79,26 @@ pub fn tell(response: &mut ApiVersionsResponse, part: Option<Part>) {
     response
         .unknown_tagged_fields
         .insert(TAG, Bytes::from(text));
+}
+
+/// Adds the voters of a dynamic quorum to the field that [`tell`] has written.
+#[doc(hidden)]
+pub fn tell_voters(response: &mut ApiVersionsResponse, voters: impl Iterator<Item = i32>) {
+    let ids: Vec<String> = voters.map(|id| id.to_string()).collect();
+    if let Some(field) = response.unknown_tagged_fields.get_mut(&TAG)
+        && !ids.is_empty()
+    {
+        let word = format!(" {VOTERS}{}", ids.join(","));
+        *field = [&field[..], word.as_bytes()].concat().into();
+    }
+}
+
+/// The voters in the node's metadata. `None` for a static quorum, and for a node that does not report them.
+#[doc(hidden)]
+pub fn voters(response: &ApiVersionsResponse) -> Option<Vec<i32>> {
+    let text = str::from_utf8(response.unknown_tagged_fields.get(&TAG)?).ok()?;
+    let ids = text.split(' ').find_map(|it| it.strip_prefix(VOTERS))?;
+    ids.split(',').map(|id| id.parse().ok()).collect()
 }
 
 #[cfg(test)]

@@ -206,6 +206,12 @@ impl ClusterImage {
         self.voter_nodes().iter().find(|it| it.voter_id == id)
     }
 
+    /// Empty at `kraft.version` 0.
+    #[doc(hidden)]
+    pub fn voter_ids(&self) -> impl Iterator<Item = i32> {
+        self.voter_nodes().iter().map(|it| it.voter_id)
+    }
+
     pub(crate) fn voter_nodes(&self) -> &[VoterNode] {
         self.quorum.as_ref().map_or(&[], |it| &it.voters.voters)
     }

@@ -77,6 +77,7 @@ pub(crate) fn handle(
             &mut response,
             broker.link().own().map(|own| own.decisions().part()),
         );
+        program::tell_voters(&mut response, broker.image().voter_ids());
     }
     let image = broker.image();
     // Its level is in the quorum's control records, and not among the metadata's features.

@@ -228,6 +228,36 @@ fn containers_of_initial_controllers_need_no_formatting() {
 }
 
 #[test]
+fn migrate_status_knows_an_observer_and_the_voters_without_a_leader() {
+    let mut cluster = Cluster::new();
+    let initial = format!("--initial-controllers {}", cluster.initial_controllers());
+    for id in 1..=4 {
+        let alone = format!("listeners=CONTROLLER://{}", cluster.nodes.addresses(id)[1]);
+        let servers = cluster.servers();
+        match id {
+            1 | 2 => cluster.configure(id, &[&servers]),
+            _ => cluster.configure(id, &[&servers, &alone, "process.roles=controller"]),
+        }
+        cluster.format(id, &initial).expect("it is formatted");
+        cluster.start(id);
+    }
+    let status = format!("status -b {}", cluster.nodes.addresses(1)[0]);
+    let version = env!("CARGO_PKG_VERSION");
+    let observer = format!("4 controller sordini {version} observer");
+    crate::migrate::until(&status, 0, &[&observer, "Every node runs sordini."]);
+
+    cluster.nodes.kill(2);
+    cluster.nodes.kill(3);
+    let wanted = [
+        &format!("1 broker,controller sordini {version} voter"),
+        "2 broker,controller unknown unknown voter",
+        "3 controller unknown unknown voter",
+        "Neither program runs a majority of the 3 voters: Apache Kafka runs 0, and sordini 1.",
+    ];
+    crate::migrate::until(&status, 3, &wanted);
+}
+
+#[test]
 fn a_refused_format_changes_no_file() {
     let cluster = Cluster::new();
     let (servers, voters) = (cluster.servers(), cluster.nodes.quorum(true));

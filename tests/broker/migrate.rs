@@ -173,7 +173,7 @@ fn file(cluster: &Nodes, id: i32, more: &str) -> String {
 
 /// Runs `sordini migrate` until it exits with `code` and prints all of `wanted`.
 #[track_caller]
-fn until(arguments: &str, code: i32, wanted: &[&str]) {
+pub(crate) fn until(arguments: &str, code: i32, wanted: &[&str]) {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let (found, said) = sordini(&format!("migrate {arguments}"));

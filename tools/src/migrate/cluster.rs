@@ -2,7 +2,10 @@
 //!
 //! A request that fails becomes a fact too, so that one run reports everything.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use client::{Client, Error, refused, topic_name};
 use kafka_protocol::{
@@ -16,13 +19,16 @@ use kafka_protocol::{
     protocol::Request,
 };
 use network::{peer::Peer, stream::Security};
-use protocol::error::ErrorCode;
+use protocol::{
+    error::ErrorCode,
+    program::{self, Part},
+};
 use replication::controller::TOPIC;
 use tokio::task::JoinSet;
 
 use super::{
     CLIENT_ID,
-    facts::{Cluster, Progress, Software, Unanswered},
+    facts::{Cluster, Node, Progress, Software, Unanswered},
 };
 use crate::words;
 
@@ -34,6 +40,9 @@ const OBSERVER_GONE_MS: i64 = 10_000;
 
 /// The number of topics in one DescribeConfigs request.
 const TOPICS_PER_REQUEST: usize = 500;
+
+/// The endpoint type of controllers in DescribeCluster.
+const CONTROLLERS: i8 = 2;
 
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
@@ -91,10 +100,26 @@ impl Survey {
             if survey.cluster.leader.is_some() {
                 let read = survey.read_reassignments(peer).await;
                 survey.note("the reassignments", None, DESCRIBE, read);
-            } else {
-                // The failure is noted already. This only adds the controllers to the list of nodes.
-                let _ = survey.read_static_voters().await;
             }
+        }
+        let cluster = &mut survey.cluster;
+        let is_leaderless = cluster.leader.is_none();
+        if is_leaderless {
+            cluster.are_voters_unknown = true;
+            cluster.is_dynamic = cluster
+                .features
+                .get("kraft.version")
+                .is_some_and(|it| 0 < *it);
+        }
+        // Only a dynamic quorum has controllers that are no voters.
+        let servers = match is_leaderless || cluster.is_dynamic {
+            true => survey.read_roles().await,
+            false => BTreeSet::new(),
+        };
+        let mut nodes = survey.cluster.nodes.values();
+        let has_gaps = nodes.any(|it| !it.is_broker && it.controller_address.is_none());
+        if has_gaps || survey.cluster.are_voters_unknown {
+            survey.find_controllers(servers, &peers, controllers).await;
         }
         let nodes = survey.cluster.nodes.iter();
         let unknown = nodes.filter(|(_, node)| node.software.is_none());
@@ -106,6 +131,11 @@ impl Survey {
             node.is_fenced |= node.is_broker;
         }
         survey.identify(addresses, controllers).await;
+        if survey.cluster.are_voters_unknown {
+            for node in survey.cluster.nodes.values_mut() {
+                node.is_voter = node.part() == Some(Part::Voter);
+            }
+        }
         Ok(survey)
     }
 
@@ -311,20 +341,100 @@ impl Survey {
         Ok(())
     }
 
-    /// Without an active controller, only a broker's `controller.quorum.voters` tells the voters.
-    async fn read_static_voters(&mut self) -> Result<(), Error> {
-        let Some(id) = self.responding_brokers().first().copied() else {
-            return Ok(());
-        };
-        let entries = self.describe_broker(id).await?;
-        for voter in words(value(&entries, "controller.quorum.voters")) {
-            if let Some((Ok(id), address)) = voter.split_once('@').map(|it| (it.0.parse(), it.1)) {
-                let node = self.cluster.node(id);
-                (node.is_voter, node.is_controller) = (true, true);
-                node.controller_address = Some(address.to_owned());
+    /// Reads from the brokers' settings which of them are controllers, and the voters of a static quorum without a leader. Returns
+    /// the controllers' addresses in those settings. A failure only leaves these facts unknown.
+    async fn read_roles(&mut self) -> BTreeSet<String> {
+        let mut servers = BTreeSet::new();
+        for id in self.responding_brokers() {
+            let node = self.cluster.node(id);
+            if (node.is_voter || node.runs_sordini()) && self.cluster.leader.is_some() {
+                continue;
+            }
+            let Ok(entries) = self.describe_broker(id).await else {
+                continue;
+            };
+            let node = self.cluster.node(id);
+            node.is_controller |=
+                words(value(&entries, "process.roles")).any(|it| it == "controller");
+            node.is_only_broker = !node.is_controller;
+            let listed = words(value(&entries, "controller.quorum.bootstrap.servers"));
+            servers.extend(listed.map(str::to_owned));
+            let voters = words(value(&entries, "controller.quorum.voters"));
+            for (id, address) in voters.filter_map(|it| it.split_once('@')) {
+                servers.insert(address.to_owned());
+                // A dynamic quorum ignores this list, which may be out of date.
+                if let (Ok(id), None, false) =
+                    (id.parse(), self.cluster.leader, self.cluster.is_dynamic)
+                {
+                    self.note_voter(id).controller_address = Some(address.to_owned());
+                }
             }
         }
-        Ok(())
+        servers
+    }
+
+    fn note_voter(&mut self, id: i32) -> &mut Node {
+        self.cluster.are_voters_unknown = false;
+        let node = self.cluster.node(id);
+        (node.is_voter, node.is_controller) = (true, true);
+        node
+    }
+
+    /// Adds what DescribeQuorum has not told: the addresses of observers, and without a leader the voters. Every controller knows
+    /// the registered controllers, and every node of sordini the voters of a dynamic quorum.
+    async fn find_controllers(
+        &mut self,
+        mut servers: BTreeSet<String>,
+        brokers: &[Peer],
+        security: &Security,
+    ) {
+        let nodes = self.cluster.nodes.values();
+        servers.extend(nodes.filter_map(|it| it.controller_address.clone()));
+        let connected = connect((0..).zip(servers).collect(), security).await;
+        let mut peers: Vec<Peer> = connected.into_iter().filter_map(|it| it.1.ok()).collect();
+
+        let responses = brokers.iter().chain(&peers).map(Peer::versions);
+        let told =
+            responses.filter_map(|it| Some((it.finalized_features_epoch, program::voters(it)?)));
+        if let Some((_, newest)) = told.max().filter(|_| self.cluster.leader.is_none()) {
+            for id in newest {
+                self.note_voter(id);
+            }
+        }
+
+        let mut registered = BTreeMap::new();
+        let mut read = Ok(());
+        for peer in &mut peers {
+            match registered_controllers(peer, &self.cluster.id).await {
+                Ok(found) => registered.extend(found),
+                Err(err) => read = Err(err),
+            }
+        }
+        let is_complete = !self.cluster.are_voters_unknown;
+        for (id, address) in registered {
+            // A registration outlives its controller.
+            if !is_complete
+                || self
+                    .cluster
+                    .nodes
+                    .get(&id)
+                    .is_some_and(|it| it.is_controller)
+            {
+                let node = self.cluster.node(id);
+                if !node.is_only_broker {
+                    node.is_controller = true;
+                    node.controller_address.get_or_insert(address);
+                }
+            }
+        }
+        if let Err(err) = read {
+            let nodes = self.cluster.nodes.values_mut();
+            for node in nodes.filter(|it| !it.is_broker && it.controller_address.is_none()) {
+                node.failure = Some(format!(
+                    "DescribeCluster, which needs ALTER on the cluster, has not told its address ({err})"
+                ));
+            }
+        }
     }
 
     async fn read_reassignments(&mut self, peer: &mut Peer) -> Result<(), Error> {
@@ -432,6 +542,21 @@ pub(super) async fn connect(
     let mut connected = connecting.join_all().await;
     connected.sort_by_key(|(id, _)| *id);
     connected
+}
+
+/// The ids and addresses of the controllers that this controller knows, if it belongs to the cluster.
+async fn registered_controllers(
+    peer: &mut Peer,
+    cluster_id: &str,
+) -> Result<Vec<(i32, String)>, Error> {
+    let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
+    let response = call(peer, 1, &request).await?;
+    refused(response.error_code, response.error_message.as_ref())?;
+    let all = response.brokers.iter();
+    let own = all.filter(|_| *response.cluster_id == *cluster_id);
+    Ok(own
+        .map(|it| (it.broker_id.0, address(&it.host, it.port)))
+        .collect())
 }
 
 async fn call<R: Request>(peer: &mut Peer, newest: i16, request: &R) -> Result<R::Response, Error> {

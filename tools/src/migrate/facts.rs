@@ -31,6 +31,8 @@ pub(super) struct Cluster {
     pub(super) leader: Option<(i32, i32)>,
     /// The voters are in the metadata log (`kraft.version` 1).
     pub(super) is_dynamic: bool,
+    /// No node has listed the voters, so a node without `is_voter` may be one.
+    pub(super) are_voters_unknown: bool,
     pub(super) topics: BTreeMap<String, Topic>,
     /// Partitions as `topic-index`.
     pub(super) under_replicated: Vec<String>,
@@ -46,6 +48,8 @@ pub(super) struct Node {
     pub(super) is_broker: bool,
     pub(super) is_controller: bool,
     pub(super) is_voter: bool,
+    /// Its `process.roles` were read, and have no controller.
+    pub(super) is_only_broker: bool,
     /// The broker is fenced, or has replicas and is not registered.
     pub(super) is_fenced: bool,
     /// `None` if no listener of the node has responded.

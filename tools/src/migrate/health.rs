@@ -89,6 +89,19 @@ fn of_majority(cluster: &Cluster) -> Option<Finding> {
         Some(_) => false,
         // There may be an active controller that the client is not allowed to see.
         None if cluster.unanswered.iter().any(|it| it.acl.is_some()) => false,
+        None if cluster.are_voters_unknown => {
+            let controllers = || cluster.nodes.values().filter(|it| it.is_controller);
+            let fact = format!(
+                "No active controller responds, and no node tells the voters without one. Of the {} known controllers, Apache Kafka \
+                 runs {}, and sordini {}.",
+                controllers().count(),
+                controllers().filter(|it| it.runs_kafka()).count(),
+                controllers().filter(|it| it.runs_sordini()).count()
+            );
+            let remedy =
+                "A majority of the voters must run one program: start those that are down.";
+            return Some(Obstacle.of(None, fact, remedy));
+        }
         None if 0 < all && 2 * kafka.max(sordini) <= all => {
             let fact = format!(
                 "Neither program runs a majority of the {all} voters: Apache Kafka runs {kafka}, and sordini {sordini}."

@@ -165,7 +165,9 @@ fn row(cluster: &Cluster, id: i32, node: &Node) -> Vec<String> {
         _ if cluster.leader.is_some_and(|it| it.0 == id) => ("leader", node.progress),
         Some(part @ (Part::Waiting | Part::Superseded)) => (part.name(), None),
         _ if node.is_voter => ("voter", node.progress),
-        _ if cluster.leader.is_none() && node.is_controller => (UNKNOWN, None),
+        None if cluster.are_voters_unknown && !node.is_only_broker && !node.runs_sordini() => {
+            (UNKNOWN, None)
+        }
         _ => ("observer", node.progress),
     };
     vec![
@@ -231,6 +233,29 @@ The way back to Apache Kafka 3.9 is open. It stays open while no feature level i
         check("?c ?c ?c kb", Forward, true, "Node 4 may be");
         check("?c ?c ?c sb", Forward, false, "program is unknown");
         check("kc kc ?c sb", Forward, false, "program is unknown");
+    }
+
+    #[test]
+    fn no_node_is_called_an_observer_that_may_be_a_voter() {
+        let mut cluster = Cluster::sample("kbc kb kb sb ?c");
+        (cluster.leader, cluster.are_voters_unknown) = (None, true);
+        cluster
+            .nodes
+            .values_mut()
+            .for_each(|it| it.is_voter = false);
+        cluster.node(3).is_only_broker = true;
+        let parts = cluster
+            .nodes
+            .iter()
+            .map(|(id, it)| row(&cluster, *id, it).remove(4));
+        let wanted = ["unknown", "unknown", "observer", "observer", "unknown"];
+        assert_eq!(parts.collect::<Vec<_>>(), wanted);
+        let status = Status::of(&cluster, Forward, None);
+        let text = status.lines.join("\n");
+        assert!(
+            !status.is_ready && text.contains("Of the 2 known controllers"),
+            "{text}"
+        );
     }
 
     #[test]
