@@ -128,7 +128,10 @@ impl Settings {
                 "Invalid value {value} for configuration {key}: a number of milliseconds is expected"
             ))),
         };
-        if key.starts_with("ssl.") || key.starts_with("sasl.") {
+        if ["ssl.", "sasl.", "sordini.ssl."]
+            .iter()
+            .any(|it| key.starts_with(it))
+        {
             self.doubtful.insert(key.to_owned());
         }
         let size = Property { key, value }.buffer_size();
@@ -154,7 +157,7 @@ impl Settings {
                     }
                 };
             }
-            _ if key.starts_with("ssl.") => {
+            _ if key.starts_with("ssl.") || key.starts_with("sordini.ssl.") => {
                 self.tls.insert(key.to_owned(), value.trim().to_owned());
             }
             "sasl.mechanism" | "sasl.mechanisms" => {

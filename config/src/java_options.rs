@@ -16,6 +16,42 @@ pub(super) fn read(environment: &[(String, String)]) -> BTreeMap<String, String>
     properties
 }
 
+/// The options that turn on Java's revocation checks, each as `NAME in VARIABLE`.
+pub(super) fn revocation(environment: &[(String, String)]) -> Vec<String> {
+    /// Apache Kafka's start script or the JVM itself reads these too.
+    const OTHER_VARIABLES: [&str; 7] = [
+        "EXTRA_ARGS",
+        "JAVA_TOOL_OPTIONS",
+        "JDK_JAVA_OPTIONS",
+        "KAFKA_HEAP_OPTS",
+        "KAFKA_JVM_PERFORMANCE_OPTS",
+        "KAFKA_LOG4J_OPTS",
+        "_JAVA_OPTIONS",
+    ];
+    let mut found = Vec::new();
+    for (variable, options) in environment {
+        if !VARIABLES
+            .iter()
+            .chain(&OTHER_VARIABLES)
+            .any(|it| it == variable)
+        {
+            continue;
+        }
+        for (name, value) in parse(options) {
+            let is_on = match name.as_str() {
+                "com.sun.net.ssl.checkRevocation"
+                | "com.sun.security.enableCRLDP"
+                | "com.sun.security.onlyCheckRevocationOfEECert"
+                | "jdk.tls.server.enableStatusRequestExtension"
+                | "ocsp.enable" => value.eq_ignore_ascii_case("true"),
+                name => name.starts_with("ocsp.responder") && !value.is_empty(),
+            };
+            found.extend(is_on.then(|| format!("{name} in {variable}")));
+        }
+    }
+    found
+}
+
 /// A system property from this process's environment.
 pub fn java_property(name: &str) -> Option<String> {
     let variables = VARIABLES.map(|name| (name.to_owned(), env::var(name).unwrap_or_default()));

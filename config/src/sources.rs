@@ -143,6 +143,9 @@ impl Config {
         config.first_accounts = told.accounts;
         config.first_topics = told.topics;
         config.warnings.extend(told.warnings);
+        let options = java_options::revocation(environment);
+        let warning = crate::tls::revocation_warning(&options, &config);
+        config.warnings.extend(warning);
         Ok(config)
     }
 }

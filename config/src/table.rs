@@ -849,6 +849,10 @@ pub(super) static SORDINI: &[Key] = keys! {
         "The listener whose TLS, SASL mechanisms and accounts hold for the schema registry; by default the only one for clients.";
     "sordini.registry.topic": String = "_schemas", NonEmpty, ReadOnly;
         "The topic in which the schema registry keeps its schemas.";
+    "sordini.ssl.crl.location": List = "", Any, ReadOnly;
+        "Files with certificate revocation lists, in PEM or DER, against which peers are checked. They are read again when they change.";
+    "sordini.ssl.crl.required": Boolean = "true", Any, ReadOnly;
+        "Whether a peer is refused if a CA of its chain has no current list in sordini.ssl.crl.location.";
 };
 
 /// Limits that are never in a file: they are set while a reassignment runs, and taken off afterwards.

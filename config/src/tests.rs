@@ -188,6 +188,37 @@ fn each_listener_has_the_tls_that_was_set_for_it() {
 }
 
 #[test]
+fn javas_revocation_options_cause_a_warning_until_each_listener_has_lists() {
+    let warnings = |variable: &str, options: &str, more: &str| {
+        let file = format!(
+            "listeners=A://:1,B://:2\nlistener.security.protocol.map=A:SSL,B:SSL\ninter.broker.listener.name=A\n\
+             ssl.client.auth=required\n{more}"
+        );
+        let config = load(&file, &[(variable, options)], &[]).expect("a configuration");
+        let mut warnings = config.warnings;
+        warnings.retain(|it| it.contains("sordini.ssl.crl"));
+        warnings
+    };
+    for (variable, name) in [
+        ("KAFKA_OPTS", "com.sun.net.ssl.checkRevocation"),
+        ("KAFKA_JMX_OPTS", "com.sun.security.enableCRLDP"),
+        ("JAVA_TOOL_OPTIONS", "ocsp.enable"),
+    ] {
+        let (on, off) = (format!("-Xmx1g -D{name}=TRUE"), format!("-D{name}=false"));
+        let warned = warnings(variable, &on, "").concat();
+        assert!(
+            warned.contains(&format!("{name} in {variable}")),
+            "{warned}"
+        );
+        assert_eq!(warnings(variable, &off, ""), [""; 0]);
+        let of_a = "listener.name.a.sordini.ssl.crl.location=/a.crl";
+        assert_eq!(warnings(variable, &on, of_a).len(), 1);
+        let of_both = format!("{of_a}\nlistener.name.b.sordini.ssl.crl.location=/a.crl,/b.crl");
+        assert_eq!(warnings(variable, &on, &of_both), [""; 0]);
+    }
+}
+
+#[test]
 fn a_tls_error_names_the_key_that_was_set() {
     refused(
         "listeners=SSL://:1\nlistener.name.ssl.ssl.enabled.protocols=TLSv1",

@@ -36,8 +36,12 @@ pub(super) fn read<'a>(
 
 fn value(read: &mut Reader<'_>, key: &'static str, protocol: Protocol) -> Option<String> {
     match key {
-        "ssl.cipher.suites" | "ssl.enabled.protocols" => Some(read.list(key).join(",")),
-        "ssl.allow.dn.changes" | "ssl.allow.san.changes" => Some(read.boolean(key).to_string()),
+        "ssl.cipher.suites" | "ssl.enabled.protocols" | "sordini.ssl.crl.location" => {
+            Some(read.list(key).join(","))
+        }
+        "ssl.allow.dn.changes" | "ssl.allow.san.changes" | "sordini.ssl.crl.required" => {
+            Some(read.boolean(key).to_string())
+        }
         // Nothing at all turns the check off.
         "ssl.endpoint.identification.algorithm" => read.optional_text(key),
         // A SASL_SSL listener requests client certificates only if its own prefixed key says so, as in Kafka.
@@ -57,6 +61,20 @@ fn refuse_broken_pem(read: &mut Reader<'_>) {
             read.refuse_secret(name, why);
         }
     }
+}
+
+/// Warns that Java's revocation options have no effect, unless each listener that verifies clients has lists instead.
+pub(super) fn revocation_warning(options: &[String], config: &Config) -> Option<String> {
+    let all = || config.tls.values();
+    let is_replaced = all().any(tls::Settings::checks_revocation)
+        && all().all(|it| it.checks_revocation() || it.client_auth == tls::ClientAuth::None);
+    (!options.is_empty() && !is_replaced).then(|| {
+        format!(
+            "Java's revocation options have no effect, so revoked certificates are accepted ({}): put the CAs' revocation lists in \
+             files, and set sordini.ssl.crl.location",
+            options.join(", ")
+        )
+    })
 }
 
 /// Warns of listeners that accept clients without a certificate, though `ssl.client.auth` seems to require one.

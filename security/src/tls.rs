@@ -4,12 +4,15 @@
 //! this node uses. Certificates are exchanged behind it while connections are open; these keep what they have agreed on.
 
 mod certificate;
+mod der;
 mod endpoint;
 mod mapping;
 mod name_constraints;
 mod path;
 mod provider;
+mod revocation;
 mod settings;
+mod signature;
 mod store;
 mod trust;
 
@@ -91,6 +94,7 @@ pub fn reason(err: &io::Error) -> Option<String> {
             | AlertDescription::UnsupportedCertificate
             | AlertDescription::CertificateUnknown
             | AlertDescription::UnknownCA
+            | AlertDescription::CertificateRevoked
             | AlertDescription::CertificateExpired,
         ) => format!("the other side does not accept this one's certificate ({err})"),
         err => err.to_string(),

@@ -1,6 +1,10 @@
 //! The certificates of this node's listeners and of its outgoing connections, which are reloaded while it runs.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use arc_swap::ArcSwap;
 use config::{Config, METRICS};
@@ -15,6 +19,8 @@ const LOG: &str = "sordini::certificates";
 pub(crate) struct Certificates {
     servers: ArcSwap<Servers>,
     clients: BTreeMap<String, Arc<tls::Client>>,
+    /// By listener: the expiry of revocation lists of which the log has warned.
+    expired_lists: Mutex<BTreeMap<String, u64>>,
 }
 
 type Servers = BTreeMap<String, Arc<tls::Server>>;
@@ -46,10 +52,12 @@ impl Certificates {
         let certificates = Self {
             servers: ArcSwap::from_pointee(open(config, served(config))?),
             clients: open(config, called.into_iter().flatten())?,
+            expired_lists: Mutex::default(),
         };
         for (listener, server) in &**certificates.servers.load() {
             warn_of_end(listener, server.ends_at());
         }
+        certificates.warn_of_expired_lists();
         Ok(certificates)
     }
 
@@ -121,6 +129,39 @@ impl Certificates {
         }
         for (listener, client) in &self.clients {
             exchange(config, listener, client);
+        }
+        self.warn_of_expired_lists();
+    }
+
+    /// When the first revocation list of each listener expires, in seconds since the epoch.
+    pub(crate) fn list_expiries(&self) -> BTreeMap<String, u64> {
+        let servers = self.servers.load();
+        let served = servers
+            .iter()
+            .map(|(name, it)| (name, it.lists_expire_at()));
+        let called = self
+            .clients
+            .iter()
+            .map(|(name, it)| (name, it.lists_expire_at()));
+        let all = called.chain(served);
+        all.filter_map(|(name, at)| Some((name.clone(), at?)))
+            .collect()
+    }
+
+    fn warn_of_expired_lists(&self) {
+        let mut warned = self
+            .expired_lists
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        for (listener, at) in self.list_expiries() {
+            if at < now() && warned.insert(listener.clone(), at) != Some(at) {
+                warn!(
+                    target: LOG,
+                    listener,
+                    "a revocation list has expired: replace it with the CA's current list (sordini.ssl.crl.location). Until then \
+                     that CA's certificates are refused, unless sordini.ssl.crl.required is false"
+                );
+            }
         }
     }
 }

@@ -194,6 +194,8 @@ metrics! {
         "Refused logins. Without a mechanism: TLS was not agreed on, or the client has chosen a mechanism that is not offered.";
     CERTIFICATE_END = "sordini_server_certificate_expiry_timestamp_seconds", Gauge, Seconds;
         "When the certificate ends that a listener shows now, in seconds since 1970.";
+    CRL_EXPIRY = "sordini_server_crl_expiry_timestamp_seconds", Gauge, Seconds;
+        "When the first of a listener's certificate revocation lists expires, in seconds since 1970.";
     THROTTLED = "sordini_quota_throttled_total", Counter, Count;
         "Requests after which a client had to wait because of a quota, by what is limited and who shares the limit. A client \
          that did not wait for an hour is left out.";

@@ -76,6 +76,9 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
             end as f64,
         );
     }
+    for (listener, at) in broker.certificates().list_expiries() {
+        to.gauge(&list::CRL_EXPIRY, &[("listener", &listener)], at as f64);
+    }
     scrape_partitions(broker, to);
     scrape_cleaner(broker, to);
     cluster::scrape(broker, to);

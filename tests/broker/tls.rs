@@ -154,6 +154,24 @@ fn a_certificate_is_exchanged_while_the_broker_runs() {
 }
 
 #[test]
+fn a_revocation_list_is_reloaded_and_holds_for_its_listener() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = put(&dir, "crl-empty.pem");
+    let broker = serve(&[
+        ("ssl.client.auth", "required"),
+        ("ssl.truststore.location", &store("crl-ca.pem")),
+        ("listener.name.mutual.sordini.ssl.crl.location", &file),
+    ]);
+    let own = [("ssl.keystore.location", store("crl-client-all.pem"))];
+    connect(&broker, "MUTUAL", &own).expect("it is not revoked");
+    put(&dir, "crl-revoked.der");
+    until(|| connect(&broker, "MUTUAL", &own).is_err());
+    connect(&broker, "SSL", &own).expect("this listener has no list");
+    let end = broker.metric("sordini_server_crl_expiry_timestamp_seconds{listener=\"MUTUAL\"}");
+    assert!(4e9 < end, "{end}");
+}
+
+#[test]
 fn a_new_certificate_that_is_refused_leaves_the_old_one_in_use() {
     let broker = serve(&[]);
     let location = "listener.name.ssl.ssl.keystore.location";

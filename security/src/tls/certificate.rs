@@ -2,19 +2,15 @@
 
 use std::{fmt, sync::Arc};
 
-use rustls::{
-    CertificateError, Error, OtherError,
-    pki_types::{ServerName, SignatureVerificationAlgorithm},
+use rustls::{CertificateError, Error, OtherError, pki_types::ServerName};
+use x509_cert::der::{
+    Decode,
+    asn1::{AnyRef, ObjectIdentifier},
 };
-use x509_cert::{
-    attr::AttributeTypeAndValue,
-    certificate::{CertificateInner, Raw, Version},
-    der::{
-        Decode, Encode, SliceReader, Tag, Tagged,
-        asn1::{AnyRef, ObjectIdentifier},
-    },
-    ext::{Extension, pkix::name::GeneralName},
-    name::Name,
+
+use super::{
+    der::{Element, Extension, INTEGER, Oid, SEQUENCE, SET, constructed, primitive},
+    signature::{Algorithms, PublicKey, Signed},
 };
 
 pub(super) const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
@@ -27,17 +23,42 @@ pub(super) enum Purpose {
     Client,
 }
 
+/// The tags of the forms of a general name.
+pub(super) const MAIL: u8 = primitive(1);
+pub(super) const DNS: u8 = primitive(2);
+pub(super) const DIRECTORY: u8 = constructed(4);
+pub(super) const URI: u8 = primitive(6);
+pub(super) const ADDRESS: u8 = primitive(7);
+
 pub(super) struct Certificate {
-    parsed: CertificateInner<Raw>,
-    /// What the issuer has signed.
-    signed: Vec<u8>,
+    signed: Signed,
+    is_version_1: bool,
+    serial_number: Vec<u8>,
+    subject_name: Name,
+    issuer_name: Name,
     subject: Canonical,
     issuer: Canonical,
+    validity: (u64, u64),
+    key: PublicKey,
+    extensions: Vec<Extension>,
+}
+
+/// A distinguished name as it is encoded.
+pub(super) struct Name {
+    parts: Vec<Vec<Attribute>>,
+    encoded: Vec<u8>,
+}
+
+struct Attribute {
+    id: Oid,
+    /// `None` if the value is no string.
+    text: Option<String>,
+    encoded_value: Vec<u8>,
 }
 
 /// A distinguished name as Java compares it: case, runs of blanks and the encoding of its texts do not matter.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Canonical(Vec<Vec<(ObjectIdentifier, Value)>>);
+pub(super) struct Canonical(Vec<Vec<(Oid, Value)>>);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Value {
@@ -69,17 +90,55 @@ impl fmt::Display for Purpose {
     }
 }
 
+impl Name {
+    pub(super) fn read(der: &[u8]) -> Option<Self> {
+        let parts = Element::of(der, SEQUENCE)?.fields().all(|part| {
+            let mut attributes = Element::of(part.encoded, SET)?.fields().all(Some)?;
+            attributes.sort_by_key(|it| it.encoded);
+            attributes.into_iter().map(Attribute::read).collect()
+        });
+        Some(Self {
+            parts: parts?,
+            encoded: der.to_vec(),
+        })
+    }
+
+    /// As Java writes it: RFC 2253, the last part first.
+    fn written(&self) -> String {
+        let parts = self.parts.iter().rev();
+        let parts = parts.map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+"));
+        parts.collect::<Vec<_>>().join(",")
+    }
+
+    /// For a log: quoted, and not too long.
+    pub(super) fn shown(&self) -> String {
+        crate::sasl::shown(&self.written())
+    }
+}
+
+impl Attribute {
+    fn read(element: Element<'_>) -> Option<Self> {
+        let mut fields = Element::of(element.encoded, SEQUENCE)?.fields();
+        let (id, value) = (Oid::read(&mut fields)?, fields.any()?);
+        fields.is_empty().then(|| Self {
+            id,
+            text: text(value),
+            encoded_value: value.encoded.to_vec(),
+        })
+    }
+}
+
 impl Canonical {
     pub(super) fn of(name: &Name) -> Self {
-        let value = |attribute: &AttributeTypeAndValue| match text(attribute) {
+        let value = |attribute: &Attribute| match &attribute.text {
             Some(text) => {
                 let words: Vec<_> = text.split(' ').filter(|it| !it.is_empty()).collect();
                 Value::Text(words.join(" ").to_lowercase())
             }
-            None => Value::Bytes(attribute.value.to_der().unwrap_or_default()),
+            None => Value::Bytes(attribute.encoded_value.clone()),
         };
-        let parts = name.iter_rdn().map(|part| {
-            let mut part: Vec<_> = part.iter().map(|it| (it.oid, value(it))).collect();
+        let parts = name.parts.iter().map(|part| {
+            let mut part: Vec<_> = part.iter().map(|it| (it.id.clone(), value(it))).collect();
             part.sort();
             part
         });
@@ -97,36 +156,65 @@ impl Canonical {
 
 impl Certificate {
     pub(super) fn read(der: &[u8]) -> Result<Self, Error> {
-        let read = || {
-            let parsed = CertificateInner::<Raw>::from_der(der).ok()?;
-            Some(Self {
-                signed: signed_part(der)?.to_vec(),
-                subject: Canonical::of(parsed.tbs_certificate().subject()),
-                issuer: Canonical::of(parsed.tbs_certificate().issuer()),
-                parsed,
-            })
-        };
-        read().ok_or_else(|| CertificateError::BadEncoding.into())
+        Self::parse(der).ok_or_else(|| CertificateError::BadEncoding.into())
     }
 
-    /// The subject as Java writes it, which is what access control lists and super users refer to: RFC 2253, the last part first.
+    fn parse(der: &[u8]) -> Option<Self> {
+        let (mut signed, mut fields) = Signed::read(der)?;
+        let version = match fields.take(constructed(0)) {
+            Some(field) => u8::from_der(field.contents).ok().filter(|it| *it <= 2)?,
+            None => 0,
+        };
+        let serial_number = fields.take(INTEGER)?.magnitude().to_vec();
+        signed.compare_algorithm(fields.take(SEQUENCE)?);
+        let issuer_name = Name::read(fields.any()?.encoded)?;
+        let mut times = fields.take(SEQUENCE)?.fields();
+        let validity = (times.time()?, times.time()?);
+        let subject_name = Name::read(fields.any()?.encoded)?;
+        let key = PublicKey::read(fields.take(SEQUENCE)?)?;
+        let _unique_ids = (fields.take(primitive(1)), fields.take(primitive(2)));
+        let extensions = Extension::field(&mut fields, 3)?;
+        (times.is_empty() && fields.is_empty()).then(|| Self {
+            signed,
+            is_version_1: version == 0,
+            serial_number,
+            subject: Canonical::of(&subject_name),
+            issuer: Canonical::of(&issuer_name),
+            subject_name,
+            issuer_name,
+            validity,
+            key,
+            extensions,
+        })
+    }
+
+    /// The subject as Java writes it, which is what access control lists and super users refer to.
     pub(super) fn subject(&self) -> String {
-        let parts = self.parsed.tbs_certificate().subject().iter_rdn();
-        let mut parts: Vec<String> = parts
-            .map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+"))
-            .collect();
-        parts.reverse();
-        parts.join(",")
+        self.subject_name.written()
+    }
+
+    pub(super) fn encoded_subject(&self) -> &[u8] {
+        &self.subject_name.encoded
     }
 
     pub(super) fn canonical_subject(&self) -> &Canonical {
         &self.subject
     }
 
+    pub(super) fn canonical_issuer(&self) -> &Canonical {
+        &self.issuer
+    }
+
+    /// Without leading zeros.
+    pub(super) fn serial_number(&self) -> &[u8] {
+        &self.serial_number
+    }
+
     /// The texts of one attribute of the subject, in the order of the certificate.
     pub(super) fn subject_values(&self, id: ObjectIdentifier) -> impl Iterator<Item = String> {
-        let attributes = self.parsed.tbs_certificate().subject().iter();
-        attributes.filter(move |it| it.oid == id).filter_map(text)
+        let attributes = self.subject_name.parts.iter().flatten();
+        let named = attributes.filter(move |it| it.id.is(id));
+        named.filter_map(|it| it.text.clone())
     }
 
     /// The hosts that it is for: names first, then addresses.
@@ -144,15 +232,11 @@ impl Certificate {
 
     /// From when until when it is valid, in seconds since the epoch.
     pub(super) fn validity(&self) -> (u64, u64) {
-        let validity = self.parsed.tbs_certificate().validity();
-        (
-            validity.not_before.to_unix_duration().as_secs(),
-            validity.not_after.to_unix_duration().as_secs(),
-        )
+        self.validity
     }
 
     pub(super) fn is_version_1(&self) -> bool {
-        self.parsed.tbs_certificate().version() == Version::V1
+        self.is_version_1
     }
 
     pub(super) fn is_self_issued(&self) -> bool {
@@ -164,80 +248,54 @@ impl Certificate {
         &'a self,
         id: ObjectIdentifier,
     ) -> Result<Option<T>, Error> {
-        let mut found = self.extensions().filter(|it| it.extn_id == id);
-        let value = found.next().map(|it| T::from_der(it.extn_value.as_bytes()));
-        match (value.transpose(), found.next()) {
-            (Ok(value), None) => Ok(value),
+        let value = self.raw_extension(id)?.map(T::from_der);
+        value.transpose().map_err(|_| self.damaged(id))
+    }
+
+    /// Fails if the extension is there twice.
+    pub(super) fn raw_extension(&self, id: ObjectIdentifier) -> Result<Option<&[u8]>, Error> {
+        let mut found = self.extensions.iter().filter(|it| it.id.is(id));
+        match (found.next(), found.next()) {
+            (first, None) => Ok(first.map(|it| &it.value[..])),
             _ => Err(self.damaged(id)),
         }
     }
 
     pub(super) fn has_extension(&self, id: ObjectIdentifier) -> bool {
-        self.extensions().any(|it| it.extn_id == id)
+        self.extensions.iter().any(|it| it.id.is(id))
     }
 
-    pub(super) fn critical_extensions(&self) -> impl Iterator<Item = ObjectIdentifier> {
-        let critical = self.extensions().filter(|it| it.critical);
-        critical.map(|it| it.extn_id)
+    pub(super) fn critical_extensions(&self) -> impl Iterator<Item = &Oid> {
+        let critical = self.extensions.iter().filter(|it| it.is_critical);
+        critical.map(|it| &it.id)
     }
 
-    fn extensions(&self) -> impl Iterator<Item = &Extension> {
-        let extensions = self.parsed.tbs_certificate().extensions();
-        extensions.into_iter().flatten()
+    /// The alternative names. The tag of each is its form.
+    pub(super) fn general_names(&self) -> Result<Option<Vec<Element<'_>>>, Error> {
+        let read = |der| {
+            let names = Element::of(der, SEQUENCE).and_then(|it| it.fields().all(general_name));
+            names.ok_or_else(|| self.damaged(ALTERNATIVE_NAMES))
+        };
+        self.raw_extension(ALTERNATIVE_NAMES)?.map(read).transpose()
     }
 
     /// Do both have the same key, subject and hosts? Then one is as good as the other, as after a renewal.
     pub(super) fn is_same_holder(&self, other: &Self) -> bool {
-        let (own, others) = (
-            self.parsed.tbs_certificate(),
-            other.parsed.tbs_certificate(),
-        );
-        own.subject() == others.subject()
-            && own.subject_public_key_info() == others.subject_public_key_info()
+        self.encoded_subject() == other.encoded_subject()
+            && self.key == other.key
             && self.alternative_names() == other.alternative_names()
     }
 
-    /// The public key with its algorithm, as it stands in the certificate.
-    pub(super) fn public_key(&self) -> Option<Vec<u8>> {
-        let key = self.parsed.tbs_certificate().subject_public_key_info();
-        key.to_der().ok()
+    pub(super) fn public_key(&self) -> &PublicKey {
+        &self.key
     }
 
     pub(super) fn names_as_issuer(&self, other: &Self) -> bool {
         self.issuer == other.subject
     }
 
-    pub(super) fn is_signed_by(
-        &self,
-        issuer: &Self,
-        algorithms: &[&dyn SignatureVerificationAlgorithm],
-    ) -> bool {
-        let algorithm = self.parsed.signature_algorithm();
-        let named = contents(algorithm.to_der().ok());
-        let same = algorithms
-            .iter()
-            .filter(|it| Some(it.signature_alg_id().as_ref()) == named.as_deref());
-        let signature = self.parsed.signature().as_bytes();
-        // The name of the algorithm is there twice, and only the inner one is signed.
-        algorithm == self.parsed.tbs_certificate().signature()
-            && signature.is_some_and(|it| issuer.has_signed(&self.signed, it, same.copied()))
-    }
-
-    /// Did the holder of this certificate's key sign this, by one of these ways?
-    pub(super) fn has_signed<'b>(
-        &self,
-        message: &[u8],
-        signature: &[u8],
-        algorithms: impl IntoIterator<Item = &'b dyn SignatureVerificationAlgorithm>,
-    ) -> bool {
-        let key = self.parsed.tbs_certificate().subject_public_key_info();
-        let kind = contents(key.algorithm.to_der().ok());
-        algorithms.into_iter().any(|it| {
-            Some(it.public_key_alg_id().as_ref()) == kind.as_deref()
-                && it
-                    .verify_signature(key.subject_public_key.raw_bytes(), message, signature)
-                    .is_ok()
-        })
+    pub(super) fn is_signed_by(&self, issuer: &Self, algorithms: Algorithms<'_>) -> bool {
+        self.signed.is_by(&issuer.key, algorithms)
     }
 
     /// Is it for this host? As Java decides: a certificate without any alternative name of a host is for the one that its
@@ -289,13 +347,11 @@ impl Certificate {
 
     fn alternative_names(&self) -> (Vec<String>, Vec<Vec<u8>>) {
         let (mut names, mut addresses) = (Vec::new(), Vec::new());
-        if let Ok(Some(alternatives)) = self.extension::<Vec<GeneralName>>(ALTERNATIVE_NAMES) {
-            for name in alternatives {
-                match name {
-                    GeneralName::DnsName(name) => names.push(name.as_str().to_owned()),
-                    GeneralName::IpAddress(address) => addresses.push(address.as_bytes().to_vec()),
-                    _ => (),
-                }
+        for name in self.general_names().ok().flatten().unwrap_or_default() {
+            match name.tag {
+                DNS => names.push(String::from_utf8_lossy(name.contents).into_owned()),
+                ADDRESS => addresses.push(name.contents.to_vec()),
+                _ => (),
             }
         }
         (names, addresses)
@@ -303,7 +359,11 @@ impl Certificate {
 
     /// The subject for a log: quoted, and not too long.
     pub(super) fn shown(&self) -> String {
-        crate::sasl::shown(&self.subject())
+        self.subject_name.shown()
+    }
+
+    pub(super) fn shown_issuer(&self) -> String {
+        self.issuer_name.shown()
     }
 
     /// The error for the handshake. `why` continues the sentence "the certificate of NAME".
@@ -323,19 +383,15 @@ fn other(text: String) -> OtherError {
     OtherError(Arc::from(error))
 }
 
-/// The first of a certificate's three parts, with its tag and length.
-fn signed_part(der: &[u8]) -> Option<&[u8]> {
-    let whole = AnyRef::from_der(der).ok()?;
-    let mut inside = SliceReader::new(whole.value()).ok()?;
-    let first = AnyRef::decode(&mut inside).ok()?;
-    let size = usize::try_from(first.encoded_len().ok()?).ok()?;
-    whole.value().get(..size)
-}
-
-/// What is inside of an encoded sequence, which is how rustls names algorithms.
-fn contents(der: Option<Vec<u8>>) -> Option<Vec<u8>> {
-    let der = der?;
-    Some(AnyRef::from_der(&der).ok()?.value().to_vec())
+/// `None` unless the element is a general name. With another tag, a name would escape the constraints on its form.
+pub(super) fn general_name(name: Element<'_>) -> Option<Element<'_>> {
+    let others = [constructed(0), constructed(3), constructed(5), primitive(8)];
+    let is_valid = match name.tag {
+        MAIL | DNS | URI => name.contents.is_ascii(),
+        DIRECTORY | ADDRESS => true,
+        tag => others.contains(&tag),
+    };
+    is_valid.then_some(name)
 }
 
 /// A `*` stands for the first label of a name.
@@ -350,8 +406,8 @@ pub(super) fn is_name_of(pattern: &str, name: &str) -> bool {
 }
 
 /// One attribute of a name. Only those that RFC 2253 knows have a word; others are numbers, with their value as bytes.
-fn attribute(attribute: &AttributeTypeAndValue) -> String {
-    let number = attribute.oid.to_string();
+fn attribute(attribute: &Attribute) -> String {
+    let number = attribute.id.dotted();
     let word = match number.as_str() {
         "2.5.4.3" => "CN",
         "2.5.4.6" => "C",
@@ -364,10 +420,10 @@ fn attribute(attribute: &AttributeTypeAndValue) -> String {
         "0.9.2342.19200300.100.1.25" => "DC",
         _ => "",
     };
-    match text(attribute) {
-        Some(value) if !word.is_empty() => format!("{word}={}", escaped(&value)),
+    match &attribute.text {
+        Some(value) if !word.is_empty() => format!("{word}={}", escaped(value)),
         _ => {
-            let bytes = attribute.value.to_der().unwrap_or_default();
+            let bytes = &attribute.encoded_value;
             let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
             format!("{}=#{hex}", if word.is_empty() { &number } else { word })
         }
@@ -375,14 +431,17 @@ fn attribute(attribute: &AttributeTypeAndValue) -> String {
 }
 
 /// A value that is a text in one of its many encodings.
-fn text(attribute: &AttributeTypeAndValue) -> Option<String> {
-    let bytes = attribute.value.value();
-    match attribute.value.tag() {
-        Tag::Utf8String | Tag::PrintableString | Tag::Ia5String => {
-            Some(String::from_utf8_lossy(bytes).into_owned())
-        }
-        Tag::TeletexString => Some(bytes.iter().copied().map(char::from).collect()),
-        Tag::BmpString => {
+fn text(value: Element<'_>) -> Option<String> {
+    const UTF8: u8 = 0x0c;
+    const PRINTABLE: u8 = 0x13;
+    const TELETEX: u8 = 0x14;
+    const IA5: u8 = 0x16;
+    const BMP: u8 = 0x1e;
+    let bytes = value.contents;
+    match value.tag {
+        UTF8 | PRINTABLE | IA5 => Some(String::from_utf8_lossy(bytes).into_owned()),
+        TELETEX => Some(bytes.iter().copied().map(char::from).collect()),
+        BMP => {
             let units = bytes
                 .chunks_exact(2)
                 .map(|pair| u16::from_be_bytes([pair[0], pair[1]]));

@@ -23,7 +23,9 @@ use super::{
     Error,
     certificate::{Certificate, Purpose},
     provider::provider,
-    settings::{ClientAuth, DefaultTrust, Settings, Source, Version, check_type},
+    revocation::{self, List, Lists},
+    settings::{CRL_LOCATION, ClientAuth, DefaultTrust, Settings, Source, Version, check_type},
+    signature::signing_key,
     store::{self, Flaw, KeyAndChain, Trusted},
     trust::{Clients, Servers, Trust},
 };
@@ -53,6 +55,7 @@ struct Current<C> {
     settings: Settings,
     config: Arc<C>,
     identity: Option<Identity>,
+    lists_expire_at: Option<u64>,
     /// Of a listener between nodes.
     to_nodes: Option<ToNodes>,
 }
@@ -96,6 +99,7 @@ pub struct Read {
     keys: Vec<Arc<CertifiedKey>>,
     /// `None`: `ssl.*` names no trust store.
     trusted: Option<Vec<Trusted>>,
+    lists: Arc<Lists>,
     provider: Arc<CryptoProvider>,
     versions: Vec<&'static SupportedProtocolVersion>,
 }
@@ -116,6 +120,11 @@ impl<C: Side> Endpoint<C> {
     /// When the certificate ends that is shown now, in seconds since the epoch.
     pub fn ends_at(&self) -> Option<u64> {
         Some(self.current.load().identity.as_ref()?.ends_at)
+    }
+
+    /// When the first of the revocation lists in use expires, in seconds since the epoch.
+    pub fn lists_expire_at(&self) -> Option<u64> {
+        self.current.load().lists_expire_at
     }
 
     /// Those in use.
@@ -237,7 +246,10 @@ fn check_trust<C>(old: &Current<C>, new: &Current<C>, now: u64) -> Result<(), Er
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now));
         trust.check(leaf, intermediates, now).err()
     };
+    let chain = |of: &Current<C>| of.to_nodes.as_ref().map(|it| it.key.cert.clone());
     match (refusal(old), refusal(new)) {
+        // A list that revokes the certificate in use must take effect all the same.
+        (_, Some(why)) if revocation::is_revocation(&why) && chain(old) == chain(new) => Ok(()),
         (None, Some(why)) => Err(at(
             &new.settings.keystore,
             KEYSTORE,
@@ -276,6 +288,7 @@ fn load<C: Side>(settings: Settings) -> Result<Current<C>, Error> {
     let read = Read {
         keys,
         trusted: trusted(&settings.truststore, TRUSTSTORE)?,
+        lists: Arc::new(revocation_lists(&settings)?),
         provider,
         versions: versions.collect(),
     };
@@ -289,6 +302,7 @@ fn load<C: Side>(settings: Settings) -> Result<Current<C>, Error> {
     };
     Ok(Current {
         to_nodes,
+        lists_expire_at: read.lists.expire_at(),
         config: Arc::new(C::build(&settings, read)?),
         identity,
         settings,
@@ -322,7 +336,9 @@ impl Side for ServerConfig {
                     "ssl.truststore.location",
                     "it is not set, and clients are asked for certificates (ssl.client.auth): a store must say whose are accepted",
                 ))?;
-                let clients = Clients::new(&trusted, &read.provider, asked == ClientAuth::Required)
+                let trust = Trust::new(&trusted, &read.lists, Purpose::Client, &read.provider)
+                    .map_err(|why| Error::of(CRL_LOCATION, why))?;
+                let clients = Clients::new(trust, asked == ClientAuth::Required)
                     .map_err(|why| at(source, keywords, why))?;
                 builder.with_client_cert_verifier(Arc::new(clients))
             }
@@ -395,6 +411,11 @@ const DEFAULT_TRUST: Keywords = Keywords {
     password: DefaultTrust::PASSWORD,
     inline: DefaultTrust::LOCATION,
 };
+const CRL: Keywords = Keywords {
+    location: CRL_LOCATION,
+    password: CRL_LOCATION,
+    inline: CRL_LOCATION,
+};
 
 #[derive(Clone, Copy)]
 struct Keywords {
@@ -439,10 +460,29 @@ fn keys_of(settings: &Settings) -> Result<Vec<KeyAndChain>, Error> {
 
 /// The trust store of `ssl.*`, else that of Java's properties, else the system's.
 fn trust_in_servers(settings: &Settings, read: &Read) -> Result<Trust, Error> {
-    let trust = |store: &[Trusted]| Trust::new(store, Purpose::Server, &read.provider);
-    Ok(match &read.trusted {
+    let trust = |store: &[Trusted]| Trust::new(store, &read.lists, Purpose::Server, &read.provider);
+    let trust = match &read.trusted {
         Some(own) => trust(own),
         None => trust(&default_trusted(settings)?.unwrap_or_else(common_authorities)),
+    };
+    trust.map_err(|why| Error::of(CRL_LOCATION, why))
+}
+
+fn revocation_lists(settings: &Settings) -> Result<Lists, Error> {
+    let mut lists = Vec::new();
+    for path in &settings.crl_files {
+        let source = Source::File {
+            path: path.clone(),
+            password: None,
+        };
+        let found = store::revocation_lists(&read(path, CRL)?);
+        for der in found.map_err(|flaw| flawed(&source, CRL, flaw))? {
+            lists.push(List::read(&der).map_err(|why| at(&source, CRL, why))?);
+        }
+    }
+    Ok(Lists {
+        lists,
+        are_required: settings.requires_crls,
     })
 }
 
@@ -473,18 +513,16 @@ fn certified(
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, Error> {
     let unusable = |why: String| at(&settings.keystore, KEYSTORE, why);
-    let signing = provider.key_provider.load_private_key(key.key).map_err(|_| {
+    let leaf = Certificate::read(&key.chain[0]).map_err(|err| unusable(err.to_string()))?;
+    let signing = signing_key(key.key, leaf.public_key(), provider).map_err(|_| {
         unusable("its private key cannot be used: it must be an RSA key of 2048 bits or more, or an EC key; DSA is not served".to_owned())
     })?;
-    let leaf = Certificate::read(&key.chain[0]).map_err(|err| unusable(err.to_string()))?;
-    if let Some(public) = signing.public_key()
-        && Some(public.as_ref()) != leaf.public_key().as_deref()
-    {
+    let Some(signing) = signing else {
         return Err(unusable(format!(
             "the private key does not belong to the first certificate, {}",
             leaf.subject()
         )));
-    }
+    };
     Ok(CertifiedKey::new(key.chain, signing))
 }
 
@@ -547,22 +585,21 @@ fn flawed(source: &Source, keywords: Keywords, flaw: Flaw) -> Error {
 }
 
 fn look_at(settings: &Settings) -> Vec<Seen> {
-    let file = |source: &Source| match source {
-        Source::File { path, .. } => {
-            let state = fs::metadata(path).ok();
-            let state = state.map(|it| (it.ctime(), it.ctime_nsec(), it.ino(), it.size()));
-            Some((path.clone(), state))
-        }
-        _ => None,
-    };
-    [
+    let stores = [
         &settings.keystore,
         &settings.truststore,
         &settings.default_trust.source,
-    ]
-    .into_iter()
-    .filter_map(file)
-    .collect()
+    ];
+    let stores = stores.into_iter().filter_map(|source| match source {
+        Source::File { path, .. } => Some(path),
+        _ => None,
+    });
+    let seen = stores.chain(&settings.crl_files).map(|path| {
+        let state = fs::metadata(path).ok();
+        let state = state.map(|it| (it.ctime(), it.ctime_nsec(), it.ino(), it.size()));
+        (path.clone(), state)
+    });
+    seen.collect()
 }
 
 impl fmt::Debug for Read {

@@ -5,12 +5,15 @@
 use std::{mem::discriminant, net::IpAddr};
 
 use rustls::Error;
-use x509_cert::{
-    der::{Tag, Tagged, asn1::ObjectIdentifier},
-    ext::pkix::{NameConstraints, constraints::name::GeneralSubtrees, name::GeneralName},
-};
+use x509_cert::der::asn1::ObjectIdentifier;
 
-use super::certificate::{ALTERNATIVE_NAMES, COMMON_NAME, Canonical, Certificate, is_name_of};
+use super::{
+    certificate::{
+        self, ADDRESS, ALTERNATIVE_NAMES, COMMON_NAME, Canonical, Certificate, DIRECTORY, DNS,
+        MAIL, URI, general_name, is_name_of,
+    },
+    der::{Element, SEQUENCE, constructed, primitive},
+};
 
 pub(super) const NAME_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.30");
 
@@ -27,7 +30,8 @@ enum Name {
     Directory(Canonical),
     Mail(String),
     Uri(String),
-    Other(Tag),
+    /// With the tag of its form.
+    Other(u8),
 }
 
 /// Which common names are taken for the name of a host.
@@ -46,12 +50,10 @@ pub(super) fn check(
     intermediates: &[&Certificate],
     hosts: Hosts,
 ) -> Result<(), Error> {
-    let Some(constraints) = ca.extension::<NameConstraints>(NAME_CONSTRAINTS)? else {
+    let Some(constraints) = ca.raw_extension(NAME_CONSTRAINTS)? else {
         return Ok(());
     };
-    let read = |subtrees| bases(subtrees).ok_or_else(|| ca.damaged(NAME_CONSTRAINTS));
-    let permitted = read(constraints.permitted_subtrees)?;
-    let excluded = read(constraints.excluded_subtrees)?;
+    let [permitted, excluded] = bases(constraints).ok_or_else(|| ca.damaged(NAME_CONSTRAINTS))?;
 
     let mut names = names_of(leaf)?;
     names.extend(common_names_as_hosts(leaf, &names, hosts));
@@ -78,17 +80,31 @@ pub(super) fn check(
     }
 }
 
-/// `None` if a subtree has a minimum or a maximum, which RFC 5280 forbids.
-fn bases(subtrees: Option<GeneralSubtrees>) -> Option<Vec<Name>> {
-    let subtrees = subtrees.into_iter().flatten();
-    subtrees
-        .map(|it| (it.minimum == 0 && it.maximum.is_none()).then(|| Name::of(&it.base)))
-        .collect()
+/// The permitted and the excluded bases. `None` if a subtree has a minimum or a maximum, which RFC 5280 forbids.
+fn bases(constraints: &[u8]) -> Option<[Vec<Name>; 2]> {
+    let base = |subtree: Element<'_>| {
+        let mut fields = Element::of(subtree.encoded, SEQUENCE)?.fields();
+        let base = Name::of(general_name(fields.any()?)?)?;
+        let has_minimum = fields
+            .take(primitive(0))
+            .is_some_and(|it| it.contents != [0]);
+        (!has_minimum && fields.is_empty()).then_some(base)
+    };
+    let mut fields = Element::of(constraints, SEQUENCE)?.fields();
+    let mut list = |number| match fields.take(constructed(number)) {
+        Some(subtrees) => subtrees.fields().all(base),
+        None => Some(Vec::new()),
+    };
+    let lists = [list(0)?, list(1)?];
+    fields.is_empty().then_some(lists)
 }
 
 fn names_of(certificate: &Certificate) -> Result<Vec<Name>, Error> {
-    let mut names: Vec<Name> = match certificate.extension::<Vec<GeneralName>>(ALTERNATIVE_NAMES)? {
-        Some(names) => names.iter().map(Name::of).collect(),
+    let mut names: Vec<Name> = match certificate.general_names()? {
+        Some(names) => {
+            let names: Option<Vec<Name>> = names.into_iter().map(Name::of).collect();
+            names.ok_or_else(|| certificate.damaged(ALTERNATIVE_NAMES))?
+        }
         None => {
             let addresses = certificate.subject_values(EMAIL_ADDRESS);
             addresses.map(|it| Name::Mail(lower(&it))).collect()
@@ -115,15 +131,16 @@ fn common_names_as_hosts(leaf: &Certificate, names: &[Name], hosts: Hosts) -> Ve
 }
 
 impl Name {
-    fn of(name: &GeneralName) -> Self {
-        match name {
-            GeneralName::DnsName(name) => Self::Dns(lower(name.as_str())),
-            GeneralName::IpAddress(address) => Self::Address(address.as_bytes().into()),
-            GeneralName::DirectoryName(name) => Self::Directory(Canonical::of(name)),
-            GeneralName::Rfc822Name(address) => Self::Mail(lower(address.as_str())),
-            GeneralName::UniformResourceIdentifier(uri) => Self::Uri(lower(uri.as_str())),
-            other => Self::Other(other.tag()),
-        }
+    fn of(name: Element<'_>) -> Option<Self> {
+        let text = || lower(&String::from_utf8_lossy(name.contents));
+        Some(match name.tag {
+            DNS => Self::Dns(text()),
+            ADDRESS => Self::Address(name.contents.into()),
+            DIRECTORY => Self::Directory(Canonical::of(&certificate::Name::read(name.contents)?)),
+            MAIL => Self::Mail(text()),
+            URI => Self::Uri(text()),
+            other => Self::Other(other),
+        })
     }
 
     fn has_form_of(&self, other: &Self) -> bool {

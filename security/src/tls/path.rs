@@ -43,6 +43,7 @@ const ANY_POLICY: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.32.0")
 /// Bits of the key usage.
 const DIGITAL_SIGNATURE: usize = 0;
 const KEY_CERT_SIGN: usize = 5;
+const CRL_SIGN: usize = 6;
 
 /// Checks everything but signatures. `shown` is the peer's certificate and its intermediates. Each is signed by the next, and the
 /// last by `trusted`.
@@ -80,11 +81,21 @@ pub(super) fn check(
     check_policies(shown)
 }
 
+pub(super) fn is_ca(certificate: &Certificate) -> bool {
+    let fields = certificate.extension::<Vec<AnyRef<'_>>>(BASIC_CONSTRAINTS);
+    let fields = fields.ok().flatten().unwrap_or_default();
+    fields.first().map(|it| it.decode_as()) == Some(Ok(true))
+}
+
+pub(super) fn may_sign_lists(ca: &Certificate) -> bool {
+    allows(ca, KEY_USAGE, CRL_SIGN) == Ok(true)
+}
+
 /// Returns the path length: how many CAs may follow.
 fn check_ca(ca: &Certificate) -> Result<Option<u64>, Error> {
     // x509-cert's own type takes no length above 255, and Java's libraries write 2147483647.
     let fields: Vec<AnyRef<'_>> = ca.extension(BASIC_CONSTRAINTS)?.unwrap_or_default();
-    if fields.first().map(|it| it.decode_as()) != Some(Ok(true)) {
+    if !is_ca(ca) {
         return Err(ca.refusal("has issued another one, and is not a CA"));
     }
     if !allows(ca, KEY_USAGE, KEY_CERT_SIGN)? {
@@ -106,7 +117,8 @@ fn check_any(certificate: &Certificate, purpose: Purpose, now: UnixTime) -> Resu
         return Err(CertificateError::ExpiredContext { time, not_after }.into());
     }
     let mut critical = certificate.critical_extensions();
-    if let Some(id) = critical.find(|id| !UNDERSTOOD.contains(id)) {
+    if let Some(id) = critical.find(|id| !UNDERSTOOD.iter().any(|it| id.is(*it))) {
+        let id: String = id.dotted().chars().take(200).collect();
         return Err(certificate.refusal(&format!("has the unknown critical extension {id}")));
     }
     let purposes = certificate.extension::<Vec<AnyRef<'_>>>(EXTENDED_KEY_USAGE)?;

@@ -5,12 +5,18 @@ use std::path::PathBuf;
 use super::{Error, mapping::Mapping};
 use crate::sasl::Secret;
 
+pub(super) const CRL_LOCATION: &str = "sordini.ssl.crl.location";
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     pub(super) keystore: Source,
     pub(super) key_password: Option<Secret>,
     pub(super) truststore: Source,
     pub(super) default_trust: DefaultTrust,
+    /// The files with certificate revocation lists.
+    pub(super) crl_files: Vec<PathBuf>,
+    /// `sordini.ssl.crl.required`
+    pub(super) requires_crls: bool,
     pub(super) versions: Vec<Version>,
     /// Their names at IANA; none means all.
     pub(super) cipher_suites: Vec<String>,
@@ -156,7 +162,11 @@ impl Settings {
             check_type(key, &get(key).unwrap_or_default())?;
         }
         let mapping = get("ssl.principal.mapping.rules").unwrap_or_default();
+        let crl_files = listed(&get(CRL_LOCATION).unwrap_or_default());
+        let requires_crls = get("sordini.ssl.crl.required");
         Ok(Self {
+            crl_files: crl_files.into_iter().map(PathBuf::from).collect(),
+            requires_crls: !requires_crls.is_some_and(|it| it.eq_ignore_ascii_case("false")),
             keystore,
             key_password,
             truststore,
@@ -201,6 +211,11 @@ impl Settings {
             self.default_trust = default.clone();
         }
         self
+    }
+
+    /// Are the certificates of peers checked against revocation lists?
+    pub fn checks_revocation(&self) -> bool {
+        !self.crl_files.is_empty()
     }
 
     /// Does this node have a certificate?

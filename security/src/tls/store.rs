@@ -8,7 +8,10 @@ mod sealed;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::certificate::Purpose;
+use super::{
+    certificate::Purpose,
+    der::{Reader, SEQUENCE},
+};
 
 /// A private key and its certificates, the holder's first.
 pub(super) struct KeyAndChain {
@@ -66,8 +69,7 @@ pub(super) enum Format {
 
 impl Format {
     pub(super) fn of(bytes: &[u8]) -> Self {
-        // As text this is `0`, with which a title may begin. In PKCS12 a length and the version follow.
-        const SEQUENCE: u8 = 0x30;
+        // As text the first byte is `0`, with which a title may begin. In PKCS12 a length and the version follow.
         const VERSION: [u8; 3] = [2, 1, 3];
         match bytes {
             bytes if bytes.starts_with(&jks::MAGIC) => Self::Jks,
@@ -155,6 +157,18 @@ pub(super) fn trusted(bytes: &[u8], password: Option<&str>) -> Result<Vec<Truste
             "there is no certificate in it that is to be trusted".to_owned(),
         )),
         false => Ok(certificates.into_iter().map(Trusted::from).collect()),
+    }
+}
+
+/// The certificate revocation lists in a file, which is PEM or DER. There is at least one.
+pub(super) fn revocation_lists(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Flaw> {
+    let der = Reader(bytes).all(|it| (it.tag == SEQUENCE).then(|| it.encoded.to_vec()));
+    match (der.filter(|lists| !lists.is_empty()), text(bytes)) {
+        (Some(lists), _) => Ok(lists),
+        (None, Ok(text)) => pem::revocation_lists(&text),
+        (None, Err(_)) => Err(Flaw::Damaged(
+            "it has no complete certificate revocation list in PEM or DER".to_owned(),
+        )),
     }
 }
 

@@ -3,11 +3,10 @@
 //! rustls' own verifier is not used. It ignores key usages and the common name, and it refuses much that Java accepts: version 1,
 //! constraints on directory names, critical policies, and peers that are trusted by their own certificate.
 
-use std::{fmt, ptr};
+use std::{fmt, ptr, sync::Arc};
 
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
-    SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key},
     pki_types::{CertificateDer, ServerName, UnixTime},
@@ -17,6 +16,8 @@ use rustls::{
 use super::{
     certificate::{Certificate, Purpose},
     path,
+    revocation::Lists,
+    signature::Digest,
     store::Trusted,
 };
 
@@ -29,6 +30,9 @@ const SIGNATURES_MAX: usize = 32;
 /// The certificates of a trust store that count for one purpose.
 pub(super) struct Trust {
     certificates: Vec<Certificate>,
+    /// For each certificate: an error if it is revoked.
+    standings: Vec<Result<(), Error>>,
+    lists: Arc<Lists>,
     purpose: Purpose,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -51,16 +55,29 @@ impl fmt::Debug for Trust {
 
 impl Trust {
     /// Certificates that cannot be read are left out: a system's own list has such.
-    pub(super) fn new(store: &[Trusted], purpose: Purpose, provider: &CryptoProvider) -> Self {
+    /// Fails if a revocation list is not valid for the trusted CA that it names.
+    pub(super) fn new(
+        store: &[Trusted],
+        lists: &Arc<Lists>,
+        purpose: Purpose,
+        provider: &CryptoProvider,
+    ) -> Result<Self, String> {
         let usable = store.iter().filter(|it| !it.rejected.contains(&purpose));
-        Self {
-            certificates: usable.flat_map(|it| Certificate::read(&it.der)).collect(),
+        let certificates: Vec<_> = usable.flat_map(|it| Certificate::read(&it.der)).collect();
+        let algorithms = provider.signature_verification_algorithms;
+        lists.verify(&certificates, algorithms.all)?;
+        let standing = |it| lists.check_stored(it, &certificates, algorithms.all);
+        Ok(Self {
+            standings: certificates.iter().map(standing).collect(),
+            certificates,
+            lists: Arc::clone(lists),
             purpose,
-            algorithms: provider.signature_verification_algorithms,
-        }
+            algorithms,
+        })
     }
 
-    /// Is this chain accepted, whatever host it is for? A certificate that is in the store itself needs no other check, as in Java.
+    /// Is this chain accepted, whatever host it is for? A certificate that is in the store itself is accepted, as in Java, unless it
+    /// is revoked.
     pub(super) fn check(
         &self,
         leaf: &CertificateDer<'_>,
@@ -68,8 +85,13 @@ impl Trust {
         now: UnixTime,
     ) -> Result<(), Error> {
         let leaf = Certificate::read(leaf)?;
-        if self.certificates.iter().any(|it| it.is_same_holder(&leaf)) {
-            return Ok(());
+        // The store's copy counts: the holder of the key can make up another serial number.
+        let mut refusal = None;
+        for (_, standing) in self.stored().filter(|it| it.0.is_same_holder(&leaf)) {
+            match standing {
+                Ok(()) => return Ok(()),
+                Err(revoked) => refusal = Some(revoked.clone()),
+            }
         }
         let intermediates = intermediates.iter().flat_map(|it| Certificate::read(it));
         let intermediates: Vec<_> = intermediates.collect();
@@ -78,7 +100,7 @@ impl Trust {
             intermediates: &intermediates,
             now,
             signatures_left: SIGNATURES_MAX,
-            refusal: None,
+            refusal,
         };
         match search.completes(&[], &leaf) {
             true => Ok(()),
@@ -86,6 +108,16 @@ impl Trust {
                 .refusal
                 .unwrap_or(CertificateError::UnknownIssuer.into())),
         }
+    }
+
+    fn stored(&self) -> impl Iterator<Item = (&Certificate, &Result<(), Error>)> {
+        self.certificates.iter().zip(&self.standings)
+    }
+
+    fn schemes(&self) -> Vec<SignatureScheme> {
+        let mut schemes = self.algorithms.supported_schemes();
+        schemes.extend(Digest::ALL.map(Digest::scheme));
+        schemes
     }
 
     /// Does the peer have the key of its certificate? rustls' function for this cannot read every certificate that is accepted.
@@ -99,7 +131,11 @@ impl Trust {
         let algorithms = schemes.find(|(scheme, _)| *scheme == signature.scheme);
         let algorithms = algorithms.map_or(&[][..], |(_, algorithms)| algorithms);
         let certificate = Certificate::read(cert)?;
-        match certificate.has_signed(message, signature.signature(), algorithms.iter().copied()) {
+        match certificate.public_key().has_signed(
+            message,
+            signature.signature(),
+            algorithms.iter().copied(),
+        ) {
             true => Ok(HandshakeSignatureValid::assertion()),
             false => Err(CertificateError::BadSignature.into()),
         }
@@ -111,8 +147,16 @@ impl Trust {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let key = Certificate::read(cert)?.public_key();
-        let key = key.ok_or(CertificateError::BadEncoding)?.into();
+        let certificate = Certificate::read(cert)?;
+        let key = certificate.public_key();
+        let mut digests = Digest::ALL.into_iter();
+        if let Some(digest) = digests.find(|it| it.scheme() == signature.scheme) {
+            return match key.has_signed_handshake(message, signature.signature(), digest) {
+                true => Ok(HandshakeSignatureValid::assertion()),
+                false => Err(CertificateError::BadSignature.into()),
+            };
+        }
+        let key = key.encoded.as_slice().into();
         verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
     }
 }
@@ -122,9 +166,16 @@ impl Search<'_> {
     fn completes(&mut self, below: &[&Certificate], last: &Certificate) -> bool {
         let (trust, intermediates) = (self.trust, self.intermediates);
         let shown = [below, &[last]].concat();
-        for trusted in &trust.certificates {
+        for (trusted, standing) in trust.stored() {
             if self.has_issued(trusted, last) {
-                match path::check(&shown, trusted, trust.purpose, self.now) {
+                let checked = path::check(&shown, trusted, trust.purpose, self.now)
+                    .and_then(|()| standing.clone())
+                    .and_then(|()| {
+                        trust
+                            .lists
+                            .check(&shown, trusted, self.now, trust.algorithms.all)
+                    });
+                match checked {
                     Ok(()) => return true,
                     Err(refusal) => self.refusal = self.refusal.take().or(Some(refusal)),
                 }
@@ -158,21 +209,16 @@ pub(super) struct Clients {
 
 impl Clients {
     /// Fails if the store would accept no client.
-    pub(super) fn new(
-        store: &[Trusted],
-        provider: &CryptoProvider,
-        is_required: bool,
-    ) -> Result<Self, String> {
-        let trust = Trust::new(store, Purpose::Client, provider);
+    pub(super) fn new(trust: Trust, is_required: bool) -> Result<Self, String> {
         if trust.certificates.is_empty() {
             return Err("each of its certificates is damaged or rejects clients".to_owned());
         }
-        let mut issuers = RootCertStore::empty();
-        issuers.add_parsable_certificates(store.iter().map(|it| it.der.clone()));
+        let subjects = trust.certificates.iter().map(Certificate::encoded_subject);
+        let hints = subjects.map(|it| it.to_vec().into()).collect();
         Ok(Self {
             trust,
             is_required,
-            hints: issuers.subjects(),
+            hints,
         })
     }
 }
@@ -215,7 +261,7 @@ impl ClientCertVerifier for Clients {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.trust.algorithms.supported_schemes()
+        self.trust.schemes()
     }
 }
 
@@ -262,6 +308,6 @@ impl ServerCertVerifier for Servers {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.trust.algorithms.supported_schemes()
+        self.trust.schemes()
     }
 }

@@ -1,6 +1,9 @@
 //! Handshakes in memory, with stores that keytool and openssl have made (`tests/stores/make`).
 
+mod authority;
 mod chains;
+mod openssl;
+mod revocation;
 mod trust_stores;
 
 use std::{

@@ -75,6 +75,19 @@ pub(super) fn trusted(text: &str) -> Result<Vec<Trusted>, Flaw> {
     }
 }
 
+/// The certificate revocation lists in a text. There is at least one.
+pub(super) fn revocation_lists(text: &str) -> Result<Vec<Vec<u8>>, Flaw> {
+    let text = without_comments(text);
+    let mut lists = sections(&text)?;
+    lists.retain(|it| matches!(it.label, "X509 CRL" | "CRL"));
+    match lists.is_empty() {
+        true => Err(Flaw::Damaged(
+            "there is no PEM section X509 CRL in it".to_owned(),
+        )),
+        false => lists.iter().map(Section::der).collect(),
+    }
+}
+
 /// openssl's `-addtrust` and `-addreject` append a sequence to the certificate. Its plain list has the only trusted purposes, and
 /// its field 0 the rejected ones.
 fn with_rejections(der: &[u8]) -> Option<Trusted> {

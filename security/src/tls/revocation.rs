@@ -1,0 +1,314 @@
+//! Certificate revocation lists (RFC 5280, sections 5 and 6.3).
+//!
+//! A certificate is revoked if any list of its issuer has it, whatever that list's dates and scope are. Dates and scope decide only
+//! whether the lists prove that a certificate is *not* revoked.
+
+use std::{collections::HashSet, fmt, sync::OnceLock, time::Duration};
+
+use rustls::{CertificateError, Error, OtherError, pki_types::UnixTime};
+use x509_cert::der::{DateTime, asn1::ObjectIdentifier};
+
+use super::{
+    certificate::{Canonical, Certificate, Name},
+    der::{Element, Extension, INTEGER, SEQUENCE, constructed, primitive},
+    path,
+    settings::CRL_LOCATION,
+    signature::{Algorithms, PublicKey, Signed},
+};
+
+const DELTA_INDICATOR: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.27");
+const ISSUING_POINT: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.28");
+const DISTRIBUTION_POINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.31");
+
+const DAMAGED: &str = "it is not a certificate revocation list, or is damaged";
+
+/// The lists of a listener. Without any, nothing is checked.
+pub(super) struct Lists {
+    pub(super) lists: Vec<List>,
+    /// Each issuer in a path must have a current list.
+    pub(super) are_required: bool,
+}
+
+pub(super) struct List {
+    signed: Signed,
+    /// The key that is known to have signed the list. It saves hashing a large list in every handshake.
+    signer: OnceLock<PublicKey>,
+    issuer: Canonical,
+    shown_issuer: String,
+    /// In seconds since the epoch. `u64::MAX` if the list has none.
+    next_update: u64,
+    scope: Scope,
+    serial_numbers: HashSet<Vec<u8>>,
+}
+
+/// The certificates for which a list is complete: its issuing distribution point.
+#[derive(Default)]
+struct Scope {
+    /// Encoded names. If there are any, a certificate must have one among its distribution points.
+    points: Vec<Vec<u8>>,
+    omits_cas: bool,
+    omits_peers: bool,
+}
+
+/// Why a certificate is refused that a list has.
+#[derive(Debug)]
+struct Revoked(String);
+
+impl Lists {
+    /// Checks a path that is otherwise valid. Each of `shown` is signed by the next, and the last by `trusted`.
+    pub(super) fn check(
+        &self,
+        shown: &[&Certificate],
+        trusted: &Certificate,
+        now: UnixTime,
+        algorithms: Algorithms<'_>,
+    ) -> Result<(), Error> {
+        if self.lists.is_empty() {
+            return Ok(());
+        }
+        let issuers = shown.iter().copied().skip(1).chain([trusted]);
+        let mut unknown = Ok(());
+        for (certificate, issuer) in shown.iter().copied().zip(issuers) {
+            let named = self.naming_issuer_of(certificate);
+            let valid: Vec<&List> = named.filter(|it| it.is_by(issuer, algorithms)).collect();
+            if valid.iter().any(|it| it.has(certificate)) {
+                return Err(revoked(certificate));
+            }
+            unknown = unknown.and_then(|()| self.check_coverage(certificate, &valid, now));
+        }
+        unknown
+    }
+
+    fn check_coverage(
+        &self,
+        certificate: &Certificate,
+        valid: &[&List],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let covering = valid.iter().filter(|it| it.scope.covers(certificate));
+        let problem = match covering.map(|it| it.next_update).max() {
+            None if valid.is_empty() && self.naming_issuer_of(certificate).next().is_some() => {
+                "has a revocation list with an invalid signature, or lacks cRLSign".to_owned()
+            }
+            _ if !self.are_required => return Ok(()),
+            None => "has no revocation list for it".to_owned(),
+            Some(end) if end < now.as_secs() => {
+                format!("has a revocation list that expired at {}", date(end))
+            }
+            Some(_) => return Ok(()),
+        };
+        Err(certificate.refusal(&format!(
+            "cannot be checked for revocation: its issuer {} {problem} ({CRL_LOCATION})",
+            certificate.shown_issuer()
+        )))
+    }
+
+    /// Fails if a certificate of the trust store is revoked, or one of its issuers in that store. These need no list.
+    pub(super) fn check_stored(
+        &self,
+        stored: &Certificate,
+        store: &[Certificate],
+        algorithms: Algorithms<'_>,
+    ) -> Result<(), Error> {
+        let mut certificate = stored;
+        // Cross-signed CAs form a cycle.
+        for _ in 0..store.len() * usize::from(!self.lists.is_empty()) {
+            let mut named = store.iter().filter(|it| certificate.names_as_issuer(it));
+            let issuer = named.find(|it| certificate.is_signed_by(it, algorithms));
+            // Without the issuer no signature can be verified, and the operator's file is believed.
+            let is_valid = |list: &List| issuer.is_none_or(|it| list.is_by(it, algorithms));
+            let mut lists = self.naming_issuer_of(certificate);
+            if lists.any(|it| it.has(certificate) && is_valid(it)) {
+                return Err(revoked(certificate));
+            }
+            match issuer {
+                Some(issuer) if !std::ptr::eq(issuer, certificate) => certificate = issuer,
+                _ => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails for a list that names a trusted CA and is not valid for it. The lists of other CAs are verified in the handshake.
+    pub(super) fn verify(
+        &self,
+        store: &[Certificate],
+        algorithms: Algorithms<'_>,
+    ) -> Result<(), String> {
+        for list in &self.lists {
+            let all = store.iter();
+            let mut named = all
+                .filter(|it| *it.canonical_subject() == list.issuer)
+                .peekable();
+            if named.peek().is_some() && !named.any(|it| list.is_by(it, algorithms)) {
+                return Err(format!(
+                    "the list of {} is not signed by the trusted CA of that name, or that CA's key usage lacks cRLSign",
+                    list.shown_issuer
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// When the first issuer is left without a current list, in seconds since the epoch.
+    pub(super) fn expire_at(&self) -> Option<u64> {
+        let newest = self.lists.iter().filter_map(|list| {
+            let all = self.lists.iter();
+            let same =
+                all.filter(|it| it.issuer == list.issuer && it.scope.points == list.scope.points);
+            same.map(|it| it.next_update).max()
+        });
+        newest.min().filter(|it| *it != u64::MAX)
+    }
+
+    fn naming_issuer_of(&self, certificate: &Certificate) -> impl Iterator<Item = &List> {
+        let all = self.lists.iter();
+        all.filter(move |it| it.issuer == *certificate.canonical_issuer())
+    }
+}
+
+impl List {
+    pub(super) fn read(der: &[u8]) -> Result<Self, String> {
+        let (mut list, extensions) = Self::parse(der).ok_or(DAMAGED)?;
+        let issuer = &list.shown_issuer;
+        for extension in extensions {
+            if extension.id.is(DELTA_INDICATOR) {
+                return Err(format!(
+                    "the list of {issuer} is a delta CRL: use the CA's complete list"
+                ));
+            } else if extension.id.is(ISSUING_POINT) {
+                list.scope = Scope::read(&extension.value).ok_or_else(|| {
+                    format!("the list of {issuer} is an indirect CRL, or its issuing distribution point is damaged")
+                })?;
+            } else if extension.is_critical {
+                return Err(format!(
+                    "the list of {issuer} has the unknown critical extension {}",
+                    extension.id.dotted()
+                ));
+            }
+        }
+        Ok(list)
+    }
+
+    /// Also returns the list's extensions, followed by the critical ones of its entries.
+    fn parse(der: &[u8]) -> Option<(Self, Vec<Extension>)> {
+        let (mut signed, mut fields) = Signed::read(der)?;
+        let _version = fields.take(INTEGER);
+        signed.compare_algorithm(fields.take(SEQUENCE)?);
+        let issuer = Name::read(fields.take(SEQUENCE)?.encoded)?;
+        // A list from a CA whose clock is ahead must not lock everybody out, so `thisUpdate` does not count.
+        fields.time()?;
+        let next_update = match fields.is_at_time() {
+            true => fields.time()?,
+            false => u64::MAX,
+        };
+        let (mut serial_numbers, mut critical) = (HashSet::new(), Vec::new());
+        if let Some(mut entries) = fields.take(SEQUENCE).map(Element::fields) {
+            while !entries.is_empty() {
+                let mut entry = entries.take(SEQUENCE)?.fields();
+                serial_numbers.insert(entry.take(INTEGER)?.magnitude().to_vec());
+                entry.time()?;
+                if !entry.is_empty() {
+                    let extensions = Extension::list(entry.0)?.into_iter();
+                    critical.extend(extensions.filter(|it| it.is_critical));
+                }
+            }
+        }
+        let mut extensions = Extension::field(&mut fields, 0)?;
+        extensions.append(&mut critical);
+        let list = Self {
+            signed,
+            signer: OnceLock::new(),
+            issuer: Canonical::of(&issuer),
+            shown_issuer: issuer.shown(),
+            next_update,
+            scope: Scope::default(),
+            serial_numbers,
+        };
+        fields.is_empty().then_some((list, extensions))
+    }
+
+    fn has(&self, certificate: &Certificate) -> bool {
+        self.serial_numbers.contains(certificate.serial_number())
+    }
+
+    fn is_by(&self, issuer: &Certificate, algorithms: Algorithms<'_>) -> bool {
+        let key = issuer.public_key();
+        if self.signer.get().is_none() && self.signed.is_by(key, algorithms) {
+            let _ = self.signer.set(key.clone());
+        }
+        self.signer.get() == Some(key) && path::may_sign_lists(issuer)
+    }
+}
+
+impl Scope {
+    /// `None` if it is damaged, or if the list has the certificates of other issuers.
+    fn read(der: &[u8]) -> Option<Self> {
+        let mut fields = Element::of(der, SEQUENCE)?.fields();
+        let points = fields.take(constructed(0));
+        let points = points.map_or(Some(Vec::new()), point_names)?;
+        let mut flag = |number| fields.take(primitive(number)).is_some_and(Element::is_true);
+        let [peers, cas, some_reasons, is_indirect, attributes] = [1, 2, 3, 4, 5].map(&mut flag);
+        let scope = Self {
+            points,
+            omits_cas: peers || some_reasons || attributes,
+            omits_peers: cas || some_reasons || attributes,
+        };
+        (fields.is_empty() && !is_indirect).then_some(scope)
+    }
+
+    fn covers(&self, certificate: &Certificate) -> bool {
+        let is_omitted = match path::is_ca(certificate) {
+            true => self.omits_cas,
+            false => self.omits_peers,
+        };
+        let own = || distribution_points(certificate).unwrap_or_default();
+        !is_omitted && (self.points.is_empty() || own().iter().any(|it| self.points.contains(it)))
+    }
+}
+
+fn distribution_points(certificate: &Certificate) -> Option<Vec<Vec<u8>>> {
+    let der = certificate.raw_extension(DISTRIBUTION_POINTS).ok()??;
+    let points = Element::of(der, SEQUENCE)?.fields().all(|point| {
+        let name = point.fields().take(constructed(0));
+        name.map_or(Some(Vec::new()), point_names)
+    });
+    Some(points?.concat())
+}
+
+/// The encoded names in the field `distributionPoint`.
+fn point_names(field: Element<'_>) -> Option<Vec<Vec<u8>>> {
+    match field.fields().any()? {
+        full if full.tag == constructed(0) => full.fields().all(|it| Some(it.encoded.to_vec())),
+        relative => Some(vec![relative.encoded.to_vec()]),
+    }
+}
+
+pub(super) fn is_revocation(error: &Error) -> bool {
+    matches!(error, Error::InvalidCertificate(CertificateError::Other(it)) if it.0.is::<Revoked>())
+}
+
+/// rustls' own variant for this would keep the certificate's name out of the log.
+fn revoked(certificate: &Certificate) -> Error {
+    let serial = certificate.serial_number().iter().take(32);
+    let serial: String = serial.map(|byte| format!("{byte:02X}")).collect();
+    let text = format!(
+        "the certificate of {} is revoked: serial number {serial} of {} ({CRL_LOCATION})",
+        certificate.shown(),
+        certificate.shown_issuer()
+    );
+    CertificateError::Other(OtherError(std::sync::Arc::new(Revoked(text)))).into()
+}
+
+fn date(seconds: u64) -> String {
+    let date = DateTime::from_unix_duration(Duration::from_secs(seconds));
+    date.map_or_else(|_| seconds.to_string(), |it| it.to_string())
+}
+
+impl fmt::Display for Revoked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Revoked {}
