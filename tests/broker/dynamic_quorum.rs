@@ -252,6 +252,7 @@ fn migrate_status_knows_an_observer_and_the_voters_without_a_leader() {
         &format!("1 broker,controller sordini {version} voter"),
         "2 broker,controller unknown unknown voter",
         "3 controller unknown unknown voter",
+        &observer,
         "Neither program runs a majority of the 3 voters: Apache Kafka runs 0, and sordini 1.",
     ];
     crate::migrate::until(&status, 3, &wanted);

@@ -411,20 +411,28 @@ impl Survey {
             }
         }
         let is_complete = !self.cluster.are_voters_unknown;
+        let mut unlisted = Vec::new();
         for (id, address) in registered {
-            // A registration outlives its controller.
-            if !is_complete
-                || self
-                    .cluster
-                    .nodes
-                    .get(&id)
-                    .is_some_and(|it| it.is_controller)
-            {
+            let known = self.cluster.nodes.get(&id);
+            if !is_complete || known.is_some_and(|it| it.is_controller) {
                 let node = self.cluster.node(id);
                 if !node.is_only_broker {
                     node.is_controller = true;
                     node.controller_address.get_or_insert(address);
                 }
+            } else if known.is_none() {
+                unlisted.push((id, address));
+            }
+        }
+        // A registration outlives its controller. It counts if its address responds and is not another node's.
+        for (id, connected) in connect(unlisted, security).await {
+            let Ok(peer) = connected else { continue };
+            let address = Some(peer.address().to_owned());
+            let mut nodes = self.cluster.nodes.values();
+            if nodes.all(|it| it.controller_address != address) {
+                let node = self.cluster.node(id);
+                (node.is_controller, node.controller_address) = (true, address);
+                node.software = Some(Software::of(peer.versions()));
             }
         }
         if let Err(err) = read {
