@@ -194,7 +194,8 @@ fn javas_revocation_options_cause_a_warning_until_each_listener_has_lists() {
             "listeners=A://:1,B://:2\nlistener.security.protocol.map=A:SSL,B:SSL\ninter.broker.listener.name=A\n\
              ssl.client.auth=required\n{more}"
         );
-        let config = load(&file, &[(variable, options)], &[]).expect("a configuration");
+        let config =
+            load(&file, &[&format!("{variable}={options}")], &[]).expect("a configuration");
         let mut warnings = config.warnings;
         warnings.retain(|it| it.contains("sordini.ssl.crl"));
         warnings
