@@ -7,6 +7,7 @@
 //! .sordini_given_id                     the directory's id was given, not drawn, and no broker has served from it yet
 //! .kafka_cleanshutdown                  there from a clean stop to the next start
 //! .sordini_starting                     the same file, from then until all logs are open
+//! .sordini_registration                 the broker's epoch, and the topics that it syncs at every append
 //! recovery-point-offset-checkpoint      below, a log is on the disk
 //! log-start-offset-checkpoint           below, records were deleted by request
 //! replication-offset-checkpoint         high watermarks, for their owner to write and read
@@ -27,6 +28,7 @@
 mod flusher;
 mod names;
 mod positions;
+mod registration;
 mod volume;
 
 use std::{
@@ -46,6 +48,7 @@ pub(crate) use self::volume::Volume;
 pub use self::{
     flusher::Flushed,
     names::{Found, State},
+    registration::Registration,
 };
 use self::{
     flusher::Request,

@@ -84,6 +84,10 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Differs after each start of the machine: what was written under the same value is still in
     /// the page cache, even if the process that wrote it was killed.
     fn boot_id(&self) -> Option<String>;
+    /// When the file was created, in nanoseconds since the epoch. `None` if the file system does not tell.
+    fn created(&self, _path: &Path) -> Option<u128> {
+        None
+    }
 }
 
 pub trait File: Send + Sync + fmt::Debug {
@@ -216,6 +220,16 @@ impl Disk for RealDisk {
             total: stat.blocks() * unit,
             usable: stat.blocks_available() * unit,
         })
+    }
+
+    fn created(&self, path: &Path) -> Option<u128> {
+        let created = fs::metadata(path).and_then(|it| it.created()).ok()?;
+        Some(
+            created
+                .duration_since(std::time::UNIX_EPOCH)
+                .ok()?
+                .as_nanos(),
+        )
     }
 
     fn boot_id(&self) -> Option<String> {

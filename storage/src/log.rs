@@ -100,6 +100,8 @@ struct Writer {
     epochs_changed: bool,
     /// The newest epoch has no batch yet, and may not be in the file.
     epoch_begins: bool,
+    /// The last epoch in which this process has begun to lead, -1 before that.
+    led_epoch: i32,
     /// Anything at all was written since the log was opened.
     changed: bool,
     /// When the oldest record that is not flushed was appended.
@@ -251,6 +253,7 @@ impl Log {
             created: changed,
             epochs_changed: changed,
             epoch_begins: false,
+            led_epoch: -1,
             changed,
             unflushed_since: (flushed_offset < end_offset).then_some(now),
             stale_snapshots: Vec::new(),

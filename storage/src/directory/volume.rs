@@ -177,28 +177,31 @@ impl Volume {
         path: &Path,
         result: io::Result<T>,
     ) -> Result<T, Error> {
-        result.map_err(|source| {
-            if !self.offline.swap(true, Ordering::AcqRel) {
-                if may_have_lost_writes(op, &source) {
-                    self.disown_page_cache();
-                }
-                tracing::error!(
-                    op,
-                    path = %path.display(),
-                    error = %source,
-                    dir = %self.root.display(),
-                    "log directory goes offline"
-                );
-                if let Some(wake) = self.on_offline.get() {
-                    wake();
-                }
+        result.map_err(|source| self.fail(op, path, source))
+    }
+
+    /// Takes the directory offline.
+    pub(crate) fn fail(&self, op: &'static str, path: &Path, source: io::Error) -> Error {
+        if !self.offline.swap(true, Ordering::AcqRel) {
+            if may_have_lost_writes(op, &source) {
+                self.disown_page_cache();
             }
-            Error::Io {
+            tracing::error!(
                 op,
-                path: path.to_owned(),
-                source,
+                path = %path.display(),
+                error = %source,
+                dir = %self.root.display(),
+                "log directory goes offline"
+            );
+            if let Some(wake) = self.on_offline.get() {
+                wake();
             }
-        })
+        }
+        Error::Io {
+            op,
+            path: path.to_owned(),
+            source,
+        }
     }
 
     /// `preallocate` is a wish: a file system that cannot grant it is no failure. Said once, not for each segment.

@@ -1,7 +1,8 @@
 //! Appending: a producer's batch as leader, a leader's batches as follower.
 
 use std::{
-    io::IoSlice,
+    fmt,
+    io::{self, IoSlice},
     sync::{Arc, atomic::Ordering},
 };
 
@@ -56,7 +57,12 @@ impl Log {
         let config = self.config();
         let marker = marker(batch)?;
         let mut writer = self.writer()?;
-        let base_offset = writer.next_offset;
+        let (base_offset, led_epoch) = (writer.next_offset, writer.led_epoch);
+        if leader_epoch < led_epoch {
+            return Err(self.fail_invariant(format_args!(
+                "an append in leader epoch {leader_epoch} follows the start of epoch {led_epoch}"
+            )));
+        }
         let header = Header {
             base_offset,
             leader_epoch,
@@ -115,6 +121,10 @@ impl Log {
                 });
             }
             expected = header.next_offset();
+            if expected <= header.base_offset {
+                let reason = "the offsets of a batch do not ascend";
+                return Err(Error::InvalidRecord { reason });
+            }
             marked.push((header, marker(batch)?));
         }
         let base_offset = batches
@@ -159,8 +169,19 @@ impl Log {
     pub fn assign_epoch(&self, leader_epoch: i32) -> Result<(), Error> {
         let mut writer = self.writer()?;
         let start = writer.next_offset;
+        writer.led_epoch = leader_epoch;
         writer.epoch_begins |= self.view_mut().epochs.assign(leader_epoch, start);
         Ok(())
+    }
+
+    /// Takes the log's directory offline, because a write would corrupt the log. Only a fault of this program may lead here: what a
+    /// peer sends is refused earlier. Other replicas take over, and the next start checks the directory as after a power cut.
+    #[doc(hidden)]
+    #[cold]
+    pub fn fail_invariant(&self, what: fmt::Arguments<'_>) -> Error {
+        let why = format!("an invariant is broken, which is a bug in sordini: {what}");
+        let (volume, path) = (&self.place.volume, self.place.path(""));
+        volume.fail("write", &path, io::Error::other(why))
     }
 
     /// Rolls if the batch does not belong into the active segment.
@@ -193,6 +214,15 @@ impl Log {
         let Some((last, _)) = batches.last() else {
             return Ok(());
         };
+        let mut end = writer.next_offset;
+        for (header, _) in batches {
+            let (first, next) = (header.base_offset, header.next_offset());
+            if first < end || next <= first {
+                let what = format_args!("the offsets {first}..{next} do not ascend from {end}");
+                return Err(self.fail_invariant(what));
+            }
+            end = next;
+        }
         let mut position = writer.active.size;
         // Before the write, which consumes `parts`.
         let cached = self.cache(position, parts);

@@ -50,7 +50,7 @@ pub(crate) struct FaultyDisk {
     state: Arc<Mutex<State>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct State {
     random: Random,
     now: Names,
@@ -189,6 +189,14 @@ impl FaultyDisk {
         Arc::new(FaultyDisk {
             state: Arc::clone(&self.state),
         })
+    }
+
+    /// Another disk with the same content, synced or not.
+    #[allow(dead_code, reason = "the simulations use it")]
+    pub(crate) fn copy(&self) -> FaultyDisk {
+        FaultyDisk {
+            state: Arc::new(Mutex::new(self.state().clone())),
+        }
     }
 
     /// Something goes wrong after this many more changes.

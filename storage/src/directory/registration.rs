@@ -1,0 +1,67 @@
+//! The note of the broker's registration, by which the next start tells the controller what an unclean stop can have lost.
+//!
+//! ```text
+//! 0                          the version of this file
+//! 4711                       the broker epoch
+//! 1767225600123456789        when `.lock` was created (ns), or 0: a copy of the directory has another time
+//! Zk3mB0pWQ8eX1vYd2nTf5g     a line for each topic whose records are synced before they count
+//! ```
+//!
+//! A directory without a valid note claims nothing, which is always safe.
+
+use std::collections::BTreeSet;
+
+use uuid::Uuid;
+
+use super::{Directory, LOCK};
+use crate::{
+    error::Error,
+    files::read_small,
+    properties::{decode_uuid, encode_uuid},
+};
+
+const NAME: &str = ".sordini_registration";
+const VERSION: &str = "0";
+
+/// What a broker has noted while it was registered.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Registration {
+    pub broker_epoch: i64,
+    /// A power cut takes no record of these topics that the broker has acknowledged or reported to a leader.
+    pub synced_topics: BTreeSet<Uuid>,
+}
+
+impl Directory {
+    /// The last note; `None` if there is none that can be read. In a copy of the directory its broker epoch is -1.
+    #[doc(hidden)]
+    pub fn registration(&self) -> Option<Registration> {
+        let bytes = read_small(&*self.volume.disk, &self.path().join(NAME)).ok()??;
+        let mut lines = str::from_utf8(&bytes).ok()?.lines();
+        let (version, broker_epoch, created) = (lines.next()?, lines.next()?, lines.next()?);
+        if version != VERSION {
+            return None;
+        }
+        Some(Registration {
+            broker_epoch: match created == self.created().to_string() {
+                true => broker_epoch.parse().ok()?,
+                false => -1,
+            },
+            synced_topics: lines.map(decode_uuid).collect::<Option<_>>()?,
+        })
+    }
+
+    /// Replaces the note, durably. A failure takes the directory offline.
+    #[doc(hidden)]
+    pub fn note_registration(&self, note: &Registration) -> Result<(), Error> {
+        let mut text = format!("{VERSION}\n{}\n{}\n", note.broker_epoch, self.created());
+        text.extend(note.synced_topics.iter().map(|id| encode_uuid(*id) + "\n"));
+        self.volume
+            .replace(&self.path().join(NAME), text.as_bytes())
+    }
+
+    fn created(&self) -> u128 {
+        let created = self.volume.disk.created(&self.path().join(LOCK));
+        created.unwrap_or(0)
+    }
+}
