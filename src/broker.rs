@@ -187,6 +187,11 @@ impl Broker {
         !self.link.is_alone() && self.contact.is_lost(clock::steady_now())
     }
 
+    /// Whether other brokers may lead this one's partitions by now, without its knowing. See [`replication::lease`].
+    pub(crate) fn may_be_replaced(&self) -> bool {
+        !self.link.is_alone() && self.contact.lease_end() <= clock::steady_now()
+    }
+
     pub(crate) fn peers(&self) -> &Peers {
         &self.peers
     }

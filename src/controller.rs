@@ -28,6 +28,7 @@ use replication::{
     controller::{
         Controller, brokers,
         brokers::Registration,
+        recovery::Intact,
         sessions::{Heartbeat, Sessions, Step, Succession},
     },
     error::{Reason, Refusal},
@@ -124,7 +125,11 @@ impl ActiveController {
     }
 
     /// Registers a broker and returns its epoch.
-    pub(crate) async fn register(&self, registration: Registration) -> Result<i64, Error> {
+    pub(crate) async fn register(
+        &self,
+        registration: Registration,
+        intact: Option<Intact>,
+    ) -> Result<i64, Error> {
         let id = registration.broker_id;
         let known = self.image().brokers.get(&id).cloned();
         if let Some(known) = &known
@@ -136,7 +141,7 @@ impl ActiveController {
         let replaced = known.map(|it| it.epoch);
         let epoch = self
             .controller
-            .replace_broker(replaced, registration)
+            .readmit_broker(replaced, registration, intact)
             .await??;
         let image = self.image();
         if let Some(broker) = image.brokers.get(&id) {
@@ -416,6 +421,24 @@ impl ActiveController {
                 None => false,
             }
         }
+    }
+
+    /// Do so many voters refuse connections that no controller can be active?
+    pub(crate) async fn has_lost_majority(&self) -> bool {
+        let ids: Vec<i32> = self.controller.voters().ids().collect();
+        let addresses = ids
+            .iter()
+            .filter_map(|id| self.controller.voter_address(*id));
+        let mut probes: JoinSet<Connection> = addresses
+            .map(|it| async move { probe::connect(&it).await })
+            .collect();
+        let mut left = ids.len();
+        while ids.len() < 2 * left
+            && let Some(connection) = probes.join_next().await
+        {
+            left -= usize::from(connection.is_ok_and(|it| it == Connection::Refused));
+        }
+        0 < left && 2 * left <= ids.len()
     }
 
     /// Does the registered process respond at one of its addresses? A process that has not registered yet does not.

@@ -35,6 +35,8 @@ mod proposer;
 pub mod quotas;
 mod reading;
 pub mod reassignments;
+#[doc(hidden)]
+pub mod recovery;
 mod requests;
 pub mod scram;
 #[cfg(test)]
@@ -46,7 +48,11 @@ pub mod tokens;
 pub mod topics;
 pub mod witnesses;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use network::task;
@@ -140,6 +146,8 @@ struct Shared {
     failed: watch::Receiver<Option<Failed>>,
     /// Held while the voters change.
     changing: Arc<Semaphore>,
+    /// The brokers' logs of partitions without a leader.
+    reports: Arc<Mutex<recovery::Reports>>,
     voters: Voters,
     active: watch::Receiver<Option<i32>>,
 }
@@ -266,6 +274,22 @@ impl Controller {
     /// Is this node the active controller?
     pub fn is_active(&self) -> bool {
         self.shared.active.borrow().is_some()
+    }
+
+    /// How long ago a majority of the voters has last confirmed this controller as their leader. `None` if it never has.
+    #[doc(hidden)]
+    pub fn confirmed(&self) -> Option<Duration> {
+        let voters = &self.shared.voters;
+        let age = |id| match id == self.shared.node_id {
+            true => Some(Duration::ZERO),
+            false => voters.progress(id).answered.map(|at| at.elapsed()),
+        };
+        let ages: BTreeMap<i32, Duration> =
+            voters.ids().filter_map(|id| Some((id, age(id)?))).collect();
+        let roster = voters.roster();
+        let has_majority =
+            |max: &Duration| roster.is_majority(|id| ages.get(&id).is_some_and(|it| it <= max));
+        ages.values().copied().filter(has_majority).min()
     }
 
     pub fn is_one_of_several(&self) -> bool {

@@ -8,6 +8,8 @@ mod blocking;
 pub mod cluster;
 pub mod controller;
 pub mod error;
+#[doc(hidden)]
+pub mod lease;
 pub mod metadata;
 pub mod partition;
 pub mod partitions;

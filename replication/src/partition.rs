@@ -273,6 +273,10 @@ pub struct Partition {
     log_end: Watermark,
     /// The log starts at least here after a crash.
     durable_start: AtomicI64,
+    /// The topic's `flush.messages`, where each append can read it without a lock.
+    flush_messages: AtomicI64,
+    /// Records below it may have been acknowledged before they were replicated (`acks=1`), by this process as the leader.
+    acknowledged_end: AtomicI64,
     readers: Readers,
 }
 
@@ -292,6 +296,8 @@ impl Partition {
             high_watermark: Watermark::new(home.log.start_offset()),
             log_end: Watermark::new(home.log.end_offset()),
             durable_start: AtomicI64::new(home.log.start_offset()),
+            flush_messages: AtomicI64::new(home.log.config().flush_messages),
+            acknowledged_end: AtomicI64::new(0),
             home: ArcSwap::from_pointee(home),
             leadership: ArcSwap::from_pointee(leadership),
             changing: Mutex::new(Role::Follower),
@@ -303,6 +309,7 @@ impl Partition {
         partition.take_role(&mut role, &partition.leadership(), true, now);
         partition.advance(&role);
         drop(role);
+        partition.flush_if_held();
         partition
     }
 
@@ -354,6 +361,7 @@ impl Partition {
         self.leadership.store(Arc::new(leadership));
         self.advance(&role);
         drop(role);
+        self.flush_if_held();
         // Whoever waits for replicas of an epoch that has ended must hear of it.
         self.wake();
     }
@@ -363,11 +371,14 @@ impl Partition {
         // Under the lock, so that a log that takes this one's place meanwhile does not miss it.
         let role = self.lock();
         self.log().set_config(config.log.clone());
+        (self.flush_messages).store(config.log.flush_messages, Ordering::Relaxed);
         self.leadership.store(Arc::new(Leadership {
             min_insync_replicas: config.min_insync_replicas,
             ..Leadership::clone(&self.leadership())
         }));
         self.advance(&role);
+        drop(role);
+        self.flush_if_held();
     }
 
     /// Puts the records somewhere else, as `change` says, which is told where they are and the leader
@@ -469,7 +480,11 @@ impl Partition {
         }
         let home = self.home.load();
         let log = &home.log;
+        self.check_positions(log)?;
         let appended = log.append_from(batch, leadership.leader_epoch, origin, now)?;
+        if !acks_all {
+            (self.acknowledged_end).fetch_max(appended.last_offset + 1, Ordering::Relaxed);
+        }
         if let Role::Leader(leader) = role {
             leader.appended(self.log_end.get(), now);
         }
@@ -622,16 +637,20 @@ impl Partition {
     }
 
     /// The high watermark is the lowest log end of the replicas that count; without followers, ours. Too few in-sync
-    /// replicas commit nothing.
+    /// replicas commit nothing, and neither does a log that must be flushed first.
     fn advance(&self, role: &Role) {
         match role {
-            Role::Alone => self.commit(self.home.load().log.end_offset()),
+            Role::Alone => {
+                let log = &self.home.load().log;
+                self.commit(self.committable(log, log.end_offset()));
+            }
             Role::Leader(leader) => {
-                let log_end = self.home.load().log.end_offset();
+                let log = &self.home.load().log;
+                let log_end = log.end_offset();
                 if self.log_end.advance(log_end) {
                     self.readers.tell(Change::Appended);
                 }
-                if let Some(committed) = leader.committed(log_end)
+                if let Some(committed) = leader.committed(self.committable(log, log_end))
                     && !self.leadership().is_under_min_isr()
                 {
                     self.commit(committed);
@@ -639,6 +658,16 @@ impl Partition {
             }
             Role::Follower => (),
         }
+    }
+
+    /// A write below the high watermark would replace records that consumers have read. The caller holds the partition's lock.
+    fn check_positions(&self, log: &Log) -> Result<(), Error> {
+        let (high_watermark, end) = (self.high_watermark(), log.end_offset());
+        if high_watermark <= end {
+            return Ok(());
+        }
+        let what = format_args!("the high watermark {high_watermark} is beyond the log end {end}");
+        Err(log.fail_invariant(what).into())
     }
 
     fn commit(&self, upto: i64) {
@@ -749,6 +778,80 @@ pub(crate) mod tests {
         assert!(partition.append_marker(&MARKER, 0).is_err());
         partition.lead(leadership(NODE, 6), 0);
         assert_eq!(partition.leadership().leader, NO_LEADER);
+    }
+
+    #[tokio::test]
+    async fn only_synced_records_are_served_with_flush_messages() {
+        let dir = tempfile::tempdir().unwrap();
+        let partition = Arc::new(partition(dir.path()));
+        partition.append_marker(&MARKER, 0).unwrap();
+        partition.configure(&Config {
+            log: LogConfig {
+                flush_messages: 1,
+                ..LogConfig::default()
+            },
+            rules: Rules::clone(&partition.rules()),
+            min_insync_replicas: 1,
+        });
+        assert_eq!(partition.log().flushed_offset(), 1);
+
+        let appended = partition.append_marker(&MARKER, 0).unwrap();
+        assert_eq!(partition.high_watermark(), 1);
+        let committed = partition.committed(&appended, false, std::time::Instant::now());
+        committed.await.unwrap();
+        assert_eq!(
+            (partition.log().flushed_offset(), partition.high_watermark()),
+            (2, 2)
+        );
+    }
+
+    #[test]
+    fn a_broken_invariant_takes_the_directory_offline_before_anything_is_written() {
+        type Fault = fn(&Partition);
+        let faults: [(Fault, &str); 2] = [
+            (
+                |it| it.high_watermark.reset(5),
+                "the high watermark 5 is beyond the log end 0",
+            ),
+            (
+                |it| it.log().assign_epoch(4).unwrap(),
+                "an append in leader epoch 3 follows the start of epoch 4",
+            ),
+        ];
+        for (fault, message) in faults {
+            let dir = tempfile::tempdir().unwrap();
+            let partition = partition(dir.path());
+            fault(&partition);
+            let err = partition.append_marker(&MARKER, 0).unwrap_err();
+            assert!(format!("{err:?}").contains(message), "{err:?}");
+            assert!(partition.home().directory.is_offline());
+            assert_eq!(partition.log().end_offset(), 0);
+        }
+    }
+
+    #[test]
+    fn a_follower_in_the_isr_never_cuts_committed_records() {
+        let dir = tempfile::tempdir().unwrap();
+        let partition = partition(dir.path());
+        partition.append_marker(&MARKER, 0).unwrap();
+        for (leader_epoch, isr, end) in [(4, vec![2, NODE], 1), (5, vec![2], 0)] {
+            let replicas = vec![2, NODE];
+            partition.lead(
+                Leadership {
+                    replicas,
+                    isr,
+                    ..leadership(2, leader_epoch)
+                },
+                0,
+            );
+            let position = partition.position();
+            let asked = crate::replica::follower::Wanted {
+                leader_epoch,
+                position,
+            };
+            assert_eq!(partition.truncate_to(&asked, 0, 0).is_ok(), end == 0);
+            assert_eq!(partition.log().end_offset(), end);
+        }
     }
 
     pub(crate) fn leadership(leader: i32, leader_epoch: i32) -> Leadership {

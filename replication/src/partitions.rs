@@ -9,11 +9,12 @@ mod index;
 mod opening;
 mod pace;
 mod placing;
+mod recovery;
 mod relocation;
 mod tiered;
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     fmt,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
@@ -30,6 +31,7 @@ use uuid::Uuid;
 
 use self::{
     index::{Index, Slot},
+    recovery::Noted,
     relocation::Relocations,
 };
 pub use self::{
@@ -71,6 +73,10 @@ pub struct Partitions {
     unplaced: Mutex<HashSet<Uuid>>,
     /// Held while high watermarks are written.
     checkpointed: Mutex<Checkpointed>,
+    /// The topics that have a partition with several replicas and no leader.
+    leaderless: watch::Sender<BTreeSet<Uuid>>,
+    /// Taken after `told`.
+    noted: Mutex<Noted>,
     fetchers: Fetchers,
 }
 
@@ -162,6 +168,8 @@ impl Partitions {
             relocations: Relocations::default(),
             unplaced: Mutex::default(),
             checkpointed: Mutex::default(),
+            leaderless: watch::Sender::default(),
+            noted: Mutex::default(),
             fetchers,
         })
     }

@@ -2,14 +2,18 @@
 //!
 //! Versions: v1 directories that have failed (KIP-858), v2 directories that take no new partitions (KIP-1066).
 //!
-//! In every version a tagged field of sordini's own carries the reports of a witness.
+//! In every version tagged fields of sordini's own carry the reports of a witness, the ends of logs without a leader, and the lease.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use protocol::messages::cordoned_log_dirs;
-use replication::controller::{
-    sessions::Heartbeat,
-    witnesses::{self, Report},
+use replication::{
+    controller::{
+        recovery,
+        sessions::Heartbeat,
+        witnesses::{self, Report},
+    },
+    lease::{self, Grant},
 };
 use uuid::Uuid;
 
@@ -28,7 +32,11 @@ pub(crate) async fn handle(
     {
         response = response.with_unknown_tagged_field(witnesses::TAG, Bytes::new());
     }
-    match answer(controller, &req).await {
+    let standing = answer(controller, &req).await;
+    if req.unknown_tagged_fields.contains_key(&lease::TAG) {
+        response = response.with_unknown_tagged_field(lease::TAG, grant(controller).encode());
+    }
+    match standing {
         Ok(standing) => response
             .with_is_caught_up(standing.is_caught_up)
             .with_is_fenced(standing.is_fenced)
@@ -63,7 +71,21 @@ async fn answer(
         wants_fence: req.want_fence,
         wants_shutdown: req.want_shut_down,
     };
-    controller.heartbeat(heartbeat, epoch).await
+    let standing = controller.heartbeat(heartbeat, epoch).await?;
+    if let Some(field) = req.unknown_tagged_fields.get(&recovery::TAG) {
+        let reports = recovery::Report::decode(field);
+        decisions.report_logs(id, epoch, reports).await?;
+    }
+    Ok(standing)
+}
+
+fn grant(controller: &ActiveController) -> Grant {
+    let age = controller.decisions().confirmed();
+    let age_ms = age.and_then(|it| i64::try_from(it.as_millis()).ok());
+    Grant {
+        offset: controller.image().offset,
+        age_ms: age_ms.unwrap_or(i64::MAX),
+    }
 }
 
 impl_response!(BrokerHeartbeatResponse, quota: exempt, errors: []);

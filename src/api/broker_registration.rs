@@ -1,12 +1,17 @@
 //! BrokerRegistration (key 62), v0-v4: a broker that comes up tells the active controller what it is.
 //!
 //! Versions: v2 log directories (KIP-858), v3 how it stopped before (KIP-966), v4 features that may be at level 0.
+//!
+//! A tagged field of sordini's own names the logs that an unclean stop has left intact.
 
 use kafka_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 use protocol::error::ErrorCode;
 use replication::{
     cluster::Endpoint,
-    controller::brokers::{Registration, SupportedFeature},
+    controller::{
+        brokers::{Registration, SupportedFeature},
+        recovery::{self, Intact},
+    },
 };
 use tracing::warn;
 
@@ -17,7 +22,9 @@ pub(crate) async fn handle(
     req: BrokerRegistrationRequest,
 ) -> BrokerRegistrationResponse {
     let broker = req.broker_id.0;
-    match controller.register(registration(req)).await {
+    let intact = req.unknown_tagged_fields.get(&recovery::TAG);
+    let intact = intact.and_then(|field| Intact::decode(field));
+    match controller.register(registration(req), intact).await {
         Ok(epoch) => BrokerRegistrationResponse::default().with_broker_epoch(epoch),
         Err(err) => {
             // While controllers elect, brokers look for the active one. Of duplicates the controller tells itself.

@@ -3,7 +3,8 @@
 //! - Every partition is answered on its own; one refusal never fails its neighbours.
 //! - `acks=all` is answered when the high watermark has passed the batch, `acks=1` when the leader has
 //!   appended it, `acks=0` never: the connection writes nothing and reads on. A topic with
-//!   `flush.messages=1` is answered when the batch is on disk, whatever `acks` says.
+//!   `flush.messages=1` is answered when the batch is on disk, whatever `acks` says. With `acks=0` the next request waits for that.
+//! - A broker that may have been replaced answers `acks=1` only when the high watermark has passed the batch.
 //! - `acks=0` has one way to say that something went wrong: Kafka closes the connection, so that the
 //!   client asks for metadata anew. So do we.
 //! - A partition that is named twice gets one batch, the last one, and is answered once.
@@ -90,6 +91,8 @@ pub(crate) enum Produced {
     Preparing(Preparing),
     /// Some appends still wait for replicas or for the disk.
     Waiting(Waiting),
+    /// `acks=0`, and some appends wait for the disk.
+    Flushing(Waiting),
 }
 
 /// How a Produce ends on the connection.
@@ -104,7 +107,8 @@ pub(crate) enum Outcome {
 /// The second stage: what the answer waits for.
 pub(crate) struct Waiting {
     topics: Vec<Topic>,
-    acks: Acks,
+    /// Does the response wait for the high watermark?
+    awaits_replicas: bool,
     deadline: Instant,
     version: i16,
     listener: Arc<str>,
@@ -349,21 +353,27 @@ impl Request {
         });
         let topics: Vec<Topic> = topics.collect();
 
-        if acks == Acks::None {
-            return Produced::Done(match refused {
-                Some(why) => Outcome::Close(format!("a produce with acks=0 failed for {why}")),
-                None => Outcome::Silence,
-            });
+        if let Some(why) = refused {
+            return Produced::Done(Outcome::Close(format!(
+                "a produce with acks=0 failed for {why}"
+            )));
         }
+        let awaits_replicas = acks == Acks::All || acks == Acks::Leader && broker.may_be_replaced();
         let mut waiting = Waiting {
             topics,
-            acks,
+            awaits_replicas,
             deadline: self.deadline,
             version: self.version,
             listener: self.listener,
         };
-        if waiting.writes().all(|write| write.is_committed(acks)) {
-            return Produced::Done(Outcome::Answer(waiting.response(broker)));
+        let is_committed = waiting
+            .writes()
+            .all(|write| write.is_committed(awaits_replicas));
+        match (acks, is_committed) {
+            (Acks::None, true) => return Produced::Done(Outcome::Silence),
+            (Acks::None, false) => return Produced::Flushing(waiting),
+            (_, true) => return Produced::Done(Outcome::Answer(waiting.response(broker))),
+            (_, false) => (),
         }
         // Names are parts of the request's frame, and would keep its records in memory.
         for topic in &mut waiting.topics {
@@ -389,6 +399,7 @@ impl Preparing {
         }
         match request.append(broker, activity) {
             Produced::Waiting(waiting) => Outcome::Answer(waiting.answer(broker).await),
+            Produced::Flushing(waiting) => waiting.flush().await,
             Produced::Done(outcome) => outcome,
             Produced::Preparing(_) => unreachable!("an append prepares nothing"),
         }
@@ -457,10 +468,23 @@ fn unverified(code: ErrorCode) -> Error {
 impl Waiting {
     /// Waits for every append and answers.
     pub(crate) async fn answer(mut self, broker: &Broker) -> ProduceResponse {
-        for write in self.topics.iter_mut().flat_map(|topic| &mut topic.writes) {
-            write.committed(self.acks, self.deadline).await;
-        }
+        self.wait().await;
         self.response(broker)
+    }
+
+    /// Waits for every append of a request with `acks=0`.
+    pub(crate) async fn flush(mut self) -> Outcome {
+        self.wait().await;
+        match self.writes().find_map(|write| write.outcome.as_ref().err()) {
+            Some(err) => Outcome::Close(format!("a produce with acks=0 failed: {err}")),
+            None => Outcome::Silence,
+        }
+    }
+
+    async fn wait(&mut self) {
+        for write in self.topics.iter_mut().flat_map(|topic| &mut topic.writes) {
+            write.committed(self.awaits_replicas, self.deadline).await;
+        }
     }
 
     fn writes(&self) -> impl Iterator<Item = &Write> {
@@ -585,18 +609,16 @@ impl Write {
         }
     }
 
-    fn is_committed(&self, acks: Acks) -> bool {
+    fn is_committed(&self, replicated: bool) -> bool {
         match (&self.partition, &self.outcome) {
-            (Some(partition), Ok(appended)) => partition.is_committed(appended, acks == Acks::All),
+            (Some(partition), Ok(appended)) => partition.is_committed(appended, replicated),
             _ => true,
         }
     }
 
-    async fn committed(&mut self, acks: Acks, deadline: Instant) {
+    async fn committed(&mut self, replicated: bool, deadline: Instant) {
         if let (Some(partition), Ok(appended)) = (&self.partition, &self.outcome)
-            && let Err(err) = partition
-                .committed(appended, acks == Acks::All, deadline)
-                .await
+            && let Err(err) = partition.committed(appended, replicated, deadline).await
         {
             self.outcome = Err(Error::Partition(err));
         }

@@ -8,10 +8,12 @@
 //! heartbeats.
 
 use std::{
+    convert::Infallible,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use config::features;
 use kafka_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
@@ -21,8 +23,13 @@ use network::clock;
 use protocol::{error::ErrorCode, messages::cordon_log_dirs};
 use replication::{
     cluster::{self, ClusterImage},
-    controller::{brokers::Registration, witnesses},
+    controller::{
+        brokers::Registration,
+        recovery::{self, Intact},
+        witnesses,
+    },
     error::{Error, Reason, Refusal},
+    lease::{self, Grant, Lease},
 };
 use storage::directory::Directory;
 use tracing::warn;
@@ -31,6 +38,12 @@ use super::{Broker, Failure};
 
 /// Between heartbeats of a broker that still catches up, or that is about to stop.
 const EAGER: Duration = Duration::from_millis(50);
+
+/// A heartbeat is sent early if the lease ends within this time (ms).
+const LEASE_MARGIN_MS: i64 = 200;
+
+/// The longest time between two looks at the lease.
+const LEASE_CHECK_MAX: Duration = Duration::from_millis(500);
 
 /// How long a broker that is about to stop waits for a controller's answer. Containers are killed after 10 s.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
@@ -41,7 +54,7 @@ const TELLING_MAX: Duration = Duration::from_secs(2);
 /// How long a broker waits until others lead what it led, before it stops all the same.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(300);
 
-fn request(registration: &Registration) -> BrokerRegistrationRequest {
+fn request(registration: &Registration, intact: Option<&Intact>) -> BrokerRegistrationRequest {
     let listeners = registration.endpoints.iter().map(|endpoint| {
         Listener::default()
             .with_name(endpoint.name.clone().into())
@@ -64,6 +77,12 @@ fn request(registration: &Registration) -> BrokerRegistrationRequest {
         .with_rack(registration.rack.clone().map(Into::into))
         .with_log_dirs(registration.log_dirs.clone())
         .with_previous_broker_epoch(registration.previous_epoch)
+        .with_unknown_tagged_fields(
+            intact
+                .map(|it| (recovery::TAG, it.encode()))
+                .into_iter()
+                .collect(),
+        )
 }
 
 impl Broker {
@@ -75,19 +94,25 @@ impl Broker {
         &self,
         registration: Registration,
     ) -> Result<Result<(), Refusal>, Error> {
+        let intact = Intact::of(self.partitions.directories().iter().map(Arc::as_ref));
         let registered = match self.link.is_alone() {
             true => {
                 let controller = self.link.decisions()?;
                 // Beside other brokers, lost logs must be reported before anything is elected.
                 let ready = self.image().brokers.keys().all(|id| *id == self.node_id);
+                let known = self.image().brokers.get(&self.node_id).map(|it| it.epoch);
+                let registration = Registration {
+                    ready,
+                    ..registration
+                };
                 controller
-                    .register_broker(Registration {
-                        ready,
-                        ..registration
-                    })
+                    .readmit_broker(known, registration, intact)
                     .await?
             }
-            false => self.ask_to_register(&request(&registration)).await?,
+            false => {
+                self.ask_to_register(&request(&registration, intact.as_ref()))
+                    .await?
+            }
         };
         Ok(registered.map(|epoch| self.epoch.store(epoch, Relaxed)))
     }
@@ -199,6 +224,7 @@ impl Broker {
         tokio::select! {
             () = self.send_heartbeats(interval) => (),
             never = self.probe_neighbours() => match never {},
+            never = self.extend_lease_without_controllers() => match never {},
             Some(()) = self.is_replaced() => self.fail(Failure::Process(format!(
                 "{} has registered with node.id {} in the place of this process. Each node needs an id of its own",
                 self.namesake(),
@@ -226,14 +252,18 @@ impl Broker {
         let mut served = false;
         let mut is_fenced = true;
         let mut reports = self.witness.watch_reports();
+        let mut leaderless = self.partitions.watch_leaderless();
         loop {
             reports.mark_unchanged();
+            leaderless.mark_unchanged();
             let applied = self.partitions.applied_image();
             let leaving = applied.map_or_else(Vec::new, |image| self.leaving(&image));
             let another_leaves =
                 |image: &ClusterImage| self.leaving(image).iter().any(|it| !leaving.contains(it));
             let sent = clock::steady_now();
-            match self.beat().await {
+            let response = self.beat().await;
+            let is_granted = response.as_ref().is_ok_and(|it| self.note_grant(it, sent));
+            match response {
                 Ok(answer) if answer.should_shut_down => return,
                 Ok(answer) if answer.error_code != 0 => warn!(
                     code = ?ErrorCode::try_from_code(answer.error_code),
@@ -263,11 +293,82 @@ impl Broker {
             tokio::select! {
                 () = tokio::time::sleep(pause) => (),
                 Ok(()) = reports.changed() => (),
+                Ok(()) = leaderless.changed() => (),
+                () = self.lease_is_ending(), if is_granted => (),
                 // From then on the cluster may let it serve.
                 () = self.partitions.applied(0), if !has_applied => (),
                 // It waits until all others have said that they know.
                 () = self.partitions.applied_so(another_leaves) => (),
             }
+        }
+    }
+
+    /// Extends or revokes the lease by the response to a heartbeat that was sent at `sent`. Returns whether it was granted.
+    fn note_grant(&self, response: &BrokerHeartbeatResponse, sent: i64) -> bool {
+        if response.error_code != 0 || response.is_fenced {
+            self.contact.with_lease(Lease::revoke);
+            return false;
+        }
+        let field = response.unknown_tagged_fields.get(&lease::TAG);
+        let grant = field.and_then(|it| Grant::decode(it)).unwrap_or_default();
+        let applied = self.partitions.applied_image().map_or(-1, |it| it.offset);
+        self.contact.with_lease(|lease| {
+            lease.grant(grant, sent, clock::steady_now());
+            lease.apply(applied);
+        });
+        true
+    }
+
+    /// Renews a lease that waits for the metadata, and returns when only another heartbeat can extend it.
+    async fn lease_is_ending(&self) {
+        if let Some(offset) = self.contact.with_lease(|lease| lease.awaited_offset()) {
+            self.partitions.applied(offset).await;
+            self.contact.with_lease(|lease| lease.apply(offset));
+        }
+        self.lease_is_short().await;
+    }
+
+    /// Returns when the lease ends within [`LEASE_MARGIN_MS`], but not before [`EAGER`] has passed.
+    async fn lease_is_short(&self) {
+        let left = || {
+            let due = clock::steady_now() + LEASE_MARGIN_MS;
+            u64::try_from(self.contact.lease_end().saturating_sub(due)).map(Duration::from_millis)
+        };
+        loop {
+            // A new witness shortens a lease that would have lasted a whole session.
+            let pause = left().unwrap_or_default().clamp(EAGER, LEASE_CHECK_MAX);
+            tokio::time::sleep(pause).await;
+            if left().is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Nobody can replace this broker while a majority of the controllers is down. Only a controller knows where all of them are.
+    async fn extend_lease_without_controllers(&self) -> Infallible {
+        let Some(controller) = self.link.own() else {
+            return std::future::pending().await;
+        };
+        loop {
+            self.lease_is_short().await;
+            let sent = clock::steady_now();
+            if self.may_be_replaced() {
+                tokio::time::sleep(LEASE_CHECK_MAX).await;
+            } else if controller.has_lost_majority().await {
+                (self.contact).with_lease(|lease| lease.extend(sent, clock::steady_now()));
+            }
+        }
+    }
+
+    /// A node that is the whole quorum sends no heartbeats, which would carry its reports.
+    pub(crate) async fn report_logs_to_own_controller(&self) {
+        if let Some(controller) = self.link.own().filter(|_| self.link.is_alone()) {
+            let (id, reports) = (self.node_id, self.partitions.reports());
+            // A controller that has failed ends the node.
+            let _ = controller
+                .decisions()
+                .report_logs(id, self.epoch(), reports)
+                .await;
         }
     }
 
@@ -337,8 +438,13 @@ impl Broker {
         if let Some(cordoned) = self.newly_cordoned() {
             cordon_log_dirs(&mut request, &cordoned);
         }
+        let fields = &mut request.unknown_tagged_fields;
+        fields.insert(lease::TAG, Bytes::new());
+        fields.insert(
+            recovery::TAG,
+            recovery::Report::encode(&self.partitions.reports()),
+        );
         if self.fixed_config.uses_witnesses {
-            let fields = &mut request.unknown_tagged_fields;
             fields.insert(witnesses::TAG, self.witness.reports());
         }
         self.link.ask(request).await

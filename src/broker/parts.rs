@@ -125,7 +125,7 @@ impl Broker {
             epoch,
             departures: Departures::default(),
             contact: Arc::clone(&contact),
-            witness: Witness::new(config.node_id, &outgoing.brokers),
+            witness: Witness::new(config.node_id, &outgoing.brokers, Arc::clone(&contact)),
             fetch_sessions: Mutex::new(FetchSessions::new(
                 config.max_incremental_fetch_session_cache_slots,
                 SESSION_PARTITIONS_MAX,

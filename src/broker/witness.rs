@@ -22,7 +22,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::Broker;
+use super::{Broker, contact::Contact};
 
 /// The client id of a witness begins with this, and ends with its node id.
 pub(crate) const CLIENT_ID_PREFIX: &str = "sordini-witness-";
@@ -38,6 +38,8 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(PROBE_INTERVAL_MS);
 #[derive(Debug)]
 pub(super) struct Witness {
     caller: Caller,
+    /// The neighbours are this broker's witnesses too, so their responses extend its lease.
+    contact: Arc<Contact>,
     /// The active controller takes reports. Otherwise nothing is probed.
     is_wanted: watch::Sender<bool>,
     /// By the id of the neighbour.
@@ -66,6 +68,9 @@ impl Broker {
                 true => self.neighbours(),
                 false => Vec::new(),
             };
+            let ids: Vec<i32> = wanted.iter().map(|it| it.id).collect();
+            let now = clock::steady_now();
+            (self.contact).with_lease(|lease| lease.set_witnesses(&ids, now));
             // A probe of a broker that stays a neighbour goes on, with the time that it has waited.
             for (_, task) in probed.extract_if(.., |(it, _)| !wanted.contains(it)) {
                 task.abort();
@@ -101,8 +106,9 @@ impl Broker {
 
 impl Witness {
     /// `security` is that of connections to other brokers.
-    pub(super) fn new(node_id: i32, security: &Security) -> Self {
+    pub(super) fn new(node_id: i32, security: &Security, contact: Arc<Contact>) -> Self {
         Self {
+            contact,
             caller: security.caller(&format!("{CLIENT_ID_PREFIX}{node_id}")),
             is_wanted: watch::Sender::default(),
             reports: watch::Sender::default(),
@@ -159,7 +165,10 @@ impl Witness {
             if peer.has_ended() {
                 return Ok(());
             }
+            let sent = clock::steady_now();
             let throttle_ms = self.probe(&mut peer, neighbour).await?;
+            (self.contact)
+                .with_lease(|lease| lease.probed(neighbour.id, sent, clock::steady_now()));
             // A broker does not read from a throttled client, which would look like silence.
             let throttle = Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0));
             pause = throttle.max(PROBE_INTERVAL);

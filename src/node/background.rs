@@ -5,7 +5,11 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use network::{clock, task};
 use replication::{cluster::ClusterImage, partition::Partition};
-use storage::{directory::Directory, error::Error, log::Postponed};
+use storage::{
+    directory::Directory,
+    error::Error,
+    log::{Log, Postponed},
+};
 use tokio::{
     sync::{Notify, watch::Receiver},
     task::JoinHandle,
@@ -117,6 +121,7 @@ async fn tell(broker: Arc<Broker>, to_tell: Arc<Notify>) {
             tokio::time::sleep(TICK).await;
         }
         broker.tell_cordoned().await;
+        broker.report_logs_to_own_controller().await;
     }
 }
 
@@ -175,11 +180,8 @@ fn finish_pending(broker: &Broker) {
     let mut pending = Vec::new();
     for directory in broker.partitions().directories() {
         for log in directory.pending_logs() {
-            if log.flush_due(now)
-                && let Err(err) = directory.flush(&log, log.end_offset())
-                && !matches!(err, Error::Gone { .. })
-            {
-                error!(target: LOG, partition = %log.name(), %err, "cannot flush");
+            if log.flush_due(now) {
+                flush(broker, directory, &log);
             }
             pending.push(log);
         }
@@ -192,6 +194,22 @@ fn finish_pending(broker: &Broker) {
         {
             error!(target: LOG, partition = %log.name(), %err, "cannot remove deleted segments");
         }
+    }
+}
+
+/// The high watermark waits for this flush if the request that has appended is gone.
+fn flush(broker: &Broker, directory: &Directory, log: &Arc<Log>) {
+    let name = log.name();
+    if let Err(err) = directory.flush(log, log.end_offset())
+        && !matches!(err, Error::Gone { .. })
+    {
+        error!(target: LOG, partition = name, %err, "cannot flush");
+    }
+    if let Some((topic, index)) = name.rsplit_once('-')
+        && let Ok(index) = index.parse()
+        && let Ok(partition) = broker.partitions().partition(topic, index)
+    {
+        partition.commit_flushed();
     }
 }
 

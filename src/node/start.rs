@@ -27,7 +27,7 @@ use replication::{
     controller::{
         Controller, ControllerConfig, History,
         brokers::{Registration, SupportedFeature},
-        check_logs_belong_to,
+        check_logs_belong_to, recovery,
         scram::credential_record,
         topics::Defaults,
         voters::Voters,
@@ -327,6 +327,7 @@ fn registration(
     directories: &[Arc<Directory>],
 ) -> Registration {
     let mut features = features::tolerated();
+    features.insert(recovery::FEATURE.to_owned(), (0, 1));
     // A node that is the whole quorum sends no heartbeats, and no other could fence it.
     if config.uses_witnesses && !link.is_alone() {
         features.insert(witnesses::FEATURE.to_owned(), (0, 1));

@@ -245,6 +245,12 @@ fn produce(
                 produced(&broker, &header, usage.as_ref(), outcome)
             }))
         }
+        Produced::Flushing(waiting) => {
+            let broker = Arc::clone(broker);
+            Dispatched::InOrder(Box::pin(async move {
+                produced(&broker, &header, usage.as_ref(), waiting.flush().await)
+            }))
+        }
         Produced::Waiting(waiting) => {
             let broker = Arc::clone(broker);
             // Charged now: the records are in the log, whether or not the client waits for the response.

@@ -5,7 +5,7 @@
 
 use protocol::records::metadata::MetadataRecord;
 
-use super::{Decision, Scene, change::Change, leaders::Election};
+use super::{Decision, Scene, change::Change, leaders::Election, recovery};
 use crate::cluster::{ClusterImage, may_be_online};
 
 /// The most elections of one decision, so that other decisions need not wait long.
@@ -44,15 +44,23 @@ pub fn offline(image: &ClusterImage) -> Option<String> {
             let trusted = [&it.isr, &it.eligible_leader_replicas]
                 .into_iter()
                 .find(|ids| !ids.is_empty());
-            let awaited = trusted.unwrap_or(&it.last_known_eligible_leader_replicas);
+            let last_known = &it.last_known_eligible_leader_replicas;
+            let awaited = trusted.unwrap_or(if last_known.is_empty() {
+                &it.replicas
+            } else {
+                last_known
+            });
             let may_have_log = |id: &i32| {
                 let noted = image.brokers.get(id).zip(it.directory_of(*id));
                 noted.is_none_or(|(broker, noted)| may_be_online(noted, &broker.log_dirs))
             };
             let (with, without): (Vec<i32>, Vec<i32>) =
                 awaited.iter().copied().partition(may_have_log);
-            let what = match with.is_empty() && !without.is_empty() {
+            let what = match !without.is_empty() && (with.is_empty() || trusted.is_none()) {
                 true => format!("its log, which is missing or unusable on the brokers {without:?}"),
+                false if recovery::is_recovering(image, it) => {
+                    format!("the logs of all of the brokers {:?}", it.replicas)
+                }
                 false => format!("a broker of {with:?}"),
             };
             format!("{}-{index} waits for {what}", topic.name)

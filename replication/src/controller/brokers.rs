@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::{
     Decision, Scene,
     leaders::{self, Restart},
+    recovery::{self, Intact},
 };
 use crate::{
     cluster::{Broker, ClusterImage, Endpoint, METADATA_VERSION},
@@ -54,10 +55,8 @@ pub fn register(
     scene: &mut Scene<'_>,
     registration: &Registration,
 ) -> Decision<Result<i64, Refusal>> {
-    match check(scene.image, registration) {
-        Err(refusal) => Decision::refused(Err(refusal)),
-        Ok(()) => registered(scene, registration),
-    }
+    let known = scene.image.brokers.get(&registration.broker_id);
+    replace(scene, known.map(|it| it.epoch), registration)
 }
 
 /// Registers a broker in the place of the process with the broker epoch `replaced`, which the caller knows to be gone. `None`
@@ -67,13 +66,27 @@ pub fn replace(
     replaced: Option<i64>,
     registration: &Registration,
 ) -> Decision<Result<i64, Refusal>> {
+    readmit(scene, replaced, registration, None)
+}
+
+/// The same for a process that claims that logs are `intact`, although the one before it did not stop cleanly.
+#[doc(hidden)]
+pub fn readmit(
+    scene: &mut Scene<'_>,
+    replaced: Option<i64>,
+    registration: &Registration,
+    intact: Option<&Intact>,
+) -> Decision<Result<i64, Refusal>> {
     let known = scene.image.brokers.get(&registration.broker_id);
     let is_rival = |known: &Broker| {
         Some(known.epoch) != replaced && known.incarnation_id != registration.incarnation_id
     };
-    match known.is_some_and(|known| is_rival(known)) {
-        true => Decision::refused(Err(duplicate())),
-        false => register(scene, registration),
+    if known.is_some_and(|known| is_rival(known)) {
+        return Decision::refused(Err(duplicate()));
+    }
+    match check(scene.image, registration) {
+        Err(refusal) => Decision::refused(Err(refusal)),
+        Ok(()) => registered(scene, registration, intact),
     }
 }
 
@@ -151,6 +164,7 @@ fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusa
 fn registered(
     scene: &mut Scene<'_>,
     registration: &Registration,
+    intact: Option<&Intact>,
 ) -> Decision<Result<i64, Refusal>> {
     let id = registration.broker_id;
     let before = scene.image.brokers.get(&id);
@@ -162,6 +176,11 @@ fn registered(
         let restart = Restart {
             broker: id,
             was_killed: before.is_none_or(|broker| broker.epoch != registration.previous_epoch),
+            intact,
+            reports_logs: registration
+                .features
+                .iter()
+                .any(|it| it.name == recovery::FEATURE),
             stays_fenced: !registration.ready,
         };
         records.extend(leaders::after_restart(scene, restart));

@@ -13,7 +13,10 @@
 use protocol::records::metadata::PartitionChangeRecord;
 use uuid::Uuid;
 
-use super::{Scene, config, directories};
+use super::{
+    Scene, config, directories,
+    recovery::{Loss, compares_logs},
+};
 use crate::cluster::{
     ClusterImage, LEADER_UNCHANGED, NO_LEADER, PartitionInfo, RECOVERED, RECOVERING, Topic,
     may_be_online,
@@ -41,7 +44,11 @@ pub(super) struct Change<'a> {
     /// Counts as dead though the image still has it alive.
     pub(super) leaving: Option<i32>,
     /// May have lost records, and so is not eligible.
-    pub(super) killed: Option<i32>,
+    pub(super) lost: Option<(i32, Loss)>,
+    /// With an empty ISR and ELR the partition waits for [unclean recovery](super::recovery), and not for its last known leader.
+    pub(super) compares_logs: bool,
+    /// The replica that an unclean election takes, if the logs are known.
+    pub(super) best: Option<i32>,
     /// The leader has made its log whole after an unclean election.
     pub(super) recovered: bool,
     /// The in-sync set wanted.
@@ -71,7 +78,9 @@ impl<'a> Change<'a> {
             election: Election::Online,
             arriving: None,
             leaving: None,
-            killed: None,
+            lost: None,
+            compares_logs: compares_logs(scene.image, partition, None),
+            best: None,
             recovered: false,
             isr: partition.isr.clone(),
             eligible: partition.eligible_leader_replicas.clone(),
@@ -110,7 +119,8 @@ impl<'a> Change<'a> {
         }
         // An ISR that was empty when the feature was disabled is refilled only from the eligible replicas.
         let is_enabled = config::tracks_eligible_leaders(self.scene.image);
-        let tracks_eligible = is_enabled || partition.isr.is_empty();
+        let is_to_recover = self.compares_logs && self.lost.is_some() && self.isr.is_empty();
+        let tracks_eligible = is_enabled || partition.isr.is_empty() || is_to_recover;
         self.eligible = match tracks_eligible {
             true => self.eligible_leaders(),
             false => Vec::new(),
@@ -146,7 +156,8 @@ impl<'a> Change<'a> {
         }
         // With enough replicas in sync, the others miss what is committed from now on.
         let enough = if is_enabled { self.min_isr() } else { 1 };
-        if unclean || enough <= self.isr.len() {
+        let commits_go_on = unclean || enough <= self.isr.len();
+        if commits_go_on {
             self.eligible.clear();
         }
         if self.eligible != partition.eligible_leader_replicas {
@@ -157,7 +168,15 @@ impl<'a> Change<'a> {
         if self.isr != partition.isr && (tracks_eligible || !self.isr.is_empty()) {
             record.isr = Some(self.isr.clone());
         }
-        if tracks_eligible {
+        if self.compares_logs {
+            let last_known = match commits_go_on || !tracks_eligible {
+                true => Vec::new(),
+                false => self.last_known(&record),
+            };
+            if last_known != partition.last_known_eligible_leader_replicas {
+                record.last_known_elr = Some(last_known);
+            }
+        } else if tracks_eligible {
             record.last_known_elr = self.last_known_leader(&record);
         }
         if self.replicas != partition.replicas {
@@ -208,15 +227,20 @@ impl<'a> Change<'a> {
             return (leader, false);
         }
         if tracks_eligible
+            && !self.compares_logs
             && self.isr.is_empty()
             && self.eligible.is_empty()
-            && let [last] = partition.last_known_eligible_leader_replicas[..]
+            && let [.., last] = partition.last_known_eligible_leader_replicas[..]
             && self.is_alive(last)
         {
             return (last, true);
         }
         if self.election == Election::Unclean
-            && let Some(leader) = replicas().find(|id| self.is_alive(*id))
+            && let Some(leader) = self
+                .best
+                .into_iter()
+                .chain(replicas())
+                .find(|id| self.is_alive(*id))
         {
             return (leader, true);
         }
@@ -228,7 +252,7 @@ impl<'a> Change<'a> {
         (in_sync || self.isr.is_empty() && self.eligible.contains(&id)) && self.is_alive(id)
     }
 
-    fn is_alive(&self, id: i32) -> bool {
+    pub(super) fn is_alive(&self, id: i32) -> bool {
         let image = self.scene.image;
         self.leaving != Some(id)
             && (self.arriving == Some(id) || image.is_active(id))
@@ -282,9 +306,34 @@ impl<'a> Change<'a> {
             }
         }
         eligible.retain(|id| {
-            self.replicas.contains(id) && !self.isr.contains(id) && self.killed != Some(*id)
+            let has_lost = self.lost.is_some_and(|(lost, _)| lost == *id);
+            self.replicas.contains(id) && !self.isr.contains(id) && !has_lost
         });
         eligible
+    }
+
+    /// The replicas outside the ISR that had all committed records, and have lost at most a tail since. The last leader is among
+    /// them, as Apache Kafka shows it.
+    fn last_known(&self, record: &PartitionChangeRecord) -> Vec<i32> {
+        let mut known = self.partition.last_known_eligible_leader_replicas.clone();
+        let last_leader = self.last_known_leader(record).unwrap_or_default();
+        let (isr, eligible) = (
+            &self.partition.isr,
+            &self.partition.eligible_leader_replicas,
+        );
+        let lost = self.lost.map(|(id, _)| id);
+        let lost = lost.filter(|id| isr.contains(id) || eligible.contains(id));
+        for id in last_leader.into_iter().chain(lost) {
+            if !known.contains(&id) {
+                known.push(id);
+            }
+        }
+        known.retain(|id| {
+            self.replicas.contains(id)
+                && !self.isr.contains(id)
+                && self.lost != Some((*id, Loss::Disk))
+        });
+        known
     }
 
     fn last_known_leader(&self, record: &PartitionChangeRecord) -> Option<Vec<i32>> {

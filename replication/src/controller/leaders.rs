@@ -12,6 +12,7 @@ pub use super::change::Election;
 use super::{
     Decision, Scene,
     change::{Change, allows_unclean, unchanged},
+    recovery::{Intact, Loss, Reports, compares_logs},
 };
 use crate::{
     cluster::{LOST_DIRECTORY, PartitionInfo, Topic, UNASSIGNED_DIRECTORY, may_be_online},
@@ -31,9 +32,20 @@ pub struct Elected {
 ///
 /// Asked for every partition, those that need no election are left out of the answer.
 pub fn elect(scene: &Scene<'_>, election: Election, targets: &Targets) -> Decision<Vec<Elected>> {
+    elect_by(scene, election, targets, &Reports::default())
+}
+
+/// The same, where an unclean election takes the best of the logs in `reports`.
+#[doc(hidden)]
+pub fn elect_by(
+    scene: &Scene<'_>,
+    election: Election,
+    targets: &Targets,
+    reports: &Reports,
+) -> Decision<Vec<Elected>> {
     let mut records = Vec::new();
     let mut elect = |topic: &str, index: i32| {
-        let change = elect_one(scene, election, topic, index)?;
+        let change = elect_one(scene, election, reports, topic, index)?;
         records.push(MetadataRecord::PartitionChange(change));
         Ok(())
     };
@@ -67,6 +79,7 @@ pub fn elect(scene: &Scene<'_>, election: Election, targets: &Targets) -> Decisi
 fn elect_one(
     scene: &Scene<'_>,
     election: Election,
+    reports: &Reports,
     name: &str,
     index: i32,
 ) -> Result<PartitionChangeRecord, Refusal> {
@@ -90,9 +103,13 @@ fn elect_one(
         let why = format!("{name} must not lose records, so it has no unclean elections.");
         return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
     }
+    let change = Change::of(scene, topic, index, partition);
+    let alive = partition.replicas.iter().copied();
+    let alive = alive.filter(|id| change.is_alive(*id));
     Change {
         election,
-        ..Change::of(scene, topic, index, partition)
+        best: reports.best_of(scene.image, (topic.id, index), partition, alive),
+        ..change
     }
     .record()
     .ok_or_else(|| {
@@ -150,25 +167,46 @@ pub(super) fn needed_by<'a>(scene: &Scene<'a>, broker: i32) -> Option<(&'a str, 
 
 /// A new process of a broker registers.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Restart {
+pub(super) struct Restart<'a> {
     pub(super) broker: i32,
     /// The previous process did not stop cleanly: records that it had not flushed may be gone.
     pub(super) was_killed: bool,
+    /// The logs that have lost nothing all the same.
+    pub(super) intact: Option<&'a Intact>,
+    /// The new process takes part in [unclean recovery](super::recovery).
+    pub(super) reports_logs: bool,
     /// The same decision does not unfence the broker. It may take long to open its logs, or never finish.
     pub(super) stays_fenced: bool,
 }
 
-/// A killed broker must catch up with the replicas that are in sync or eligible. If there are none, no replica has more: the broker
-/// stays in the ISR, and leads in a new leader epoch, by which consumers see what was lost.
+/// A replica that has lost nothing keeps its place in the ISR or the ELR. Any other must catch up with those that have one. If there
+/// are none, the replicas' logs decide. Where they cannot be compared, the last member stays in the ISR, and leads in a new leader
+/// epoch, by which consumers see what was lost.
 ///
 /// A broker that stays fenced gives up its leaderships. It still has them if no controller saw its previous process end.
-pub(super) fn after_restart(scene: &Scene<'_>, restart: Restart) -> Vec<MetadataRecord> {
+pub(super) fn after_restart(scene: &Scene<'_>, restart: Restart<'_>) -> Vec<MetadataRecord> {
     let broker = restart.broker;
+    let epoch = scene.image.brokers.get(&broker).map(|it| it.epoch);
     changes(scene, |topic, index, partition| {
         let change = || Change::of(scene, topic, index, partition);
         let is_last = partition.isr == [broker] && partition.eligible_leader_replicas.is_empty();
-        if restart.was_killed && !is_last {
-            return distrust(change(), broker);
+        let loss = match restart.was_killed {
+            true => restart
+                .intact
+                .map_or(Loss::Tail, |it| it.loss(epoch, topic.id)),
+            false => Loss::None,
+        };
+        let compares_logs =
+            restart.reports_logs && compares_logs(scene.image, partition, Some(broker));
+        if loss != Loss::None && (compares_logs || !is_last) {
+            return distrust(
+                Change {
+                    compares_logs,
+                    ..change()
+                },
+                broker,
+                loss,
+            );
         }
         if partition.leader != broker {
             return None;
@@ -178,10 +216,10 @@ pub(super) fn after_restart(scene: &Scene<'_>, restart: Restart) -> Vec<Metadata
                 leaving: Some(broker),
                 ..change()
             };
-            // After a clean stop there is nothing to recover, and the broker serves again in a moment.
-            return match restart.was_killed {
-                true => change.unclean_if_configured().record(),
-                false => change.record(),
+            // A replica that has lost nothing is worth waiting for. It serves again in a moment.
+            return match loss {
+                Loss::None => change.record(),
+                Loss::Tail | Loss::Disk => change.unclean_if_configured().record(),
             };
         }
         restart.was_killed.then(|| PartitionChangeRecord {
@@ -194,18 +232,26 @@ pub(super) fn after_restart(scene: &Scene<'_>, restart: Restart) -> Vec<Metadata
 /// `broker` is unregistered. The next broker with this id has none of its records.
 pub(super) fn after_removal(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRecord> {
     changes(scene, |topic, index, partition| {
-        distrust(Change::of(scene, topic, index, partition), broker)
+        distrust(
+            Change::of(scene, topic, index, partition),
+            broker,
+            Loss::Tail,
+        )
     })
 }
 
 /// `broker` is neither in sync nor eligible any more.
-fn distrust(change: Change<'_>, broker: i32) -> Option<PartitionChangeRecord> {
-    if !change.isr.contains(&broker) && !change.eligible.contains(&broker) {
+fn distrust(change: Change<'_>, broker: i32, loss: Loss) -> Option<PartitionChangeRecord> {
+    let last_known = &change.partition.last_known_eligible_leader_replicas;
+    let was_trusted = change.isr.contains(&broker)
+        || change.eligible.contains(&broker)
+        || change.compares_logs && last_known.contains(&broker);
+    if !was_trusted {
         return None;
     }
     Change {
         leaving: Some(broker),
-        killed: Some(broker),
+        lost: Some((broker, loss)),
         isr: without(&change.isr, broker),
         ..change
     }
@@ -292,14 +338,17 @@ fn placed(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<Partit
         change.isr = without(&change.isr, broker);
         if directory == LOST_DIRECTORY && 1 < change.replicas.len() {
             // While the replica is eligible, the partition waits for it and not for its last leader.
-            change.killed = Some(broker);
+            change.lost = Some((broker, Loss::Tail));
         }
         return change.unclean_if_configured().record();
     }
     let before = change.partition.directory_of(broker);
     if before.is_some_and(|it| !may_be_online(it, online)) && 1 < change.replicas.len() {
         // The broker may have begun an empty log. If that led, all other replicas would delete their records.
-        change.killed = Some(broker);
+        // The first of the last known replicas begins none.
+        let is_first =
+            change.partition.last_known_eligible_leader_replicas.first() == Some(&broker);
+        change.lost = Some((broker, if is_first { Loss::Tail } else { Loss::Disk }));
     }
     change.record()
 }

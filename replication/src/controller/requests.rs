@@ -1,6 +1,6 @@
 //! The requests that the controller decides on. Each is a pure decision, proposed in its turn.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use protocol::records::metadata::RegisterControllerRecord;
 use security::acl::{Acl, filter::Filter};
@@ -18,6 +18,7 @@ use super::{
     producer_ids::{self, Block},
     quotas,
     reassignments::{self, Reassignment},
+    recovery::{self, Intact, Report, Reports},
     scram,
     topics::{self, Created, Deleted, MorePartitions, NewTopic, TopicRef},
 };
@@ -115,8 +116,39 @@ impl Controller {
         replaced: Option<i64>,
         registration: Registration,
     ) -> Result<Result<i64, Refusal>, Error> {
-        self.propose(move |scene| brokers::replace(scene, replaced, &registration))
+        self.readmit_broker(replaced, registration, None).await
+    }
+
+    /// The same for a process that claims that logs are `intact`, although the one before it did not stop cleanly.
+    #[doc(hidden)]
+    pub async fn readmit_broker(
+        &self,
+        replaced: Option<i64>,
+        registration: Registration,
+        intact: Option<Intact>,
+    ) -> Result<Result<i64, Refusal>, Error> {
+        self.propose(move |scene| brokers::readmit(scene, replaced, &registration, intact.as_ref()))
             .await
+    }
+
+    /// Takes a broker's reports in the place of its earlier ones, and elects the leaders that have waited for them.
+    #[doc(hidden)]
+    pub async fn report_logs(&self, id: i32, epoch: i64, news: Vec<Report>) -> Result<(), Error> {
+        let (image, reports) = (self.image(), Arc::clone(&self.shared.reports));
+        lock(&reports).note(&image, id, epoch, news);
+        if !lock(&reports).are_decisive(&image) {
+            return Ok(());
+        }
+        let elected = self.propose(move |scene| recovery::elect(scene, &lock(&reports)));
+        for (partition, leader) in elected.await? {
+            tracing::warn!(
+                partition,
+                leader,
+                "no replica was known to have all committed records: the one with the best log leads. Records that no replica had \
+                 synced may be lost"
+            );
+        }
+        Ok(())
     }
 
     pub async fn unregister_broker(&self, id: i32) -> Result<Result<(), Refusal>, Error> {
@@ -282,7 +314,12 @@ impl Controller {
         election: Election,
         targets: Targets,
     ) -> Result<Vec<Elected>, Error> {
-        self.propose(move |scene| leaders::elect(scene, election, &targets))
+        let reports = Arc::clone(&self.shared.reports);
+        self.propose(move |scene| leaders::elect_by(scene, election, &targets, &lock(&reports)))
             .await
     }
+}
+
+fn lock(reports: &Mutex<Reports>) -> MutexGuard<'_, Reports> {
+    reports.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,6 +4,10 @@
 //! broker 1 [RACK | dirs=ID,ID]             a broker registers and may serve
 //! restart 1 [dirs=ID,ID]                   the same after it stopped in good order
 //! register 1 clean|killed                  a new process registers, and stays fenced
+//! register 1 intact|tail|old               the same after a kill, after a power cut, and on an old copy of its disk
+//! brokers-report                           brokers that register from now on take part in unclean recovery
+//! report BROKER NAME-INDEX END|none [EPOCH:FIRST ...]
+//!                                          a broker says where its log ends
 //! claim 1                                  a process registers that has found the id free
 //! place BROKER NAME-INDEX DIR              a broker says where its replica is
 //! online BROKER ID,ID                      the directories a broker has left
@@ -23,7 +27,7 @@
 //! feature NAME LEVEL upgrade|safe|unsafe [bare]
 //!                                          bare: only the level is written, as by another version
 //! ids BROKER
-//! show NAME-INDEX | replicas NAME-INDEX | show RESOURCE
+//! show NAME-INDEX | leader NAME-INDEX | replicas NAME-INDEX | show RESOURCE
 //! ```
 //!
 //! A resource is `topic:NAME`, `broker:ID` or `broker:`. What is decided is replayed before the next
@@ -45,6 +49,7 @@ use super::{
     leaders::{self, Election},
     producer_ids,
     reassignments::{self, Reassignment},
+    recovery::{self, Intact, LogEnd, Report, Reports},
     topics::{self, Defaults, MorePartitions, NewTopic, TopicRef},
 };
 use crate::{
@@ -84,6 +89,9 @@ struct Cluster {
     image: ClusterImage,
     dice: Dice,
     incarnations: u128,
+    /// `None` while brokers are of a release that does not report.
+    reports: Option<Reports>,
+    logs: BTreeMap<i32, Report>,
 }
 
 impl Cluster {
@@ -106,6 +114,8 @@ impl Cluster {
             image,
             dice: Dice::new(7),
             incarnations: 0,
+            reports: None,
+            logs: BTreeMap::new(),
         }
     }
 
@@ -130,15 +140,43 @@ impl Cluster {
             }
             ["register", id, how] => {
                 let id = number(id);
-                let epoch = match how {
-                    "clean" => self.image.brokers[&id].epoch,
-                    _ => -1,
+                let known = self.image.brokers.get(&id).map(|it| it.epoch);
+                let epoch = known.filter(|_| how == "clean").unwrap_or(-1);
+                let intact = match how {
+                    "intact" => known.zip(Some(None)),
+                    "tail" => known.zip(Some(Some([].into()))),
+                    "old" => Some((-1, None)),
+                    _ => None,
                 };
+                let intact = intact.map(|(broker_epoch, topics)| Intact {
+                    broker_epoch,
+                    topics,
+                });
                 let registration = Registration {
                     ready: false,
                     ..self.registration(id, epoch, None)
                 };
-                self.decide(|scene| shown(brokers::register(scene, &registration), |_| ok()))
+                self.decide(|scene| {
+                    shown(
+                        brokers::readmit(scene, known, &registration, intact.as_ref()),
+                        |_| ok(),
+                    )
+                })
+            }
+            ["brokers-report"] => {
+                self.reports = Some(Reports::default());
+                ok()
+            }
+            ["report", id, target, end, ref epochs @ ..] => {
+                self.report(number(id), target, end, epochs)
+            }
+            ["leader", target] => {
+                let (topic, index) = partition(target);
+                self.image
+                    .partition(&topic, index)
+                    .unwrap()
+                    .leader
+                    .to_string()
             }
             ["claim", id] => {
                 let registration = self.registration(number(id), -1, None);
@@ -246,8 +284,9 @@ impl Cluster {
                     _ => Election::Unclean,
                 };
                 let targets = Some(vec![(topic, vec![index])]);
+                let reports = self.reports.clone().unwrap_or_default();
                 self.decide(|scene| {
-                    let decided = leaders::elect(scene, election, &targets);
+                    let decided = leaders::elect_by(scene, election, &targets, &reports);
                     let elected = decided.answer[0].partitions[0].1.clone();
                     (decided.records, elected.map_or_else(refused, |()| ok()))
                 })
@@ -360,6 +399,34 @@ impl Cluster {
         })
     }
 
+    fn report(&mut self, id: i32, target: &str, end: &str, epochs: &[&str]) -> String {
+        let (topic, index) = partition(target);
+        let epochs = epochs.iter().map(|it| it.split_once(':').unwrap());
+        let epochs = epochs.map(|(epoch, first)| (number(epoch), number(first)));
+        let report = Report {
+            topic_id: self.image.topic(&topic).unwrap().id,
+            index,
+            leader_epoch: 0,
+            log: (end != "none").then(|| LogEnd::new(number(end), epochs.collect())),
+        };
+        self.logs.insert(id, report);
+        // Each broker repeats its report, in the current leader epoch.
+        let leader_epoch = self.image.partition(&topic, index).unwrap().leader_epoch;
+        let reports = self.reports.as_mut().unwrap();
+        for (id, report) in self.logs.clone() {
+            let (epoch, report) = (
+                self.image.brokers[&id].epoch,
+                Report {
+                    leader_epoch,
+                    ..report
+                },
+            );
+            reports.note(&self.image, id, epoch, vec![report]);
+        }
+        let reports = reports.clone();
+        self.decide(|scene| (recovery::elect(scene, &reports).records, ok()))
+    }
+
     fn alter_isr(&mut self, broker: i32, target: &str, ids: &[i32], more: &[&str]) -> String {
         let (topic, index) = partition(target);
         let topic = self.image.topic(&topic).unwrap().clone();
@@ -418,6 +485,11 @@ impl Cluster {
             endpoints: Vec::new(),
             features: supported()
                 .into_iter()
+                .chain(
+                    self.reports
+                        .as_ref()
+                        .map(|_| (recovery::FEATURE.to_owned(), (0, 1))),
+                )
                 .map(|(name, (min, max))| SupportedFeature { name, min, max })
                 .collect(),
             rack: rack.map(str::to_owned),

@@ -122,6 +122,7 @@ impl Unseated {
             log: self.log.clone(),
             failed: self.failed.subscribe(),
             changing: Arc::new(Semaphore::new(1)),
+            reports: Arc::default(),
             voters: self.config.voters.clone(),
             active: self.active.subscribe(),
         });

@@ -1,4 +1,7 @@
 //! When an append may be acknowledged: the in-sync replicas have it, and it is on disk where the topic asks for that.
+//!
+//! While `flush.messages` asks for a flush, the high watermark stays at the flushed offset. The flusher's thread takes no partition's
+//! lock, so the task that has waited for it moves the watermark.
 
 use std::{
     future::Future,
@@ -6,14 +9,16 @@ use std::{
     time::Instant,
 };
 
+use network::task;
+use storage::log::Log;
+
 use super::{Appended, Error, Isolation, Partition, Role};
 use crate::watermark::Waiter;
 
 impl Partition {
     /// May `appended` be acknowledged at once? `replicated`: not before the high watermark passed it.
     pub fn is_committed(&self, appended: &Appended, replicated: bool) -> bool {
-        let on_disk = || appended.end_offset <= self.log().flushed_offset();
-        (!appended.flush || on_disk())
+        (!appended.flush || self.commit_if_flushed(appended))
             && (!replicated || matches!(self.is_replicated(appended), Ok(true)))
     }
 
@@ -25,8 +30,12 @@ impl Partition {
         replicated: bool,
         deadline: Instant,
     ) -> Result<(), Error> {
-        if appended.flush && self.log().flushed_offset() < appended.end_offset {
-            self.flush(appended.end_offset).await?;
+        if appended.flush && !self.commit_if_flushed(appended) {
+            let (this, flushed) = (Arc::clone(self), self.flush(appended.end_offset));
+            // In a task of its own, because the caller may give up.
+            let committing =
+                task::spawn(async move { flushed.await.map(|()| this.commit_flushed()) });
+            committing.await.map_err(|_| Error::ShuttingDown)??;
         }
         if !replicated {
             return Ok(());
@@ -45,6 +54,46 @@ impl Partition {
         let outcome = outcome.await.unwrap_or(Err(Error::ReplicationTimedOut));
         drop(waiting);
         outcome
+    }
+
+    /// Moves the high watermark over the records that have waited for a flush.
+    #[doc(hidden)]
+    pub fn commit_flushed(&self) {
+        self.advance(&self.lock());
+    }
+
+    /// Returns whether `appended` is on disk.
+    fn commit_if_flushed(&self, appended: &Appended) -> bool {
+        let is_flushed = appended.end_offset <= self.log().flushed_offset();
+        if is_flushed {
+            self.commit_flushed();
+        }
+        is_flushed
+    }
+
+    /// Up to where this replica's own `log`, which ends at `end`, lets the high watermark go.
+    pub(super) fn committable(&self, log: &Log, end: i64) -> i64 {
+        let flush_messages = self.flush_messages.load(Ordering::Relaxed);
+        if flush_messages == i64::MAX {
+            return end;
+        }
+        let flushed = log.flushed_offset();
+        if flush_messages <= end - flushed {
+            flushed
+        } else {
+            end
+        }
+    }
+
+    /// Flushes records for which no append waits: those that were found after a kill, fetched from the last leader, or written under
+    /// another config. Blocks.
+    pub(super) fn flush_if_held(&self) {
+        let log = self.log();
+        let end = log.end_offset();
+        // A failure takes the directory offline.
+        if self.committable(&log, end) < end && log.flush().is_ok() {
+            self.commit_flushed();
+        }
     }
 
     /// Has the high watermark passed `appended`? Once another broker has led, other records may be in its place.

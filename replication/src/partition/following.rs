@@ -10,10 +10,14 @@ use storage::{
     error::Error as StorageError,
     log::{Log, LogState},
 };
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::{Error, Partition, readers::Change};
-use crate::replica::follower::{self, EpochEnd, Position, Wanted};
+use crate::{
+    cluster::NO_LEADER,
+    controller::recovery::{LogEnd, Report},
+    replica::follower::{self, EpochEnd, Position, Wanted},
+};
 
 /// What the leader has said of its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +42,24 @@ impl Partition {
             last_epoch: log.latest_epoch().unwrap_or(-1),
             log_start_offset: durable.min(start),
         }
+    }
+
+    /// Where the log ends, if the partition has no leader. No response of an earlier leader changes it any more.
+    pub(crate) fn report(&self) -> Option<Report> {
+        let (leadership, log) = (self.leadership(), self.log());
+        let report = Report {
+            topic_id: self.name.topic_id,
+            index: self.name.index,
+            leader_epoch: leadership.leader_epoch,
+            log: Some(LogEnd::new(log.end_offset(), log.epochs())),
+        };
+        (leadership.leader == NO_LEADER).then_some(report)
+    }
+
+    /// Records below it may have been acknowledged, and are kept in files if they are cut off.
+    fn kept_end(&self) -> i64 {
+        let acknowledged = self.acknowledged_end.load(Ordering::Relaxed);
+        self.high_watermark().max(acknowledged)
     }
 
     /// Does no other broker have a replica?
@@ -128,8 +150,29 @@ impl Partition {
 
     /// Truncates the log at the end of the leader's.
     pub fn truncate_to(&self, asked: &Wanted, to: i64, now: i64) -> Result<Position, Error> {
+        let (high_watermark, leadership) = (self.high_watermark(), self.leadership());
+        let is_in_isr = leadership.isr.contains(&self.node_id);
+        // Only an unclean election may take committed records, and it leaves no follower in the ISR.
+        if to < high_watermark && is_in_isr && leadership.leader_epoch == asked.leader_epoch {
+            error!(
+                partition = %self.name,
+                leader = leadership.leader,
+                to,
+                high_watermark,
+                "the leader lacks committed records, although no election allowed that: its disk may be an old copy. This replica keeps \
+                 them, and stops following. Stop the leader before this replica leaves the ISR, or elect this one uncleanly"
+            );
+            let reason = "the leader lacks committed records";
+            let (path, position) = (self.home().directory.path().join(self.name.to_string()), 0);
+            return Err(StorageError::Corrupt {
+                path,
+                position,
+                reason,
+            }
+            .into());
+        }
         // Not under the partition's lock, for which changes of leaders wait.
-        let copy = match to < self.high_watermark() {
+        let copy = match to < self.kept_end() {
             true => self.log().copy_before_cut(to, now)?,
             false => None,
         };
@@ -179,6 +222,7 @@ impl Partition {
         let log = self.followed_log(asked.leader_epoch)?;
         let (here, then) = (self.position_of(&log), asked.position);
         if (here.offset, here.last_epoch) == (then.offset, then.last_epoch) {
+            self.check_positions(&log)?;
             change(&log)?;
         }
         Ok(self.position_of(&log))
@@ -192,12 +236,13 @@ impl Partition {
         now: i64,
     ) -> Result<(), Error> {
         let (end, high_watermark) = (log.end_offset(), self.high_watermark());
+        let kept_end = self.kept_end();
         if to < high_watermark {
             // Until it is known where the log ends, no checkpoint may call committed what will be cut off.
             self.high_watermark.reset(log.start_offset());
         }
         // After a kill the high watermark may be too low. A log that loses all records is therefore kept too: that takes only renames.
-        let (cut, renamed) = match to < high_watermark || to <= log.start_offset() {
+        let (cut, renamed) = match to < kept_end || to <= log.start_offset() {
             true => log.truncate_and_keep(to, now)?,
             false => (log.truncate(to, now)?, Vec::new()),
         };
@@ -212,11 +257,14 @@ impl Partition {
                 ?files,
                 "the new leader does not have some committed records: they are cut off here too. What could be kept is in these files"
             );
+        } else if cut < kept_end.min(end) {
+            warn!(partition = %self.name, end, cut, ?files, "the new leader does not have records that this broker has taken with acks=1: they are cut off, and kept in these files");
         } else if !files.is_empty() {
             warn!(partition = %self.name, end, cut, ?files, "the new leader has none of this log's records: they are cut off, and kept in these files");
         } else if cut < end {
             info!(partition = %self.name, end, cut, "deleting records that the new leader does not have");
         }
+        self.acknowledged_end.fetch_min(cut, Ordering::Relaxed);
         self.follow_watermark(log, high_watermark.min(cut));
         // Clients may have read what is gone.
         self.readers.tell(Change::Committed);

@@ -45,6 +45,7 @@ impl Partitions {
         let previous = state.image.replace(Arc::clone(image));
         let is_first = previous.is_none();
         let previous = previous.unwrap_or_else(|| Arc::new(ClusterImage::empty("")));
+        self.note_registration(image);
         let mut index = Index::clone(&self.index.load());
         let mut closed = Vec::new();
         let mut gone = false;
@@ -125,6 +126,8 @@ impl Partitions {
         } else if any_begun {
             self.remember(&new);
         }
+        self.complete_note();
+        self.note_leaderless(image, &changed);
         // In one step: a request that finds a loss forgotten must also find the leaders that have replaced that broker.
         self.applied.send_modify(|applied| {
             *applied = Some(Arc::clone(image));
@@ -148,7 +151,7 @@ impl Partitions {
         }
     }
 
-    fn told(&self) -> MutexGuard<'_, ClusterImage> {
+    pub(super) fn told(&self) -> MutexGuard<'_, ClusterImage> {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -206,12 +209,14 @@ impl Partitions {
     pub fn reconfigure(&self) {
         let _applying = self.lock();
         self.configure_all(&self.told());
+        self.complete_note();
     }
 
     fn configure_all(&self, image: &ClusterImage) {
         let mut config_of = self.configs(image);
         for topic in self.index.load().by_id.values() {
             let config = config_of(topic.name());
+            self.prepare_note(topic.id(), &config);
             topic
                 .iter()
                 .for_each(|partition| partition.configure(&config));
@@ -372,6 +377,7 @@ impl Partitions {
                     None if self.may_be_out_of_reach(info) => None,
                     None => self.choose(image, info, &mut counts),
                 };
+                self.prepare_note(topic.id, &config);
                 let leadership = leadership(info, &config);
                 todo.push(Opening {
                     name,
@@ -451,6 +457,7 @@ impl Partitions {
                 };
                 partition.lead(leadership(info, &config), now);
                 if old.is_none() {
+                    self.prepare_note(topic.id, &config);
                     partition.configure(&config);
                 }
                 changed.push(partition);

@@ -49,7 +49,18 @@ impl Opening {
             leadership,
             ..
         } = self;
+        let is_ahead = |home: &Home| Some(leadership.leader_epoch) < home.log.latest_epoch();
         let slot = match opened {
+            // Leader epochs would be used twice, and replicas could no longer tell where their logs differ.
+            Ok(Some(home)) if 1 < leadership.replicas.len() && is_ahead(&home) => {
+                error!(
+                    partition = %name,
+                    leader_epoch = leadership.leader_epoch,
+                    "the partition is offline: its log has a later leader epoch than the metadata, which must be an old copy. See \
+                     `sordini metadata recover`"
+                );
+                Slot::Offline
+            }
             Ok(Some(home)) => {
                 let partition =
                     Partition::new(name.clone(), node_id, home, config.rules, leadership, now);

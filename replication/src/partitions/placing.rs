@@ -91,8 +91,10 @@ impl Partitions {
             (Some(broker), Some(noted)) => !may_be_online(noted, &broker.log_dirs),
             (broker, _) => broker.is_none(),
         };
-        let is_trusted =
-            info.isr.contains(own) || info.last_known_eligible_leader_replicas.contains(own);
+        // The first of the last known replicas stays without a log, so that a partition that has lost all of them waits for the operator.
+        let is_awaited =
+            !info.has_leader() && info.last_known_eligible_leader_replicas.first() == Some(own);
+        let is_trusted = info.isr.contains(own) || is_awaited;
         // If all replicas are lost, an unclean election needs an empty one to go on with.
         let is_needed = info.has_leader() || others.all(has_none);
         is_last || (self.is_noted_offline(info) && !is_trusted && is_needed)

@@ -343,7 +343,8 @@ fn leadership(leader: i32, leader_epoch: i32) -> Leadership {
         leader_epoch,
         partition_epoch: leader_epoch,
         replicas: vec![LEADER, FOLLOWER],
-        isr: vec![LEADER, FOLLOWER],
+        // Outside the ISR, as after an unclean election, it may have to cut off committed records.
+        isr: vec![leader],
         min_insync_replicas: 1,
     }
 }

@@ -88,6 +88,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini_replication::partitions",
     "sordini_replication::partitions::applying",
     "sordini_replication::partitions::opening",
+    "sordini_replication::partitions::recovery",
     "sordini_replication::partitions::relocation",
     "sordini_replication::partitions::tiered",
     "sordini_replication::quorum::inherited",
