@@ -17,16 +17,22 @@ use std::{
 };
 
 use kafka_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
-use protocol::{batch::TimestampType, error::ErrorCode};
+use protocol::{
+    batch::{Batch, TimestampType},
+    error::ErrorCode,
+};
 use sordini_replication::{
     admission::{self, Rules},
     cluster::ClusterImage,
     controller::{
         brokers::{Registration, SupportedFeature},
         isr::Wish,
+        recovery::{self, Intact},
         sessions::Heartbeat,
+        witnesses::{self, OVERDUE_MS},
     },
     error::Reason,
+    lease::Lease,
     partition::{self, Appended, Config, Error, Isolation, Partition, leading::InSyncWish},
     partitions::Partitions,
     replica::{
@@ -47,9 +53,11 @@ use uuid::Uuid;
 use crate::{
     CLUSTER, PATIENCE_MS, TOPIC,
     common::NOW,
-    controller::{MIN_ISR, supported},
+    controller::{FLUSH_MESSAGES, MIN_ISR, Probe, SESSION_MS, supported},
     faulty::{FaultyDisk, Random},
-    network::{Answer, Letter, Peer, Refused, Request, Sender},
+    network::{Answer, Attachments, Letter, Peer, Refused, Request, Sender},
+    truth::batches,
+    witness_time,
 };
 
 const ROOT: &str = "/data";
@@ -72,6 +80,12 @@ pub(crate) enum Lie {
     OneMore,
     /// A broker that has lost power stopped in good order.
     CleanStop,
+    /// A broker that has lost power was only killed.
+    Intact,
+    /// A broker cannot tell what it has lost or what it has, so the order of registration decides who leads.
+    NoLogsToCompare,
+    /// A broker's lease never ends.
+    EndlessLease,
 }
 
 /// A machine with a disk, on which a broker runs or not.
@@ -105,8 +119,16 @@ pub(crate) struct Broker {
     requests: u64,
     registering: Option<Pending>,
     beaten_at: i64,
-    /// The number of the last heartbeat among its requests.
-    heartbeat: u64,
+    /// The last heartbeat, until it is answered.
+    heartbeat: Option<Pending>,
+    /// By [`witness_time`], as is the next.
+    lease: Lease,
+    /// The neighbours that do not respond, by id and epoch, and since when.
+    silent: BTreeMap<(i32, i64), i64>,
+    /// The neighbours to which it has a connection.
+    connected: BTreeSet<(i32, i64)>,
+    intact: Option<Intact>,
+    lie: Option<Lie>,
     /// The image that is being applied.
     applying: Option<usize>,
     applied: Option<usize>,
@@ -144,6 +166,7 @@ struct Waiting {
     partition: Arc<Partition>,
     appended: Appended,
     acks_all: bool,
+    awaits_replicas: bool,
     woken: Arc<Woken>,
     committed: Pin<Box<dyn Future<Output = Result<(), Error>>>>,
 }
@@ -154,6 +177,7 @@ pub(crate) struct Acknowledged {
     pub(crate) index: i32,
     pub(crate) appended: Appended,
     pub(crate) acks_all: bool,
+    pub(crate) is_replicated: bool,
 }
 
 struct Woken(AtomicBool);
@@ -185,12 +209,11 @@ impl Machine {
         self.processes += 1;
         self.disk.reseed(self.seed + self.processes);
         let wall = self.wall(now);
-        let identity = Identity {
-            cluster_id: CLUSTER.to_owned(),
-            node_id: self.id,
-        };
-        let directory = Directory::open(self.disk.disk(), Path::new(ROOT), &identity, 64, wall);
-        let directory = Arc::new(directory.expect("a directory without a fault"));
+        let directory = Arc::new(self.open(&self.disk, wall));
+        let intact = Intact::of([&*directory]).map(|it| match self.lie {
+            Some(Lie::Intact) => Intact { topics: None, ..it },
+            _ => it,
+        });
         let runtime = Builder::new_current_thread().enable_time().build();
         let min_isr = self.min_isr;
         let partitions = Partitions::new(
@@ -213,7 +236,12 @@ impl Machine {
             requests: 0,
             registering: None,
             beaten_at: i64::MIN,
-            heartbeat: 0,
+            heartbeat: None,
+            lease: Lease::new(witness_time(SESSION_MS)),
+            silent: BTreeMap::new(),
+            connected: BTreeSet::new(),
+            intact,
+            lie: self.lie,
             applying: None,
             applied: None,
             sources: BTreeMap::new(),
@@ -224,6 +252,25 @@ impl Machine {
             directory,
             runtime: runtime.expect("a runtime"),
         });
+    }
+
+    fn open(&self, disk: &FaultyDisk, wall: i64) -> Directory {
+        let identity = Identity {
+            cluster_id: CLUSTER.to_owned(),
+            node_id: self.id,
+        };
+        let directory = Directory::open(disk.disk(), Path::new(ROOT), &identity, 64, wall);
+        directory.expect("a directory without a fault")
+    }
+
+    /// What a broker would find of a partition if it started on the disk now.
+    pub(crate) fn stored(&self, index: i32) -> Vec<Batch> {
+        let disk = self.disk.copy();
+        disk.restart();
+        let (name, config) = (format!("{TOPIC}-{index}"), config(1, &BTreeMap::new()));
+        let log = self.open(&disk, NOW).open_log(&name, config.log, NOW);
+        let log = log.expect("a directory without a fault");
+        batches(&log, log.start_offset(), log.end_offset())
     }
 
     /// The process ends, and writes nothing more.
@@ -300,7 +347,7 @@ impl Machine {
                 index,
                 records,
                 acks_all,
-            } => match broker.append(sender, index, records, acks_all, wall) {
+            } => match broker.append(sender, index, records, acks_all, now, wall) {
                 Ok(()) => None,
                 // A leader that has been replaced without hearing of it lacks what the next one has acknowledged.
                 Err(Error::Storage(StorageError::OutOfOrderSequence { .. }))
@@ -331,7 +378,7 @@ impl Machine {
                     partition.log().start_offset()..end.expect("the end of a log")
                 })))
             }
-            Request::Register(_) | Request::Heartbeat(..) | Request::AlterPartitions(..) => {
+            Request::Register(..) | Request::Heartbeat(..) | Request::AlterPartitions(..) => {
                 unreachable!("these go to the controller")
             }
         }
@@ -353,12 +400,23 @@ impl Machine {
             }
             return;
         }
+        let heartbeat = broker.heartbeat.take_if(|it| it.0 == id);
         match answer {
             Answer::Heard(standing) => {
                 broker.may_stop |= standing.is_none_or(|it| it.should_shut_down);
+                match (heartbeat, standing.and_then(|it| it.grant)) {
+                    (Some(Pending(_, sent)), Some(grant)) => {
+                        broker
+                            .lease
+                            .grant(grant, witness_time(sent), witness_time(now))
+                    }
+                    (Some(_), None) => broker.lease.revoke(),
+                    // It comes too late.
+                    (None, _) => (),
+                }
             }
             // Without a controller it stops all the same.
-            Answer::Lost if broker.heartbeat == id => broker.may_stop |= broker.is_leaving,
+            Answer::Lost if heartbeat.is_some() => broker.may_stop |= broker.is_leaving,
             _ if broker.altering.as_ref().is_some_and(|(it, _)| it.0 == id) => {
                 broker.take_decisions(answer, wall);
             }
@@ -389,11 +447,13 @@ impl Broker {
         {
             return;
         }
-        let registration = Registration {
+        let mut registration = Registration {
             previous_epoch,
             ..registration(own, self.incarnation_id, self.directory.id())
         };
-        let request = Request::Register(registration);
+        let compares = self.lie != Some(Lie::NoLogsToCompare);
+        (registration.features).retain(|it| compares || it.name != recovery::FEATURE);
+        let request = Request::Register(registration, self.intact.clone().filter(|_| compares));
         self.registering = Some(self.send(own, None, request, now, out));
     }
 
@@ -405,7 +465,9 @@ impl Broker {
         now: i64,
         out: &mut Vec<Letter>,
     ) -> &'static str {
-        if now < self.beaten_at.saturating_add(HEARTBEAT_MS) {
+        let is_waiting = self.heartbeat.is_some_and(|it| !it.is_over(now));
+        let is_due = self.beaten_at.saturating_add(HEARTBEAT_MS) <= now || !self.silent.is_empty();
+        if is_waiting || !is_due {
             return "idles";
         }
         self.beaten_at = now;
@@ -418,9 +480,59 @@ impl Broker {
         let places = self
             .applied
             .map(|at| self.partitions.misplaced(&images[at]));
-        let request = Request::Heartbeat(heartbeat, epoch, places.unwrap_or_default());
-        self.heartbeat = self.send(own, None, request, now, out).0;
+        let silent = self
+            .silent
+            .iter()
+            .map(|(&(broker_id, broker_epoch), since)| witnesses::Report {
+                broker_id,
+                broker_epoch,
+                silent_ms: witness_time(now) - since,
+            });
+        let attachments = Attachments {
+            places: places.unwrap_or_default(),
+            logs: self.partitions.reports(),
+            silent: silent.filter(|it| OVERDUE_MS <= it.silent_ms).collect(),
+        };
+        let request = Request::Heartbeat(heartbeat, epoch, attachments);
+        self.heartbeat = Some(self.send(own, None, request, now, out));
         "sends a heartbeat"
+    }
+
+    /// Takes the outcome of a probe of each neighbour, with its id and epoch. `now` is by [`witness_time`].
+    pub(crate) fn take_probes(&mut self, probes: &[(i32, i64, Probe)], now: i64) {
+        let ids: Vec<i32> = probes.iter().map(|(id, ..)| *id).collect();
+        self.lease.set_witnesses(&ids, now);
+        let before = std::mem::take(&mut self.silent);
+        let connected = std::mem::take(&mut self.connected);
+        for &(id, epoch, probe) in probes {
+            match probe {
+                Probe::Responds => {
+                    self.lease.probed(id, now, now);
+                    self.connected.insert((id, epoch));
+                }
+                // A connection that cannot be opened is no evidence.
+                Probe::Nothing if !connected.contains(&(id, epoch)) => (),
+                Probe::Nothing => {
+                    self.connected.insert((id, epoch));
+                    let since = before.get(&(id, epoch)).copied().unwrap_or(now);
+                    self.silent.insert((id, epoch), since);
+                }
+                Probe::HasEnded => (),
+            }
+        }
+    }
+
+    /// A witness does not wait with its reports.
+    pub(crate) fn report(
+        &mut self,
+        own: i32,
+        images: &[Arc<ClusterImage>],
+        now: i64,
+        out: &mut Vec<Letter>,
+    ) {
+        if let Some(epoch) = self.epoch.filter(|_| !self.silent.is_empty()) {
+            self.beat(own, epoch, images, now, out);
+        }
     }
 
     /// While an image is applied, partitions hear already who leads by a newer one.
@@ -432,7 +544,15 @@ impl Broker {
         wall: i64,
     ) -> &'static str {
         let _runtime = self.runtime.enter();
+        self.lease
+            .apply(self.applied.map_or(-1, |at| images[at].offset));
+        let own = images[heard]
+            .brokers
+            .values()
+            .find(|it| it.incarnation_id == self.incarnation_id);
         match self.applying {
+            // The first image has this process's registration.
+            None if self.applied.is_none() && own.is_none() => "idles",
             Some(at) if at < heard && random.chance(50) => {
                 self.partitions.switch(&images[heard], wall);
                 "hears who leads"
@@ -456,6 +576,7 @@ impl Broker {
         index: i32,
         records: bytes::Bytes,
         acks_all: bool,
+        now: i64,
         wall: i64,
     ) -> Result<(), Error> {
         let missing = |_| Error::NotLeader {
@@ -469,17 +590,25 @@ impl Broker {
             // The flusher has a thread of its own. When it is done must not depend on the machine.
             let log = partition.log();
             self.directory.flush(&log, appended.end_offset)?;
+            partition.commit_flushed();
         }
+        let has_lease = witness_time(now) < self.lease.end() || self.lie == Some(Lie::EndlessLease);
+        let awaits_replicas = acks_all || !has_lease;
         let committed = {
             let (partition, appended) = (Arc::clone(&partition), appended.clone());
             let deadline = Instant::now() + Duration::from_secs(3600);
-            async move { partition.committed(&appended, acks_all, deadline).await }
+            async move {
+                partition
+                    .committed(&appended, awaits_replicas, deadline)
+                    .await
+            }
         };
         self.waiting.push(Waiting {
             sender,
             partition,
             appended,
             acks_all,
+            awaits_replicas,
             woken: Arc::new(Woken(AtomicBool::new(true))),
             committed: Box::pin(committed),
         });
@@ -501,7 +630,7 @@ impl Broker {
         let mut acknowledged = Vec::new();
         self.waiting.retain_mut(|it| {
             if !it.woken.0.swap(false, SeqCst) {
-                let is_committed = it.partition.is_committed(&it.appended, it.acks_all);
+                let is_committed = it.partition.is_committed(&it.appended, it.awaits_replicas);
                 assert!(!is_committed, "nobody has woken {:?}", it.appended);
                 return true;
             }
@@ -513,6 +642,7 @@ impl Broker {
                     index: it.partition.name().index,
                     appended: it.appended.clone(),
                     acks_all: it.acks_all,
+                    is_replicated: it.awaits_replicas,
                 }),
                 Poll::Ready(Err(_)) => {
                     let refused = Answer::Produced(Err(Refused::Later));
@@ -909,7 +1039,8 @@ impl Pending {
 
 /// The registration of a process that finds no marker of a clean stop.
 pub(crate) fn registration(broker_id: i32, incarnation_id: Uuid, directory: Uuid) -> Registration {
-    let features = supported().into_iter();
+    let own = [recovery::FEATURE, witnesses::FEATURE].map(|name| (name.to_owned(), (0, 1)));
+    let features = supported().into_iter().chain(own);
     Registration {
         broker_id,
         cluster_id: CLUSTER.to_owned(),
@@ -952,7 +1083,7 @@ fn config(min_isr: usize, overrides: &BTreeMap<String, String>) -> Config {
             index_interval_bytes: 200,
             retention_ms: -1,
             file_delete_delay_ms: 50,
-            flush_messages: number(overrides.get("flush.messages"), i64::MAX),
+            flush_messages: number(overrides.get(FLUSH_MESSAGES), i64::MAX),
             ..LogConfig::default()
         },
         rules: Rules {

@@ -11,23 +11,28 @@ use sordini_replication::{
         brokers::{self, Registration},
         config::{self, ConfigRules, Operation, OperationKind},
         dice::Dice,
-        directories::{self, Place},
+        directories,
         features::{self, Direction, Supported, Update},
         isr::{self, Granted, Wish},
         leaders::{self, Election},
         reassignments::{self, Reassignment},
+        recovery::{self, Intact, Reports},
         sessions::{Heartbeat, Sessions, Step, Succession},
         topics::{self, Defaults, NewTopic},
+        witnesses::Evidence,
     },
     error::Refusal,
+    lease::Grant,
 };
 
-use crate::{CLUSTER, TOPIC};
+use crate::{CLUSTER, TOPIC, network::Attachments, witness_time};
 
 /// `broker.session.timeout.ms`
 pub(crate) const SESSION_MS: i64 = 1_000;
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
+
+pub(crate) const FLUSH_MESSAGES: &str = "flush.messages";
 
 pub(crate) const ELIGIBLE_LEADERS: &str = "eligible.leader.replicas.version";
 
@@ -43,6 +48,8 @@ pub(crate) struct Controller {
     file: File,
     mistake: Option<Mistake>,
     sessions: Sessions,
+    evidence: Evidence,
+    reports: Reports,
     dice: Dice,
 }
 
@@ -69,6 +76,8 @@ pub(crate) enum Probe {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Standing {
     pub(crate) should_shut_down: bool,
+    /// `None` while the broker is fenced.
+    pub(crate) grant: Option<Grant>,
 }
 
 impl Controller {
@@ -86,6 +95,8 @@ impl Controller {
             file,
             mistake: None,
             sessions: Sessions::new(SESSION_MS),
+            evidence: Evidence::default(),
+            reports: Reports::default(),
             dice: Dice::new(seed),
         };
         let record = MetadataRecord::FeatureLevel(FeatureLevelRecord {
@@ -107,6 +118,7 @@ impl Controller {
     pub(crate) fn take_over(&mut self, file: File, now: i64) {
         (self.is_up, self.file) = (true, file);
         self.epoch += 1;
+        (self.evidence, self.reports) = Default::default();
         let image = Arc::clone(self.image());
         let brokers = image.brokers.values().map(|it| &**it);
         self.sessions
@@ -164,14 +176,20 @@ impl Controller {
         answer
     }
 
-    pub(crate) fn create(&mut self, assignments: Vec<(i32, Vec<i32>)>, min_isr: Option<usize>) {
+    pub(crate) fn create(
+        &mut self,
+        assignments: Vec<(i32, Vec<i32>)>,
+        min_isr: Option<usize>,
+        is_synced: bool,
+    ) {
         let config = |count: usize| (MIN_ISR.to_owned(), Some(count.to_string()));
+        let synced = is_synced.then(|| (FLUSH_MESSAGES.to_owned(), Some("1".to_owned())));
         let topic = NewTopic {
             name: TOPIC.to_owned(),
             partition_count: -1,
             replication_factor: -1,
             assignments,
-            configs: min_isr.map(config).into_iter().collect(),
+            configs: min_isr.map(config).into_iter().chain(synced).collect(),
         };
         let defaults = Defaults {
             partition_count: 1,
@@ -185,6 +203,7 @@ impl Controller {
     pub(crate) fn register(
         &mut self,
         registration: &Registration,
+        intact: Option<&Intact>,
         probe: Probe,
         now: i64,
     ) -> Option<i64> {
@@ -203,7 +222,7 @@ impl Controller {
         let keeps_leaderships = self.mistake == Some(Mistake::RestartKeepsLeaderships)
             && replaced == Some(registration.previous_epoch);
         let registered = self.decide(|scene| {
-            let mut decision = brokers::replace(scene, replaced, registration);
+            let mut decision = brokers::readmit(scene, replaced, registration, intact);
             if keeps_leaderships {
                 decision
                     .records
@@ -223,14 +242,16 @@ impl Controller {
         &mut self,
         heartbeat: &Heartbeat,
         epoch: i64,
-        places: &[Place],
+        attached: Attachments,
         now: i64,
     ) -> Option<Standing> {
         let id = heartbeat.broker_id;
-        self.decide(|scene| directories::assign(scene, id, epoch, places))
+        self.decide(|scene| directories::assign(scene, id, epoch, &attached.places))
             .ok()?;
         let image = Arc::clone(self.image());
         let broker = image.brokers.get(&id).filter(|it| it.epoch == epoch)?;
+        self.evidence
+            .take(&image, id, &attached.silent, witness_time(now));
         self.sessions.hear(heartbeat, now);
         self.contacts.insert(id, now);
         let step = self.sessions.step(&image, broker, heartbeat);
@@ -254,8 +275,19 @@ impl Controller {
                 self.sessions.leave(id, left_at);
             }
         }
+        let image = Arc::clone(self.image());
+        self.reports.note(&image, id, epoch, attached.logs);
+        if self.reports.are_decisive(&image) {
+            let reports = self.reports.clone();
+            self.decide(|scene| recovery::elect(scene, &reports));
+        }
+        let grant = Grant {
+            offset: self.image().offset,
+            age_ms: 0,
+        };
         Some(Standing {
             should_shut_down: step == Step::Stop,
+            grant: Some(grant).filter(|_| !image.brokers[&id].fenced),
         })
     }
 
@@ -283,12 +315,17 @@ impl Controller {
         }
     }
 
-    /// Fences brokers that are silent for too long. Returns which.
+    /// Fences brokers that are silent for too long, by their sessions or their witnesses. Returns which.
     pub(crate) fn fence_silent(&mut self, now: i64) -> Vec<i32> {
         let mut fenced = Vec::new();
         while let Some((id, epoch)) = self.sessions.expired(self.image(), now) {
             self.fence(id, epoch);
             fenced.push(id);
+        }
+        for verdict in self.evidence.verdicts(self.image(), 0, witness_time(now)) {
+            let (id, epoch) = (verdict.broker_id, verdict.broker_epoch);
+            let decided = self.decide(|scene| brokers::fence_witnessed(scene, id, epoch));
+            fenced.extend(decided.is_ok().then_some(id));
         }
         fenced
     }
@@ -313,7 +350,8 @@ impl Controller {
     /// An administrator elects a leader that may lack records. Refused where there is a leader.
     pub(crate) fn elect_unclean(&mut self, index: i32) {
         let targets = Some(vec![(TOPIC.to_owned(), vec![index])]);
-        self.decide(|scene| leaders::elect(scene, Election::Unclean, &targets));
+        let reports = self.reports.clone();
+        self.decide(|scene| leaders::elect_by(scene, Election::Unclean, &targets, &reports));
     }
 
     /// Moves replicas to these brokers, or takes back the move that is under way. May be refused.

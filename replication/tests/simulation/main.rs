@@ -1,11 +1,11 @@
 //! A cluster in one thread: several brokers, lost, late and repeated messages, crashes that lose what was not synced, full
 //! disks and clocks that jump, all chosen by one seed. A second test adds the steps of an operator, and nodes whose files differ.
 //!
-//! Partitions, logs, leaders, followers and the controller's decisions are the product's. Modelled are the network, the disks,
+//! Partitions, logs, leaders, followers, leases, the witnesses' evidence and the controller's decisions are the product's. Modelled are the network, the disks,
 //! the clocks, and the controllers' agreement: their decisions are one sequential log, of which brokers hear late.
 //!
 //! A failure prints its seed and the last steps. `SIMULATION_SEED=n` repeats it and prints all steps, and `PROPTEST_CASES=n`
-//! tries as many seeds.
+//! tries as many seeds, from `SIMULATION_FIRST_SEED` on.
 
 mod broker;
 mod common {
@@ -35,6 +35,11 @@ const PATIENCE_MS: i64 = 300;
 
 /// With faults; as many may follow until the cluster has recovered.
 const STEPS: usize = 3000;
+
+/// The clock of witnesses and leases runs faster, so that they give up a broker long before its short session ends.
+const fn witness_time(now: i64) -> i64 {
+    4 * now
+}
 
 /// Seeds that have found something once.
 const FOUND: &[u64] = &[
@@ -70,12 +75,18 @@ fn what_is_committed_stays_whatever_an_operator_does() {
 /// Each of these would lose committed records.
 #[test]
 fn the_checker_finds_brokers_that_lie() {
-    for lie in [Lie::OneMore, Lie::CleanStop] {
+    for (lie, finding) in [
+        (Lie::OneMore, "committed"),
+        (Lie::CleanStop, "committed"),
+        (Lie::Intact, "committed"),
+        (Lie::NoLogsToCompare, "still has it"),
+        (Lie::EndlessLease, "has been replaced"),
+    ] {
         let scenario = Scenario {
             lie: Some(lie),
             ..Scenario::default()
         };
-        check_is_found(scenario, "committed");
+        check_is_found(scenario, finding);
     }
 }
 
@@ -110,7 +121,8 @@ fn check(scenario: Scenario, found: &[u64]) {
         return;
     }
     let count = number("PROPTEST_CASES").unwrap_or(100);
-    let seeds = found.iter().copied().chain(0..count);
+    let first = number("SIMULATION_FIRST_SEED").unwrap_or(0);
+    let seeds = found.iter().copied().chain(first..first + count);
     let failures = seeds.filter_map(|seed| Some((seed, run(seed, scenario, false).err()?)));
     let failures: Vec<(u64, String)> = failures.collect();
     if let Some((first, failure)) = failures.first() {

@@ -10,7 +10,9 @@ use sordini_replication::{
         brokers::Registration,
         directories::Place,
         isr::{Granted, Wish},
+        recovery::{self, Intact},
         sessions::Heartbeat,
+        witnesses,
     },
     error::Refusal,
     replica::follower::Wanted,
@@ -37,9 +39,8 @@ pub(crate) enum Letter {
 
 #[derive(Debug, Clone)]
 pub(crate) enum Request {
-    Register(Registration),
-    /// With the replicas whose directories the controller does not know. The product has a request of its own for them.
-    Heartbeat(Heartbeat, i64, Vec<Place>),
+    Register(Registration, Option<Intact>),
+    Heartbeat(Heartbeat, i64, Attachments),
     /// A broker with this epoch wants other in-sync sets.
     AlterPartitions(i64, Vec<Wish>),
     /// A follower with this broker epoch wants these partitions.
@@ -51,6 +52,15 @@ pub(crate) enum Request {
         records: Bytes,
         acks_all: bool,
     },
+}
+
+/// What goes with a heartbeat.
+#[derive(Debug, Clone)]
+pub(crate) struct Attachments {
+    /// The replicas whose directories the controller does not know. The product has a request of its own for them.
+    pub(crate) places: Vec<Place>,
+    pub(crate) logs: Vec<recovery::Report>,
+    pub(crate) silent: Vec<witnesses::Report>,
 }
 
 #[derive(Debug, Clone)]
@@ -103,9 +113,15 @@ impl fmt::Display for Letter {
 impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Register(it) => write!(f, "register, last epoch {}", it.previous_epoch),
+            Self::Register(it, intact) => {
+                write!(f, "register, last epoch {}, {intact:?}", it.previous_epoch)
+            }
             Self::Heartbeat(it, ..) if it.wants_shutdown => f.write_str("heartbeat, wants to stop"),
-            Self::Heartbeat(it, ..) => write!(f, "heartbeat, has metadata {}", it.offset),
+            Self::Heartbeat(it, _, more) => write!(
+                f,
+                "heartbeat, has metadata {}, {:?} {:?}",
+                it.offset, more.logs, more.silent
+            ),
             Self::AlterPartitions(_, wishes) => {
                 f.write_str("wants in-sync sets")?;
                 wishes.iter().try_for_each(|wish| {

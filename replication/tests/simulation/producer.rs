@@ -14,7 +14,7 @@ use crate::{
 };
 
 pub(crate) struct Producer {
-    name: u32,
+    pub(crate) name: u32,
     pub(crate) index: i32,
     /// With an id, so that brokers recognise what it sends twice.
     is_idempotent: bool,
@@ -83,9 +83,10 @@ impl Producer {
         Some((self.requests, request))
     }
 
-    /// The first record of a request that still counts.
-    pub(crate) fn sent(&self, id: u64) -> Option<Value> {
-        (id == self.requests && 0 < self.count).then_some((self.name, self.next))
+    /// The records of a request that still counts.
+    pub(crate) fn sent(&self, id: u64) -> Option<Vec<Value>> {
+        let values = (self.next..self.next + self.count).map(|number| (self.name, number));
+        (id == self.requests && 0 < self.count).then(|| values.collect())
     }
 
     /// Takes an answer, and returns it if it is the one that was waited for.

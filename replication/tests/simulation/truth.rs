@@ -7,8 +7,9 @@
 //! - a producer's records are there once, and in their order;
 //! - an acknowledged record is committed.
 //!
-//! Two things are allowed to lose records: an unclean election, and the return of the only in-sync replica after it has lost
-//! what it had not synced. The truth is then what the next leader has.
+//! **An acknowledged record is lost only if the disk of every replica has lost it, or if the topic allows unclean elections, or if an
+//! operator has forced one.** A leader that was not known to have everything is checked against the other disks when it begins to serve.
+//! The truth is then what it has.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -24,18 +25,33 @@ pub(crate) struct Truth {
     /// Committed batches, by their offsets.
     batches: BTreeMap<i64, Bytes>,
     pub(crate) end: i64,
-    /// What leaders of epochs before this one have committed may be lost.
-    pub(crate) since: i32,
+    /// The last leader epoch whose leader was not known to have everything.
+    since: Option<i32>,
     /// The first leader since then is still to say what there is.
-    is_open: bool,
-    pub(crate) losses: usize,
+    open: Option<Doubt>,
+    /// The last leader epoch of an unclean election. A leader before it may go on acknowledging for a while.
+    unclean_since: i32,
+    /// The offsets of the batches that were acknowledged with `acks=all`.
+    acknowledged: BTreeSet<i64>,
     /// The last record of each producer that sends nothing twice.
     last: BTreeMap<u32, u32>,
-    /// Acknowledged, and lost by what is allowed to lose records.
+    /// The records whose loss the rule has allowed.
     pub(crate) lost: BTreeSet<Value>,
     /// How far each process of a broker was compared.
     compared: HashMap<(i32, u64), i64>,
 }
+
+/// Why a leader may lack committed records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Doubt {
+    /// The replicas that had them may have lost them.
+    Disks,
+    /// The topic allows unclean elections, or an operator has forced one.
+    Unclean,
+}
+
+/// Names a replica whose disk has this batch, or says why no disk may have lost it.
+pub(crate) type Search<'a> = &'a dyn Fn(&Bytes) -> Option<String>;
 
 /// A replica, as far as it is looked at.
 pub(crate) struct Replica<'a> {
@@ -48,27 +64,39 @@ pub(crate) struct Replica<'a> {
 }
 
 impl Truth {
-    /// Records may be lost from this leader epoch on.
-    pub(crate) fn allow_loss(&mut self, leader_epoch: i32) {
-        self.since = leader_epoch;
-        self.is_open = true;
-        self.losses += 1;
+    /// The leader of this epoch, or the first after it, may lack committed records.
+    pub(crate) fn doubt(&mut self, leader_epoch: i32, doubt: Doubt) {
+        self.since = Some(leader_epoch);
+        self.open = self.open.max(Some(doubt));
+        if doubt == Doubt::Unclean {
+            self.unclean_since = leader_epoch;
+        }
+    }
+
+    /// Has the rule allowed the loss of a record of this producer?
+    pub(crate) fn has_lost_one_of(&self, producer: u32) -> bool {
+        self.lost.iter().any(|(name, _)| *name == producer)
     }
 
     /// Is this replica bound by what is committed?
     fn binds(&self, replica: &Replica<'_>) -> bool {
         // A follower cuts off what was lost with the first record of the new leader.
-        let follows = || Some(self.since) <= replica.log.latest_epoch() || self.losses == 0;
-        self.since <= replica.leader_epoch && (replica.leads || !self.is_open && follows())
+        let follows = || self.open.is_none() && self.since <= replica.log.latest_epoch();
+        self.since <= Some(replica.leader_epoch) && (replica.leads || follows())
     }
 
     /// Compares what a replica shows with what is committed, and learns what it has committed.
-    pub(crate) fn compare(&mut self, replica: &Replica<'_>) -> Result<(), String> {
+    pub(crate) fn compare(
+        &mut self,
+        replica: &Replica<'_>,
+        search: Search<'_>,
+    ) -> Result<(), String> {
         if !self.binds(replica) {
             return Ok(());
         }
-        if self.is_open {
-            self.adopt(replica.log);
+        if let Some(doubt) = self.open.take() {
+            self.adopt(replica.log, doubt, search)
+                .map_err(|what| format!("broker {} leads, and {what}", replica.broker))?;
         }
         let key = (replica.broker, replica.process);
         let compared = self.compared.get(&key).copied().unwrap_or(0);
@@ -103,7 +131,8 @@ impl Truth {
                 continue;
             }
             let expected = self.last.get(&producer).map_or(0, |last| last + 1);
-            if number < expected || expected < number && self.losses == 0 {
+            if number < expected || expected < number && !self.lost.contains(&(producer, expected))
+            {
                 return Err(format!(
                     "record {number} of producer {producer} is at {offset}, and {expected} is the next"
                 ));
@@ -115,9 +144,8 @@ impl Truth {
         Ok(())
     }
 
-    /// Takes for true what this leader has, where records may be lost.
-    fn adopt(&mut self, log: &Log) {
-        self.is_open = false;
+    /// Takes for true what this leader has, if the rule allows the loss of the rest.
+    fn adopt(&mut self, log: &Log, doubt: Doubt, search: Search<'_>) -> Result<(), String> {
         let (start, end) = (log.start_offset(), log.end_offset());
         let found = batches(log, start.min(end), end);
         let found: BTreeMap<i64, &Batch> = found
@@ -128,9 +156,19 @@ impl Truth {
             start <= **offset && found.get(*offset).is_none_or(|it| it.bytes() != *known)
         };
         let Some(from) = self.batches.iter().find(differs).map(|(offset, _)| *offset) else {
-            return;
+            return Ok(());
         };
-        for batch in self.batches.split_off(&from).into_values() {
+        let acknowledged = self.acknowledged.split_off(&from);
+        for (offset, batch) in self.batches.split_off(&from) {
+            if doubt == Doubt::Disks
+                && acknowledged.contains(&offset)
+                && let Some(why) = search(&batch)
+            {
+                return Err(format!(
+                    "lacks {}, which is committed at {offset}: {why}",
+                    show(&batch)
+                ));
+            }
             let batch = Batch::parse(batch).expect("it was one");
             self.lost.extend(values(&batch));
         }
@@ -145,11 +183,12 @@ impl Truth {
                 self.last.extend(values(&batch));
             }
         }
+        Ok(())
     }
 
     /// Checks a replica that may lead if the leader fails.
     pub(crate) fn check_candidate(&self, replica: &Replica<'_>) -> Result<(), String> {
-        if self.is_open || !self.binds(replica) {
+        if self.open.is_some() || !self.binds(replica) {
             return Ok(());
         }
         let end = replica.log.end_offset();
@@ -162,16 +201,19 @@ impl Truth {
         Ok(())
     }
 
-    /// Checks that a record is committed at its offset.
+    /// Checks that a batch is committed at its offset.
     pub(crate) fn check_acknowledged(
-        &self,
-        value: Value,
+        &mut self,
+        batch: &[Value],
         offset: i64,
         leader_epoch: i32,
     ) -> Result<(), String> {
-        if self.is_open || leader_epoch < self.since {
+        if leader_epoch < self.unclean_since {
+            self.lost.extend(batch);
             return Ok(());
         }
+        self.acknowledged.insert(offset);
+        let value = batch[0];
         let holds = |batch: &Bytes| {
             let batch = Batch::parse(batch.clone()).expect("it was one");
             values(&batch).contains(&value)

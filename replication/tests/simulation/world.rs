@@ -2,23 +2,25 @@
 //! looks at it.
 
 mod operator;
+mod witnesses;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
+use bytes::Bytes;
 use sordini_replication::{cluster::PartitionInfo, partition::Partition};
 
 use self::operator::Operator;
 use crate::{
     Scenario, TOPIC,
     broker::{Machine, below},
-    controller::{Controller, File, Probe},
-    faulty::{Fault, Random},
+    controller::{Controller, FLUSH_MESSAGES, File, Probe},
+    faulty::{Fault, FaultyDisk, Random},
     network::{Answer, Letter, Peer, Refused, Request, Sender},
     producer::Producer,
-    truth::{Replica, Truth, show},
+    truth::{Doubt, Replica, Truth, show},
 };
 
 /// How many steps are shown after a failure.
@@ -48,6 +50,14 @@ pub(crate) struct World {
     operator: Option<Operator>,
     has_faults: bool,
     allows_unclean: bool,
+    has_witnesses: bool,
+    probed_at: i64,
+    /// The partitions and leader epochs whose leaders were fenced for their silence.
+    silenced: BTreeSet<(i32, i32)>,
+    /// The topic has had `flush.messages=1` all along, and no disk was replaced.
+    is_synced: bool,
+    /// Copies of disks that may take their place one day, by broker. `None` if this run has no such fault.
+    copies: Option<BTreeMap<i32, FaultyDisk>>,
     pub(crate) steps: VecDeque<String>,
     is_loud: bool,
 }
@@ -84,6 +94,11 @@ impl World {
             operator,
             has_faults: false,
             allows_unclean: random.chance(20),
+            has_witnesses: random.chance(70),
+            probed_at: 0,
+            silenced: BTreeSet::new(),
+            is_synced: random.chance(20),
+            copies: random.chance(25).then(BTreeMap::new),
             steps: VecDeque::new(),
             is_loud,
             machines,
@@ -119,10 +134,7 @@ impl World {
             .collect();
         let min_isr = Some(1 + below(&mut self.random, factor));
         let min_isr = min_isr.filter(|_| self.operator.is_none() || self.random.chance(30));
-        self.controller.create(assignments, min_isr);
-        if self.random.chance(20) {
-            self.controller.configure("flush.messages", "1");
-        }
+        self.controller.create(assignments, min_isr, self.is_synced);
         for name in 0..4 {
             let index = i32::try_from(name).expect("few") % partitions;
             self.producers
@@ -150,22 +162,18 @@ impl World {
             if at % 50 == 0 && self.has_recovered() {
                 return self.check_all();
             }
-            if at == RECOVERY_MAX / 2 {
-                // Where nobody is known to have everything, an administrator has to decide.
-                let leaderless = self
-                    .controller
-                    .partitions()
-                    .into_iter()
-                    .filter(|(_, it)| !it.has_leader());
-                for (index, _) in leaderless.collect::<Vec<_>>() {
-                    self.decide(|controller| controller.elect_unclean(index));
-                    self.note(format_args!("an administrator elects a leader of {index}"));
-                }
-            }
         }
         let state = self.show();
         self.note(format_args!("{state}"));
-        Err("the cluster does not recover".to_owned())
+        let are_led = self
+            .controller
+            .partitions()
+            .values()
+            .all(|it| it.has_leader());
+        Err(match are_led {
+            true => "the cluster does not recover".to_owned(),
+            false => "a partition has no leader after the last fault".to_owned(),
+        })
     }
 
     fn show(&self) -> String {
@@ -224,6 +232,7 @@ impl World {
             }
             _ => self.interfere(),
         };
+        self.probe_neighbours();
         self.operate()?;
         self.check_leaders()?;
         let Some(id) = touched else { return Ok(()) };
@@ -322,6 +331,10 @@ impl World {
             // Answers to requests that have come through do so as well, but late enough.
             Letter::Answer((to, _), _) => (number(to), -2),
         };
+        self.is_cut(ends)
+    }
+
+    fn is_cut(&self, ends: (i32, i32)) -> bool {
         let mut cuts = self.cuts.iter();
         cuts.any(|(a, b, until)| self.now < *until && [(*a, *b), (*b, *a)].contains(&ends))
     }
@@ -333,11 +346,12 @@ impl World {
         let now = self.now;
         match request {
             _ if !self.controller.is_up => Answer::Lost,
-            Request::Register(registration) => {
+            Request::Register(registration, intact) => {
                 let probe = self.probe(id);
                 let before = self.controller.partitions();
-                let epoch =
-                    self.decide(|controller| controller.register(&registration, probe, now));
+                let epoch = self.decide(|controller| {
+                    controller.register(&registration, intact.as_ref(), probe, now)
+                });
                 let machine = self.machine(id);
                 if machine.has_lost && epoch.is_some() {
                     let is_same = machine
@@ -345,16 +359,18 @@ impl World {
                         .as_ref()
                         .is_some_and(|it| it.process == process);
                     machine.has_lost = !is_same;
-                    self.lose_alone(id, &before);
+                    self.doubt_last_member(id, &before);
                 }
                 Answer::Registered(epoch)
             }
-            Request::Heartbeat(heartbeat, epoch, places) => Answer::Heard(
-                self.decide(|controller| controller.heartbeat(&heartbeat, epoch, &places, now)),
+            Request::Heartbeat(heartbeat, epoch, attached) => Answer::Heard(
+                self.decide(|controller| controller.heartbeat(&heartbeat, epoch, attached, now)),
             ),
-            Request::AlterPartitions(epoch, wishes) => Answer::Altered(
-                self.decide(|controller| controller.alter_partitions(id, epoch, &wishes)),
-            ),
+            Request::AlterPartitions(epoch, wishes) => {
+                Answer::Altered(self.decide_with(None, |controller| {
+                    controller.alter_partitions(id, epoch, &wishes)
+                }))
+            }
             Request::Fetch(..) | Request::ListOffsets(..) | Request::Produce { .. } => {
                 unreachable!("these go to brokers")
             }
@@ -376,17 +392,31 @@ impl World {
         }
     }
 
-    /// A broker has lost records, and nobody else is known to have them.
-    fn lose_alone(&mut self, id: i32, before: &BTreeMap<i32, Arc<PartitionInfo>>) {
+    /// A broker that may have lost records has registered, and may have stayed the only member of an ISR.
+    fn doubt_last_member(&mut self, id: i32, before: &BTreeMap<i32, Arc<PartitionInfo>>) {
         for (index, partition) in self.controller.partitions() {
-            if before.get(&index).is_some_and(|before| before.isr == [id]) {
-                self.allow_loss(index, partition.leader_epoch);
+            if before.get(&index).is_some_and(|before| before.isr == [id]) && partition.isr == [id]
+            {
+                self.doubt(index, partition.leader_epoch, Doubt::Disks);
             }
         }
     }
 
-    /// Lets the controller decide, and notes elections that may lose records.
+    /// Lets the controller decide, and notes the leaders that were not known to have everything.
     fn decide<T>(&mut self, decide: impl FnOnce(&mut Controller) -> T) -> T {
+        let doubt = match self.controller.allows_unclean() {
+            true => Doubt::Unclean,
+            false => Doubt::Disks,
+        };
+        self.decide_with(Some(doubt), decide)
+    }
+
+    /// Without a `doubt`, a new leader must have everything, also one that enters the ISR by this decision.
+    fn decide_with<T>(
+        &mut self,
+        doubt: Option<Doubt>,
+        decide: impl FnOnce(&mut Controller) -> T,
+    ) -> T {
         let before = self.controller.partitions();
         let answer = decide(&mut self.controller);
         for (index, now) in self.controller.partitions() {
@@ -397,22 +427,27 @@ impl World {
                 |id| before.isr.contains(&id) || before.eligible_leader_replicas.contains(&id);
             if now.leader_epoch != before.leader_epoch || now.isr != before.isr {
                 self.note(format_args!(
-                    "partition {index}: leader {} in epoch {}, in sync {:?}, eligible {:?}",
-                    now.leader, now.leader_epoch, now.isr, now.eligible_leader_replicas
+                    "partition {index}: leader {} in epoch {}, in sync {:?}, eligible {:?}, last known {:?}",
+                    now.leader, now.leader_epoch, now.isr, now.eligible_leader_replicas, now.last_known_eligible_leader_replicas
                 ));
             }
-            if now.leader_epoch != before.leader_epoch && now.has_leader() && !may_lead(now.leader)
+            if now.leader_epoch != before.leader_epoch
+                && now.has_leader()
+                && !may_lead(now.leader)
+                && let Some(doubt) = doubt
             {
-                self.allow_loss(index, now.leader_epoch);
+                self.doubt(index, now.leader_epoch, doubt);
             }
         }
         answer
     }
 
-    fn allow_loss(&mut self, index: i32, leader_epoch: i32) {
-        self.note(format_args!("partition {index} may lose records"));
+    fn doubt(&mut self, index: i32, leader_epoch: i32, doubt: Doubt) {
+        self.note(format_args!(
+            "the next leader of {index} may lack records: {doubt:?}"
+        ));
         if let Some(truth) = self.truths.get_mut(&index) {
-            truth.allow_loss(leader_epoch);
+            truth.doubt(leader_epoch, doubt);
         }
     }
 
@@ -437,8 +472,12 @@ impl World {
             0 => self.decide(Controller::prefer_leaders),
             1 => self.decide(Controller::find_leaders),
             _ => {
+                let before = self.controller.partitions();
                 let fenced = self.decide(|controller| controller.fence_silent(now));
                 for id in fenced {
+                    let led = before.iter().filter(|(_, it)| it.leader == id);
+                    self.silenced
+                        .extend(led.map(|(index, it)| (*index, it.leader_epoch)));
                     self.note(format_args!(
                         "broker {id} was silent for too long, and is fenced"
                     ));
@@ -478,8 +517,8 @@ impl World {
             Answer::Produced(outcome) => outcome.map(|_| ()),
             _ => Err(Refused::Later),
         };
-        let losses = self.truths[&producer.index].losses;
-        if producer.answered(id, outcome) == Err(Refused::OutOfOrder) && losses == 0 {
+        let has_lost = self.truths[&producer.index].has_lost_one_of(producer.name);
+        if producer.answered(id, outcome) == Err(Refused::OutOfOrder) && !has_lost {
             return Err(format!("records that {producer} has sent are not there"));
         }
         Ok(())
@@ -492,6 +531,9 @@ impl World {
         if self.machines[at].broker.is_none() {
             if !self.has_faults || self.random.chance(20) {
                 let now = self.now;
+                if self.has_faults {
+                    self.copy_or_restore(at);
+                }
                 self.machines[at].start(now);
                 self.note(format_args!("broker {id} starts"));
             }
@@ -502,7 +544,7 @@ impl World {
             return None;
         }
         let index = i32::try_from(below(&mut self.random, self.truths.len())).expect("few");
-        match self.random.below(24) {
+        match self.random.below(28) {
             0..2 => self.kill(id, false),
             2..4 => self.kill(id, true),
             4 => {
@@ -561,7 +603,24 @@ impl World {
                 self.note(format_args!("unclean.leader.election.enable={value}"));
             }
             19 if self.allows_unclean => {
-                self.decide(|controller| controller.elect_unclean(index));
+                self.decide_with(Some(Doubt::Unclean), |controller| {
+                    controller.elect_unclean(index)
+                });
+            }
+            20 => {
+                let until = self.now + i64::try_from(self.random.below(1500)).expect("few");
+                let others = (0..).take(self.machines.len() + 1);
+                self.cuts.extend(others.map(|other| (id, other, until)));
+                self.note(format_args!(
+                    "broker {id} reaches only clients until {until} ms"
+                ));
+            }
+            21 => self.kill_several(),
+            22 if self.random.chance(30) => {
+                let count = ["1", "1", "5", "1000000"][below(&mut self.random, 4)];
+                self.is_synced &= count == "1";
+                self.decide(|controller| controller.configure(FLUSH_MESSAGES, count));
+                self.note(format_args!("{FLUSH_MESSAGES}={count}"));
             }
             _ => return None,
         }
@@ -580,7 +639,33 @@ impl World {
         let mut complete = before.isr.iter().chain(&before.eligible_leader_replicas);
         let one_stays = complete.any(|id| after.replicas.contains(id));
         if is_cancelled && !one_stays && !after.has_leader() && self.controller.allows_unclean() {
-            self.allow_loss(index, after.leader_epoch);
+            self.doubt(index, after.leader_epoch, Doubt::Unclean);
+        }
+    }
+
+    /// Most brokers end at the same moment, some of them by a power cut.
+    fn kill_several(&mut self) {
+        let percent = [30, 100][below(&mut self.random, 2)];
+        for at in 0..self.machines.len() {
+            if self.machines[at].broker.is_some() && self.random.chance(85) {
+                let loses_power = self.random.chance(percent);
+                self.kill(self.machines[at].id, loses_power);
+            }
+        }
+    }
+
+    /// The disk of a stopped broker is copied, or replaced by an earlier copy.
+    fn copy_or_restore(&mut self, at: usize) {
+        let (Some(copies), machine) = (&mut self.copies, &mut self.machines[at]) else {
+            return;
+        };
+        let id = machine.id;
+        match copies.remove(&id).filter(|_| self.random.chance(50)) {
+            Some(copy) => {
+                (machine.disk, machine.has_lost, self.is_synced) = (copy, true, false);
+                self.note(format_args!("broker {id} gets an old copy of its disk"));
+            }
+            None => drop(copies.insert(id, machine.disk.copy())),
         }
     }
 
@@ -628,6 +713,16 @@ impl World {
                 continue;
             };
             let wrong = |what| format!("partition {index}: {what}");
+            let search = |batch: &Bytes| {
+                let mut replicas = self
+                    .machines
+                    .iter()
+                    .filter(|it| info.replicas.contains(&it.id));
+                match replicas.find(|it| it.stored(*index).iter().any(|it| it.bytes() == batch)) {
+                    Some(machine) => Some(format!("broker {} still has it", machine.id)),
+                    None => self.is_synced.then(|| "it was to be synced".to_owned()),
+                }
+            };
             for machine in &self.machines {
                 let Some(broker) = &machine.broker else {
                     continue;
@@ -655,7 +750,7 @@ impl World {
                             return Err(wrong(format!("{leader} and {id} lead in epoch {epoch}")));
                         }
                     }
-                    truth.compare(&replica).map_err(wrong)?;
+                    truth.compare(&replica, &search).map_err(wrong)?;
                 }
                 let may_lead = info.isr.contains(&machine.id)
                     || info.eligible_leader_replicas.contains(&machine.id);
@@ -677,11 +772,16 @@ impl World {
                 unreachable!("only producers append");
             };
             let (offset, epoch) = (done.appended.base_offset, done.appended.leader_epoch);
+            if !done.is_replicated && self.silenced.contains(&(done.index, epoch)) {
+                return Err(format!(
+                    "broker {id} acknowledges alone in epoch {epoch}, and has been replaced"
+                ));
+            }
             if done.acks_all
-                && let Some(value) = self.producers[at].sent(request)
+                && let Some(values) = self.producers[at].sent(request)
+                && let Some(truth) = self.truths.get_mut(&done.index)
             {
-                let truth = &self.truths[&done.index];
-                truth.check_acknowledged(value, offset, epoch)?;
+                truth.check_acknowledged(&values, offset, epoch)?;
             }
             out.push(Letter::Answer(done.sender, Answer::Produced(Ok(offset))));
         }
@@ -742,9 +842,7 @@ impl World {
             let missing = acknowledged
                 .iter()
                 .find(|it| !there.contains(it) && !truth.lost.contains(it));
-            if let Some(missing) = missing
-                && truth.losses == 0
-            {
+            if let Some(missing) = missing {
                 return Err(format!(
                     "{missing:?} was acknowledged, and is not in {index}"
                 ));

@@ -224,7 +224,7 @@ impl World {
         let has_session = contact.is_some_and(|at| now - at < SESSION_MS);
         let probe = self.probe(id);
         if self
-            .decide(|controller| controller.register(duplicate, probe, now))
+            .decide(|controller| controller.register(duplicate, None, probe, now))
             .is_none()
         {
             return Ok(());
