@@ -17,6 +17,7 @@ mod consumer_groups;
 mod controller;
 mod directories;
 mod dump_log;
+mod durability;
 mod dynamic_quorum;
 mod embedding;
 mod failover;
