@@ -156,6 +156,9 @@ pub(crate) async fn open(
             }
             _ => {}
         }
+        // Otherwise a power cut could take the folder, with all votes and entries that were synced in it.
+        let synced = setup.disk.sync_dir(home);
+        synced.map_err(|err| Error::io("fsync", home, err))?;
     } else if setup.disk.size(&dir.join(REVERTING)).is_ok() {
         return Err(Error::Setup(format!(
             "`sordini migrate revert` has not finished with {}: run it again before you start either program",
