@@ -257,6 +257,14 @@ impl Voters {
                     self.tell_of_one_sided(id);
                 }
             }
+            // The voter refuses this identity for good, so the round must end for another one to be chosen.
+            if self.is_replaced() {
+                return Ok(Response {
+                    cluster_id: self.cluster_id(),
+                    standing: Standing::default(),
+                    identities: Some(self.identities()),
+                });
+            }
             tokio::time::sleep(PAUSE).await;
         }
     }
