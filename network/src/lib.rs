@@ -9,6 +9,8 @@ pub mod http;
 pub mod oauth;
 pub mod peer;
 pub mod run_queue;
+#[doc(hidden)]
+pub mod simulation;
 pub mod stream;
 #[doc(hidden)]
 pub mod task;

@@ -88,6 +88,12 @@ impl Caller {
     /// Connects to `host:port`, and authenticates if SASL is configured. Also returns the time at which the session is so close
     /// to expiry that a new connection should be used.
     pub async fn connect(&self, address: &str) -> Result<(Stream, Option<Instant>), Failure> {
+        if let Some(simulator) = crate::simulation::installed() {
+            // Simulated nodes close a connection that is no `Wire`.
+            let connected = simulator.connect(&self.client_id, address).await;
+            connected.map_err(Failure::Connect)?;
+            return Err(Failure::Io(io::ErrorKind::UnexpectedEof.into()));
+        }
         let mut stream = Stream::connect(address, &self.security).await?;
         let Some(login) = &self.security.login else {
             return Ok((stream, None));

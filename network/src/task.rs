@@ -27,5 +27,12 @@ pub fn spawn_blocking<T: Send + 'static>(
 type Output = Box<dyn Any + Send>;
 
 fn spawn_erased(work: Box<dyn FnOnce() -> Output + Send>) -> JoinHandle<Output> {
-    tokio::task::spawn_blocking(work)
+    let Some(simulator) = crate::simulation::installed() else {
+        return tokio::task::spawn_blocking(work);
+    };
+    let time = simulator.blocking_time();
+    spawn(async move {
+        tokio::time::sleep(time).await;
+        work()
+    })
 }

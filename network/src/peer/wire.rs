@@ -4,34 +4,53 @@
 
 use std::{
     io,
+    pin::Pin,
     sync::Arc,
+    task::{Context, Waker},
     time::{Duration, Instant},
 };
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use protocol::frame::Inbox;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream, ReadBuf};
 
-use crate::stream::{Caller, Stream};
+use crate::{
+    simulation,
+    stream::{Caller, Stream},
+};
 
 /// The largest response that is read.
 const RESPONSE_SIZE_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
 pub struct Wire {
-    stream: Stream,
+    link: Link,
     client_id: Arc<str>,
     correlation_id: i32,
     /// Shortly before the SASL session ends. The other side closes the connection at the first request after that end.
     expires_at: Option<Instant>,
 }
 
+#[derive(Debug)]
+enum Link {
+    Stream(Stream),
+    Simulated(DuplexStream),
+}
+
 impl Wire {
     /// Connects to `host:port`.
     pub async fn connect(address: &str, caller: &Caller, timeout: Duration) -> io::Result<Wire> {
-        let (stream, expires_at) = tokio::time::timeout(timeout, caller.connect(address)).await??;
+        let connecting = async {
+            if let Some(simulator) = simulation::installed() {
+                let pipe = simulator.connect(&caller.client_id, address).await?;
+                return io::Result::Ok((Link::Simulated(pipe), None));
+            }
+            let (stream, expires_at) = caller.connect(address).await?;
+            Ok((Link::Stream(stream), expires_at))
+        };
+        let (link, expires_at) = tokio::time::timeout(timeout, connecting).await??;
         Ok(Wire {
-            stream,
+            link,
             client_id: Arc::clone(&caller.client_id),
             correlation_id: 0,
             expires_at,
@@ -44,14 +63,21 @@ impl Wire {
         let mut frame = self.head(key, version, body.len())?;
         // In one piece, which wakes the other side once.
         frame.put_slice(body);
-        self.stream.send(&frame).await?;
+        match &mut self.link {
+            Link::Stream(stream) => stream.send(&frame).await?,
+            Link::Simulated(pipe) => pipe.write_all(&frame).await?,
+        }
         let mut inbox = Inbox::default();
         let mut response = loop {
             let next = inbox.next(RESPONSE_SIZE_MAX).map_err(|err| invalid(&err))?;
             if let Some(frame) = next {
                 break frame;
             }
-            if self.stream.read_buf(&mut inbox.room()).await? == 0 {
+            let size = match &mut self.link {
+                Link::Stream(stream) => stream.read_buf(&mut inbox.room()).await?,
+                Link::Simulated(pipe) => pipe.read_buf(&mut inbox.room()).await?,
+            };
+            if size == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         };
@@ -78,16 +104,27 @@ impl Wire {
 
     /// Returns when the other side has closed the connection. Call it only while no response is awaited.
     pub async fn ended(&mut self) {
-        loop {
-            if self.stream.readable().await.is_err() || self.stream.has_ended() {
-                return;
-            }
+        match &mut self.link {
+            Link::Stream(stream) => while stream.readable().await.is_ok() && !stream.has_ended() {},
+            Link::Simulated(pipe) => drop(pipe.read_u8().await),
         }
     }
 
     /// May another request be sent? Not if the session is about to end, or if the other side has closed the connection.
     pub fn is_usable(&mut self) -> bool {
-        self.expires_at.is_none_or(|at| Instant::now() < at) && !self.stream.has_ended()
+        self.expires_at.is_none_or(|at| Instant::now() < at) && !self.has_ended()
+    }
+
+    fn has_ended(&mut self) -> bool {
+        match &mut self.link {
+            Link::Stream(stream) => stream.has_ended(),
+            Link::Simulated(pipe) => {
+                let mut context = Context::from_waker(Waker::noop());
+                Pin::new(pipe)
+                    .poll_read(&mut context, &mut ReadBuf::new(&mut [0]))
+                    .is_ready()
+            }
+        }
     }
 }
 
