@@ -81,7 +81,10 @@ impl World {
             }
             let version = i16::from_be_bytes([request[2], request[3]]);
             let response = match self.has_identities || version <= 2 {
-                true => server.voters.answer(request.into()).await.unwrap().to_vec(),
+                true => match server.voters.answer(request.clone().into()).await {
+                    Ok(response) => response.to_vec(),
+                    Err(why) => panic!("{why}: {request:02x?}"),
+                },
                 // As a release that knows the versions 1 and 2.
                 false => [&[0, 0, 0, 8], &request[4..8], &[0, 1, 0, 2]].concat(),
             };

@@ -437,3 +437,35 @@ async fn a_node_of_another_cluster_is_refused() {
     assert!(why.contains("must be the same everywhere"), "{why}");
     cluster.stop().await;
 }
+
+/// The journal would stop the controller for an entry whose epoch falls.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_append_that_contradicts_committed_entries_is_refused() {
+    use bytes::BufMut;
+
+    let mut cluster = Cluster::new(3);
+    cluster.start_all().await;
+    let leader = cluster.active().await;
+    let [follower, _] = cluster.others(leader);
+    // The header of an append in version 1.
+    let mut frame = vec![0x4e, 0x22, 0, 1, 0, 0, 0, 7, 0xff, 0xff];
+    frame.put_i32(leader);
+    frame.put_i32(follower);
+    frame.put_u16(22);
+    frame.put_slice(common::CLUSTER.as_bytes());
+    // The count of the voters, and their ids.
+    [3, 1, 2, 3].into_iter().for_each(|it| frame.put_i32(it));
+    // A committed vote.
+    frame.put_i64(i64::from(cluster.image(leader).epoch) + 100);
+    frame.put_i32(leader);
+    frame.put_u8(1);
+    // It follows entry 1 of epoch 0, and has no commit and no entries.
+    frame.put_u8(1);
+    frame.put_u64(0);
+    frame.put_u64(1);
+    frame.put_slice(&[0; 5]);
+    let response = cluster.controller(follower).voters().answer(frame.into());
+    let response = response.await.unwrap();
+    assert!(response.ends_with(b"it has committed other entries"));
+    cluster.stop().await;
+}

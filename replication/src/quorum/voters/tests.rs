@@ -347,9 +347,9 @@ async fn a_process_in_the_place_of_a_voter_is_not_believed() {
 /// Of two releases that know each other's versions, the newer one goes on in the older one's.
 #[tokio::test]
 async fn a_voter_that_knows_no_common_version_is_told_from_a_silent_one() {
-    assert_eq!(common_version(&(0..=7)), Some(2));
+    assert_eq!(common_version(&(0..=7)), Some(NEWEST));
     assert_eq!(common_version(&(1..=1)), Some(1));
-    assert_eq!(common_version(&(3..=7)), None);
+    assert_eq!(common_version(&(NEWEST + 1..=7)), None);
     assert_eq!(common_version(&(0..=0)), None);
     let versions = Bytes::from_static(&[0, 4, 0, 6]);
     let why = answered_with(vec![versions]).await;
@@ -364,7 +364,7 @@ async fn a_voter_that_knows_no_common_version_is_told_from_a_silent_one() {
     ]
     .concat();
     let answer = voters.answer(request.into()).await.unwrap();
-    assert_eq!(&answer[..], [0, 0, 0, 8, 0, 0, 0, 7, 0, 1, 0, 2]);
+    assert_eq!(&answer[..], [0, 0, 0, 8, 0, 0, 0, 7, 0, 1, 0, 3]);
 }
 
 /// Why an append fails if the voter answers with these bytes.
