@@ -35,6 +35,9 @@ use std::{cell::RefCell, env, process::Command};
 
 use faulty::Random;
 
+/// Seeds that have found something once.
+const FOUND: &[u64] = &[44, 63];
+
 /// Where the search for a lost topic begins when identities are ignored.
 const LOSES_A_TOPIC: u64 = 30;
 
@@ -52,7 +55,7 @@ fn no_acknowledged_topic_is_lost() {
         return println!("{trace}");
     }
     let seeds = 0..number("PROPTEST_CASES").unwrap_or(10);
-    let failures = seeds.filter_map(|seed| {
+    let failures = FOUND.iter().copied().chain(seeds).filter_map(|seed| {
         let trace = run(seed, false).err()?;
         let why = trace.lines().rfind(|line| line.starts_with("FAILED"));
         Some(format!("SIMULATION_SEED={seed}: {}", why.unwrap_or(&trace)))

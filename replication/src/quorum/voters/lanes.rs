@@ -529,9 +529,11 @@ impl RaftNetwork<TypeConfig> for Caller {
             return Ok(AppendEntriesResponse::HigherVote(vote));
         }
         let member = self.voters.member();
+        // Raft's task for a voter outlives the lead, and may have read entries of the next leader.
+        let is_deposed = |it| request.vote.leader_id.term < self.voters.term(it);
         if member
             .as_ref()
-            .is_some_and(|it| !self.voters.may_lead(it, self.target))
+            .is_some_and(|it| is_deposed(it) || !self.voters.may_lead(it, self.target))
         {
             return Err(unreachable(Err(io::Error::other(
                 "this node cannot lead now",
