@@ -6,6 +6,7 @@
 //! - A session lasts from the last heartbeat that the active controller has had.
 //! - [Witnesses](crate::controller::witnesses) can end it after [`SILENCE_MS`]. Their responses to this broker's own probes show that
 //!   they have no reason. One response is not enough, because the controller may take the other witness's word alone.
+//!   A broker that is cut off just as the ring changes may not know its witnesses, and then holds its lease for too long.
 //! - A lease that has expired begins again only when the broker has applied the metadata that the controller had at a later heartbeat.
 //!
 //! Times are milliseconds of a clock that is never set back.
@@ -96,9 +97,9 @@ impl Lease {
 
     /// These brokers are the witnesses now.
     pub fn set_witnesses(&mut self, ids: &[i32], now: i64) {
-        // A new witness begins to wait no earlier than now.
-        let since = if self.holds(now) { now } else { i64::MIN };
-        let probed_at = |id: &i32| (*id, self.witnesses.get(id).copied().unwrap_or(since));
+        // An expired lease stays so.
+        self.holds(now);
+        let probed_at = |id: &i32| (*id, self.witnesses.get(id).copied().unwrap_or(i64::MIN));
         self.witnesses = ids.iter().map(probed_at).collect();
     }
 

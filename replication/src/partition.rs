@@ -636,46 +636,6 @@ impl Partition {
         self.led_since.store(NEVER, Ordering::SeqCst);
     }
 
-    /// The high watermark is the lowest log end of the replicas that count; without followers, ours. Too few in-sync
-    /// replicas commit nothing, and neither does a log that must be flushed first.
-    fn advance(&self, role: &Role) {
-        match role {
-            Role::Alone => {
-                let log = &self.home.load().log;
-                self.commit(self.committable(log, log.end_offset()));
-            }
-            Role::Leader(leader) => {
-                let log = &self.home.load().log;
-                let log_end = log.end_offset();
-                if self.log_end.advance(log_end) {
-                    self.readers.tell(Change::Appended);
-                }
-                if let Some(committed) = leader.committed(self.committable(log, log_end))
-                    && !self.leadership().is_under_min_isr()
-                {
-                    self.commit(committed);
-                }
-            }
-            Role::Follower => (),
-        }
-    }
-
-    /// A write below the high watermark would replace records that consumers have read. The caller holds the partition's lock.
-    fn check_positions(&self, log: &Log) -> Result<(), Error> {
-        let (high_watermark, end) = (self.high_watermark(), log.end_offset());
-        if high_watermark <= end {
-            return Ok(());
-        }
-        let what = format_args!("the high watermark {high_watermark} is beyond the log end {end}");
-        Err(log.fail_invariant(what).into())
-    }
-
-    fn commit(&self, upto: i64) {
-        if self.high_watermark.advance(upto) {
-            self.readers.tell(Change::Committed);
-        }
-    }
-
     /// Wakes all requests that read or wait here, so that they look again.
     pub fn wake(&self) {
         self.high_watermark.wake();

@@ -12,7 +12,7 @@ use std::{
 use network::task;
 use storage::log::Log;
 
-use super::{Appended, Error, Isolation, Partition, Role};
+use super::{Appended, Error, Isolation, Partition, Role, readers::Change};
 use crate::watermark::Waiter;
 
 impl Partition {
@@ -56,6 +56,46 @@ impl Partition {
         outcome
     }
 
+    /// The high watermark is the lowest log end of the replicas that count; without followers, ours. Too few in-sync
+    /// replicas commit nothing, and neither does a log that must be flushed first.
+    pub(super) fn advance(&self, role: &Role) {
+        match role {
+            Role::Alone => {
+                let log = &self.home.load().log;
+                self.commit(self.committable(log, log.end_offset()));
+            }
+            Role::Leader(leader) => {
+                let log = &self.home.load().log;
+                let log_end = log.end_offset();
+                if self.log_end.advance(log_end) {
+                    self.readers.tell(Change::Appended);
+                }
+                if let Some(committed) = leader.committed(self.committable(log, log_end))
+                    && !self.leadership().is_under_min_isr()
+                {
+                    self.commit(committed);
+                }
+            }
+            Role::Follower => (),
+        }
+    }
+
+    /// A write below the high watermark would replace records that consumers have read. The caller holds the partition's lock.
+    pub(super) fn check_positions(&self, log: &Log) -> Result<(), Error> {
+        let (high_watermark, end) = (self.high_watermark(), log.end_offset());
+        if high_watermark <= end {
+            return Ok(());
+        }
+        let what = format_args!("the high watermark {high_watermark} is beyond the log end {end}");
+        Err(log.fail_invariant(what).into())
+    }
+
+    fn commit(&self, upto: i64) {
+        if self.high_watermark.advance(upto) {
+            self.readers.tell(Change::Committed);
+        }
+    }
+
     /// Moves the high watermark over the records that have waited for a flush.
     #[doc(hidden)]
     pub fn commit_flushed(&self) {
@@ -72,7 +112,7 @@ impl Partition {
     }
 
     /// Up to where this replica's own `log`, which ends at `end`, lets the high watermark go.
-    pub(super) fn committable(&self, log: &Log, end: i64) -> i64 {
+    fn committable(&self, log: &Log, end: i64) -> i64 {
         let flush_messages = self.flush_messages.load(Ordering::Relaxed);
         if flush_messages == i64::MAX {
             return end;

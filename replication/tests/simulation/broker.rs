@@ -125,6 +125,8 @@ pub(crate) struct Broker {
     lease: Lease,
     /// The neighbours that do not respond, by id and epoch, and since when.
     silent: BTreeMap<(i32, i64), i64>,
+    /// The ids of its neighbours.
+    pub(crate) probed: Vec<i32>,
     /// The neighbours to which it has a connection.
     connected: BTreeSet<(i32, i64)>,
     intact: Option<Intact>,
@@ -239,6 +241,7 @@ impl Machine {
             heartbeat: None,
             lease: Lease::new(witness_time(SESSION_MS)),
             silent: BTreeMap::new(),
+            probed: Vec::new(),
             connected: BTreeSet::new(),
             intact,
             lie: self.lie,
@@ -500,8 +503,8 @@ impl Broker {
 
     /// Takes the outcome of a probe of each neighbour, with its id and epoch. `now` is by [`witness_time`].
     pub(crate) fn take_probes(&mut self, probes: &[(i32, i64, Probe)], now: i64) {
-        let ids: Vec<i32> = probes.iter().map(|(id, ..)| *id).collect();
-        self.lease.set_witnesses(&ids, now);
+        self.probed = probes.iter().map(|(id, ..)| *id).collect();
+        self.lease.set_witnesses(&self.probed, now);
         let before = std::mem::take(&mut self.silent);
         let connected = std::mem::take(&mut self.connected);
         for &(id, epoch, probe) in probes {

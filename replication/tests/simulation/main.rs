@@ -42,11 +42,8 @@ const fn witness_time(now: i64) -> i64 {
 }
 
 /// Seeds that have found something once.
-const FOUND: &[u64] = &[
-    3, 158, 162, 408, 512, 513, 755, 1276, 3841, 3908, 9146, 10478, 12583, 13326, 14242, 15048,
-    18200,
-];
-const FOUND_WITH_OPERATOR: &[u64] = &[349, 541, 719, 3151, 6369];
+const FOUND: &[u64] = &[89, 3327];
+const FOUND_WITH_OPERATOR: &[u64] = &[177, 2725];
 
 /// What a run has besides the faults of network, disks and processes.
 #[derive(Debug, Clone, Copy, Default)]

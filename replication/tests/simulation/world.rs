@@ -52,6 +52,8 @@ pub(crate) struct World {
     allows_unclean: bool,
     has_witnesses: bool,
     probed_at: i64,
+    /// The replicas that each partition had when its leader was last in doubt. A replica that an operator has removed owes it nothing.
+    holders: BTreeMap<i32, Vec<i32>>,
     /// The partitions and leader epochs whose leaders were fenced for their silence.
     silenced: BTreeSet<(i32, i32)>,
     /// The topic has had `flush.messages=1` all along, and no disk was replaced.
@@ -96,6 +98,7 @@ impl World {
             allows_unclean: random.chance(20),
             has_witnesses: random.chance(70),
             probed_at: 0,
+            holders: BTreeMap::new(),
             silenced: BTreeSet::new(),
             is_synced: random.chance(20),
             copies: random.chance(25).then(BTreeMap::new),
@@ -446,6 +449,8 @@ impl World {
         self.note(format_args!(
             "the next leader of {index} may lack records: {doubt:?}"
         ));
+        let replicas = self.controller.partitions()[&index].replicas.clone();
+        self.holders.insert(index, replicas);
         if let Some(truth) = self.truths.get_mut(&index) {
             truth.doubt(leader_epoch, doubt);
         }
@@ -472,10 +477,14 @@ impl World {
             0 => self.decide(Controller::prefer_leaders),
             1 => self.decide(Controller::find_leaders),
             _ => {
-                let before = self.controller.partitions();
+                let (before, image) = (
+                    self.controller.partitions(),
+                    Arc::clone(self.controller.image()),
+                );
                 let fenced = self.decide(|controller| controller.fence_silent(now));
                 for id in fenced {
-                    let led = before.iter().filter(|(_, it)| it.leader == id);
+                    let is_bound = self.knows_witnesses(id, &image);
+                    let led = before.iter().filter(|(_, it)| it.leader == id && is_bound);
                     self.silenced
                         .extend(led.map(|(index, it)| (*index, it.leader_epoch)));
                     self.note(format_args!(
@@ -717,7 +726,7 @@ impl World {
                 let mut replicas = self
                     .machines
                     .iter()
-                    .filter(|it| info.replicas.contains(&it.id));
+                    .filter(|it| self.holders[index].contains(&it.id));
                 match replicas.find(|it| it.stored(*index).iter().any(|it| it.bytes() == batch)) {
                     Some(machine) => Some(format!("broker {} still has it", machine.id)),
                     None => self.is_synced.then(|| "it was to be synced".to_owned()),

@@ -77,6 +77,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini_replication::controller::raft_log",
     "sordini_replication::controller::raft_state",
     "sordini_replication::controller::repair",
+    "sordini_replication::controller::requests",
     "sordini_replication::controller::voters::campaign",
     "sordini_replication::controller::voters::heartbeats",
     "sordini_replication::controller::voters::joining",

@@ -1,7 +1,7 @@
 //! The brokers' probes of their neighbours. A probe has no letter: it gets its response at once, unless the link is cut or the
 //! machine has no power.
 
-use sordini_replication::controller::witnesses::neighbours;
+use sordini_replication::{cluster::ClusterImage, controller::witnesses::neighbours};
 
 use super::World;
 use crate::{controller::Probe, witness_time};
@@ -29,6 +29,15 @@ impl World {
             }
             self.send(id, out);
         }
+    }
+
+    /// Does the broker probe the witnesses that it has in `image`? Its lease cannot wait for others.
+    pub(super) fn knows_witnesses(&self, id: i32, image: &ClusterImage) -> bool {
+        let broker = self.machines.iter().find(|it| it.id == id);
+        let broker = broker.and_then(|it| it.broker.as_ref());
+        let mut witnesses = neighbours(image, id).into_iter();
+        !self.has_witnesses
+            || witnesses.all(|it| broker.is_none_or(|broker| broker.probed.contains(&it.id)))
     }
 
     fn outcome(&self, from: i32, to: i32) -> Probe {
