@@ -97,8 +97,15 @@ async fn the_high_watermark_outlives_a_restart_but_not_the_records_below_it() {
         .expect("it is written");
     cluster.follower.restore_high_watermark();
     assert_eq!(cluster.follower.high_watermark(), 7);
-    // After an unclean election the new leader does not have them all.
-    cluster.follow(3, 20).await;
+    // After an unclean election the new leader does not have them all, and is the only member of the ISR.
+    let unclean = Leadership {
+        isr: vec![LEADER],
+        ..leadership(LEADER, 3)
+    };
+    cluster.leader.epoch.store(3, SeqCst);
+    cluster.follower.lead(unclean, 0);
+    cluster.fetchers.follow([&cluster.follower]);
+    cluster.reaches(20).await;
     assert_eq!(bytes(&home.log), bytes(&cluster.leader.log));
     assert_eq!(home.directory.committed_offset("t-0"), Some(4));
 }
@@ -343,8 +350,7 @@ fn leadership(leader: i32, leader_epoch: i32) -> Leadership {
         leader_epoch,
         partition_epoch: leader_epoch,
         replicas: vec![LEADER, FOLLOWER],
-        // Outside the ISR, as after an unclean election, it may have to cut off committed records.
-        isr: vec![leader],
+        isr: vec![LEADER, FOLLOWER],
         min_insync_replicas: 1,
     }
 }
