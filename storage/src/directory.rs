@@ -160,7 +160,8 @@ impl Directory {
             volume,
             lock,
         };
-        if directory.logs()?.is_empty() {
+        // With a registration it may have had logs, and a power cut has taken them.
+        if directory.logs()?.is_empty() && directory.registration().is_none() {
             directory.is_sound.store(true, Ordering::Relaxed);
             directory.leave_note()?;
         } else if shutdown != Shutdown::PowerLost {

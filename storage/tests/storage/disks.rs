@@ -15,7 +15,7 @@ use std::{
 use protocol::batch::Builder;
 use storage::{
     config::Config,
-    directory::Directory,
+    directory::{Directory, Registration},
     disk::Disk,
     log::{Log, Shutdown},
 };
@@ -213,4 +213,27 @@ fn appends_leave_the_removal_of_old_snapshots_to_the_upkeep() {
             .count(),
         1
     );
+}
+
+/// The broker would otherwise tell the controller that it has lost nothing since its registration.
+#[test]
+fn a_power_cut_that_took_all_logs_is_known_until_the_broker_has_recovered() {
+    let root = tempfile::tempdir().unwrap();
+    let first = directory(root.path());
+    first.note_registration(&Registration::default()).unwrap();
+    drop(first);
+    std::fs::write(root.path().join(".lock"), "another boot").unwrap();
+
+    // One start is killed, and one is stopped, before either has registered.
+    assert_eq!(directory(root.path()).shutdown(), Shutdown::PowerLost);
+    let stopped = directory(root.path());
+    assert_eq!(stopped.shutdown(), Shutdown::PowerLost);
+    stopped.close(-1).unwrap();
+    drop(stopped);
+
+    let last = directory(root.path());
+    assert_eq!(last.shutdown(), Shutdown::PowerLost);
+    last.recovered().unwrap();
+    drop(last);
+    assert_eq!(directory(root.path()).shutdown(), Shutdown::Killed);
 }
