@@ -270,6 +270,12 @@ impl Config {
         self.settings.is_set(name)
     }
 
+    /// `sordini.remote.log.keep.abandoned`
+    #[doc(hidden)]
+    pub fn keeps_abandoned_remote_segments(&self) -> bool {
+        Reader::new(&self.settings).boolean("sordini.remote.log.keep.abandoned")
+    }
+
     /// Does the configuration name no other controller than this node? A single bootstrap server may be its own address. Voters may
     /// have been added to the running quorum all the same.
     pub fn is_whole_quorum(&self) -> bool {

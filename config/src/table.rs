@@ -849,6 +849,8 @@ pub(super) static SORDINI: &[Key] = keys! {
         "The listener whose TLS, SASL mechanisms and accounts hold for the schema registry; by default the only one for clients.";
     "sordini.registry.topic": String = "_schemas", NonEmpty, ReadOnly;
         "The topic in which the schema registry keeps its schemas.";
+    "sordini.remote.log.keep.abandoned": Boolean = "false", Any, ClusterWide;
+        "Whether remote segments stay when their topic is unknown, deleted or no longer tiered. `sordini metadata recover` sets it.";
     "sordini.ssl.crl.location": List = "", Any, ReadOnly;
         "Files with certificate revocation lists, in PEM or DER, against which peers are checked. They are read again when they change.";
     "sordini.ssl.crl.required": Boolean = "true", Any, ReadOnly;

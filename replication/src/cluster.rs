@@ -66,6 +66,8 @@ pub struct ClusterImage {
     transaction: Option<Arc<Transaction>>,
     /// What control records said about the quorum itself, where it can change (`kraft.version` 1).
     pub(crate) quorum: Option<Arc<Quorum>>,
+    /// The end offset of the snapshot that this image was loaded from; 0 if it has seen every record.
+    pub(crate) snapshot_end: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -99,6 +101,7 @@ impl ClusterImage {
             configs: Map::default(),
             transaction: None,
             quorum: None,
+            snapshot_end: 0,
         }
     }
 
@@ -123,6 +126,11 @@ impl ClusterImage {
     ) -> impl Iterator<Item = &'a Arc<Topic>> {
         let changes = self.topics.changes_since(&before.topics, |_, _| true);
         changes.filter_map(|(_, gone, _)| gone)
+    }
+
+    /// Does a snapshot lie between an earlier image and this one? Then no record proves that what is gone was deleted.
+    pub(crate) fn has_jumped_since(&self, before: &ClusterImage) -> bool {
+        self.snapshot_end != before.snapshot_end
     }
 
     /// The topics that are new since an earlier image, or whose partitions or configs have changed. Each is returned once.

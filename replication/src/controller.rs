@@ -99,6 +99,7 @@ pub use crate::{
         migration,
         opening::{Opening, opening},
         raft::Failed,
+        restore,
     },
 };
 

@@ -636,6 +636,23 @@ mod tests {
         assert_eq!(partitions.fetchers().followed().len(), 1);
     }
 
+    #[tokio::test]
+    async fn a_log_is_kept_if_its_topic_vanishes_with_a_snapshot() {
+        for (snapshot_end, state) in [(0, "-delete"), (10, "-stray")] {
+            let dir = tempfile::tempdir().unwrap();
+            let partitions = partitions(dir.path());
+            partitions.apply(&Arc::new(followed_topic()), 0);
+            let mut image = ClusterImage::empty("cluster");
+            (image.offset, image.snapshot_end) = (9, snapshot_end);
+            partitions.apply(&Arc::new(image), 0);
+            let logs = partitions.directories()[0].logs().unwrap();
+            assert!(
+                matches!(&logs[..], [log] if log.name.ends_with(state)),
+                "{logs:?}"
+            );
+        }
+    }
+
     fn with_config(image: &ClusterImage, name: &str, value: &str) -> ClusterImage {
         let mut image = image.clone();
         let record = MetadataRecord::Config(ConfigRecord {

@@ -1,9 +1,10 @@
 //! The controllers' quorum: how they agree on the metadata log. It knows nothing of what is decided.
 //!
 //! ```text
-//! seat, migration -> opening, takeover, observer -> raft -> voters, state_machine -> inherited -> journal, quorum_state -> identity, types
+//! seat, migration, restore -> opening, takeover, observer -> raft -> voters, state_machine -> inherited -> journal, quorum_state -> identity, types
 //! ```
 
+mod committed;
 pub(crate) mod existing_logs;
 pub(crate) mod formatted;
 pub(crate) mod identity;
@@ -12,8 +13,10 @@ pub(crate) mod journal;
 pub mod migration;
 pub(crate) mod observer;
 pub(crate) mod opening;
-mod quorum_state;
+pub(crate) mod quorum_state;
 pub(crate) mod raft;
+#[doc(hidden)]
+pub mod restore;
 pub(crate) mod seat;
 #[cfg(test)]
 pub(crate) mod stage;

@@ -258,6 +258,48 @@ fn migrate_status_knows_an_observer_and_the_voters_without_a_leader() {
     crate::migrate::until(&status, 3, &wanted);
 }
 
+/// The steps of docs/recovery.md.
+#[test]
+fn the_last_disk_of_three_makes_a_new_quorum_that_the_others_join() {
+    let mut cluster = Cluster::new();
+    for id in 1..=3 {
+        // Brokers with new disks register when the sessions of their predecessors have ended.
+        cluster.configure(id, &[&cluster.servers(), "broker.session.timeout.ms=9000"]);
+        let initial = format!("-I {}", cluster.initial_controllers());
+        cluster.format(id, &initial).expect("it is formatted");
+        cluster.start(id);
+    }
+    cluster.until_serving(&[1, 2, 3]);
+    let mut client = cluster.nodes.client(1);
+    client.create_topic_replicated("t", &[2, 3, 1], &[]);
+    let bootstrap = cluster.nodes.bootstrap();
+    let mut producer = Producer::new(&bootstrap, "t");
+    producer.write();
+    (1..=3).for_each(|id| cluster.nodes.kill(id));
+    for id in [2, 3] {
+        cluster.nodes.lose_metadata(id);
+        cluster.format(id, "-N").expect("it is formatted");
+    }
+
+    let said = tool(&format!("metadata recover {}", cluster.config_flag(1)));
+    let said = said.expect("it compares the sources");
+    let (_, command) = said.trim().rsplit_once("  sordini ").expect(&said);
+    tool(command).expect("it is recovered");
+    (1..=3).for_each(|id| cluster.start(id));
+    cluster.until_serving(&[1, 2, 3]);
+    for id in [2, 3] {
+        cluster.add(id).expect("it is added");
+    }
+    cluster.until_voters(1, &[1, 2, 3]);
+    cluster.nodes.until("all are in sync", 2, are_in_sync);
+
+    cluster.nodes.kill(1);
+    producer.write();
+    let mut reader = Reader::new(&bootstrap, "t");
+    reader.read_all(2);
+    assert_eq!(reader.read, ["0", "1"]);
+}
+
 #[test]
 fn a_refused_format_changes_no_file() {
     let cluster = Cluster::new();

@@ -35,6 +35,7 @@ mod produce_fetch;
 mod public_paths;
 mod quorum;
 mod quotas;
+mod recover;
 mod registry;
 mod replicas;
 mod restarts;

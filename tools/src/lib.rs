@@ -24,6 +24,7 @@ mod json_file;
 mod kinds_of_groups;
 mod leader_election;
 mod log_dirs;
+mod metadata;
 mod migrate;
 mod perf_test;
 mod produce;
@@ -47,6 +48,8 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use clap::{Args, Subcommand};
 use client::{Client, Settings, registry::Registry};
 use console::Console;
+#[doc(hidden)]
+pub use metadata::Options as MetadataOptions;
 
 #[derive(Debug, Subcommand)]
 pub enum Tool {
@@ -261,6 +264,20 @@ pub fn run(tool: Tool) -> ExitCode {
     runtime.shutdown_background();
     let result = result.and_then(|()| console.flush());
     conclude(result, &manner, name, &mut console)
+}
+
+/// Runs `sordini metadata` to its end.
+#[doc(hidden)]
+pub fn run_metadata(options: MetadataOptions) -> ExitCode {
+    let mut console = Console::new();
+    let manner = Manner {
+        prefix: "",
+        stream: Stream::Err,
+        before_own_refusals: false,
+        refusal_is_success: false,
+    };
+    let result = metadata::run(options, &mut console).and_then(|()| console.flush());
+    conclude(result, &manner, "metadata", &mut console)
 }
 
 async fn dispatch(tool: Tool, console: &mut Console) -> Result<(), Failure> {

@@ -151,7 +151,8 @@ impl Announcer {
         warn!(
             "node {id} is a voter with the directory {directory}, and this disk has none of that voter's promises: this controller is \
              only an observer. If that disk is lost, run `sordini metadata-quorum remove-controller --controller-id {id} \
-             --controller-directory-id {directory}`, and then `add-controller`"
+             --controller-directory-id {directory}`, and then `add-controller`. Both need an active controller: if the \
+             disks of a majority of the voters are lost, see `sordini metadata recover` in docs/recovery.md"
         );
         true
     }

@@ -119,7 +119,7 @@ impl Checkpoint {
         })
     }
 
-    fn named(dir: &Path, name: &str) -> Option<Checkpoint> {
+    pub(crate) fn named(dir: &Path, name: &str) -> Option<Checkpoint> {
         let (end_offset, epoch) = name.strip_suffix(SUFFIX)?.split_once('-')?;
         if end_offset.len() != 20 || epoch.len() != 10 {
             return None;
@@ -332,7 +332,7 @@ fn file_name(end_offset: i64, epoch: i32) -> String {
     format!("{end_offset:020}-{epoch:010}{SUFFIX}")
 }
 
-fn encode(image: &ClusterImage) -> Result<Bytes, Error> {
+pub(crate) fn encode(image: &ClusterImage) -> Result<Bytes, Error> {
     // No clock: two controllers at the same offset write the same file.
     let now = image.timestamp;
     let mut out = BytesMut::new();
@@ -392,6 +392,7 @@ pub(crate) fn snapshot_image(
     let mut image = decode(bytes, cluster_id)?;
     image.offset = id.end_offset - 1;
     image.epoch = id.epoch;
+    image.snapshot_end = id.end_offset;
     Some(image)
 }
 

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{fetch_request::FetchPartition, fetch_response::Pa
 use protocol::batch::Batch;
 use uuid::Uuid;
 
-use super::{batches::fold, checkpoint::SnapshotId};
+use super::{batches::fold, checkpoint::SnapshotId, images::gone_backwards};
 use crate::{cluster::ClusterImage, error::Error};
 
 pub(super) struct Copy {
@@ -102,22 +102,21 @@ impl Copy {
         }
         if 0 <= answer.diverging_epoch.epoch {
             self.pending.clear();
-            if answer.diverging_epoch.end_offset <= self.image.offset {
-                return Err(Error::Corrupt(format!(
-                    "the controllers' metadata log ends at {} in epoch {}, and {} was committed: it is another cluster's, \
-                     or has lost records",
-                    answer.diverging_epoch.end_offset,
-                    answer.diverging_epoch.epoch,
-                    self.image.offset
-                )));
+            let (epoch, end_offset) = (
+                answer.diverging_epoch.epoch,
+                answer.diverging_epoch.end_offset,
+            );
+            if end_offset <= self.image.offset || epoch < self.image.epoch {
+                return Err(gone_backwards(&self.image, epoch, end_offset));
             }
             return Ok(Next::Fetch);
         }
         if 0 <= answer.snapshot_id.end_offset {
-            return Ok(Next::Load(SnapshotId {
-                end_offset: answer.snapshot_id.end_offset,
-                epoch: answer.snapshot_id.epoch,
-            }));
+            let (epoch, end_offset) = (answer.snapshot_id.epoch, answer.snapshot_id.end_offset);
+            if end_offset <= self.image.offset && self.image.epoch < epoch {
+                return Err(gone_backwards(&self.image, epoch, end_offset));
+            }
+            return Ok(Next::Load(SnapshotId { end_offset, epoch }));
         }
         self.high_watermark = self.high_watermark.max(answer.high_watermark);
         let records = answer.records.clone().unwrap_or_default();
@@ -145,5 +144,32 @@ impl Copy {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_that_takes_back_committed_records_is_an_error() {
+        let take = |answer: &PartitionData| {
+            let mut image = ClusterImage::empty("cluster");
+            (image.epoch, image.offset) = (3, 59);
+            Copy::behind(Arc::new(image), Uuid::nil()).take(answer)
+        };
+        for (epoch, end_offset, is_taken) in [(3, 60, true), (3, 59, false), (2, 70, false)] {
+            let mut answer = PartitionData::default();
+            (
+                answer.diverging_epoch.epoch,
+                answer.diverging_epoch.end_offset,
+            ) = (epoch, end_offset);
+            assert_eq!(take(&answer).is_ok(), is_taken, "{epoch} {end_offset}");
+        }
+        for (end_offset, is_taken) in [(70, true), (50, false)] {
+            let mut answer = PartitionData::default();
+            (answer.snapshot_id.epoch, answer.snapshot_id.end_offset) = (1003, end_offset);
+            assert_eq!(take(&answer).is_ok(), is_taken, "{end_offset}");
+        }
     }
 }

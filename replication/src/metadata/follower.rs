@@ -426,7 +426,7 @@ impl Following {
             }
             Next::Load(id) => self.load(id).await?,
         }
-        self.images.publish(self.copy.image().clone());
+        self.images.publish(self.copy.image().clone())?;
         Ok(())
     }
 

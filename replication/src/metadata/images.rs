@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
-use crate::cluster::ClusterImage;
+use crate::{cluster::ClusterImage, error::Error};
 
 #[derive(Debug)]
 pub struct Images {
@@ -31,8 +31,20 @@ impl Images {
     }
 
     /// An older image than the newest is dropped. A controller has two sources of the same log: Raft, and Fetch while it observes.
-    pub(crate) fn publish(&self, image: Arc<ClusterImage>) {
+    ///
+    /// # Errors
+    ///
+    /// The image and the newest one cannot be of the same log. Nothing is published, and the node must stop.
+    pub(crate) fn publish(&self, image: Arc<ClusterImage>) -> Result<(), Error> {
+        let mut result = Ok(());
         self.changes.send_if_modified(|newest| {
+            let precedes = |a: &ClusterImage, b: &ClusterImage| {
+                a.epoch < b.epoch && 0 <= b.offset && b.offset <= a.offset
+            };
+            if precedes(newest, &image) || precedes(&image, newest) {
+                result = Err(gone_backwards(newest, image.epoch, image.offset + 1));
+                return false;
+            }
             let is_news = newest.offset <= image.offset;
             if is_news {
                 self.current.store(image.clone());
@@ -40,5 +52,42 @@ impl Images {
             }
             is_news
         });
+        result
+    }
+}
+
+/// The controllers' log is at `end_offset` in `epoch`, so it lacks records of the image `known`.
+pub(super) fn gone_backwards(known: &ClusterImage, epoch: i32, end_offset: i64) -> Error {
+    Error::Corrupt(format!(
+        "the cluster's metadata has gone backwards: this node has seen it committed up to offset {} in epoch {}, and the controllers' \
+         log is at offset {end_offset} in epoch {epoch}. It is another cluster's, or has lost records, as after a restore from a backup. \
+         This node stops, and has deleted nothing. Keep the metadata folders of all controllers, and see docs/recovery.md",
+        known.offset + 1,
+        known.epoch
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_of_another_history_is_refused_and_an_older_one_is_dropped() {
+        let at = |epoch, offset| {
+            let mut image = ClusterImage::empty("cluster");
+            (image.epoch, image.offset) = (epoch, offset);
+            Arc::new(image)
+        };
+        let images = Images::new(at(3, 60));
+        for (epoch, offset) in [(-1, -1), (2, 10), (3, 59)] {
+            images.publish(at(epoch, offset)).unwrap();
+        }
+        for (epoch, offset) in [(1003, 50), (4, 60), (2, 70)] {
+            let why = images.publish(at(epoch, offset)).unwrap_err().to_string();
+            assert!(why.contains("has gone backwards"), "{why}");
+        }
+        assert_eq!((images.current().epoch, images.current().offset), (3, 60));
+        images.publish(at(4, 61)).unwrap();
+        assert_eq!(images.current().offset, 61);
     }
 }

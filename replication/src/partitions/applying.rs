@@ -78,7 +78,10 @@ impl Partitions {
             self.forget(&closed, &index);
         }
         for partition in closed {
-            set_aside_deleted(&mut state, &partition, now);
+            match image.has_jumped_since(&previous) {
+                true => keep_as_stray(&partition),
+                false => set_aside_deleted(&mut state, &partition, now),
+            }
         }
         for topic in &changed {
             if self.must_hold(image, topic) {
@@ -522,6 +525,20 @@ impl Partitions {
                 .ok()
         };
         value(&Resource::broker(self.node_id)).or_else(|| value(&Resource::all_brokers()))
+    }
+}
+
+/// Renames and keeps the log of a closed partition that a snapshot does not have. The controllers may have lost its records.
+fn keep_as_stray(partition: &Partition) {
+    let (home, name) = (partition.home(), partition.name().to_string());
+    let dir = home.directory.path().display();
+    match home.directory.rename(&home.log, &name, State::Stray) {
+        Ok(renamed) => {
+            warn!(name, %dir, renamed, "the controllers' snapshot does not have this replica; its log was renamed and kept")
+        }
+        Err(err) => {
+            error!(name, %dir, %err, "the controllers' snapshot does not have this replica, and its log cannot be renamed")
+        }
     }
 }
 

@@ -9,8 +9,9 @@ use network::clock::now;
 use tracing::info;
 
 use super::{
+    committed::{Committed, covers},
     journal::{Base, Opened, RaftLog, Start, owner},
-    quorum_state::QuorumState,
+    quorum_state::{self, QuorumState},
     types::{LogId, Membership, NodeId, Position, StoredMembership, Vote, log_id},
 };
 use crate::{
@@ -31,6 +32,7 @@ pub(crate) struct Inherited {
     membership: Membership,
     /// `None` once there is a journal.
     standing: Mutex<Option<Standing>>,
+    committed: Committed,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -54,6 +56,7 @@ impl Inherited {
         image: &ClusterImage,
         membership: Membership,
         term: u64,
+        committed: Committed,
     ) -> Inherited {
         let position = position(image.epoch, image.offset + 1);
         let term = term.max(position.epoch);
@@ -63,7 +66,13 @@ impl Inherited {
             log,
             membership,
             standing: Mutex::new(Some(Standing { term, position })),
+            committed,
         }
+    }
+
+    /// This node neither votes for a log that lacks any of it, nor accepts one.
+    pub(super) fn committed(&self) -> &Committed {
+        &self.committed
     }
 
     /// The term and the end of the log. `None` once there is a journal.
@@ -82,6 +91,7 @@ impl Inherited {
         let Some(own) = standing
             .as_mut()
             .filter(|it| it.term < term && it.position <= position)
+            .filter(|_| covers(position, self.committed.position()))
         else {
             return Ok(false);
         };
@@ -138,6 +148,7 @@ impl Inherited {
         let Some(own) = standing
             .as_mut()
             .filter(|it| it.term <= term && offered.epoch == term)
+            .filter(|_| covers(offered, self.committed.position()))
         else {
             checkpoint.remove(self.log.disk())?;
             return Ok(false);
@@ -208,6 +219,7 @@ impl Inherited {
             vote,
             start,
         )?;
+        quorum_state::seal(self.log.disk(), self.log.dir())?;
         self.log.clear()?;
         Ok(journal)
     }

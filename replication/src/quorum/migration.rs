@@ -13,8 +13,10 @@ use storage::{directory::Directory, disk::Disk, properties::Identity};
 
 use super::{
     journal::{RaftLog, owner},
-    opening::{Opening, REVERTING, check_owner, is_foreign, open_log, opening},
-    quorum_state::QuorumState,
+    opening::{
+        Opening, REVERTING, check_not_recovering, check_owner, is_foreign, open_log, opening,
+    },
+    quorum_state::{self, QuorumState},
     state_machine::State,
     types::NodeId,
 };
@@ -29,10 +31,10 @@ use crate::{
 };
 
 /// For the segments and indexes of one log.
-const FILES_MAX: usize = 16;
+pub(super) const FILES_MAX: usize = 16;
 
 /// No checkpoint is removed.
-const HISTORY: History = History {
+pub(super) const HISTORY: History = History {
     bytes: u64::MAX,
     ms: -1,
 };
@@ -63,7 +65,16 @@ pub fn revert(
         let dir = log_dir.to_owned();
         return Err(storage::error::Error::InUse { dir }.into());
     }
+    check_not_recovering(&*disk, log_dir)?;
     if opening(&*disk, log_dir)? != Opening::Ours {
+        let dir = log_dir.join(LOG_NAME);
+        if quorum_state::is_sealed(&*disk, &dir)? {
+            return Err(Error::Setup(format!(
+                "{} belongs to one of several voters of sordini, and its journal (raft.journal) is missing: Apache Kafka could lose \
+                 metadata with this log. Keep the folder, and see \"Damaged metadata\" in docs/storage.md. Nothing has been changed",
+                dir.display()
+            )));
+        }
         return Ok(Reverted::Unchanged);
     }
     let directory = Directory::open(disk.clone(), log_dir, identity, FILES_MAX, now())?;
@@ -111,6 +122,7 @@ fn revert_in(
                 epoch: image.epoch,
             };
         }
+        quorum_state::unseal(log.disk(), log.dir())?;
         journal.remove()?;
     }
     if disk.size(&marker).is_ok() {

@@ -21,11 +21,12 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::{
+    committed::Committed,
     existing_logs::ExistingLogs,
     formatted::{formatted_voters, has_had_other_voters},
     inherited::Inherited,
     journal::{self, Base, Opened, RaftLog},
-    quorum_state::QuorumState,
+    quorum_state::{self, QuorumState},
     types::{
         Membership, NodeId, StoredMembership, Vote, dynamic_membership, is_dynamic, log_id,
         membership_of,
@@ -47,6 +48,9 @@ const LOG: &str = "sordini_replication::controller::opening";
 
 /// In the folder of the metadata log while `sordini migrate revert` writes entries into it that may not be committed.
 pub(super) const REVERTING: &str = "raft.reverting";
+
+/// In the log directory while `sordini metadata recover` replaces the metadata folder. It holds the name under which the old one is kept.
+pub(super) const RECOVERING: &str = ".sordini_recovering";
 
 /// What starting a controller on a directory will do. Its text says it to the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -141,6 +145,7 @@ pub(crate) async fn open(
 ) -> Result<(Arc<MetadataLog>, Entrance), Error> {
     let (home, voters) = (setup.directory.path(), &setup.voters);
     let dir = home.join(LOG_NAME);
+    check_not_recovering(&*setup.disk, home)?;
     let found = opening(&*setup.disk, home)?;
     if matches!(found, Opening::New | Opening::Formatted) {
         check_beginning(setup, directories).await?;
@@ -204,6 +209,16 @@ pub(crate) async fn open(
         take_membership(setup, &log, journal).await?;
     }
     Ok((log, entrance))
+}
+
+pub(super) fn check_not_recovering(disk: &dyn Disk, log_dir: &Path) -> Result<(), Error> {
+    if disk.size(&log_dir.join(RECOVERING)).is_err() {
+        return Ok(());
+    }
+    Err(Error::Setup(format!(
+        "`sordini metadata recover` has not finished with {}: run the same command again",
+        log_dir.display()
+    )))
 }
 
 /// Opens the metadata log of a log directory, or begins it.
@@ -350,6 +365,7 @@ fn unless_foreign(
     );
     let entrance = inherit(setup, log)?;
     if !matches!(entrance, Entrance::Journal(_)) {
+        quorum_state::unseal(log.disk(), log.dir())?;
         opened.0.remove()?;
         setup
             .voters
@@ -435,6 +451,11 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<Entrance, Error> {
         &image,
         membership.clone(),
         term,
+        Committed::open(
+            setup.disk.clone(),
+            setup.directory.path(),
+            &setup.cluster_id,
+        )?,
     ));
     if !is_voter {
         info!(target: LOG, "found the metadata of an observer of Apache Kafka: this controller follows the active one, and has no vote");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{
     journal::{Closed, Failure, Opened, RaftLog, Start, owner},
     opening::{Entrance, Setup},
-    raft,
+    quorum_state, raft,
     state_machine::State,
     takeover,
     types::{Raft, Vote},
@@ -31,7 +31,7 @@ pub(crate) async fn take(
     images: Arc<Images>,
 ) -> Result<Seat, Error> {
     let voters = &setup.voters;
-    let (journal, journal_closed) = journal(setup, entrance, &log).await?;
+    let (journal, journal_closed) = journal(setup, entrance, &log, &images).await?;
     let failure = journal.failure();
     let state = blocking({
         let (images, log, journal, are_several) = (
@@ -40,7 +40,13 @@ pub(crate) async fn take(
             journal.clone(),
             voters.are_several(),
         );
-        move || State::open(images, log, journal, are_several)
+        move || {
+            match are_several {
+                true => quorum_state::seal(log.disk(), log.dir())?,
+                false => quorum_state::unseal(log.disk(), log.dir())?,
+            }
+            State::open(images, log, journal, are_several)
+        }
     })
     .await?;
     if let Some((_, newest)) = setup.metadata_versions {
@@ -66,10 +72,12 @@ async fn journal(
     setup: &Setup,
     entrance: Entrance,
     log: &Arc<MetadataLog>,
+    images: &Arc<Images>,
 ) -> Result<Opened, Error> {
     match entrance {
         Entrance::Journal(opened) => Ok(opened),
         Entrance::Waiting(inherited, directories) => {
+            inherited.committed().follow(images.clone());
             let opened = takeover::run(&setup.voters, inherited, directories).await?;
             // Only now: a node that waits writes nothing of ours into Apache Kafka's folder.
             setup.voters.renew_identity(true).await?;

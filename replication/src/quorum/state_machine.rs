@@ -83,7 +83,7 @@ impl State {
         }
 
         let image = Arc::new(log.load(&images.current().cluster_id)?);
-        images.publish(image.clone());
+        images.publish(image.clone())?;
         let snapshot = newest.map(|checkpoint| {
             let meta = SnapshotMeta {
                 last_log_id: base.applied,
@@ -113,6 +113,11 @@ impl State {
 
     pub(crate) fn image(&self) -> &Arc<ClusterImage> {
         &self.image
+    }
+
+    fn publish(&self) -> Result<(), Error> {
+        let published = self.images.publish(self.image.clone());
+        published.inspect_err(|err| self.raft_log.fail(err.to_string()))
     }
 
     fn append(&mut self, term: u64, batches: &Batches) -> Result<Applied, Error> {
@@ -164,7 +169,8 @@ impl RaftStateMachine<TypeConfig> for State {
             });
             self.applied = Some(entry.log_id);
         }
-        self.images.publish(self.image.clone());
+        self.publish()
+            .map_err(|err| StorageIOError::write_state_machine(AnyError::new(&err)))?;
         Ok(answers)
     }
 
@@ -217,7 +223,8 @@ impl RaftStateMachine<TypeConfig> for State {
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.image = Arc::new(image);
-        self.images.publish(self.image.clone());
+        self.publish()
+            .map_err(|err| StorageIOError::write_state_machine(AnyError::new(&err)))?;
         let snapshot = Snapshot {
             meta: meta.clone(),
             snapshot: Box::new(checkpoint),

@@ -1,7 +1,7 @@
 //! The take-over of a quorum of several voters from Apache Kafka.
 //!
 //! A committed record is in the directories of a majority of the voters. Once this program runs a majority of them, the newest of their
-//! logs has every such record, and Apache Kafka's voters can commit nothing more. Until then a node waits, and changes no file.
+//! logs has every such record, and Apache Kafka's voters can commit nothing more. Until then a node waits, and changes none of Apache Kafka's files.
 //!
 //! 1. The node with the newest log requests the votes of the others that wait. They are kept in `quorum-state`.
 //! 2. It begins its epoch in its log, and sends the log as a checkpoint. The others put that in the place of theirs.
@@ -13,6 +13,9 @@
 //! no majority has had. This program replaces it, but Apache Kafka would take it for committed, and fail on that node.
 //!
 //! A node that comes later gives up its log as soon as it sees a journal that has all of it.
+//!
+//! A directory that was restored from a backup breaks the first premise. So no node takes part with a log below what it has
+//! [seen committed](super::committed).
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -22,6 +25,7 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::{
+    committed::covers,
     inherited::{Inherited, Offer, position_of},
     journal::{Base, Opened},
     types::{LogId, NodeId, Position, Vote},
@@ -81,8 +85,21 @@ pub(super) async fn run(
             followed_at = Some(Instant::now());
         }
         let others = states.borrow_and_update().clone();
+        let committed = step(&inherited, |it| it.committed().save()).await?;
+        // A leader of this program that serves all of it has proven its log. The states that were polled may lag behind the Fetch.
+        let is_proven = voters
+            .watch_observed()
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| !it.is_kafka)
+            && covers(inherited.committed().fetched(), committed);
         let journal = match next_step(
             (voters.node_id(), term, position),
+            if is_proven {
+                Position::default()
+            } else {
+                committed
+            },
             &voters.roster(),
             &others,
         ) {
@@ -118,7 +135,7 @@ pub(super) async fn run(
             next_warning = Instant::now() + WARNING_INTERVAL;
         } else if next_warning <= Instant::now() {
             next_warning += WARNING_INTERVAL;
-            warn_of_standstill(voters, &others);
+            warn_of_standstill(voters, &others, position, committed);
         }
         // This node's own log changes too, if it accepts an offer.
         let _ = tokio::time::timeout(POLL_INTERVAL, states.changed()).await;
@@ -149,16 +166,19 @@ async fn poll(
     }
 }
 
-/// What the node `own`, in its term and with the end of its log, does about the states of the `others`.
+/// What the node `own`, in its term and with the end of its log, does about the states of the `others`. No log counts that lacks
+/// anything up to `committed`.
 fn next_step(
     own: (NodeId, u64, Position),
+    committed: Position,
     roster: &Roster,
     others: &BTreeMap<NodeId, State>,
 ) -> Step {
     let (own_id, mut highest, own_position) = own;
-    let mut is_newest = true;
+    let mut is_newest = covers(own_position, committed);
     for (id, state) in others {
         match state {
+            State::Member { log: Some(log), .. } if !covers(log.position, committed) => (),
             State::Member { log: Some(log), .. }
                 if position_of(&log.base) == Some(own_position) =>
             {
@@ -261,7 +281,37 @@ async fn step<T: Send + 'static>(
     blocking(move || work(&inherited)).await
 }
 
-fn warn_of_standstill(voters: &Voters, others: &BTreeMap<NodeId, State>) {
+fn warn_of_standstill(
+    voters: &Voters,
+    others: &BTreeMap<NodeId, State>,
+    own: Position,
+    committed: Position,
+) {
+    let end_of = |id: &NodeId| match others.get(id) {
+        Some(State::Waiting { position, .. }) => Some(*position),
+        Some(State::Member { log: Some(log), .. }) => Some(log.position),
+        _ => None,
+    };
+    let (present, absent): (Vec<NodeId>, Vec<NodeId>) = voters
+        .others()
+        .into_iter()
+        .partition(|id| end_of(id).is_some());
+    let ends: Vec<Position> = present.iter().filter_map(end_of).chain([own]).collect();
+    let is_majority = voters.roster().is_majority(|id| !absent.contains(&id));
+    if is_majority && !ends.iter().any(|end| covers(*end, committed)) {
+        let newest = ends.into_iter().max().unwrap_or(own);
+        let advice = match absent.is_empty() {
+            true => "Put back the metadata folder that was replaced".to_owned(),
+            false => format!("Start sordini on the voters {absent:?}, which may have them"),
+        };
+        warn!(
+            "there is no active controller, and no take-over: this node has seen the metadata committed up to offset {} in epoch {}, \
+             and the newest log of the voters that run sordini ends at offset {} in epoch {}. The records between are missing, as after \
+             a restore from a backup. {advice}. If no disk has them any more, see `sordini metadata recover` in docs/recovery.md",
+            committed.end_offset, committed.epoch, newest.end_offset, newest.epoch
+        );
+        return;
+    }
     let describe = |id: NodeId| match others.get(&id) {
         Some(State::Waiting { .. }) => format!("node {id} waits too"),
         Some(State::Member { log: Some(_), .. }) => {
@@ -330,13 +380,31 @@ mod tests {
         assert_eq!(step_of(2, [(1, member(at(7, 90), at(7, 99)))]), Step::Wait);
     }
 
+    #[test]
+    fn no_node_claims_with_a_log_below_what_it_has_seen_committed() {
+        let (term, position) = (7, at(7, 50));
+        let step = |committed| step_after(committed, 2, [(1, State::Waiting { term, position })]);
+        assert_eq!(step(OWN), Step::Claim(7));
+        for committed in [at(7, 101), at(6, 101), at(8, 90)] {
+            assert_eq!(step(committed), Step::Wait);
+        }
+    }
+
     fn step_of<const N: usize>(id: NodeId, others: [(NodeId, State); N]) -> Step {
+        step_after(Position::default(), id, others)
+    }
+
+    fn step_after<const N: usize>(
+        committed: Position,
+        id: NodeId,
+        others: [(NodeId, State); N],
+    ) -> Step {
         let roster = Roster {
             sets: vec![[1, 2, 3].into()],
             addresses: BTreeMap::new(),
             is_dynamic: false,
         };
-        next_step((id, OWN.epoch, OWN), &roster, &others.into())
+        next_step((id, OWN.epoch, OWN), committed, &roster, &others.into())
     }
 
     const fn at(epoch: u64, end_offset: i64) -> Position {

@@ -261,3 +261,55 @@ fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
         .map(|(name, path)| (name, fs::read(path).unwrap()))
         .collect()
 }
+
+/// Node 1 has fetched more than its log has, and node 2 has got a backup.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_take_over_goes_below_what_a_node_has_seen_committed() {
+    let mut cluster = Cluster::new(3);
+    write_as_kafka(&cluster, 1, &[], 3);
+    write_as_kafka(&cluster, 2, &[(3, "first")], 3);
+    write_as_kafka(&cluster, 3, COMMITTED, 3);
+    let seen = format!("{} 3 4\n", identity(1).cluster_id);
+    fs::write(cluster.dir(1).join(".sordini_committed"), seen).unwrap();
+    let before = files(cluster.dir(1));
+    let starting = [1, 2].map(|id| (id, cluster.begin_to_start(id)));
+    cluster.wait_for_responses(1, 20).await;
+    assert_eq!(files(cluster.dir(1)), before);
+    cluster.start(3).await;
+    for (id, starting) in starting {
+        cluster.started(id, starting).await;
+    }
+    cluster.agree_on("last", "committed").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn apache_kafka_can_read_the_quorum_state_of_one_of_several_voters_only_after_revert() {
+    let mut cluster = Cluster::new(3);
+    let state =
+        |cluster: &Cluster, id| fs::read_to_string(cluster.dir(id).join(LOG).join("quorum-state"));
+    cluster.start_alone(1).await;
+    cluster.kill(1).await;
+    assert!(state(&cluster, 1).is_err());
+    cluster.start_all().await;
+    cluster.decide(cluster.active().await, "last", "1").await;
+    cluster.agree_on("last", "1").await;
+    cluster.kill_all(&[1, 2, 3]).await;
+    for id in cluster.ids() {
+        let sealed = state(&cluster, id).unwrap();
+        assert!(
+            sealed.contains(r#""data_version":-1"#) && sealed.contains("migrate revert"),
+            "{sealed}"
+        );
+    }
+    back(&cluster, 1, 33).unwrap();
+    let real = state(&cluster, 1).unwrap();
+    assert!(
+        real.contains(r#""data_version":0"#) && !real.contains("sordini"),
+        "{real}"
+    );
+
+    fs::remove_file(cluster.dir(2).join(LOG).join("raft.journal")).unwrap();
+    let why = back(&cluster, 2, 33).unwrap_err().to_string();
+    assert!(why.contains("(raft.journal) is missing"), "{why}");
+}

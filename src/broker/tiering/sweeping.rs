@@ -5,7 +5,10 @@
 
 use std::{collections::HashSet, ops::ControlFlow, sync::Arc};
 
-use replication::{cluster::ClusterImage, partition::Partition, partitions::is_tiered};
+use replication::{
+    cluster::ClusterImage, controller::restore::keeps_remote_segments, partition::Partition,
+    partitions::is_tiered,
+};
 use tiered::{
     index::{Index, Summary},
     metadata::TOPIC,
@@ -70,7 +73,7 @@ impl Tiering {
                     .is_some_and(|it| it.leader == self.broker.node_id())
         };
         summaries.retain(|it| {
-            is_abandoned(&image, it.partition)
+            self.is_abandoned(&image, it.partition)
                 && self.metadata_partition(it.partition).is_ok_and(is_led)
         });
         Ok(summaries)
@@ -107,7 +110,7 @@ impl Tiering {
             return Ok(());
         }
         // A broker with a newer image may have copied them, of a topic that this one has not heard of yet.
-        match is_abandoned(&*self.current_image().await?, id) {
+        match self.is_abandoned(&*self.current_image().await?, id) {
             true => self.record_at_once(id, &new, State::DeleteStarted).await,
             false => Err(Error::Superseded),
         }
@@ -133,6 +136,14 @@ impl Tiering {
         Ok(())
     }
 
+    fn is_abandoned(&self, image: &ClusterImage, id: PartitionId) -> bool {
+        // The configuration follows the image a moment later, and a recovery brings the setting together with the missing topics.
+        let is_kept =
+            keeps_remote_segments(image) || self.broker.config().keeps_abandoned_remote_segments();
+        let topic = image.topic_by_id(id.topic_id);
+        !is_kept && topic.is_none_or(|topic| !is_tiered(image, topic))
+    }
+
     async fn current_image(&self) -> Result<Arc<ClusterImage>, Error> {
         let image = self.broker.current_image().await;
         image.ok_or_else(|| Error::Unavailable("there is no active controller".to_owned()))
@@ -150,12 +161,6 @@ impl Tiering {
         };
         self.blocking(collect).await
     }
-}
-
-fn is_abandoned(image: &ClusterImage, id: PartitionId) -> bool {
-    image
-        .topic_by_id(id.topic_id)
-        .is_none_or(|topic| !is_tiered(image, topic))
 }
 
 fn oldest(index: &Index, id: PartitionId) -> Result<Vec<Segment>, Error> {

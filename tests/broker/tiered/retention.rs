@@ -90,6 +90,24 @@ fn a_deleted_topic_leaves_the_bucket_and_its_successor_stays() {
 }
 
 #[test]
+fn a_deleted_topic_stays_in_the_bucket_while_abandoned_segments_are_kept() {
+    const BROKER: i8 = 4;
+    let cluster = Cluster::one(&[]);
+    let keep = |value| {
+        let configs = [("sordini.remote.log.keep.abandoned", value)];
+        assert_eq!(cluster.alter(BROKER, "", &configs), Ok(()));
+    };
+    cluster.create_offloaded(3);
+    let segments = cluster.remote_segments("t").len();
+    keep("true");
+    cluster.delete_topic("t");
+    cluster.pass_rounds(1);
+    assert_eq!(cluster.remote_segments("t").len(), segments);
+    keep("false");
+    cluster.until_bucket_has(&[]);
+}
+
+#[test]
 fn without_copying_the_bucket_is_still_read_and_still_expires() {
     let cluster = Cluster::one(&[]);
     let mut t = cluster.create_offloaded(2);

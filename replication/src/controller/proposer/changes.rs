@@ -16,6 +16,7 @@ use crate::{
     error::Error,
     quorum::{
         formatted::note_other_voters,
+        quorum_state::seal,
         types::{NodeId, nodes_at},
         voters::address_of,
     },
@@ -45,7 +46,11 @@ impl Proposer {
         match change {
             Change::AddLearner(node) => {
                 let (disk, home) = (self.config.disk.clone(), self.config.directory.clone());
-                blocking(move || note_other_voters(&*disk, home.path())).await?;
+                blocking(move || {
+                    seal(&*disk, &home.path().join(crate::metadata::log::LOG_NAME))?;
+                    note_other_voters(&*disk, home.path())
+                })
+                .await?;
                 voters.become_several();
                 return self.set_address(Some(&node)).await;
             }

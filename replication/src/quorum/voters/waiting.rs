@@ -35,7 +35,7 @@ pub(super) async fn run(voters: Voters, member: Member) {
                 let others = voters.ask_those_who_answer().await;
                 let own = voters.stand(&member, None).await;
                 if let Some(why) = reason(voters.node_id(), own, others) {
-                    warn!(target: LOG, "there is no active controller: {why}");
+                    warn!(target: LOG, "there is no active controller: {why}. If the metadata of a majority is lost for good, see `sordini metadata recover` in docs/recovery.md");
                 }
             }
         }

@@ -1,0 +1,436 @@
+//! `sordini metadata recover`: compares what is left of the metadata, and makes a new quorum from the newest source.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use chrono::DateTime;
+use clap::{Args, Subcommand};
+use config::{Config, Sources};
+use protocol::records::control::{KRaftVersionFeature, VoterEndpoint, VoterNode};
+use replication::controller::restore::{self, Plan, Source};
+use storage::{
+    directory, disk,
+    properties::{Identity, decode_uuid, encode_uuid},
+};
+use uuid::Uuid;
+
+use crate::{Failure, console::Console, table};
+
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Make a new quorum from what is left of the metadata. Run it on stopped controllers. Without --confirm it changes nothing
+    Recover(Recover),
+}
+
+#[derive(Debug, Args)]
+struct Recover {
+    /// The node's file
+    #[arg(short, long, value_name = "server.properties")]
+    config: PathBuf,
+    /// Another source: a copy of a metadata folder, or a checkpoint file; may be repeated
+    #[arg(long, value_name = "path")]
+    from: Vec<PathBuf>,
+    /// The voters of the new quorum. The default is controller.quorum.voters, or else this node alone
+    #[arg(
+        long,
+        value_name = "id[@host:port:directory-id],...",
+        value_delimiter = ','
+    )]
+    voters: Vec<String>,
+    /// Replace this node's metadata. A run without this option prints the token
+    #[arg(long, value_name = "token")]
+    confirm: Option<String>,
+}
+
+pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    let Action::Recover(options) = options.action;
+    // The command runs on the node, so the node's variables count, as they do for a start.
+    let config = Config::load(&Sources::of_process(
+        Some(options.config.clone()),
+        Vec::new(),
+    ))
+    .map_err(|err| refused(err.to_string().replace('\n', "; ")))?;
+    let (identity, directory_id) = identify(&config)?;
+    let sources = read_sources(&options, &config, &identity.cluster_id, console)?;
+    // Of equal sources the first is taken.
+    let Some(newest) = sources.iter().rev().max_by_key(|it| it.position()) else {
+        return Err(refused(
+            "This node has no metadata. Name copies of other nodes' metadata folders, or backups, with --from.",
+        ));
+    };
+    if options.confirm.is_none() {
+        for line in comparison(&sources, newest, &config) {
+            console.line(&line)?;
+        }
+    }
+    let (voters, is_static) = voters(&options.voters, &config, newest, directory_id)?;
+    let plan = Plan::new(newest, &voters, is_static).map_err(refused)?;
+    let ids: Vec<i32> = voters.iter().map(|it| it.voter_id).collect();
+    let Some(token) = &options.confirm else {
+        let names: Vec<String> = voters.iter().map(|it| name_of(it, is_static)).collect();
+        let is_own = newest.path.parent() == Some(&config.metadata_log_dir);
+        let from = match is_own && ids == [config.node_id] {
+            true => String::new(),
+            false => format!(" --from {}", quoted(&newest.path.to_string_lossy())),
+        };
+        console.paragraph(&format!(
+            "Nothing has been changed. Stop all controllers, and copy the newest source to each of the voters {ids:?} before you go \
+             on. Then run this on each, with its own paths:"
+        ))?;
+        return console.paragraph(&format!(
+            "  sordini metadata recover --config {}{from} --voters {} --confirm {}",
+            quoted(&options.config.to_string_lossy()),
+            quoted(&names.join(",")),
+            plan.token()
+        ));
+    };
+    if !ids.contains(&config.node_id) {
+        return Err(refused(format!(
+            "Node {} is not one of the voters {ids:?}. Nothing has been changed.",
+            config.node_id
+        )));
+    }
+    if token != plan.token() {
+        return Err(refused(format!(
+            "The token is {token}, and the newest source here, {}, gives {} with these voters. All voters need the same source and the \
+             same --voters. If this node has been recovered already, it is ready. Otherwise compare the sources again, without \
+             --confirm. Nothing has been changed.",
+            newest.path.display(),
+            plan.token()
+        )));
+    }
+    let kept = plan.install(&disk::real(), &config.metadata_log_dir, &identity);
+    console.line(&format!(
+        "Recovered node {}. Its former metadata is kept in {}. Start the voters {ids:?} when all of them are recovered. Do not start \
+         another controller with its old metadata folder.",
+        config.node_id,
+        kept.map_err(refused)?.display()
+    ))
+}
+
+fn refused(why: impl ToString) -> Failure {
+    Failure::Refused(why.to_string())
+}
+
+/// The stopped controller, and the id of its metadata directory.
+fn identify(config: &Config) -> Result<(Identity, Uuid), Failure> {
+    let (node_id, home, disk) = (config.node_id, &config.metadata_log_dir, disk::real());
+    if !config.is_controller {
+        return Err(refused(format!(
+            "Node {node_id} is only a broker. Run the command on a controller."
+        )));
+    }
+    if let Some(dir) = config
+        .log_dirs
+        .iter()
+        .chain([home])
+        .find(|it| directory::is_in_use(&*disk, it))
+    {
+        return Err(refused(format!(
+            "A process uses {}. Stop node {node_id} first.",
+            dir.display()
+        )));
+    }
+    let Some(cluster_id) = directory::cluster_id(&*disk, home).map_err(refused)? else {
+        return Err(refused(format!(
+            "{} is not formatted. Run `sordini storage format --ignore-formatted --no-initial-controllers` with the cluster's id, which \
+             is in the meta.properties of any other node.",
+            home.display()
+        )));
+    };
+    let directory_id = directory::id(&*disk, home).map_err(refused)?;
+    Ok((
+        Identity {
+            cluster_id,
+            node_id,
+        },
+        directory_id.unwrap_or_default(),
+    ))
+}
+
+fn read_sources(
+    options: &Recover,
+    config: &Config,
+    cluster_id: &str,
+    console: &mut Console,
+) -> Result<Vec<Source>, Failure> {
+    let mut sources = Vec::new();
+    let own = restore::own_folder(&*disk::real(), &config.metadata_log_dir).map_err(refused)?;
+    if own.exists() {
+        match Source::read(&own, cluster_id) {
+            Ok(source) => sources.extend(source),
+            // Damage may be why the command is run.
+            Err(replication::error::Error::Corrupt(why)) => {
+                console.error(&format!("This node's own metadata cannot be used: {why}"))
+            }
+            Err(err) => return Err(refused(err)),
+        }
+    }
+    // After a run that broke off, the node's folder is half replaced, and `own` is what it was.
+    let replaced = own
+        .with_file_name("__cluster_metadata-0")
+        .canonicalize()
+        .ok();
+    let is_replaced = |path: &Path| replaced.is_some() && path.canonicalize().ok() == replaced;
+    for path in &options.from {
+        if is_replaced(path) || is_replaced(&path.join("__cluster_metadata-0")) {
+            continue;
+        }
+        let source = Source::read(path, cluster_id).map_err(refused)?;
+        sources.push(source.ok_or_else(|| {
+            refused(format!("{} has no metadata. Name a metadata folder, or a checkpoint file under its original name.", path.display()))
+        })?);
+    }
+    Ok(sources)
+}
+
+/// The table of the sources, and what the newest may lack.
+fn comparison(sources: &[Source], newest: &Source, config: &Config) -> Vec<String> {
+    let time = |source: &Source| {
+        let time = DateTime::from_timestamp_millis(source.image.timestamp);
+        table::or_dash(time.map(|it| format!("{}Z", it.naive_utc()).replace(' ', "T")))
+    };
+    let row = |it: &Source| {
+        let (epoch, end_offset) = it.position();
+        vec![
+            it.path.display().to_string(),
+            epoch.to_string(),
+            end_offset.to_string(),
+            it.committed.to_string(),
+            time(it),
+            it.image.topic_count().to_string(),
+        ]
+    };
+    let headings = [
+        "SOURCE",
+        "EPOCH",
+        "END-OFFSET",
+        "COMMITTED",
+        "LAST-RECORD",
+        "TOPICS",
+    ];
+    let columns = headings.map(|it| table::growing(it, it.len()));
+    let rows: Vec<_> = sources.iter().map(row).collect();
+    let mut lines = table::lines(&columns, &rows);
+    lines.push(String::new());
+    lines.extend(
+        sources
+            .iter()
+            .flat_map(|it| &it.damage)
+            .map(|it| format!("Skipped: {it}")),
+    );
+    lines.push(format!("The newest source is {}.", newest.path.display()));
+    if !newest.has_cluster_id {
+        lines.push("It does not name its cluster. Check that it is this one's.".to_owned());
+    }
+    if newest.committed < newest.position().1 {
+        lines.push(format!(
+            "Its records from offset {} on may not have been committed. They are kept.",
+            newest.committed
+        ));
+    }
+    lines.push(format!(
+        "Changes after {} may be missing: topics, partitions, reassignments, settings, ACLs and credentials.",
+        time(newest)
+    ));
+    let others = sources.iter().flat_map(|it| it.image.topics());
+    let others = others.filter(|it| newest.image.topic_by_id(it.id).is_none());
+    let others: BTreeSet<&str> = others.map(|it| &*it.name).collect();
+    if !others.is_empty() {
+        lines.push(format!(
+            "Only older sources have these topics, which may have been deleted: {}",
+            Vec::from_iter(others).join(", ")
+        ));
+    }
+    let unknown = unknown_logs(config, newest);
+    if !unknown.is_empty() {
+        lines.push(format!(
+            "It does not know these logs on this node, which the broker will rename to *-stray and keep: {}",
+            Vec::from_iter(unknown).join(", ")
+        ));
+    }
+    lines
+}
+
+/// The partitions on this node's disks that `source` does not have here, or has under another topic id.
+fn unknown_logs(config: &Config, source: &Source) -> BTreeSet<String> {
+    let folders = config
+        .log_dirs
+        .iter()
+        .flat_map(fs::read_dir)
+        .flatten()
+        .flatten();
+    let unknown = folders.filter_map(|folder| {
+        let name = folder.file_name().into_string().ok()?;
+        let (topic, index) = name.rsplit_once('-')?;
+        let index: i32 = index.parse().ok()?;
+        let text = fs::read_to_string(folder.path().join("partition.metadata")).unwrap_or_default();
+        let id = text
+            .lines()
+            .find_map(|it| decode_uuid(it.strip_prefix("topic_id:")?.trim()));
+        let known = source
+            .image
+            .topic(topic)
+            .filter(|it| id.is_none_or(|id| id == it.id));
+        let known = known.and_then(|it| it.partitions.get(&index));
+        let is_known = known.is_some_and(|it| it.replicas.contains(&config.node_id));
+        (!is_known && topic != "__cluster_metadata" && folder.path().is_dir()).then(|| name.clone())
+    });
+    unknown.collect()
+}
+
+/// The voters that `names` ask for, by id, and whether the configuration says where they are.
+fn voters(
+    names: &[String],
+    config: &Config,
+    source: &Source,
+    directory_id: Uuid,
+) -> Result<(Vec<VoterNode>, bool), Failure> {
+    let own = config.node_id;
+    let mut configured: Vec<i32> = config
+        .controller_quorum_voters
+        .iter()
+        .map(|it| it.id)
+        .collect();
+    configured.sort_unstable();
+    let is_unlisted = configured.is_empty();
+    if is_unlisted {
+        configured.push(own);
+    }
+    let listener = config
+        .controller_listener_name
+        .as_deref()
+        .unwrap_or_default();
+    let mut voters = Vec::new();
+    for name in names {
+        voters.push(parse(name, listener).ok_or_else(|| {
+            refused(format!(
+                "--voters: {name} is neither an id nor id@host:port:directory-id."
+            ))
+        })?);
+    }
+    if names.is_empty() {
+        voters.extend(configured.iter().map(|id| voter(*id)));
+    }
+    voters.sort_by_key(|it| it.voter_id);
+    let ids: Vec<i32> = voters.iter().map(|it| it.voter_id).collect();
+    if ids.windows(2).any(|it| it[0] == it[1]) {
+        return Err(refused("--voters names a node twice."));
+    }
+    let is_static = ids == configured
+        && voters.iter().all(|it| it.endpoints.is_empty())
+        && (!is_unlisted
+            || config.controller_quorum_bootstrap_servers.is_empty()
+            || source.image.kraft_version() == 0);
+    if !is_static && source.image.kraft_version() == 0 {
+        return Err(refused(format!(
+            "This quorum is static. Name exactly the nodes {ids:?} in controller.quorum.voters of each of them, and only ids in --voters."
+        )));
+    }
+    for voter in &mut voters {
+        let id = voter.voter_id;
+        let recorded = restore::recorded_voters(source)
+            .iter()
+            .find(|it| it.voter_id == id);
+        if let Some(listed) = config
+            .controller_quorum_voters
+            .iter()
+            .find(|it| is_static && it.id == id)
+        {
+            // The first leader records the directory ids, of which some may be new.
+            voter.endpoints = vec![endpoint(listener, &listed.host, listed.port)];
+        } else if voter.endpoints.is_empty() {
+            let endpoints = recorded.iter().flat_map(|it| &it.endpoints);
+            voter.endpoints = endpoints
+                .filter(|it| it.name == listener)
+                .cloned()
+                .collect();
+            let recorded = recorded.map(|it| it.voter_directory_id);
+            voter.voter_directory_id = if id == own {
+                directory_id
+            } else {
+                recorded.unwrap_or_default()
+            };
+        }
+        if !is_static && (voter.endpoints.is_empty() || voter.voter_directory_id.is_nil()) {
+            return Err(refused(format!(
+                "The source does not describe node {id}. Name it as {id}@host:port:directory-id, with the directory.id in its meta.properties."
+            )));
+        }
+        if !is_static && id == own && voter.voter_directory_id != directory_id {
+            return Err(refused(format!(
+                "Node {own} has the directory id {}. Name that in --voters, and begin again without --confirm.",
+                encode_uuid(directory_id)
+            )));
+        }
+    }
+    Ok((voters, is_static))
+}
+
+fn voter(voter_id: i32) -> VoterNode {
+    VoterNode {
+        voter_id,
+        k_raft_version_feature: KRaftVersionFeature {
+            min_supported_version: 0,
+            max_supported_version: 1,
+        },
+        ..VoterNode::default()
+    }
+}
+
+fn endpoint(listener: &str, host: &str, port: u16) -> VoterEndpoint {
+    VoterEndpoint {
+        name: listener.to_owned(),
+        host: host.to_owned(),
+        port,
+    }
+}
+
+fn parse(name: &str, listener: &str) -> Option<VoterNode> {
+    let (id, place) = name
+        .split_once('@')
+        .map_or((name, None), |(id, it)| (id, Some(it)));
+    let mut voter = voter(id.parse().ok().filter(|id| 0 <= *id)?);
+    if let Some(place) = place {
+        let (address, directory_id) = place.rsplit_once(':')?;
+        let (host, port) = address.rsplit_once(':')?;
+        let host = Some(host.trim_matches(['[', ']'])).filter(|it| !it.is_empty())?;
+        voter.endpoints = vec![endpoint(listener, host, port.parse().ok()?)];
+        voter.voter_directory_id = decode_uuid(directory_id)?;
+    }
+    Some(voter)
+}
+
+/// The voter as `--voters` takes it.
+fn name_of(voter: &VoterNode, is_static: bool) -> String {
+    match voter.endpoints.first().filter(|_| !is_static) {
+        Some(it) => format!(
+            "{}@{}:{}:{}",
+            voter.voter_id,
+            it.host,
+            it.port,
+            encode_uuid(voter.voter_directory_id)
+        ),
+        None => voter.voter_id.to_string(),
+    }
+}
+
+/// One word for a shell.
+fn quoted(word: &str) -> String {
+    match word
+        .chars()
+        .all(|it| it.is_ascii_alphanumeric() || "/._-@:,".contains(it))
+    {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
