@@ -17,7 +17,7 @@ const NAMES_MAX: usize = 10;
 /// Topics that cannot be created as the configuration says, or that have fewer replicas than it requires.
 pub(crate) fn of_replication(config: &Config, image: &ClusterImage) -> Vec<String> {
     // Remote brokers may still be starting. A topic that cannot be created then is logged when a client requests it.
-    let is_alone = config.is_whole_quorum();
+    let is_alone = config.is_broker && config.is_whole_quorum();
     // The last stands for any topic that a client may name.
     let topics = [topic_name::OFFSETS, topic_name::TRANSACTIONS, ""].into_iter();
     let missing = topics.filter(|name| is_alone && image.topic(name).is_none());
@@ -183,6 +183,14 @@ mod tests {
             ("controller.quorum.voters", "1@a:1,2@b:1,3@c:1"),
         ]);
         assert_eq!(of_replication(&one_of_three, &image), [""; 0]);
+        let only_controller = config(&[
+            ("offsets.topic.replication.factor", "3"),
+            ("process.roles", "controller"),
+            ("controller.listener.names", "CONTROLLER"),
+            ("listeners", "CONTROLLER://:0"),
+            ("controller.quorum.voters", "1@a:1"),
+        ]);
+        assert_eq!(of_replication(&only_controller, &image), [""; 0]);
         for (offset, name) in [(1, topic_name::OFFSETS), (2, topic_name::TRANSACTIONS)] {
             create(&mut image, offset, name);
         }
