@@ -17,6 +17,7 @@
 //! and this binary replaces `getrandom`.
 
 #![cfg(target_os = "linux")]
+#![allow(clippy::print_stdout, reason = "a seed's trace is its output")]
 
 #[path = "../../../storage/tests/storage/faulty.rs"]
 #[allow(dead_code, reason = "a part of it is used here")]
@@ -79,7 +80,6 @@ fn a_replaced_disk_that_votes_is_found() {
     let loses =
         |seed: &u64| run(*seed, true).is_err_and(|it| it.contains("lacks the acknowledged"));
     let seed = (LOSES_A_TOPIC..LOSES_A_TOPIC + 200).find(loses);
-    println!("LOSES_A_TOPIC: {seed:?}");
     run(seed.expect("a seed that loses a topic"), false).unwrap();
 }
 
