@@ -352,12 +352,16 @@ impl Broker {
         }
         drop(applied);
         self.quotas.follow(image);
-        if let Some(before) = self.partitions.applied_image() {
-            self.departures.note(&before, image, Instant::now());
-            self.record_changes(&before, image);
-            self.history.note_fencings(&before, image);
+        let before = self.partitions.applied_image();
+        if let Some(before) = &before {
+            self.departures.note(before, image, Instant::now());
+            self.record_changes(before, image);
+            self.history.note_fencings(before, image);
         }
         self.partitions.apply(image, clock::now());
+        if before.is_some_and(|it| it.brokers != image.brokers) {
+            self.isr_updates.note_broker_change();
+        }
         self.groups.follow(image);
         self.transactions.runtime().follow(image);
         self.shares.coordinator().follow(image);

@@ -41,6 +41,7 @@ pub(crate) struct IsrUpdates {
     /// Partitions that propose a new ISR.
     wanting: Mutex<Wanting>,
     news: Notify,
+    broker_changes: Notify,
     pub(crate) shrinks: AtomicU64,
     pub(crate) expands: AtomicU64,
     pub(crate) failed_updates: AtomicU64,
@@ -57,6 +58,11 @@ impl IsrUpdates {
         wanting.insert((name.topic_id, name.index), Arc::clone(partition));
         drop(wanting);
         self.news.notify_one();
+    }
+
+    /// A follower may have restarted. Its leaders do not wait for the next periodic check.
+    pub(crate) fn note_broker_change(&self) {
+        self.broker_changes.notify_one();
     }
 
     fn take(&self) -> Wanting {
@@ -80,6 +86,7 @@ pub(crate) async fn keep(broker: &Broker) {
         tokio::select! {
             () = broker.isr_updates().news.notified(), if !has_failed => (),
             () = tokio::time::sleep(PAUSE), if has_failed => (),
+            () = broker.isr_updates().broker_changes.notified() => look_for_laggards(broker, lag_max),
             _ = looks.tick() => look_for_laggards(broker, lag_max),
         }
         let sent = call(broker).await;

@@ -181,13 +181,17 @@ impl Reports {
         })
     }
 
-    /// Have all replicas reported? A log that is gone may be on a disk that is only not mounted. If that holds for all the last known
-    /// replicas, the operator decides.
+    /// Have all replicas on registered brokers reported? A log that is gone may be on a disk that is only not mounted. If that holds for
+    /// all the last known replicas, the operator decides.
     fn are_complete(&self, image: &ClusterImage, key: (Uuid, i32), of: &PartitionInfo) -> bool {
         let report = |id: &i32| self.of(image, *id, key, of);
         let has_log = |id: &i32| report(id).is_some_and(|it| it.log.is_some());
         let last_known = &of.last_known_eligible_leader_replicas;
-        of.replicas.iter().all(|id| report(id).is_some())
+        let mut registered = of
+            .replicas
+            .iter()
+            .filter(|id| image.brokers.contains_key(id));
+        registered.all(|id| report(id).is_some())
             && (last_known.is_empty() || last_known.iter().any(has_log))
     }
 
@@ -244,15 +248,19 @@ impl Intact {
                 topics: has_lost_power.then_some(note.synced_topics),
             })
         });
-        claims.reduce(|one, other| one?.and(other?))?
+        claims.reduce(|one, other| Some(one?.and(other?)))?
     }
 
-    fn and(self, other: Intact) -> Option<Intact> {
+    fn and(self, other: Intact) -> Intact {
         let topics = match (self.topics, other.topics) {
             (Some(one), Some(other)) => Some(&one & &other),
             (one, other) => one.or(other),
         };
-        (self.broker_epoch == other.broker_epoch).then_some(Intact { topics, ..other })
+        Intact {
+            // If they differ, one directory is an old copy, and its epoch is the lower one.
+            broker_epoch: self.broker_epoch.min(other.broker_epoch),
+            topics,
+        }
     }
 
     /// What a replica of the topic may have lost, if the broker's last registration has this epoch.
@@ -346,6 +354,31 @@ mod tests {
              fence 1
              show orders-0 => leader 2 epoch 1 isr [2, 3]"
         ));
+    }
+
+    #[test]
+    fn no_election_waits_for_a_broker_that_is_unregistered() {
+        check(&format!(
+            "{CLUSTER}
+             unregister 3
+             register 1 tail
+             register 2 tail
+             unfence 1
+             unfence 2
+             report 1 orders-0 5 0:0
+             report 2 orders-0 8 0:0
+             leader orders-0 => 2"
+        ));
+    }
+
+    #[test]
+    fn directories_of_different_registrations_are_an_old_disk() {
+        let of = |broker_epoch| Intact {
+            broker_epoch,
+            topics: None,
+        };
+        assert_eq!(of(7).and(of(7)).loss(Some(7), Uuid::nil()), Loss::None);
+        assert_eq!(of(7).and(of(5)).loss(Some(7), Uuid::nil()), Loss::Disk);
     }
 
     #[test]

@@ -114,6 +114,7 @@ impl Partition {
                 let is_empty = log.start_offset() == end;
                 // The leader's log may begin inside a batch. The leader sends the whole batch.
                 if is_empty && base_offset < end && end < first.header().next_offset() {
+                    self.high_watermark.reset(base_offset);
                     log.truncate_fully(base_offset, now)?;
                 }
                 log.append_assigned(batches, now)?;
@@ -335,6 +336,34 @@ mod tests {
         follower.lead(leadership(2, 5), 0);
         let position = fetch(&follower, &leader, 5);
         assert_eq!((position.offset, position.last_epoch), (2, 5));
+    }
+
+    #[test]
+    fn a_bad_response_that_begins_below_an_empty_log_breaks_no_invariant() {
+        let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (leader, follower) = (partition(dirs.0.path()), partition(dirs.1.path()));
+        let mut batch = Builder::new();
+        for _ in 0..3 {
+            batch.push(0, None, Some(b"value"), &[]);
+        }
+        let batch = batch.build().unwrap();
+        leader.append_own(&batch, 3, Origin::Client, 0).unwrap();
+        follower.lead(leadership(2, 4), 0);
+        follower.log().truncate_fully(1, 0).unwrap();
+        follower.high_watermark.reset(1);
+
+        let wanted = Wanted {
+            leader_epoch: 4,
+            position: follower.position(),
+        };
+        let state = LeaderState {
+            high_watermark: 3,
+            log_start_offset: 1,
+        };
+        let overlapping = [batch.clone(), batch];
+        let appended = follower.append_fetched(&wanted, &overlapping, state, 0);
+        assert!(appended.is_err());
+        assert_eq!(fetch(&follower, &leader, 4).offset, 3);
     }
 
     /// Nobody asks a follower how far consumers may read, which is when a leader forgets them.

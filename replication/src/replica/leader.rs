@@ -213,11 +213,17 @@ impl Leader {
         found
     }
 
-    /// A broker is fenced, stops or is gone: the watermark no longer waits for it to join.
+    /// A broker is fenced, stops or is gone: the watermark no longer waits for it to join. If the controller has left it in the ISR,
+    /// because a kill has taken no record from it, it lags until it fetches again. It may need minutes to open its logs.
     pub fn lose(&mut self, broker_id: i32) {
-        for follower in &mut self.followers {
-            if follower.id == broker_id && follower.standing == Standing::Close {
-                follower.standing = Standing::Out;
+        for follower in self.followers.iter_mut().filter(|it| it.id == broker_id) {
+            match follower.standing {
+                Standing::Close => follower.standing = Standing::Out,
+                Standing::InSync => {
+                    (follower.end_offset, follower.fetched) = (None, None);
+                    follower.caught_up_at = None;
+                }
+                Standing::Leaving | Standing::Out | Standing::Joining => (),
             }
         }
     }
@@ -422,6 +428,17 @@ mod tests {
              append 15      = 10: 2 Close 5";
         check(&format!("{close}\n lose 2 = 15: 2 Out 5"));
         check(&format!("{close}\n at 31 = 15: 2 Out 5"));
+    }
+
+    #[test]
+    fn a_member_of_the_isr_that_has_restarted_lags_until_it_fetches() {
+        let lost = "lead 1,2 isr=1,2 = 0: 2 InSync -
+             fetch 2 0        = 0: 2 InSync 0
+             lose 2           = 0: 2 InSync -";
+        check(&format!("{lost}\n at 1 = 0: 2 Leaving - wants 1"));
+        check(&format!(
+            "{lost}\n fetch 2 0 = 0: 2 InSync 0\n at 1 = 0: 2 InSync 0"
+        ));
     }
 
     #[test]
