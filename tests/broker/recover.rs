@@ -74,6 +74,42 @@ fn three_voters_go_on_from_a_backup_and_keep_all_records() {
     assert!(has_stray(&cluster, 1, "later-0"));
 }
 
+/// A backup was put in the place of the folder, and the node has gone on from it.
+#[test]
+fn the_operator_chooses_between_two_histories_and_no_recovery_repeats_the_epochs_of_another() {
+    let mut cluster = Nodes::new();
+    let alone = format!("controller.quorum.voters=1@{}", cluster.addresses(1)[1]);
+    let recover = |cluster: &Nodes, arguments: &[&str]| recover_with(cluster, 1, &alone, arguments);
+    cluster.start_but(1, &[&alone]);
+    cluster.create("early", 1);
+    let backup = back_up(&cluster, 1);
+    cluster.client(1).create_topic("later", 50);
+    cluster.stop(1);
+    let real = cluster.home(1).join("real");
+    fs::rename(folder(&cluster, 1), &real).unwrap();
+    fs::rename(backup, folder(&cluster, 1)).unwrap();
+    cluster.start_but(1, &[&alone]);
+    cluster.create("other", 1);
+    cluster.stop(1);
+
+    let real = real.to_str().unwrap();
+    let why = recover(&cluster, &["--from", real]).unwrap_err();
+    assert!(why.contains("The sources have two histories"), "{why}");
+    let chosen = ["--from", real, "--source", real];
+    let said = recover(&cluster, &chosen).unwrap();
+    assert!(said.contains("deleted or are lost: other"), "{said}");
+    recover(
+        &cluster,
+        &[&chosen[..], &["--confirm", &token_in(&said)]].concat(),
+    )
+    .unwrap();
+
+    let why = recover(&cluster, &chosen).unwrap_err();
+    assert!(why.contains("Give a higher --round"), "{why}");
+    let again = recover(&cluster, &[&chosen[..], &["--round", "2"]].concat()).unwrap();
+    assert_ne!(token_in(&again), token_in(&said));
+}
+
 /// One voter is left, with an old folder. It goes on alone, and the broker has been running all the time.
 #[test]
 fn a_running_broker_keeps_the_logs_that_a_recovered_voter_does_not_know() {

@@ -39,6 +39,12 @@ struct Recover {
     /// Another source: a copy of a metadata folder, or a checkpoint file; may be repeated
     #[arg(long, value_name = "path")]
     from: Vec<PathBuf>,
+    /// Recover from this one of the sources, as the table names it, although another is newer
+    #[arg(long, value_name = "path")]
+    source: Option<PathBuf>,
+    /// How many recoveries this source has served, with this one. Epochs and producer ids jump that many times
+    #[arg(long, value_name = "1-9", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
+    round: u8,
     /// The voters of the new quorum. The default is controller.quorum.voters, or else this node alone
     #[arg(
         long,
@@ -68,22 +74,38 @@ pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure
         ));
     };
     if options.confirm.is_none() {
-        for line in comparison(&sources, newest, &config) {
+        print_sources(&sources, console)?;
+    }
+    let chosen = choose(&sources, newest, options.source.as_deref())?;
+    if options.confirm.is_none() {
+        for line in risks(&sources, chosen, &config) {
             console.line(&line)?;
         }
     }
-    let (voters, is_static) = voters(&options.voters, &config, newest, directory_id)?;
-    let plan = Plan::new(newest, &voters, is_static).map_err(refused)?;
+    let (voters, is_static) = voters(&options.voters, &config, chosen, directory_id)?;
+    let plan = Plan::new(chosen, &voters, is_static, options.round).map_err(refused)?;
+    if let Some(later) = sources.iter().find(|it| !plan.is_ahead_of(it)) {
+        return Err(refused(format!(
+            "{} comes from a recovery, and its epochs would be repeated. Give a higher --round. Nothing has been changed.",
+            later.path.display()
+        )));
+    }
     let ids: Vec<i32> = voters.iter().map(|it| it.voter_id).collect();
     let Some(token) = &options.confirm else {
         let names: Vec<String> = voters.iter().map(|it| name_of(it, is_static)).collect();
-        let is_own = newest.path.parent() == Some(&config.metadata_log_dir);
-        let from = match is_own && ids == [config.node_id] {
-            true => String::new(),
-            false => format!(" --from {}", quoted(&newest.path.to_string_lossy())),
-        };
+        let is_own = chosen.path.parent() == Some(&config.metadata_log_dir);
+        let path = quoted(&chosen.path.to_string_lossy());
+        let flags = [
+            (!is_own || ids != [config.node_id]).then(|| format!(" --from {path}")),
+            options
+                .source
+                .is_some()
+                .then(|| format!(" --source {path}")),
+            (1 < options.round).then(|| format!(" --round {}", options.round)),
+        ];
+        let from: String = flags.into_iter().flatten().collect();
         console.paragraph(&format!(
-            "Nothing has been changed. Stop all controllers, and copy the newest source to each of the voters {ids:?} before you go \
+            "Nothing has been changed. Stop all controllers, and copy that source to each of the voters {ids:?} before you go \
              on. Then run this on each, with its own paths:"
         ))?;
         return console.paragraph(&format!(
@@ -101,10 +123,10 @@ pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure
     }
     if token != plan.token() {
         return Err(refused(format!(
-            "The token is {token}, and the newest source here, {}, gives {} with these voters. All voters need the same source and the \
-             same --voters. If this node has been recovered already, it is ready. Otherwise compare the sources again, without \
+            "The token is {token}, and the source here, {}, gives {} with these voters. All voters need the same source and the \
+             same options. If this node has been recovered already, it is ready. Otherwise compare the sources again, without \
              --confirm. Nothing has been changed.",
-            newest.path.display(),
+            chosen.path.display(),
             plan.token()
         )));
     }
@@ -193,12 +215,38 @@ fn read_sources(
     Ok(sources)
 }
 
-/// The table of the sources, and what the newest may lack.
-fn comparison(sources: &[Source], newest: &Source, config: &Config) -> Vec<String> {
-    let time = |source: &Source| {
-        let time = DateTime::from_timestamp_millis(source.image.timestamp);
-        table::or_dash(time.map(|it| format!("{}Z", it.naive_utc()).replace(' ', "T")))
-    };
+/// The source that `wanted` names, or else the newest, unless that lacks records which another proves committed.
+fn choose<'a>(
+    sources: &'a [Source],
+    newest: &'a Source,
+    wanted: Option<&Path>,
+) -> Result<&'a Source, Failure> {
+    if let Some(wanted) = wanted {
+        let found = sources.iter().find(|it| it.path == wanted);
+        return found.ok_or_else(|| {
+            refused(format!(
+                "--source: {} is not in the table of sources.",
+                wanted.display()
+            ))
+        });
+    }
+    match sources.iter().find(|it| newest.position().1 < it.committed) {
+        None => Ok(newest),
+        Some(longer) => Err(refused(format!(
+            "The sources have two histories. {} has the latest epoch, and {} has more committed records, as if the quorum had gone on \
+             from a backup. Choose one with --source: the changes that only the other has are lost. Nothing has been changed.",
+            newest.path.display(),
+            longer.path.display()
+        ))),
+    }
+}
+
+fn time(source: &Source) -> String {
+    let time = DateTime::from_timestamp_millis(source.image.timestamp);
+    table::or_dash(time.map(|it| format!("{}Z", it.naive_utc()).replace(' ', "T")))
+}
+
+fn print_sources(sources: &[Source], console: &mut Console) -> Result<(), Failure> {
     let row = |it: &Source| {
         let (epoch, end_offset) = it.position();
         vec![
@@ -220,42 +268,50 @@ fn comparison(sources: &[Source], newest: &Source, config: &Config) -> Vec<Strin
     ];
     let columns = headings.map(|it| table::growing(it, it.len()));
     let rows: Vec<_> = sources.iter().map(row).collect();
-    let mut lines = table::lines(&columns, &rows);
-    lines.push(String::new());
-    lines.extend(
-        sources
-            .iter()
-            .flat_map(|it| &it.damage)
-            .map(|it| format!("Skipped: {it}")),
-    );
-    lines.push(format!("The newest source is {}.", newest.path.display()));
-    if !newest.has_cluster_id {
+    console.table(&columns, &rows)?;
+    console.line("")?;
+    let mut damage = sources.iter().flat_map(|it| &it.damage);
+    damage.try_for_each(|it| console.line(&format!("Skipped: {it}")))
+}
+
+/// What a recovery from `chosen` may lose or wait for.
+fn risks(sources: &[Source], chosen: &Source, config: &Config) -> Vec<String> {
+    let is_newest = sources.iter().all(|it| it.position() <= chosen.position());
+    let which = if is_newest { "newest" } else { "chosen" };
+    let mut lines = vec![format!("The {which} source is {}.", chosen.path.display())];
+    if !chosen.has_cluster_id {
         lines.push("It does not name its cluster. Check that it is this one's.".to_owned());
     }
-    if newest.committed < newest.position().1 {
+    if chosen.committed < chosen.position().1 {
         lines.push(format!(
             "Its records from offset {} on may not have been committed. They are kept.",
-            newest.committed
+            chosen.committed
         ));
     }
     lines.push(format!(
         "Changes after {} may be missing: topics, partitions, reassignments, settings, ACLs and credentials.",
-        time(newest)
+        time(chosen)
     ));
     let others = sources.iter().flat_map(|it| it.image.topics());
-    let others = others.filter(|it| newest.image.topic_by_id(it.id).is_none());
+    let others = others.filter(|it| chosen.image.topic_by_id(it.id).is_none());
     let others: BTreeSet<&str> = others.map(|it| &*it.name).collect();
     if !others.is_empty() {
         lines.push(format!(
-            "Only older sources have these topics, which may have been deleted: {}",
+            "Only other sources have these topics, which were deleted or are lost: {}",
             Vec::from_iter(others).join(", ")
         ));
     }
-    let unknown = unknown_logs(config, newest);
+    let unknown = unknown_logs(config, chosen);
     if !unknown.is_empty() {
         lines.push(format!(
             "It does not know these logs on this node, which the broker will rename to *-stray and keep: {}",
             Vec::from_iter(unknown).join(", ")
+        ));
+    }
+    let silent = restore::brokers_without_reports(chosen);
+    if !silent.is_empty() {
+        lines.push(format!(
+            "The brokers {silent:?} ran Apache Kafka or an earlier release. Their partitions get leaders only when they run this one."
         ));
     }
     lines

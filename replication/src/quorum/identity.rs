@@ -120,11 +120,11 @@ impl Identities {
         Some(Identities { own, table })
     }
 
-    /// The identity for a new journal of node `id`.
-    pub(crate) fn next(&self, id: NodeId, directory: Uuid) -> Identity {
+    /// The identity for a new journal of node `id`, of at least the generation `least`.
+    pub(crate) fn next(&self, id: NodeId, directory: Uuid, least: u64) -> Identity {
         let known = self.table.get(&id).map_or(0, |it| it.generation);
         Identity {
-            generation: known.saturating_add(1),
+            generation: known.saturating_add(1).max(least),
             directory,
         }
     }
@@ -185,6 +185,12 @@ impl Identities {
             self.table.insert(id, *named);
         }
     }
+}
+
+/// A generation above that of every journal that was made before the Raft term `term`. It serves where the tables may be gone: in a
+/// take-over and in a recovery. Other journals count up from there by one.
+pub(crate) fn generation_in(term: u64) -> u64 {
+    term.saturating_mul(1 << 32)
 }
 
 fn path(dir: &Path) -> PathBuf {

@@ -196,6 +196,7 @@ pub(crate) async fn open(
         },
         journal => journal,
     };
+    let is_inherited = journal.is_none();
     let entrance = blocking({
         let (setup, log) = (setup.clone(), log.clone());
         move || match journal {
@@ -205,7 +206,11 @@ pub(crate) async fn open(
     });
     let entrance = entrance.await?;
     if let Entrance::Journal((journal, _)) = &entrance {
-        voters.assume_identity();
+        // Former voters may remember an earlier journal of this one.
+        match journal.vote().filter(|_| is_inherited) {
+            Some(vote) => voters.renew_identity_after(vote.leader_id.term).await?,
+            None => voters.assume_identity(),
+        }
         take_membership(setup, &log, journal).await?;
     }
     Ok((log, entrance))

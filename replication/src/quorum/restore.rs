@@ -36,6 +36,7 @@ use super::{
 };
 use crate::{
     cluster::{ClusterImage, NO_LEADER, Resource, ResourceKind},
+    controller::recovery,
     error::Error,
     metadata::{
         checkpoint::{Checkpoint, encode},
@@ -76,12 +77,18 @@ pub struct Plan {
 
 impl Plan {
     /// A static quorum finds its `voters` by the configuration, and a dynamic one at their first endpoints.
+    /// `round` counts the recoveries from this source, from 1: each must jump further than the one before.
     ///
     /// # Errors
     ///
     /// An epoch or an offset of the source is too high to jump ahead.
-    pub fn new(source: &Source, voters: &[VoterNode], is_static: bool) -> Result<Plan, Error> {
-        let mut image = jumped(&source.image)?;
+    pub fn new(
+        source: &Source,
+        voters: &[VoterNode],
+        is_static: bool,
+        round: u8,
+    ) -> Result<Plan, Error> {
+        let mut image = jumped(&source.image, round)?;
         if let Some(quorum) = &source.image.quorum {
             image.replay_control(&ControlRecord::KRaftVersion(quorum.version.clone()));
             image.replay_control(&ControlRecord::Voters(VotersRecord {
@@ -121,6 +128,11 @@ impl Plan {
                 .collect(),
             token: format!("{epoch}-{end_offset}-{hash:08x}"),
         })
+    }
+
+    /// Is the new quorum ahead of `source`? It is not if that comes from an earlier recovery of the same round.
+    pub fn is_ahead_of(&self, source: &Source) -> bool {
+        source.image.epoch < self.image.epoch && source.image.offset < self.image.offset
     }
 
     /// `EPOCH-END_OFFSET-CHECKSUM`: the source's position, and a checksum of the result. Equal tokens mean equal plans.
@@ -210,7 +222,7 @@ impl Plan {
             end_offset: checkpoint.end_offset,
         };
         // Every earlier journal counts as replaced. A chosen voter's own entry is one generation higher, and wins at its first message.
-        let generation = term << 32;
+        let generation = identity::generation_in(term);
         let unknown = identity::Identity {
             generation: generation - 1,
             directory: uuid::Uuid::nil(),
@@ -261,6 +273,13 @@ pub fn recorded_voters(source: &Source) -> &[VoterNode] {
     source.image.voter_nodes()
 }
 
+/// The registered brokers of `source` that cannot report their logs: those of Apache Kafka, and of earlier releases.
+pub fn brokers_without_reports(source: &Source) -> Vec<i32> {
+    let brokers = source.image.brokers.values();
+    let without = brokers.filter(|it| !it.features.contains_key(recovery::FEATURE));
+    without.map(|it| it.id).collect()
+}
+
 fn kept_folder(disk: &dyn Disk, log_dir: &Path) -> Result<Option<PathBuf>, Error> {
     let name = read_file(disk, &log_dir.join(RECOVERING))?;
     let name = name.and_then(|it| String::from_utf8(it).ok());
@@ -271,7 +290,7 @@ fn kept_folder(disk: &dyn Disk, log_dir: &Path) -> Result<Option<PathBuf>, Error
 }
 
 /// The image that is safe to go on with, however old `source` is. An open metadata transaction is left out.
-fn jumped(source: &ClusterImage) -> Result<ClusterImage, Error> {
+fn jumped(source: &ClusterImage, round: u8) -> Result<ClusterImage, Error> {
     let too_high = || {
         Error::Setup("an epoch or an offset of this source is too high for a recovery".to_owned())
     };
@@ -281,7 +300,9 @@ fn jumped(source: &ClusterImage) -> Result<ClusterImage, Error> {
             MetadataRecord::RegisterBroker(broker) => broker.fenced = true,
             MetadataRecord::Partition(partition) => {
                 for epoch in [&mut partition.leader_epoch, &mut partition.partition_epoch] {
-                    *epoch = epoch.checked_add(PARTITION_JUMP).ok_or_else(too_high)?;
+                    *epoch = epoch
+                        .checked_add(PARTITION_JUMP * i32::from(round))
+                        .ok_or_else(too_high)?;
                 }
                 // Without an ISR, the controller elects the replica with the best log.
                 partition.isr = match partition.replicas[..] {
@@ -299,7 +320,7 @@ fn jumped(source: &ClusterImage) -> Result<ClusterImage, Error> {
     records.push(MetadataRecord::ProducerIds(ProducerIdsRecord {
         next_producer_id: source
             .next_producer_id()
-            .checked_add(PRODUCER_ID_JUMP)
+            .checked_add(PRODUCER_ID_JUMP * i64::from(round))
             .ok_or_else(too_high)?,
         ..source.producer_ids.clone().unwrap_or_default()
     }));
@@ -318,9 +339,9 @@ fn jumped(source: &ClusterImage) -> Result<ClusterImage, Error> {
     image.epoch = source
         .epoch
         .max(0)
-        .checked_add(EPOCH_JUMP)
+        .checked_add(EPOCH_JUMP * i32::from(round))
         .ok_or_else(too_high)?;
-    let offset = source.offset.checked_add(OFFSET_JUMP);
+    let offset = source.offset.checked_add(OFFSET_JUMP * i64::from(round));
     image.offset = offset
         .filter(|it| *it < i64::MAX / 2)
         .ok_or_else(too_high)?;

@@ -78,10 +78,7 @@ async fn journal(
         Entrance::Journal(opened) => Ok(opened),
         Entrance::Waiting(inherited, directories) => {
             inherited.committed().follow(images.clone());
-            let opened = takeover::run(&setup.voters, inherited, directories).await?;
-            // Only now: a node that waits writes nothing of ours into Apache Kafka's folder.
-            setup.voters.renew_identity(true).await?;
-            Ok(opened)
+            takeover::run(&setup.voters, inherited, directories).await
         }
         Entrance::Observer(inherited) => {
             let committed = setup.voters.invited().await;

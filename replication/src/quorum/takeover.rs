@@ -93,16 +93,18 @@ pub(super) async fn run(
             .as_ref()
             .is_some_and(|it| !it.is_kafka)
             && covers(inherited.committed().fetched(), committed);
-        let journal = match next_step(
-            (voters.node_id(), term, position),
-            if is_proven {
-                Position::default()
-            } else {
-                committed
-            },
-            &voters.roster(),
-            &others,
-        ) {
+        let least = match is_proven {
+            true => Position::default(),
+            false => committed,
+        };
+        let own = (voters.node_id(), term, position);
+        let next = next_step(own, least, &voters.roster(), &others);
+        // A node that waits writes nothing of ours into Apache Kafka's folder.
+        if next != Step::Wait {
+            let voters = voters.clone();
+            blocking(move || voters.prepare_identity_after(term)).await?;
+        }
+        let journal = match next {
             Step::Wait => None,
             // It has the same log as that candidate now, which is about to finish.
             Step::Claim(_) if followed_at.is_some_and(|at| at.elapsed() < BACKOFF) => None,
@@ -128,6 +130,7 @@ pub(super) async fn run(
             }
         };
         if let Some(journal) = journal {
+            voters.renew_identity_after(term).await?;
             info!("sordini has taken over the quorum, and this controller is one of its voters");
             return Ok(journal);
         }

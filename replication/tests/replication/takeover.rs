@@ -188,6 +188,34 @@ async fn a_voter_that_lacks_what_it_has_promised_does_not_go_back() {
     cluster.stop().await;
 }
 
+/// Node 1 has slept through a second move, and still knows the journals that the others had before it.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_journals_of_a_take_over_are_newer_than_all_before() {
+    let mut cluster = Cluster::new(3);
+    cluster.start_all().await;
+    for id in [2, 3] {
+        cluster.decide(cluster.active().await, "last", "1").await;
+        cluster.agree_on("last", "1").await;
+        cluster.kill(id).await;
+        back(&cluster, id, 33).unwrap();
+        cluster.start(id).await;
+        let name = format!("with-{id}");
+        cluster.decide(cluster.active().await, &name, "1").await;
+        cluster.agree_on(&name, "1").await;
+    }
+    cluster.kill_all(&[1, 2, 3]).await;
+    for id in [2, 3] {
+        back(&cluster, id, 33).unwrap();
+    }
+    start(&mut cluster, &[2, 3]).await;
+    cluster.decide(cluster.active().await, "last", "2").await;
+    cluster.start(1).await;
+    cluster.agree_on("last", "2").await;
+    cluster.decide(cluster.active().await, "last", "3").await;
+    cluster.agree_on("last", "3").await;
+    cluster.stop().await;
+}
+
 async fn start(cluster: &mut Cluster, ids: &[i32]) {
     let starting: Vec<_> = ids
         .iter()

@@ -23,7 +23,7 @@ use crate::{
     blocking::blocking,
     error::Error,
     quorum::{
-        identity::{Identities, Identity},
+        identity::{Identities, Identity, generation_in},
         journal::chain,
         types::NodeId,
     },
@@ -72,14 +72,32 @@ impl Voters {
 
     /// Gives a new journal its identity. That of a voter takes the place of the earlier ones at once.
     pub(crate) async fn renew_identity(&self, is_voter: bool) -> Result<(), Error> {
-        self.change_identities(move |voters, known| {
-            let own = known.next(voters.node_id(), voters.directory());
-            known.own = Some(own);
-            if is_voter {
-                known.enter(voters.node_id(), own, voters.needed());
-            }
-        })
-        .await
+        self.change_identities(move |voters, known| voters.renew(known, is_voter, 0))
+            .await
+    }
+
+    /// The same for a voter's journal that was made from a log of Apache Kafka, on a node that had come to `term`.
+    pub(crate) async fn renew_identity_after(&self, term: u64) -> Result<(), Error> {
+        let least = generation_in(term.saturating_add(1));
+        self.change_identities(move |voters, known| voters.renew(known, true, least))
+            .await
+    }
+
+    /// Writes what [`Self::renew_identity_after`] will, so that no crash leaves the journal without it. No message has it yet. Blocks.
+    pub(crate) fn prepare_identity_after(&self, term: u64) -> Result<(), Error> {
+        let home = lock(&self.shared.credentials.home);
+        let mut known = Identities::clone(&self.identities());
+        self.renew(&mut known, true, generation_in(term.saturating_add(1)));
+        home.iter()
+            .try_for_each(|(disk, dir)| known.write(&**disk, dir))
+    }
+
+    fn renew(&self, known: &mut Identities, is_voter: bool, least: u64) {
+        let own = known.next(self.node_id(), self.directory(), least);
+        known.own = Some(own);
+        if is_voter {
+            known.enter(self.node_id(), own, self.needed());
+        }
     }
 
     pub(super) fn identities(&self) -> Arc<Identities> {
