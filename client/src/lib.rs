@@ -9,6 +9,8 @@
 //!
 //! Records take another path. The [`producer`] and the [`consumer`] have requests in flight to all leaders at once.
 //! The schema [`registry`] is called by HTTP.
+//!
+//! The client uses the codec that is in the binary anyway. librdkafka would add megabytes of C.
 
 pub mod consumer;
 pub mod producer;

@@ -2,6 +2,24 @@
 //!
 //! It has no account and no permissions. Each request to a broker carries the principal of the person at the browser, and the broker
 //! authorizes it as any client's. [`Node`] is all that the console knows of the process that it runs in.
+//!
+//! ```text
+//! guard     the login, the read-only mode, the content security policy
+//! pages     a file for each section: facts in, findings and HTML out
+//! ui        the parts of pages
+//! context   a page's requests to the cluster, all in its user's name
+//! reports   the queries for what only a broker knows, and their reports
+//! records   the filter, the decoding and the scan of a search                 pure
+//! ```
+//!
+//! - The console uses the tools' client, with a relay in place of its connections. Each request reaches the broker's dispatch table
+//!   with the user's principal and address, so ACLs, quotas and the audit log need no second implementation. Between brokers it travels
+//!   in a request of `protocol::between_brokers`, whose sender needs CLUSTER_ACTION.
+//! - The broker that has a fact authorizes it. The exception is the cluster image, which a page filters by the user's `Access`.
+//! - A list costs a constant number of requests for each broker. They are sent together, and the page names a broker that has not
+//!   responded in 2 s.
+//! - A search leaves no state at a broker. It runs in steps of 200 ms, each authorized again, and its URL holds the remaining offsets.
+//! - The server renders everything, so no number passes through JavaScript's floats, and pages work without script.
 
 pub mod node;
 pub mod records;

@@ -2,6 +2,8 @@
 //!
 //! `maud` escapes markup, and every response passes through [`fragment`], which makes control characters visible. A page can therefore
 //! show any text of a client as it is.
+//!
+//! `tests/tidy.rs` forbids the ways around `maud`'s escaping.
 
 pub(crate) mod fmt;
 pub(crate) mod link;

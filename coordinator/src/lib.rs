@@ -10,6 +10,8 @@
 //!   in tests. `handle` reads that state and returns the records that would change it.
 //! - Transient state (waiting requests, session deadlines) is changed by `handle` and `tick`.
 //! - Records are appended first and replayed afterwards, so a failed append changes nothing.
+//! - The records of one decision are one batch, so all of them count or none. If the append fails, the waiting clients get an error.
+//! - [`Effects::then`] updates transient state that depends on the append. It runs after the replay, or after the append has failed.
 //! - A response is sent only after the high watermark has passed every record that the machine had replayed when it
 //!   produced the response. A client therefore never sees state that a leader change could undo.
 

@@ -4,6 +4,18 @@
 //! - A record decides how a transaction ends. `sordini::broker::coordinators::markers` then writes a marker to each of
 //!   its partitions, and a second record completes it. A decision made before a crash is carried out after it.
 //! - `sordini::broker::coordinators::verification` checks for a transactional write that its partition is in the transaction.
+//!
+//! The end of a transaction has three steps:
+//!
+//! 1. A `Prepare` record stores the outcome.
+//! 2. When it has committed, the runtime starts the task that writes the markers. A marker for a partition of `__consumer_offsets` goes
+//!    through the group coordinator, so that the transaction's offsets count at the same moment.
+//! 3. The machine writes `Complete`. A machine that loads a `Prepare` without it starts the task again.
+//!
+//! Epoch 32767 is reserved for fencing the producer that has epoch 32766. No producer receives it, because nothing could fence its
+//! holder. If an abort reaches this epoch, the task gets a new producer id before it reports that the markers are written.
+//!
+//! `model` tests all of this without IO, and `tests/crashes` with the real program.
 
 #[cfg(test)]
 mod model;

@@ -6,6 +6,9 @@
 //!
 //! Another runner starts if the queue is saturated, or if no runner has taken a task for a while, for example because an append
 //! waits for the disk. Sockets, timers and threads remain tokio's.
+//!
+//! The queue holds the connections of broker listeners and the replica fetchers. It is saturated when it has not been idle for a
+//! millisecond. The runtime of a program that embeds the broker has no queue, and runs them as ordinary tokio tasks.
 
 use std::{
     cell::OnceCell,

@@ -1,4 +1,7 @@
 //! A connection that is encrypted or not, for clients that come in and for nodes that are called.
+//!
+//! A plaintext connection is just its socket, so TLS costs it nothing. TLS handshakes of clients compute on threads of their own, half
+//! as many as there are CPUs. These threads yield to all others (`scheduling`), so that connected clients are served meanwhile.
 
 mod accept;
 mod ahead;

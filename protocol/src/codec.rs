@@ -3,6 +3,9 @@
 //! The codec reserves memory for as many elements as an array claims, before it reads any. Five bytes can claim hundreds of
 //! gigabytes, and a failed allocation aborts the process. So the codec reads through a buffer that never gives it a count
 //! above [`Guarded::count_max`]. Requests have the stricter check of `shape.rs` instead.
+//!
+//! A count is bounded by the bytes that are left, or by 65,536. A false count in a very large response can therefore still reserve
+//! gigabytes. jemalloc grants that as address space, but the system's allocator may abort the process.
 
 use std::ops::Range;
 

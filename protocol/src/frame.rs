@@ -1,4 +1,7 @@
 //! Length-prefixed frames, taken off the front of a buffer that grows as bytes arrive.
+//!
+//! A size prefix is only a claim. Memory is allocated as the bytes arrive, or at once if the connection has recently sent a frame as
+//! large. No frame exceeds `socket.request.max.bytes`.
 
 use std::fmt;
 

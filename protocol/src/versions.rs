@@ -3,6 +3,9 @@
 //! The ranges are those of Apache Kafka 4.4.0. The codec (`kafka-protocol` 0.18) is generated from 4.1:
 //! [`in_codec`] says where it is behind, and [`crate::messages`] has what it lacks. What is not here is
 //! not advertised, and who asks for it all the same has its connection closed, as Kafka does.
+//!
+//! [`crate::kraft`], `by_topic_id` and [`crate::streams`] have further messages that the codec lacks. [`OF_CONTROLLERS`] lists
+//! what a controller's listener serves. `docs/compatibility.md` has this table for users, and a test compares the two.
 
 use crate::{ApiKey, between_brokers};
 

@@ -5,6 +5,9 @@
 //!   replaying a record copies only the entry that it names, and the path to it in a [`Map`].
 //! - A record that cannot be folded (it names a topic that is not there) means that the log is not
 //!   what its writer decided on. Replay refuses it, and the controller stops there.
+//! - Applying an image costs what has changed. [`Map::changes_since`] skips the entries that two images share. Partitions, quota rules
+//!   and the group coordinator follow that difference. The unit is a topic: a change of one partition walks all partitions of its
+//!   topic.
 
 pub(crate) mod acls;
 mod broker;

@@ -12,7 +12,9 @@
 //!   together: each is decided on what the one before it leaves, and one fsync carries them all.
 //! - An answer is given when everything it saw is agreed on, also one that changes nothing.
 //! - Of several voters, the one that leads is the active controller. The others refuse to decide, and say who it is.
-//! - A single node is a quorum of one; there is no other path.
+//! - A single node is a quorum of one voter, and decides in the same way.
+//!
+//! Imports run `controller -> quorum -> metadata -> cluster`.
 
 pub mod acls;
 mod activation;

@@ -4,6 +4,9 @@
 //!   cache, what is small is copied next to the header. A range that is not in the page cache is read
 //!   by another thread first, so that no connection waits for another's disk (Kafka stalls here,
 //!   KAFKA-7504).
+//! - The response is encoded into one small buffer with holes for the ranges. `sordini.fetch.sendfile.min.bytes` says which ranges are
+//!   large. Small batches that were just written come from `storage`'s tail cache, without a system call.
+//! - The request bypasses the dispatch table, and allocates no future unless it has to wait.
 //! - With less than `min_bytes` to tell, the answer waits up to `max_wait_ms` for more. An error does not wait. Neither does an
 //!   answer that cannot grow, because `max_bytes` or a partition's limit is reached, or a segment's end.
 //! - An answer ends where a batch is damaged, and a fetch that begins there is told CORRUPT_MESSAGE: the client reports it. Of

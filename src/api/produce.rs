@@ -11,8 +11,10 @@
 //! - A batch of a transaction is written if the partition is part of it; its coordinator is asked where the
 //!   transaction has not begun in the partition yet. Until it has answered, no later request is served.
 //! - A batch that takes long to check, or whose check waits for the schema registry, holds up only its own connection.
-//! - The client's batch is stored as it came. Only its base offset and leader epoch are rewritten,
-//!   and neither is under the CRC.
+//! - The client's batch is validated (CRC, structure and each record) and stored unchanged, except for its base offset and leader
+//!   epoch. The CRC covers neither. The records are copied twice: from the socket into the connection's buffer, and from there into the
+//!   page cache.
+//! - The request bypasses the dispatch table, and allocates no future unless it has to wait.
 //!
 //! Appending and waiting are two stages: the connection appends the next request while this one waits.
 //!

@@ -1,4 +1,7 @@
 //! The trait that the server needs of a response. A handler's file implements it with `impl_response!`.
+//!
+//! The trait gives a response its encoding, its throttle time and its error codes for metrics. The dispatch table therefore needs only
+//! one line for each request.
 
 use std::sync::Arc;
 

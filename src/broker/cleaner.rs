@@ -5,6 +5,7 @@
 //! - A log that cannot be compacted (a damaged batch, say) is left alone until the next start and shown in
 //!   `uncleanable-partitions-count`; the others go on.
 //! - A log that is deleted or moved to another directory meanwhile is let go of at once.
+//! - Before each buffer, a compaction waits for the rate limit. It ends there if the broker stops.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -3,6 +3,9 @@
 //! - The coordinators are locked for the time of a copy. The ends of partitions are read afterwards, so a lag is rather a little too
 //!   large than too small.
 //! - These functions block until other brokers respond, or [`Remote`] gives up. Call them on a blocking thread.
+//!
+//! Lag is computed on demand, so requests pay nothing for it. The high watermarks come from the partitions' leaders. If a leader does
+//! not respond, this broker's own replica stands in, provided that it is in the ISR.
 
 mod extents;
 

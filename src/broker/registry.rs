@@ -8,6 +8,12 @@
 //! - Every broker replays the committed records. Its state may be old, but it never has to take anything back.
 //! - Only the leader of the topic's partition appends, and only behind a log that it has replayed to its last record. The leader
 //!   epoch fences an earlier leader, so no two decisions rest on the same state.
+//! - A stale state may only say yes. A known id is served from any snapshot. Before a 404, a list or the refusal of a record, the
+//!   broker reads up to the leader's high watermark, after the ISR has confirmed that leader.
+//! - A snapshot is published after each replay, so reads and the produce path take no lock.
+//!
+//! The registry does not use the coordinators' runtime, because every broker has its state and a decision can take long. Decisions run
+//! on blocking threads.
 
 mod forwarding;
 mod readable;

@@ -7,6 +7,14 @@
 //! - Only the index says what is in remote storage. It is read to the end of its topic before anything is deleted or called missing.
 //! - No produce, fetch, fetcher or timer of local partitions waits for the bucket. Only a look-up by time awaits it in its request.
 //! - Every step may be repeated, so the next round or the next leader completes what a crash has left.
+//! - A record is committed before the step that it announces.
+//! - A log is copied as far as an unbroken chain of its own remote segments reaches from the local start offset. That offset is
+//!   computed from the index each time, and is not stored. Local retention deletes nothing above it.
+//! - The log start offset is on disk before a remote segment is deleted. Otherwise a leader raises it only on evidence: the record of a
+//!   deletion, or a bucket without earlier objects. If metadata is lost, the objects stay until the start offset has passed them.
+//! - A stale image deletes nothing. A broker treats a topic as deleted only after a write through the quorum has reached its own image.
+//! - A fetcher passes OFFSET_MOVED_TO_TIERED_STORAGE to another task. A ListOffsets by time delays the later requests of its
+//!   connection.
 
 mod copying;
 mod deleting;

@@ -1,7 +1,7 @@
 //! The error of one item of a request, from a handler or from a layer below.
 //!
-//! [`Error::code`] is the only place where an error becomes a number. Its matches have no wildcard, so
-//! a new variant anywhere below does not compile until its code has been decided here.
+//! [`Error::code`] gives these errors their Kafka error codes. Its matches have no wildcard, so a new variant in a lower layer does not
+//! compile until it has a code here. Handlers and coordinators also name codes directly, where a code is a rule of their API.
 
 use std::fmt;
 

@@ -10,7 +10,10 @@
 //! Requests are served one at a time, as Kafka's own broker does, with one difference: a Produce that
 //! waits for its replicas leaves its place in the outbox and lets the next request be served.
 //!
-//! A connection owns its buffer only while bytes are on their way: a silent one keeps no buffer.
+//! If the client disconnects, its waiting Fetch, ShareFetch, JoinGroup or SyncGroup is dropped. Every other request is finished, so
+//! that no change is left half done.
+//!
+//! An idle connection has no buffer. A busy one reuses its buffer, so nothing that outlives a Produce may refer to the request's frame.
 
 use std::{
     future::poll_fn,

@@ -3,6 +3,9 @@
 //! A handler takes a typed body and returns a [`Response`](crate::api::response::Response). Decoding, version checks, quotas,
 //! metrics, encoding and ordering happen around it. A key that is not here is not in `protocol::versions` either, so it never
 //! arrives.
+//!
+//! Only Produce and Fetch bypass the table. Requests that nodes send to a controller are authorized here, once for all of them. Every
+//! other handler authorizes its own request.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! Answers whose records are in files.
+//!
+//! A plaintext connection sends the ranges by `sendfile`. A TLS connection reads and encrypts them, a block at a time.
 
 use std::{io, os::fd::AsFd};
 

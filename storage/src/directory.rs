@@ -21,7 +21,7 @@
 //! more what is on the disk. A sync is never tried again, because the kernel reports a page it could
 //! not write only once. For the same reason the next start does not believe what it finds in the page
 //! cache, as it otherwise does if the machine has not been restarted: the note in `.lock` is gone. It
-//! comes back when all logs have been looked at.
+//! comes back when all logs have been looked at. A file that was deleted on purpose is not a failure.
 //!
 //! `volume` is what its logs have of it; `positions` keeps the checkpoints; `flusher` has the threads that sync.
 

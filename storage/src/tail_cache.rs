@@ -1,7 +1,8 @@
 //! The newest small writes to the logs of a directory, kept in memory for readers at the end of a log.
 //!
 //! Reading a batch of a kilobyte back from the page cache costs a system call, which is several times as much as keeping a copy. The
-//! cache has a fixed size, and the oldest write makes room for the newest. Every write is in its file too, so a miss is only slower.
+//! cache holds 4 MiB for each log directory, and the oldest write makes room for the newest. A write is in its file before it is
+//! served, so a miss is only slower.
 //!
 //! Entries never change. Each names the previous write to its log, so a reader follows them backwards from the newest one it knows.
 

@@ -4,6 +4,21 @@
 //!
 //! `KILLS=200 SEED=7 cargo test --release --test crashes` makes it longer and another one. Threads race, so that a seed
 //! says what is done and not in which order; how many faults there are is bounded, and so is everything that is waited for.
+//!
+//! ```text
+//! one_node          kills one node, again and again
+//! cluster           the faults of three nodes, once with each network
+//! machine           a node's disk and clock: a library that is preloaded into the program
+//! proxy             a network in this process, which works everywhere but loses no packet
+//! kernel            a network namespace for each node, and a router that drops packets
+//! clients, plain    clients with and without transactions
+//! check, replicas   compare what clients did with what is read, and replicas with each other       pure
+//! ```
+//!
+//! None of this needs privileges. Without user namespaces or iproute2, the tests of `kernel` print `SKIPPED` and the reason.
+//!
+//! `kernel` has tests that show that its faults happen. The two checkers are tested with planted faults: records that are lost,
+//! duplicated, torn, reordered or visible though aborted, and replicas that differ.
 
 mod check;
 mod clients;

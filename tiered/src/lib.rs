@@ -2,6 +2,8 @@
 //!
 //! The crate knows no cluster and no request. The node decides when to copy and to delete, and stores the metadata in
 //! `__remote_log_metadata`.
+//!
+//! Only the libraries behind `bucket` and `index` depend on the feature `stores`, so the node has no conditional code.
 
 pub mod bucket;
 pub mod copying;

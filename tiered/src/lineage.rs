@@ -2,6 +2,8 @@
 //!
 //! Remote segments overlap, because replicas roll at different offsets, and some are from a history that lost an unclean election.
 //! Two logs with the same leader epoch at an offset have the same records up to there. So epochs alone decide.
+//!
+//! After an unclean election, a segment is read only as far as it belongs to the replica's history, and does not count as a copy.
 
 use std::ops::Range;
 

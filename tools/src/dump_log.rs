@@ -3,6 +3,8 @@
 //!
 //! Unlike Kafka's tool, it does not read formats before magic 2, which no broker has written since 2017, or
 //! share groups' state, and it loads no decoders by their Java classes.
+//!
+//! It uses the broker's own decoders, and never writes.
 
 pub(super) mod batches;
 mod decoder;

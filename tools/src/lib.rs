@@ -6,6 +6,8 @@
 //!
 //! Differences from Kafka's tools: lists are sorted where theirs are in the order of a hash table, there are no stack traces, and
 //! a usage error prints one line instead of the whole help text.
+//!
+//! `tests/transcripts` holds what Apache Kafka's own tools print, and these must print the same.
 
 mod acls;
 mod api_versions;

@@ -12,6 +12,8 @@
 //! - Members of the classic protocol can live in such a group ([`classic_members`]), and groups pass from one
 //!   protocol to the other ([`migration`]).
 //! - Epochs begin at 1 and are not written down before the first change: a group whose members read nothing stays in 1.
+//! - A change of topics is noticed at a member's next heartbeat, by a hash of the subscribed topics. The hash is Apache Kafka's own, so
+//!   a group keeps its assignment when it moves to another broker.
 //!
 //! [`heartbeat`] handles requests, [`refusal`] validates them, [`leave`] removes members, [`targets`] computes the target
 //! assignment, [`reconciliation`] steps from one assignment to the next, and [`resolution`] resolves regular expressions.

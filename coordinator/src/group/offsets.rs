@@ -5,6 +5,8 @@
 //!   beside the committed offset, and fetches that require stable offsets are refused meanwhile.
 //! - Of two commits for a partition the later one in the log wins, even if the earlier one's transaction ends last:
 //!   compaction may have removed the order in which they took effect.
+//! - Each offset has its topic's id. It is deleted with the topic, and is never used for a new topic of the same name. Tombstones
+//!   remove expired and deleted offsets, in batches of bounded size.
 
 mod commit;
 mod delete;

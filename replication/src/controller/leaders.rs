@@ -2,6 +2,10 @@
 //!
 //! A broker came or went, an administrator asked, a leader shrank its in-sync set: [`Change`] finds the leader, whatever
 //! the reason.
+//!
+//! - A fenced broker never leads. A broker that registers again gives up its leaderships.
+//! - A replica that may have lost records is not eligible: after a power cut, on another disk, or on a new broker with an old id. A
+//!   killed process loses nothing, and neither does a power cut with `flush.messages=1`.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -7,6 +7,8 @@
 //! 2. The controller waits for all replicas. One that was out of the ISR may have fetched a record that the others have lost.
 //! 3. The replica with the [best](best) log leads.
 //!
+//! The last known ELR names the replicas whose logs are prefixes of the committed log. Reports are only in the controller's memory.
+//!
 //! This holds for partitions whose brokers all register [`FEATURE`]. The others wait for their last known leader, as in Apache Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,6 +4,9 @@
 //!   that died meanwhile is found, too.
 //! - Another process gets a broker's id when the session has expired, or on evidence that the broker's process is gone. A broken
 //!   connection or a new controller is no evidence: see [`Succession`].
+//! - Evidence is a refused connection, at an address where the process has accepted one or at the controller address of its node.
+//!   Without it, another process gets the id only after a clean stop, or if it has the broker's log directory and the broker does not
+//!   respond.
 //! - Times are milliseconds of a clock that is never set back.
 //! - The steps are those of Apache Kafka's `BrokerHeartbeatManager`.
 

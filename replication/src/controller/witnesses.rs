@@ -14,6 +14,9 @@
 //! An observer that was paused has no evidence: the response may lie unread in its socket. A witness therefore measures by a
 //! [`Wait`], and the controller counts only reports that keep coming.
 //!
+//! A broker's cost does not grow with the cluster. The probes do not depend on the controller, so their evidence is ready when the
+//! successor of a silent controller is elected. Fencing by witnesses does not end the broker's session, so the broker keeps its id.
+//!
 //! Times are milliseconds of a clock that is never set back.
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
 //! Where the newest cluster image is published: read without a lock, or watched.
+//!
+//! Metadata never goes backwards. A controller gets the same log from Raft and by Fetch, and the newer image is published.
+//! `Images::publish` refuses an image of another history, and the node then stops.
 
 use std::sync::Arc;
 

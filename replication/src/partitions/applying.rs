@@ -1,4 +1,7 @@
 //! What a new cluster image changes here: logs are opened, begun and set aside, partitions are told who leads.
+//!
+//! - A broker of a cluster rewrites its checkpoints when it deletes a replica, because the next start finds lost logs by them.
+//! - A snapshot cannot be checked against the image before it. The logs of partitions that vanish with a snapshot are therefore kept.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,10 @@
 //! Which log directory a replica belongs in.
+//!
+//! - An empty log never replaces one that may be in a failed directory.
+//! - Followers truncate whatever their leader lacks. A broker therefore replaces a lost log only when the empty one cannot be elected,
+//!   and stays fenced until it has reported the loss.
+//! - A directory id from a list of initial controllers proves nothing about the disk. Such a directory is marked until its broker has
+//!   served, and the logs that are expected in it count as lost.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! A broker's part in [unclean recovery](crate::controller::recovery): the note of what a power cut leaves intact, and the reports.
+//!
+//! The note is in the log directories and names a broker epoch. It counts only for that epoch, so an old copy of the directories claims
+//! nothing.
 
 use std::{
     collections::BTreeSet,

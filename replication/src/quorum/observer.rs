@@ -1,6 +1,7 @@
 //! A controller that follows the metadata log by Fetch, as a broker does, while Raft does not bring it there.
 //!
-//! It has no vote yet or any more, or the active controller is Apache Kafka's. What it fetches stays in memory.
+//! The controller has no vote, waits for a take-over from Apache Kafka, or hears no leader although others know one. The metadata that
+//! it fetches stays in memory. The broker of its node does not notice which source an image comes from.
 
 use std::{collections::BTreeMap, sync::Arc};
 

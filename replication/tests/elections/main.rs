@@ -15,6 +15,9 @@
 //!
 //! tokio seeds `select!` from the system's randomness and from a counter of the process. So each seed runs in a process of its own,
 //! and this binary replaces `getrandom`.
+//!
+//! The faults are kills, power cuts, network cuts, changes of the voters, and replaced disks that come back. The simulation has none of
+//! Apache Kafka's requests, so observers do not fetch and controllers do not announce themselves.
 
 #![cfg(target_os = "linux")]
 #![allow(clippy::print_stdout, reason = "a seed's trace is its output")]

@@ -4,8 +4,11 @@
 //! Partitions, logs, leaders, followers, leases, the witnesses' evidence and the controller's decisions are the product's. Modelled are the network, the disks,
 //! the clocks, and the controllers' agreement: their decisions are one sequential log, of which brokers hear late.
 //!
-//! A failure prints its seed and the last steps. `SIMULATION_SEED=n` repeats it and prints all steps, and `PROPTEST_CASES=n`
-//! tries as many seeds, from `SIMULATION_FIRST_SEED` on.
+//! Brokers also lose power, stop, move, and get an old copy of their disk. After each step `truth` compares all logs with what was
+//! committed.
+//!
+//! A failure prints its seed and the last steps. `SIMULATION_SEED=n` repeats it and prints all steps, and `PROPTEST_CASES=n` tries as
+//! many seeds, from `SIMULATION_FIRST_SEED` on.
 
 mod broker;
 mod common {

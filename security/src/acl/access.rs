@@ -3,6 +3,11 @@
 //! Every request carries its [`Access`]. A handler gets a topic, a group or a transactional id for a client only if the client is
 //! authorized for it: `Broker::partition_for`, `Broker::call_group_for` and the like check here first. Without an authorizer
 //! everything is allowed, and a check costs one comparison with `None`.
+//!
+//! - The ACLs are those of the moment when the request arrived. Their index is part of the cluster image, so a request sees all of a
+//!   change or none of it.
+//! - A request's audit lines are written when its [`Access`] is dropped, at most 1,000 for each level. State that outlives the request
+//!   keeps [`Access::detached`].
 
 mod audit;
 

@@ -2,6 +2,9 @@
 //!
 //! rustls' own verifier is not used. It ignores key usages and the common name, and it refuses much that Java accepts: version 1,
 //! constraints on directory names, critical policies, and peers that are trusted by their own certificate.
+//!
+//! This file searches for the path. `path`, `name_constraints` and `revocation` have the rules of RFC 5280.
+//! `security/tests/security/tls/openssl.rs` compares the decisions with those of `openssl verify`, on generated chains.
 
 use std::{fmt, ptr, sync::Arc};
 

@@ -3,6 +3,11 @@
 //! A shard is one partition of the internal topic that this broker leads, in one leader epoch, and the machine that its records make.
 //! Its lock is held for a decision, a write into the page cache and the replay of the written records. A request waits for the high
 //! watermark without the lock.
+//!
+//! - While a shard loads, its requests get COORDINATOR_LOAD_IN_PROGRESS at once.
+//! - A machine that panics is rebuilt from its log. A shard whose log cannot be understood is not served, and
+//!   `..._num_partitions{state="failed"}` counts it.
+//! - A machine keeps its deadlines in one sorted set. One task sleeps until the earliest deadline of all shards.
 
 mod loading;
 #[cfg(test)]

@@ -3,6 +3,12 @@
 //!
 //! Clients of the first generation add the partition by a separate request, and the broker checks that they have. Those of the second
 //! (KIP-890) add it by writing to it.
+//!
+//! - A write needs no verification if the log already has the transaction open.
+//! - Before it calls the coordinator, the broker notes how many of the producer's markers the log has seen. If another marker arrives
+//!   before the append, the verification no longer counts. A late record therefore never begins a transaction that nobody ends.
+//! - While the markers of the previous transaction are being written, adding a partition waits for at most
+//!   `add.partitions.to.txn.retry.backoff.max.ms`.
 
 use std::{sync::Arc, time::Duration};
 

@@ -2,6 +2,8 @@
 //!
 //! A checkpoint may say less than is true, which costs work, and never more: it is corrected before a log is cut, and
 //! is rid of a deleted log before another of the same name begins.
+//!
+//! A high watermark that was not lowered before a truncation would, after a crash, count the replacing records as committed.
 
 use std::{
     io,

@@ -1,4 +1,8 @@
 //! Compacting: what of the log is dirty, and a smaller copy in its place. See [`crate::compaction`].
+//!
+//! - Reads never wait for compaction. Appends wait only while a few files are renamed, because the active segment is never compacted.
+//! - `cleaner-offset-checkpoint` says how far each log is compacted. If the file is lost, the work is repeated. An offset that is too
+//!   high would let old records outlive their tombstones, so the offset is lowered before a log is truncated.
 
 use std::{
     collections::HashMap,

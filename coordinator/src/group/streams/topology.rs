@@ -7,6 +7,8 @@
 //! - Topics that are joined (a copartition group) must have equally many partitions. Repartition topics among them follow the others.
 //!
 //! The broker that receives the heartbeat creates missing internal topics: see `sordini::api::streams_group_heartbeat`.
+//!
+//! The subtopologies of a group read at most 100,000 partitions, which bounds its tasks.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},

@@ -5,6 +5,8 @@
 //! another connection, and answers without asking Raft, which may wait for the disk as well.
 //!
 //! A leader that cannot decide anything falls silent, so that the others elect another one. Raft itself would have it go on.
+//!
+//! A leader cannot decide if its disk hangs, or if no majority responds to it.
 
 use std::{io, time::Duration};
 

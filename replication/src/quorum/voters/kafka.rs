@@ -2,6 +2,9 @@
 //!
 //! They take no part in Raft, and count for no majority. The leader tells them that it leads, and they fetch like observers. A node's
 //! program is found by ApiVersions before any request of ours, because Apache Kafka logs an error for each key that it does not know.
+//!
+//! The reverse holds too. A node that waits for the take-over fetches from Apache Kafka without its id, so it counts for no majority
+//! there.
 
 use std::{io, time::Duration};
 

@@ -2,6 +2,8 @@
 //!
 //! Raft's membership says who votes. A node that has none yet goes by its configuration. An address comes from the first of these that
 //! has one: the membership, `controller.quorum.voters`, the metadata, the initial controllers.
+//!
+//! After the first change of the voters the membership has all addresses, and `controller.quorum.voters` no longer counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
