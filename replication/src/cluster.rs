@@ -1,10 +1,10 @@
-//! What the cluster knows about itself: a fold of the records of `__cluster_metadata-0`.
+//! The cluster's metadata image: the result of replaying the records of `__cluster_metadata-0`.
 //!
-//! - [`ClusterImage::replay`] is the only mutator: live, at start, from a checkpoint and in tests.
-//! - An image that has been published never changes. A copy is cheap: what it holds is shared, and
-//!   replaying a record copies only the entry that it names, and the path to it in a [`Map`].
-//! - A record that cannot be folded (it names a topic that is not there) means that the log is not
-//!   what its writer decided on. Replay refuses it, and the controller stops there.
+//! - [`ClusterImage::replay`] is the only mutator: live, at startup, from a checkpoint and in tests.
+//! - A published image never changes. A clone is cheap, because it shares its contents. Replaying a record copies only the entry that it
+//!   names, and the path to that entry in a [`Map`].
+//! - A record that does not fit the image, for example one that names an unknown topic, means that the log differs from what the controller
+//!   wrote. Replay returns an error, and the controller stops there.
 //! - Applying an image costs what has changed. [`Map::changes_since`] skips the entries that two images share. Partitions, quota rules
 //!   and the group coordinator follow that difference. The unit is a topic: a change of one partition walks all partitions of its
 //!   topic.
@@ -46,15 +46,15 @@ pub const METADATA_VERSION: &str = "metadata.version";
 #[derive(Debug, Clone)]
 pub struct ClusterImage {
     pub cluster_id: Arc<str>,
-    /// Offset of the newest record in here, -1 before the first.
+    /// The offset of the last replayed record, or -1 if there is none.
     pub offset: i64,
     /// Leader epoch of that record.
     pub epoch: i32,
-    /// When the newest batch in here was decided, by its leader's clock.
+    /// The timestamp of the last replayed batch, by its leader's clock.
     pub timestamp: i64,
     pub brokers: BTreeMap<i32, Arc<Broker>>,
     pub controllers: BTreeMap<i32, Arc<RegisterControllerRecord>>,
-    /// Finalized levels; a feature at level 0 is not in here.
+    /// The finalized feature levels. Features at level 0 are left out.
     pub features: BTreeMap<String, i16>,
     /// The newest allocation: its `next_producer_id` is the first of the next block.
     pub producer_ids: Option<ProducerIdsRecord>,
@@ -65,9 +65,9 @@ pub struct ClusterImage {
     /// The topic names that contain a period, by their [`metric_name`].
     dotted_names: Map<Arc<str>, Vec<Arc<str>>>,
     configs: Map<Resource, Arc<Configs>>,
-    /// A metadata transaction that has begun and not ended: not yet part of the state.
+    /// The open metadata transaction, whose records are not applied yet.
     transaction: Option<Arc<Transaction>>,
-    /// What control records said about the quorum itself, where it can change (`kraft.version` 1).
+    /// The state of a dynamic quorum (`kraft.version` 1), from control records.
     pub(crate) quorum: Option<Arc<Quorum>>,
     /// The end offset of the snapshot that this image was loaded from; 0 if it has seen every record.
     pub(crate) snapshot_end: i64,
@@ -82,7 +82,7 @@ pub(crate) struct Quorum {
 /// Config names and values.
 pub type Configs = BTreeMap<String, String>;
 
-/// Who a client quota is for: pairs of type and name, `None` the default of its type.
+/// The entity of a client quota: names by entity type. `None` is the default entity of its type.
 pub type QuotaEntity = BTreeMap<String, Option<String>>;
 
 impl ClusterImage {
@@ -116,13 +116,13 @@ impl ClusterImage {
         self.topics.get(&id)
     }
 
-    /// Every topic, in no order a client may rely on, but always the same.
+    /// All topics, in a deterministic order that clients must not rely on.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.topics.values()
     }
 
-    /// The topics of an earlier image that are not in this one, also where another has the name now. What the two
-    /// share is not looked at.
+    /// The topics of an earlier image that are not in this one, even if a new topic has the same name. The parts that the images share are
+    /// skipped.
     pub fn topics_gone_since<'a>(
         &'a self,
         before: &'a ClusterImage,
@@ -131,7 +131,7 @@ impl ClusterImage {
         changes.filter_map(|(_, gone, _)| gone)
     }
 
-    /// Does a snapshot lie between an earlier image and this one? Then no record proves that what is gone was deleted.
+    /// Whether a snapshot was loaded between an earlier image and this one. If so, no record proves that a missing topic was deleted.
     pub(crate) fn has_jumped_since(&self, before: &ClusterImage) -> bool {
         self.snapshot_end != before.snapshot_end
     }
@@ -150,7 +150,7 @@ impl ClusterImage {
         changed
     }
 
-    /// The name of a topic that metrics could not tell from a topic called `name`.
+    /// The name of a topic whose metric name collides with that of `name`.
     pub(crate) fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
         let name = metric_name(name);
         let dotted = || self.dotted_names.get(&name)?.first();
@@ -165,7 +165,7 @@ impl ClusterImage {
         self.topic(topic)?.partitions.get(&index)
     }
 
-    /// The overrides of one resource, if it has any. Never defaults.
+    /// The config overrides of one resource, if it has any. Defaults are not included.
     pub fn config(&self, kind: ResourceKind, name: &str) -> Option<&Arc<Configs>> {
         let name = name.to_owned();
         self.configs_of(&Resource { kind, name })
@@ -191,12 +191,12 @@ impl ClusterImage {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    /// A broker that may lead: registered, not fenced, not on its way out.
+    /// Whether a broker may lead: it is registered, not fenced, and not in controlled shutdown.
     pub fn is_active(&self, broker: i32) -> bool {
         self.brokers.get(&broker).is_some_and(|b| b.is_active())
     }
 
-    /// Who votes, with host and port of this listener, where the metadata says it.
+    /// The voters that the metadata names, with their host and port for this listener.
     pub fn voters<'a>(&'a self, listener: &'a str) -> impl Iterator<Item = (i32, &'a str, u16)> {
         let voters = self.quorum.iter().flat_map(|it| &it.voters.voters);
         voters.filter_map(move |voter| {
@@ -212,7 +212,7 @@ impl ClusterImage {
             .map_or(0, |it| it.version.k_raft_version)
     }
 
-    /// A voter as the metadata names it. There is none at `kraft.version` 0.
+    /// A voter by its node id. Always `None` at `kraft.version` 0.
     pub fn voter(&self, id: i32) -> Option<&VoterNode> {
         self.voter_nodes().iter().find(|it| it.voter_id == id)
     }
@@ -227,13 +227,13 @@ impl ClusterImage {
         self.quorum.as_ref().map_or(&[], |it| &it.voters.voters)
     }
 
-    /// Does this directory of a broker take no new partitions?
+    /// Whether a broker's directory is cordoned, and so takes no new partitions.
     pub fn has_cordoned(&self, broker: i32, directory: Uuid) -> bool {
         let broker = self.brokers.get(&broker);
         broker.is_some_and(|broker| broker.has_cordoned(directory))
     }
 
-    /// Replicas that cannot serve: of a broker that does not, or in a directory that has failed.
+    /// The replicas whose broker is not active, or whose directory has failed.
     pub fn offline_replicas(&self, partition: &PartitionInfo) -> Vec<i32> {
         let is_online = |id: i32| match self.brokers.get(&id) {
             Some(broker) if broker.is_active() => partition
@@ -245,13 +245,13 @@ impl ClusterImage {
         replicas.filter(|id| !is_online(*id)).collect()
     }
 
-    /// Are records held back, because their metadata transaction has not ended?
+    /// Whether a metadata transaction is open, so that its records are not applied yet.
     pub(crate) fn is_in_transaction(&self) -> bool {
         self.transaction.is_some()
     }
 }
 
-/// A topic's name as metrics spell it.
+/// A topic's name as it appears in metrics.
 fn metric_name(topic: &str) -> Arc<str> {
     topic.replace('.', "_").into()
 }

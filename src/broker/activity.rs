@@ -1,6 +1,7 @@
 //! The activity of one connection, for the console.
 //!
-//! Only the connection's task counts, so a request costs a few relaxed loads and stores. The lock is for what changes rarely.
+//! Only the connection's task updates the counters, so a request costs a few relaxed loads and stores. The lock guards the fields that
+//! rarely change.
 
 mod trouble;
 
@@ -32,7 +33,7 @@ pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// How many topics a connection remembers having written to.
 const TOPICS_MAX: usize = 4;
 
-/// The most bytes of a client id, and of the name or the version of its software.
+/// The size limits in bytes of a client id, and of the client software's name and version.
 const CLIENT_ID_MAX: usize = 256;
 const SOFTWARE_MAX: usize = 64;
 
@@ -70,7 +71,7 @@ struct State {
     samples: [(i64, Traffic<u64>); 2],
 }
 
-/// Samples the totals of all connections. To be called each [`SAMPLE_INTERVAL`].
+/// Samples the totals of all connections. Call it every [`SAMPLE_INTERVAL`].
 pub(crate) fn sample_all(broker: &Broker) {
     let now = clock::now();
     for activity in broker.connections().activities() {
@@ -79,7 +80,7 @@ pub(crate) fn sample_all(broker: &Broker) {
     }
 }
 
-/// A topic's id in the size of an atomic. Ids are random, so two topics do not share a key in practice.
+/// Folds a topic id into 64 bits, to fit an atomic. Ids are random, so keys do not collide in practice.
 pub(crate) fn topic_key(id: Uuid) -> u64 {
     let (high, low) = id.as_u64_pair();
     high ^ low

@@ -14,18 +14,18 @@ use tracing::{error, info, warn};
 
 const LOG: &str = "sordini::certificates";
 
-/// By listener: those that are served, and those that this node connects to.
+/// The TLS endpoints by listener name: servers for this node's listeners, and clients for its outgoing connections.
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
     servers: ArcSwap<Servers>,
     clients: BTreeMap<String, Arc<tls::Client>>,
-    /// By listener: the expiry of revocation lists of which the log has warned.
+    /// By listener: the revocation list expiry that was last logged, so that each is logged once.
     expired_lists: Mutex<BTreeMap<String, u64>>,
 }
 
 type Servers = BTreeMap<String, Arc<tls::Server>>;
 
-/// Why a listener cannot be served, or no other node be reached at it.
+/// Why the TLS settings of a listener cannot be used, to serve or to connect.
 #[derive(Debug)]
 pub struct Unusable {
     listener: String,
@@ -43,7 +43,7 @@ impl fmt::Display for Unusable {
 }
 
 impl Certificates {
-    /// Reads the stores that the settings name.
+    /// Reads the configured key stores and trust stores.
     pub(crate) fn open(config: &Config) -> Result<Self, Unusable> {
         let called = [
             Some(config.inter_broker_listener_name.as_str()),
@@ -61,17 +61,17 @@ impl Certificates {
         Ok(certificates)
     }
 
-    /// How clients connect to this listener; `None` if it is not encrypted.
+    /// The TLS endpoint that accepts this listener's connections. `None` if the listener is not encrypted.
     pub(crate) fn server(&self, listener: &str) -> Option<Arc<tls::Server>> {
         self.servers.load().get(listener).cloned()
     }
 
-    /// How this node connects to others at this listener.
+    /// The TLS endpoint for connections to this listener of other nodes.
     pub(crate) fn client(&self, listener: &str) -> Option<Arc<tls::Client>> {
         self.clients.get(listener).cloned()
     }
 
-    /// When the certificate of each listener ends, in seconds since the epoch.
+    /// When the certificate of each listener expires, in seconds since the epoch.
     pub(crate) fn ends(&self) -> Vec<(String, u64)> {
         let servers = self.servers.load();
         let ends = servers.iter();
@@ -95,8 +95,8 @@ impl Certificates {
         self.servers.store(Arc::new(servers));
     }
 
-    /// Could these settings take the place of those in use? Only those that are other ones are looked at, as in Kafka: a file that
-    /// has become bad is told in the log.
+    /// Validates new settings without applying them. As in Kafka, only changed settings are checked. A file that has become invalid under
+    /// unchanged settings is only logged.
     pub(crate) fn check(&self, config: &Config) -> Result<(), Unusable> {
         for (listener, server) in &**self.servers.load() {
             let settings = config.tls.get(listener);
@@ -166,7 +166,7 @@ impl Certificates {
     }
 }
 
-/// The listeners of this node, and the address of metrics.
+/// The names of this node's listeners, including the metrics listener.
 fn served(config: &Config) -> impl Iterator<Item = &str> {
     let listeners = config.listeners.iter().chain(&config.controller_listeners);
     let names = listeners.map(|listener| listener.name.as_str());
@@ -188,7 +188,7 @@ fn open<'a, C: tls::Side>(
     opened.collect()
 }
 
-/// Was there something new that can be used?
+/// Reloads the endpoint if its settings or files have changed. Returns whether it now uses new ones.
 fn exchange<C: tls::Side>(config: &Config, listener: &str, endpoint: &tls::Endpoint<C>) -> bool {
     let Some(settings) = config.tls.get(listener) else {
         return false;
@@ -209,7 +209,7 @@ fn exchange<C: tls::Side>(config: &Config, listener: &str, endpoint: &tls::Endpo
     }
 }
 
-/// In seconds since the epoch, as certificates count.
+/// The time in seconds since the epoch, the unit of certificates.
 fn now() -> u64 {
     u64::try_from(clock::now() / 1000).unwrap_or(0)
 }

@@ -13,13 +13,13 @@ use tokio::{sync::Notify, task::AbortHandle};
 use super::activity::Activity;
 use crate::process::lock;
 
-/// Limits on connections that hold for one address each, instead of `max.connections.per.ip`.
+/// The limits of `max.connections.per.ip.overrides`, by address.
 #[derive(Debug, Default)]
 pub(crate) struct OwnLimits(HashMap<IpAddr, usize>);
 
 impl OwnLimits {
-    /// Looks the hosts up, which may take a while. One without an address is an error, as in Kafka: its limit would
-    /// do nothing.
+    /// Resolves the host names, which may block. As in Kafka, a host without an address is an error, because its limit would have no
+    /// effect.
     pub(crate) fn resolve(limits: &BTreeMap<String, usize>) -> Result<Self, Unresolved> {
         let mut own = HashMap::new();
         for (host, limit) in limits {
@@ -44,9 +44,8 @@ pub(crate) struct Unresolved {
 /// The registry of open connections.
 #[derive(Debug)]
 pub(crate) struct Connections {
-    /// For more there are no file descriptors.
+    /// The most connections that the limit on file descriptors allows.
     max: usize,
-    /// `max.connections.per.ip.overrides`.
     own_limits: ArcSwap<OwnLimits>,
     permits: Mutex<Permits>,
     /// Woken when the last connection has ended.
@@ -57,21 +56,21 @@ pub(crate) struct Connections {
 struct Permits {
     taken: usize,
     by_ip: HashMap<IpAddr, usize>,
-    /// The listener and the task of each connection, by the id of its permit; not known at first.
+    /// The listener and the task of each connection, by permit id. `None` until the task is registered.
     tasks: HashMap<u64, Option<(Arc<str>, AbortHandle)>>,
     /// The connections that the console lists, by the ids of their permits.
     activities: HashMap<u64, Arc<Activity>>,
     next_id: u64,
 }
 
-/// How many may be connected; both can be changed while they are.
+/// `max.connections` and `max.connections.per.ip`. Both can change at run time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) all: usize,
     pub(crate) from_one_ip: usize,
 }
 
-/// One connection's place; free again when dropped.
+/// Counts one connection against the limits until it is dropped.
 pub(crate) struct ConnectionPermit {
     connections: Arc<Connections>,
     ip: IpAddr,
@@ -152,7 +151,7 @@ impl Connections {
         }
     }
 
-    /// The same, for the connections of one listener.
+    /// Aborts the connections of one listener.
     pub(crate) fn cut_off_those_of(&self, listener: &str) {
         for (own, task) in lock(&self.permits).tasks.values().flatten() {
             if **own == *listener {

@@ -1,7 +1,7 @@
-//! Whether the controllers have heard of this broker lately, and its [lease](replication::lease).
+//! The time of this broker's last successful heartbeat, and its [lease](replication::lease).
 //!
-//! A broker that is cut off from them learns nothing any more. Once `broker.session.timeout.ms` has passed, others have taken
-//! over what it leads and coordinates.
+//! A broker that is cut off from the controllers receives no metadata. After `broker.session.timeout.ms` it must assume that other brokers
+//! lead its partitions and coordinate its groups and transactions.
 
 use std::{
     sync::{
@@ -15,13 +15,13 @@ use replication::lease::Lease;
 
 use crate::process::lock;
 
-/// No heartbeat was needed yet.
+/// No heartbeat has succeeded yet. A single node sends none.
 const NEVER: i64 = -1;
 
 #[derive(Debug)]
 pub(crate) struct Contact {
     session_ms: i64,
-    /// When the last heartbeat was sent that was answered, by the steady clock (ms).
+    /// When the last successful heartbeat was sent, in milliseconds of the steady clock.
     heard: AtomicI64,
     lease: Mutex<Lease>,
     /// The end of `lease`, which Produce reads without a lock.
@@ -39,12 +39,12 @@ impl Contact {
         }
     }
 
-    /// A heartbeat was answered that was sent at this time.
+    /// Records the response to a heartbeat that was sent at `sent`.
     pub(super) fn note(&self, sent: i64) {
         self.heard.store(sent, Relaxed);
     }
 
-    /// By the steady clock (ms).
+    /// When the lease expires, in milliseconds of the steady clock.
     pub(super) fn lease_end(&self) -> i64 {
         self.lease_end.load(Relaxed)
     }

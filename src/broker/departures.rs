@@ -1,11 +1,11 @@
-//! What clients are told of a broker that has just ended.
+//! Metadata responses just after a broker has crashed.
 //!
-//! A client asks another broker for metadata as soon as its connection to a leader ends. The cluster needs some milliseconds
-//! longer to elect the next leader. librdkafka waits a second before it asks again, so its first answer has to be right:
+//! A client requests metadata from another broker as soon as its connection to a leader closes. The cluster needs some milliseconds longer
+//! to elect the next leader. librdkafka waits a second before its next request, so the first response has to be right:
 //!
-//! - The answer waits for the election if this broker has lost its own connection to that leader.
-//! - The broker that has ended stays in the list of brokers for `broker.session.timeout.ms`. Apache Kafka takes as long to notice
-//!   its end. If librdkafka loses a broker and a leader by one answer, it needs another second to move its records.
+//! - The response waits for the election if this broker has lost its own connection to that leader.
+//! - The crashed broker stays in the list of brokers for `broker.session.timeout.ms`, the time that Apache Kafka takes to notice a crash.
+//!   If one response removes both a broker and a leader, librdkafka needs another second to move its records.
 
 use std::{
     collections::HashMap,
@@ -18,15 +18,15 @@ use replication::cluster::{self, ClusterImage};
 use super::Broker;
 use crate::process::lock;
 
-/// An election takes less, even if the active controller has ended too.
+/// The longest wait for an election. It is enough even if the active controller has crashed too.
 const ELECTION_MAX: Duration = Duration::from_millis(500);
 
-/// When brokers were fenced that had not said that they would stop.
+/// When each broker was fenced without a controlled shutdown.
 #[derive(Debug, Default)]
 pub(super) struct Departures(Mutex<HashMap<i32, Instant>>);
 
 impl Departures {
-    /// Compares an image with the one before.
+    /// Records the fencings and unfencings between two images.
     pub(super) fn note(&self, before: &ClusterImage, after: &ClusterImage, now: Instant) {
         let served = |id: &i32| before.brokers.get(id).is_some_and(|it| !it.fenced);
         for (id, broker) in &after.brokers {
@@ -45,13 +45,13 @@ impl Departures {
 }
 
 impl Broker {
-    /// Returns when other brokers lead what those have led that have just ended.
+    /// Waits until the leaders that this broker has just lost its connections to are fenced, and their partitions have new leaders.
     pub(crate) async fn elections(&self) {
         let fetchers = self.partitions.fetchers();
         if !fetchers.are_needed() {
             return;
         }
-        // The fetcher may learn of the end in the same moment as the client.
+        // The fetcher may notice the crash at the same moment as the client.
         tokio::task::yield_now().await;
         let lost = || fetchers.lost_within(ELECTION_MAX);
         if lost().is_empty() {
@@ -62,11 +62,11 @@ impl Broker {
         let elected = self
             .partitions
             .applied_so(|image| lost().into_iter().all(|id| is_fenced(image, id)));
-        // The broker may live, and only the connection have ended.
+        // The leader may be alive, with only the connection lost.
         let _ = tokio::time::timeout(ELECTION_MAX, elected).await;
     }
 
-    /// Is the broker in the list that clients get?
+    /// Whether Metadata responses list the broker.
     pub(crate) fn is_listed(&self, broker: &cluster::Broker) -> bool {
         let session = self.fixed_config.broker_session_timeout;
         !broker.fenced

@@ -1,7 +1,7 @@
 //! The broker's latest events, for the console.
 //!
-//! Peers choose how many events there are and what they say. So repeats are merged, texts are cut, and a new event takes its place
-//! from the kind that has the most.
+//! Clients control the number of events and their texts. So repeats are merged, texts are truncated, and a full buffer evicts an event of
+//! the most frequent kind.
 
 mod cluster;
 
@@ -20,10 +20,10 @@ use crate::process::lock;
 /// After a longer pause, a repeat is a new event.
 const PAUSE_MAX_MS: i64 = 300_000;
 
-/// A repeat renews the details of its event at most this often.
+/// A repeat updates the details of its event at most this often.
 const RENEWAL_MS: i64 = 1000;
 
-/// The most bytes of a text. Every valid topic name fits.
+/// The size limit of a text in bytes. Every valid topic name fits.
 const TEXT_MAX: usize = 512;
 
 #[derive(Debug, Default)]
@@ -111,7 +111,7 @@ impl Ring {
     }
 }
 
-/// A copy of a peer's text, of at most `max` bytes and an ellipsis.
+/// Copies a client's text. A text of more than `max` bytes is truncated, and gets an ellipsis.
 pub(super) fn cut(text: &str, max: usize) -> String {
     if text.len() <= max {
         return text.to_owned();

@@ -1,7 +1,7 @@
 //! The last hour of metrics of this node and of its busiest topics and groups, for the console's charts.
 //!
-//! A line takes at most 1,440 bytes, and grows as it is filled. A topic or a group gets lines when it is first busy, and loses them
-//! after an idle hour, or to a much busier one.
+//! A line is the time series of one metric. It grows to at most 1,440 bytes. A topic or a group gets lines when it is first busy. It loses
+//! them after an idle hour, or when a much busier one replaces it.
 
 mod groups;
 mod sampler;
@@ -21,7 +21,7 @@ use self::sampler::Sampler;
 use super::Broker;
 use crate::process::lock;
 
-/// So many topics have lines, and so many groups.
+/// The most topics that have lines, and the most groups.
 const SUBJECTS_MAX: usize = 200;
 
 /// Rates over a shorter time would be noise.
@@ -40,7 +40,7 @@ pub(crate) struct History {
     pub(crate) groups: Busiest,
     fenced_at: Mutex<BTreeMap<i32, i64>>,
     pub(crate) queried: Notify,
-    /// Of each group that has offsets.
+    /// The progress of each group that has offsets.
     pub(crate) progress: Mutex<HashMap<Arc<str>, groups::Progress>>,
 }
 
@@ -72,7 +72,7 @@ struct Rings {
     values: Vec<(Box<str>, VecDeque<f32>)>,
 }
 
-/// Takes a sample at each multiple of [`STEP_MS`]. A node without a console begins when that of another node first queries it.
+/// Takes a sample at each multiple of [`STEP_MS`]. A node without a console starts when another node's console first queries it.
 pub(crate) async fn keep(broker: Arc<Broker>) {
     let config = broker.fixed_config();
     if config.console.wanted_listener().is_none() {
@@ -98,7 +98,7 @@ pub(crate) async fn keep(broker: Arc<Broker>) {
 }
 
 impl History {
-    /// When brokers were fenced that still are, in milliseconds since the epoch. It lacks fencings before this broker's start.
+    /// When each fenced broker was fenced, in milliseconds since the epoch. Fencings before this broker's start are missing.
     pub(crate) fn fenced_at(&self) -> BTreeMap<i32, i64> {
         lock(&self.fenced_at).clone()
     }
@@ -171,7 +171,7 @@ impl Busiest {
         lock(&self.0).keys().cloned().collect()
     }
 
-    /// Whether a busy subject may be without lines.
+    /// Whether the limit is reached, so that a busy subject may have no lines.
     pub(crate) fn is_full(&self) -> bool {
         SUBJECTS_MAX <= lock(&self.0).len()
     }
@@ -196,7 +196,7 @@ impl Tracked {
 }
 
 impl Rings {
-    /// Lets all lines end at `now`, with unknown values. A clock that was set back empties them.
+    /// Extends all lines to `now` with unknown values. Clears them if the clock was set back.
     fn advance(&mut self, now: i64) {
         if now < self.end_ms {
             self.values.clear();
@@ -206,7 +206,7 @@ impl Rings {
                 if ring.len() == VALUES_MAX {
                     ring.pop_front();
                 } else if ring.len() == ring.capacity() {
-                    // Doubling would end at 512.
+                    // Doubling would allocate 512 values, more than a line holds.
                     ring.reserve_exact(ring.len().min(VALUES_MAX - ring.len()));
                 }
                 ring.push_back(f32::NAN);

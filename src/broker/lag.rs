@@ -1,8 +1,7 @@
 //! The lag of the groups that this broker coordinates, for metrics and for the console.
 //!
-//! - The coordinators are locked for the time of a copy. The ends of partitions are read afterwards, so a lag is rather a little too
-//!   large than too small.
-//! - These functions block until other brokers respond, or [`Remote`] gives up. Call them on a blocking thread.
+//! - The coordinators are locked only while their offsets are copied. The end offsets are read afterwards, so a lag errs on the high side.
+//! - These functions block until other brokers respond, or [`Remote`] times out. Call them on a blocking thread.
 //!
 //! Lag is computed on demand, so requests pay nothing for it. The high watermarks come from the partitions' leaders. If a leader does
 //! not respond, this broker's own replica stands in, provided that it is in the ISR.
@@ -24,7 +23,7 @@ use super::{
     share::{self, session::Place},
 };
 
-/// Groups, their topics and their partitions, all counted together.
+/// The limit on the total number of groups, topics and partitions in a view.
 const ROWS_MAX: usize = 200_000;
 
 /// The high watermarks of the topics that some groups read, by name and partition.
@@ -36,7 +35,7 @@ pub(crate) struct Queued {
     pub(crate) topic: Arc<str>,
     pub(crate) index: i32,
     pub(crate) start_offset: i64,
-    /// The records that are not finished. `None` if the leader has not responded.
+    /// The number of records that are neither acknowledged nor archived. `None` if the leader has not responded.
     pub(crate) lag: Option<i64>,
 }
 
@@ -48,7 +47,7 @@ pub(crate) fn view(broker: &Broker) -> (View, States) {
     (view, states)
 }
 
-/// The partitions whose share coordinator this broker is, as far as `is_wanted` selects them by group and topic.
+/// The share partitions that this broker coordinates, filtered by group and topic with `is_wanted`.
 pub(crate) fn queues(
     broker: &Arc<Broker>,
     remote: &Remote,
@@ -79,7 +78,7 @@ pub(crate) fn queues(
 }
 
 impl Ends {
-    /// Of all partitions of the topics that have an offset in `view`.
+    /// Fetches the high watermarks of all partitions of the topics that have an offset in `view`.
     pub(crate) fn of(view: &View, broker: &Arc<Broker>, remote: &Remote) -> Self {
         let read = view.groups.iter().flat_map(|group| &group.topics);
         let names: HashSet<_, RandomState> = read.map(|topic| &*topic.name).collect();
@@ -103,7 +102,7 @@ impl Ends {
         *self.0.get(topic)?.get(usize::try_from(index).ok()?)?
     }
 
-    /// Also `None` for a negative offset, by which a group commits that it has none. A group may commit an offset beyond the end.
+    /// `None` if the high watermark is unknown, or the offset is negative, which means no offset. An offset beyond the end has a lag of 0.
     pub(crate) fn lag(&self, topic: &str, index: i32, offset: i64) -> Option<i64> {
         let end = self.get(topic, index)?;
         (0 <= offset).then(|| end.saturating_sub(offset).max(0))

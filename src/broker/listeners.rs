@@ -1,4 +1,4 @@
-//! The addresses that are bound. Those for clients come and go while the broker runs.
+//! The bound listeners. Dynamic configuration can add and remove client listeners.
 
 use std::{
     collections::BTreeMap,
@@ -29,16 +29,16 @@ pub(crate) struct Listeners {
     open: Mutex<BTreeMap<String, Open>>,
     /// Listeners that a dynamic configuration has added during the start. `None` once the broker serves.
     reserved: Mutex<Option<Vec<Listener<Port>>>>,
-    /// Listeners that accept connections, and are not served yet.
+    /// Passes new listeners to the task that serves them.
     bound: mpsc::UnboundedSender<Listener>,
-    /// Has something changed that the controller does not know?
+    /// The listeners have changed since they were last reported to the controller.
     is_changed: AtomicBool,
 }
 
 #[derive(Debug)]
 struct Open {
     address: SocketAddr,
-    /// Tells whoever serves it to end.
+    /// Set to `true` to stop the task that serves the listener.
     is_over: watch::Sender<bool>,
 }
 
@@ -50,7 +50,7 @@ impl Open {
 }
 
 impl Listeners {
-    /// Also returns where listeners arrive that are to be served.
+    /// Also returns the receiver of the listeners that are added later.
     pub(crate) fn new(
         bound: BTreeMap<String, SocketAddr>,
     ) -> (Self, mpsc::UnboundedReceiver<Listener>) {
@@ -73,12 +73,13 @@ impl Listeners {
         Some(lock(&self.open).get(name)?.address)
     }
 
-    /// Becomes true when the listener is to be closed. Whoever holds it has its address. `None`: it is closed already.
+    /// A signal that becomes `true` when the listener must close. Drop the receiver only after the socket: the address counts as in use
+    /// until then. `None` if the listener is already closed.
     pub(crate) fn is_over(&self, name: &str) -> Option<watch::Receiver<bool>> {
         Some(lock(&self.open).get(name)?.is_over.subscribe())
     }
 
-    /// What clients are told of these listeners, with the ports that were really bound.
+    /// The advertised endpoints of these listeners. Port 0 is replaced with the bound port.
     pub(crate) fn endpoints(&self, advertised: &[config::Listener]) -> Vec<Endpoint> {
         let endpoint = |listener: &config::Listener| {
             let bound = self.address(&listener.name)?;
@@ -95,7 +96,7 @@ impl Listeners {
         advertised.iter().filter_map(endpoint).collect()
     }
 
-    /// Is there something to tell the controller? Whoever asks tells it.
+    /// Returns and clears the flag of unreported changes. After `true`, the caller must report the listeners to the controller.
     pub(super) fn take_change(&self) -> bool {
         self.is_changed.swap(false, Relaxed)
     }
@@ -104,7 +105,7 @@ impl Listeners {
         self.is_changed.store(true, Relaxed);
     }
 
-    /// Opens and closes listeners as the configuration says. Looks up hosts and waits: not for a thread that serves others.
+    /// Opens and closes listeners to match the configuration. It resolves hosts and blocks, so call it on a blocking thread.
     pub(super) fn follow(&self, config: &Config, certificates: &Certificates) {
         let all = || config.listeners.iter().chain(&config.controller_listeners);
         let is_removed = |name: &&String| all().all(|it| it.name != **name);
@@ -118,7 +119,7 @@ impl Listeners {
         };
         for (listener, open) in &removed {
             open.is_over.send_replace(true);
-            // Its address is free then, for another one.
+            // Wait until the socket is closed, because a new listener may use the same address.
             Handle::current().block_on(open.is_over.closed());
             info!(listener, "the listener is closed");
         }
@@ -131,7 +132,7 @@ impl Listeners {
             }
             let tls = certificates.server(&listener.name);
             if listener.protocol.is_encrypted() && tls.is_none() {
-                // Its certificates cannot be used, which is told.
+                // The listener's certificates cannot be used. That error is already logged.
                 continue;
             }
             match Handle::current().block_on(Listener::bind(listener, Role::Broker, tls, config)) {
@@ -149,7 +150,7 @@ impl Listeners {
         }
     }
 
-    /// The broker serves: the ports of added listeners are opened, now and as soon as they are added.
+    /// Starts to listen on the ports that were added during startup. Ports that are added later listen immediately.
     pub(crate) fn begin_serving(&self) {
         for listener in lock(&self.reserved).take().into_iter().flatten() {
             self.listen(listener);
@@ -161,7 +162,7 @@ impl Listeners {
         match listener.listen() {
             Ok(open) => {
                 info!(listener = name, %address, "serving");
-                // Nobody takes it if the broker stops.
+                // The receiver is gone if the broker is stopping.
                 let _ = self.bound.send(open);
             }
             Err(err) => error!(listener = name, %err, "the listener cannot be opened"),

@@ -1,7 +1,8 @@
-//! A broker as the witness of its neighbours. [`replication::controller::witnesses`] has the rules.
+//! A broker as the witness of its neighbours: it probes them, and reports those that do not respond to the active controller.
+//! [`replication::controller::witnesses`] has the rules.
 //!
-//! A probe is an ApiVersions request on a connection of its own. Only a probe without a response is evidence. A connection that cannot
-//! be opened, or that ends, is none: a firewall or wrong credentials look the same.
+//! A probe is an ApiVersions request on a dedicated connection. Only a missing response is evidence. A connection that fails or closes is
+//! not, because a firewall or wrong credentials look the same.
 
 use std::{collections::BTreeMap, convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
@@ -30,7 +31,7 @@ pub(crate) const CLIENT_ID_PREFIX: &str = "sordini-witness-";
 /// The newest version without features in the response. It has the throttle time.
 const PROBE_VERSION: i16 = 2;
 
-/// A witness gives up a connection after this time, and pauses no longer between two attempts. A session is shorter.
+/// The timeout of a connection attempt and of a probe, and the longest backoff. A broker session is shorter.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(PROBE_INTERVAL_MS);
@@ -40,7 +41,7 @@ pub(super) struct Witness {
     caller: Caller,
     /// The neighbours are this broker's witnesses too, so their responses extend its lease.
     contact: Arc<Contact>,
-    /// The active controller takes reports. Otherwise nothing is probed.
+    /// Whether the active controller accepts reports. If not, the witness sends no probes.
     is_wanted: watch::Sender<bool>,
     /// By the id of the neighbour.
     reports: watch::Sender<BTreeMap<i32, Report>>,
@@ -53,7 +54,7 @@ struct Neighbour {
     address: String,
 }
 
-/// Withdraws the report on a neighbour when its probe ends, however it ends.
+/// Withdraws the report on a neighbour when its probe completes, fails or is cancelled.
 struct Reporting<'a>(&'a Witness, &'a Neighbour);
 
 impl Broker {
@@ -71,7 +72,7 @@ impl Broker {
             let ids: Vec<i32> = wanted.iter().map(|it| it.id).collect();
             let now = clock::steady_now();
             (self.contact).with_lease(|lease| lease.set_witnesses(&ids, now));
-            // A probe of a broker that stays a neighbour goes on, with the time that it has waited.
+            // The probe of a broker that is still a neighbour continues, and keeps the time that it has waited.
             for (_, task) in probed.extract_if(.., |(it, _)| !wanted.contains(it)) {
                 task.abort();
             }
@@ -115,7 +116,7 @@ impl Witness {
         }
     }
 
-    /// Notes whether the active controller takes reports.
+    /// Sets whether the active controller accepts reports.
     pub(super) fn set_wanted(&self, is_wanted: bool) {
         self.is_wanted
             .send_if_modified(|known| std::mem::replace(known, is_wanted) != is_wanted);
@@ -157,7 +158,7 @@ impl Witness {
         }
     }
 
-    /// Returns `Ok` when the connection has ended between two probes, or its SASL session is about to.
+    /// Probes on one connection. Returns `Ok` if the connection closes between two probes, or its SASL session is about to expire.
     async fn probe_on(&self, mut peer: Peer, neighbour: &Neighbour) -> Result<(), Error> {
         let mut pause = PROBE_INTERVAL;
         loop {

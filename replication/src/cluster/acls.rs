@@ -1,4 +1,4 @@
-//! Access control lists as the metadata log has them.
+//! Conversions between ACLs and their metadata records.
 
 use protocol::records::metadata::AccessControlEntryRecord;
 use security::acl::{Acl, Parts};

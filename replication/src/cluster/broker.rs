@@ -1,4 +1,4 @@
-//! A broker as the cluster knows it, and the records that say so.
+//! A broker's registration, and its conversion from and to metadata records.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ pub struct Broker {
     pub epoch: i64,
     pub incarnation_id: Uuid,
     pub endpoints: Vec<Endpoint>,
-    /// Name to the range of levels it can live with.
+    /// The supported range of levels, by feature name.
     pub features: BTreeMap<String, (i16, i16)>,
     pub rack: Option<String>,
     pub fenced: bool,
     pub in_controlled_shutdown: bool,
-    /// Directories it can use.
+    /// The broker's online log directories.
     pub log_dirs: Vec<Uuid>,
-    /// Directories that take no new partitions; `None` where the metadata version has no word for it.
+    /// The directories that take no new partitions. `None` if the metadata version does not support cordoning.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
@@ -34,7 +34,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// `host:port`, as one connects to it.
+    /// The address as `host:port`, with brackets around an IPv6 host.
     pub fn address(&self) -> String {
         let Self { host, port, .. } = self;
         match host.contains(':') {
@@ -64,13 +64,13 @@ impl Broker {
         self.cordoned().contains(&directory)
     }
 
-    /// Does none of its directories take new partitions?
+    /// Whether all of the broker's directories are cordoned.
     pub fn is_cordoned(&self) -> bool {
         let is_one = |directory: &Uuid| self.has_cordoned(*directory);
         !self.log_dirs.is_empty() && self.log_dirs.iter().all(is_one)
     }
 
-    /// The record's flags are -1 for "now false", 1 for "now true", 0 for "as it was".
+    /// Applies a change record. In its flags, -1 means false, 1 means true, and 0 means unchanged.
     pub(super) fn change(&mut self, record: &BrokerRegistrationChangeRecord) {
         let changed = |flag: &mut bool, to: i8| {
             if to != 0 {

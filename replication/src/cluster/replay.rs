@@ -1,4 +1,4 @@
-//! From records to an image and back: what [`ClusterImage::records`] writes, [`ClusterImage::replay`] must read.
+//! From records to an image and back. [`ClusterImage::replay`] must accept all records that [`ClusterImage::records`] returns.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -16,7 +16,7 @@ use super::{
     Topic, acls, metric_name,
 };
 
-/// A record the state has no place for: the log is not what its writer decided on.
+/// A record does not fit the image, so the log differs from what the controller wrote.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplayError {
     pub offset: i64,
@@ -41,7 +41,7 @@ pub(super) struct Transaction {
 }
 
 impl ClusterImage {
-    /// Folds the record at `offset` into this image.
+    /// Applies the record at `offset` to this image.
     pub fn replay(&mut self, offset: i64, record: &MetadataRecord) -> Result<(), ReplayError> {
         let error = |reason: &str| ReplayError {
             offset,
@@ -77,7 +77,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    /// Folds a control record: most are about the log, two about the quorum.
+    /// Applies a control record. Only the two kinds that describe the quorum change the image.
     pub(crate) fn replay_control(&mut self, record: &ControlRecord) {
         match record {
             ControlRecord::KRaftVersion(version) => {
@@ -90,8 +90,8 @@ impl ClusterImage {
         }
     }
 
-    /// What rebuilds this image when replayed from an empty one: features first, since they say how
-    /// to read the rest. Records held back by an open transaction are not part of it.
+    /// The records that rebuild this image from an empty one. Features come first, because they determine how the rest is read. The records
+    /// of an open transaction are left out.
     pub fn records(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         let (metadata, others): (Vec<_>, Vec<_>) = self
@@ -262,7 +262,7 @@ impl ClusterImage {
                 self.tables.shared_mut().tokens.remove(&r.token_id);
                 None
             }
-            // ZooKeeper is gone: what is left of the migration is a record in every old log.
+            // Old logs have a ZooKeeper migration record, which has no effect.
             R::NoOp(_) | R::ZkMigrationState(_) => None,
             R::BeginTransaction(_) | R::EndTransaction(_) | R::AbortTransaction(_) => {
                 unreachable!("replay() keeps transaction markers to itself")

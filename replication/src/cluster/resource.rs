@@ -1,12 +1,12 @@
-//! What a config belongs to.
+//! The resources that configs belong to.
 
 use std::fmt;
 
-/// What a config belongs to, ordered by kind.
+/// The owner of a set of configs. Resources are ordered by kind first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Resource {
     pub kind: ResourceKind,
-    /// Empty is the default of all brokers, where the kind is that.
+    /// For brokers, the empty name stands for the cluster-wide default.
     pub name: String,
 }
 
@@ -33,7 +33,7 @@ impl Resource {
         }
     }
 
-    /// What holds for every broker without an override of its own.
+    /// The cluster-wide default, which applies to each broker without an override.
     pub fn all_brokers() -> Resource {
         Resource {
             kind: ResourceKind::Broker,

@@ -1,4 +1,4 @@
-//! A topic and its partitions as the cluster knows them, and the records that say so.
+//! The metadata of a topic and its partitions, and its conversion from and to records.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,19 +8,19 @@ use uuid::Uuid;
 /// The leader of a partition that has none.
 pub const NO_LEADER: i32 = -1;
 
-/// A replica in this directory has not said yet where it is.
+/// The directory of a replica whose broker has not reported one yet.
 pub const UNASSIGNED_DIRECTORY: Uuid = Uuid::from_u128(1);
 
 /// A replica in this directory is offline: its broker cannot open its log.
 pub const LOST_DIRECTORY: Uuid = Uuid::from_u128(2);
 
-/// A replica whose place was never noted, because there were no directory ids when it was made.
+/// The directory of a replica that was created before directory ids existed.
 const MIGRATING_DIRECTORY: Uuid = Uuid::from_u128(0);
 
-/// In a change record: the leader stays who it is.
+/// In a change record: the leader does not change.
 pub(crate) const LEADER_UNCHANGED: i32 = -2;
 
-/// A leader's recovery state after an unclean election, and when its log is whole again.
+/// The leader recovery states: after an unclean election, and once the leader has recovered.
 pub(crate) const RECOVERING: i8 = 1;
 pub(crate) const RECOVERED: i8 = 0;
 
@@ -39,13 +39,13 @@ pub struct PartitionInfo {
     pub removing_replicas: Vec<i32>,
     pub adding_replicas: Vec<i32>,
     pub leader: i32,
-    /// Set by an unclean election until the new leader has said that it is consistent again.
+    /// Set by an unclean election, until the new leader reports that it has recovered.
     pub leader_recovering: bool,
     pub leader_epoch: i32,
     pub partition_epoch: i32,
-    /// Where each of `replicas` keeps its copy, in their order.
+    /// The log directory of each of `replicas`, in the same order.
     pub directories: Vec<Uuid>,
-    /// Left the in-sync set with everything committed, and were not killed since (KIP-966).
+    /// The replicas that left the ISR with all committed records, and have had no unclean shutdown since (KIP-966).
     pub eligible_leader_replicas: Vec<i32>,
     pub last_known_eligible_leader_replicas: Vec<i32>,
 }
@@ -59,7 +59,7 @@ impl PartitionInfo {
         self.replicas.first().copied().unwrap_or(NO_LEADER)
     }
 
-    /// Where `broker` keeps its replica, as far as it has said.
+    /// The log directory of the replica on `broker`, as last reported.
     pub fn directory_of(&self, broker: i32) -> Option<Uuid> {
         let at = self.replicas.iter().position(|id| *id == broker)?;
         self.directories.get(at).copied()
@@ -69,7 +69,7 @@ impl PartitionInfo {
         !self.removing_replicas.is_empty() || !self.adding_replicas.is_empty()
     }
 
-    /// How many replicas there are once the move that is under way has ended.
+    /// The replication factor after the current reassignment has completed.
     pub fn factor_after_reassignment(&self) -> usize {
         let stay = self
             .replicas
@@ -145,13 +145,13 @@ impl From<&PartitionRecord> for PartitionInfo {
     }
 }
 
-/// Is a certain directory noted as a replica's?
+/// Whether the metadata names a specific directory for a replica.
 pub fn is_assigned(directory: Uuid) -> bool {
     directory != UNASSIGNED_DIRECTORY && directory != MIGRATING_DIRECTORY
 }
 
-/// May a replica be online that is noted in `directory`? It is taken for granted where no place is noted,
-/// and of a broker whose directories are not known.
+/// Whether a replica in `directory` may be online. It is assumed to be if it has no assigned directory, or if its broker's directories are
+/// unknown.
 pub fn may_be_online(directory: Uuid, online: &[Uuid]) -> bool {
     !is_assigned(directory) || online.is_empty() || online.contains(&directory)
 }

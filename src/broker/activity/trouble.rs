@@ -1,4 +1,4 @@
-//! The events of a connection whose client is refused.
+//! The console's events for a connection's refused batches, invalid requests, failed authentications and denials.
 
 use std::{fmt::Display, hash::Hash};
 

@@ -10,7 +10,7 @@ use crate::broker::Broker;
 
 const LOG: &str = "sordini::coordinator::group::expressions";
 
-/// The threads, `group.coordinator.background.threads` of them.
+/// Limits the matching to `group.coordinator.background.threads` threads.
 #[derive(Debug)]
 pub(crate) struct RegexResolver(Arc<Semaphore>);
 
@@ -19,7 +19,7 @@ impl RegexResolver {
         Self(Arc::new(Semaphore::new(count)))
     }
 
-    /// Does `work` when a thread is free. `None` if it has failed, which is a fault of the broker.
+    /// Runs `work` when a thread is free. Returns `None` if `work` panics.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -38,7 +38,7 @@ impl RegexResolver {
     }
 }
 
-/// Resolves expressions of a group, and tells the coordinator of the partition `index`. Ends when the broker stops.
+/// Resolves a group's regular expressions, and passes the result to the coordinator of partition `index`. Ends at shutdown.
 pub(crate) async fn resolve(broker: Arc<Broker>, index: i32, task: ResolveExpressions) {
     let resolve_and_tell = async {
         // If the task fails, the coordinator starts it again after a timeout. If the coordinator cannot take the result, for example

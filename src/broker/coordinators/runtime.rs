@@ -1,11 +1,11 @@
-//! The one loop around every coordinator: load, decide, append, replay, respond when committed, wake.
+//! The runtime of every coordinator: it loads the log, lets the state machine decide, appends and replays the records, and responds once
+//! they are committed.
 //!
-//! A shard is one partition of the internal topic that this broker leads, in one leader epoch, and the machine that its records make.
-//! Its lock is held for a decision, a write into the page cache and the replay of the written records. A request waits for the high
-//! watermark without the lock.
+//! A shard is the state machine of one partition of the internal topic, for one leader epoch of this broker. Its lock is held for a
+//! decision, a write into the page cache and the replay of the written records. A request waits for the high watermark without the lock.
 //!
 //! - While a shard loads, its requests get COORDINATOR_LOAD_IN_PROGRESS at once.
-//! - A machine that panics is rebuilt from its log. A shard whose log cannot be understood is not served, and
+//! - A machine that panics is rebuilt from its log. A shard whose log cannot be decoded is not served, and
 //!   `..._num_partitions{state="failed"}` counts it.
 //! - A machine keeps its deadlines in one sorted set. One task sleeps until the earliest deadline of all shards.
 
@@ -52,13 +52,13 @@ const LOG: &str = "sordini::coordinator::runtime";
 /// How many ticks a shard runs before it releases its lock.
 const TICKS_MAX: usize = 64;
 
-/// How much smaller than before records may be expected to be when they are compressed.
+/// The highest compression ratio that the size limit of an append assumes.
 const COMPRESSION_MAX: usize = 16;
 
 /// How much of a record is shown in the broker's log, in characters.
 const RECORD_SHOWN_MAX: usize = 200;
 
-/// No shard waits for a time.
+/// The value of `wake_at` while no shard has a deadline.
 const NEVER: i64 = i64::MAX;
 
 /// The parts of the broker that a runtime and its machines use.
@@ -72,31 +72,30 @@ pub(crate) struct Host {
 pub(crate) struct Runtime<M: Machine> {
     topic: &'static str,
     host: Host,
-    /// Makes the machine of a partition of which nothing has been replayed.
+    /// Creates the state machine of a partition, before any replay.
     empty: Box<dyn Fn() -> M + Send + Sync>,
     /// Starts a task that a machine has requested.
     begin: Box<dyn Fn(Job<M>) + Send + Sync>,
     shards: ArcSwap<HashMap<i32, Arc<Shard<M>>>>,
-    /// When the first of the shards wants to be woken, by the steady clock (ms).
+    /// The earliest deadline of all shards, in milliseconds of the steady clock.
     wake_at: AtomicI64,
-    /// `wake_at` has come closer.
+    /// Notified when `wake_at` becomes earlier.
     sooner: Notify,
     log_throttle: LogThrottle,
 }
 
-/// A task that a machine has requested, to be run outside of it.
+/// A task that a state machine has requested. It runs outside the shard's lock.
 pub(crate) struct Job<M: Machine> {
     /// The machine's partition.
     pub(crate) partition: Arc<Partition>,
-    /// In which this broker leads it.
+    /// The epoch in which this broker leads the partition.
     pub(crate) leader_epoch: i32,
     pub(crate) task: M::Task,
     after: Option<Appended>,
 }
 
 impl<M: Machine> Job<M> {
-    /// Returns when the records that led to the task have committed. `false` if they may not commit, or this broker does not lead any
-    /// more.
+    /// Waits until the records that led to the task are committed. Returns `false` after a timeout or a loss of leadership.
     pub(crate) async fn committed(&self, timeout: Duration) -> bool {
         let Some(after) = &self.after else {
             return true;
@@ -119,7 +118,7 @@ struct Shard<M: Machine> {
 enum State<M: Machine> {
     Loading,
     Active(Active<M>),
-    /// Its log cannot be understood, or another broker leads it now.
+    /// The log cannot be decoded, or this broker no longer leads the partition.
     Gone,
 }
 
@@ -127,7 +126,7 @@ struct Active<M: Machine> {
     machine: M,
     next_ticket: u64,
     waiting: HashMap<u64, oneshot::Sender<Given<M>>>,
-    /// The newest append: once it has committed, so has all of the machine's state.
+    /// The newest append. When it is committed, the machine's whole state is committed.
     newest: Option<Appended>,
 }
 
@@ -136,7 +135,7 @@ struct Active<M: Machine> {
 pub(crate) struct States {
     pub(crate) loading: usize,
     pub(crate) active: usize,
-    /// Could not be loaded.
+    /// Partitions that could not be loaded.
     pub(crate) failed: usize,
 }
 
@@ -153,7 +152,7 @@ impl<M: Machine> fmt::Debug for Runtime<M> {
 }
 
 impl<M: Machine> Runtime<M> {
-    /// Nothing is coordinated before the first [`Runtime::follow`].
+    /// The runtime has no shards until the first [`Runtime::follow`].
     pub(crate) fn new(
         topic: &'static str,
         host: Host,
@@ -172,15 +171,14 @@ impl<M: Machine> Runtime<M> {
         }
     }
 
-    /// The partition that keeps `key`, which is a group's id or a transactional id; `None` while the topic does
-    /// not exist.
+    /// The partition that owns `key`, a group id or a transactional id. `None` while the topic does not exist.
     pub(crate) fn partition_of(&self, key: &str) -> Option<i32> {
         let image = (self.host.image)();
         let count = image.topic(self.topic)?.partitions.len();
         Some(partition_of(key, i32::try_from(count).ok()?))
     }
 
-    /// Hands a request to the shard that keeps `key`, and waits for its response.
+    /// Passes a request to the shard that owns `key`, and waits for the response.
     pub(crate) async fn call(self: &Arc<Self>, key: &str, request: M::Request) -> Outcome<M> {
         let index = self.partition_of(key).ok_or(ErrorCode::NotCoordinator)?;
         self.call_partition(index, request).await
@@ -196,7 +194,8 @@ impl<M: Machine> Runtime<M> {
             .await
     }
 
-    /// The same for a request that may write records of a transaction, of which this is known.
+    /// Like [`Self::call_partition`], for a request that may write transactional records. The last argument is the result of verifying the
+    /// transaction.
     pub(crate) async fn call_in_transaction(
         self: &Arc<Self>,
         index: i32,
@@ -206,7 +205,7 @@ impl<M: Machine> Runtime<M> {
         let shard = self.shards.load().get(&index).cloned();
         let shard = shard.ok_or(ErrorCode::NotCoordinator)?;
         let response = self.submit(&shard, request, standing)?;
-        // The sender goes without a word when the shard does.
+        // An unloaded shard drops the sender.
         let given = response.await.map_err(|_| ErrorCode::NotCoordinator)?;
         if let Some(appended) = given.after.filter(|_| given.response.is_ok())
             && !shard.partition.is_committed(&appended, true)
@@ -219,7 +218,7 @@ impl<M: Machine> Runtime<M> {
         given.response
     }
 
-    /// Ends a producer's transaction in one of the topic's partitions: writes the marker, and tells the machine.
+    /// Writes a transaction marker to one of the topic's partitions, and applies it to the state machine.
     pub(crate) fn end_transaction(
         self: &Arc<Self>,
         index: i32,
@@ -248,13 +247,12 @@ impl<M: Machine> Runtime<M> {
         })
     }
 
-    /// The partitions that are coordinated here, loaded or not.
+    /// The partitions that this broker coordinates, loaded or not.
     pub(crate) fn coordinated(&self) -> Vec<i32> {
         self.shards.load().keys().copied().collect()
     }
 
-    /// Shows every loaded machine to `look`, whose requests wait meanwhile. Returns how many partitions are in which
-    /// state.
+    /// Calls `visit` with each loaded state machine, under its shard's lock. Returns the number of partitions in each state.
     pub(crate) fn each(&self, mut look: impl FnMut(&M)) -> States {
         let mut states = States::default();
         for shard in self.shards.load().values() {
@@ -270,8 +268,8 @@ impl<M: Machine> Runtime<M> {
         states
     }
 
-    /// Follows the cluster image: partitions that this broker has come to lead are loaded, those it has lost are
-    /// forgotten. Call it when the partitions have been applied.
+    /// Loads the partitions that this broker now leads, and unloads those that it has lost. Call it after the image has been applied to the
+    /// partitions.
     pub(crate) fn follow(self: &Arc<Self>, image: &Arc<ClusterImage>) {
         let led = self.led(image);
         let before = self.shards.load_full();
@@ -318,14 +316,14 @@ impl<M: Machine> Runtime<M> {
         }
     }
 
-    /// Drops all shards, which fails the waiting requests. For a broker that stops.
+    /// Unloads all shards at shutdown, which fails the waiting requests.
     pub(crate) fn close(&self) {
         for shard in self.shards.swap(Arc::default()).values() {
             *shard.lock() = State::Gone;
         }
     }
 
-    /// Wakes machines when their time comes, for ever.
+    /// Runs the timers of all state machines. Never returns.
     pub(crate) async fn keep_time(self: &Arc<Self>) {
         loop {
             let wake_at = self.wake_at.load(Ordering::SeqCst);
@@ -344,10 +342,10 @@ impl<M: Machine> Runtime<M> {
 
     /// Runs the due timers of every machine.
     fn wake(self: &Arc<Self>) {
-        // Before looking: a deadline that is set while we look must be noticed afterwards.
+        // Reset first, so that a deadline that is set during the loop is not lost.
         self.wake_at.store(NEVER, Ordering::SeqCst);
         for shard in self.shards.load().values() {
-            // A shard that is loading is woken afterwards.
+            // A shard that is loading schedules its timer when it is loaded.
             while let Ok(true) = self.turn(shard, |active| self.tick(shard, active)) {}
         }
     }
@@ -363,10 +361,10 @@ impl<M: Machine> Runtime<M> {
         true
     }
 
-    /// Lets a loaded shard do something, and sees to it that it is woken in time afterwards.
+    /// Runs `work` on a loaded shard under its lock, and then schedules the shard's next deadline.
     ///
-    /// A machine that panics may have half changed its state outside the log, and must not stop the timers of all others. It is
-    /// rebuilt from the log, and the clients that waited are told to find the coordinator again.
+    /// A machine that panics may have half changed its state outside the log, and must not stop the timers of the others. It is rebuilt
+    /// from the log, and the waiting clients get an error that makes them look up the coordinator again.
     fn turn<T>(
         self: &Arc<Self>,
         shard: &Arc<Shard<M>>,
@@ -429,7 +427,7 @@ impl<M: Machine> Runtime<M> {
         })
     }
 
-    /// Appends and replays the records, hands out the responses, and starts the tasks.
+    /// Appends and replays the records, sends the responses, and starts the tasks.
     fn carry_out(&self, shard: &Shard<M>, active: &mut Active<M>, effects: Effects<M>) {
         self.carry_out_in(shard, active, effects, Standing::Unverified);
     }
@@ -498,7 +496,7 @@ impl<M: Machine> Runtime<M> {
         let compression = M::compression(&self.host.config.load());
         let bytes_max = self.records_bytes_max(shard);
         let batch = batch_of::<M>(records, producer, compression, bytes_max, now);
-        // More than fits a record, a batch, or this log's batches.
+        // The records may exceed a limit of the batch format, or `max.message.bytes`.
         let batch = batch.filter(|batch| batch.bytes().len() <= partition.max_message_bytes());
         let Some(batch) = batch else {
             self.log_too_large(shard, records);
@@ -515,7 +513,7 @@ impl<M: Machine> Runtime<M> {
                     target: LOG,
                     partition = %name, %err, "cannot append a coordinator's records"
                 );
-            // A late producer is not worth a warning. Other failures, such as too small an ISR, are throttled.
+            // A refused transactional write is the producer's problem. Warnings of other failures, such as too small an ISR, are throttled.
             } else if producer.is_none() && self.log_throttle.should_log(&format!("{name} {err}")) {
                 warn!(
                     target: LOG,
@@ -526,7 +524,7 @@ impl<M: Machine> Runtime<M> {
         })
     }
 
-    /// The most that the keys and values of one append may take.
+    /// The size limit for the keys and values of one append.
     fn records_bytes_max(&self, shard: &Shard<M>) -> usize {
         let batch_bytes = shard.partition.max_message_bytes();
         match M::compression(&self.host.config.load()) {
@@ -557,7 +555,7 @@ impl<M: Machine> Runtime<M> {
         }
     }
 
-    /// Sees to it that the machine is woken in time.
+    /// Moves `wake_at` to the machine's next deadline, if that is earlier.
     fn mind(&self, active: &Active<M>) {
         let Some(deadline) = active.machine.next_deadline() else {
             return;
@@ -581,7 +579,7 @@ impl<M: Machine> Runtime<M> {
 
 impl<M: Machine> Shard<M> {
     fn lock(&self) -> MutexGuard<'_, State<M>> {
-        // A panic in a machine is caught before it comes here, and one while loading leaves the state as it was.
+        // A machine's panic is caught while the lock is held, and a panic during loading leaves the state unchanged.
         lock(&self.state)
     }
 }
@@ -596,7 +594,7 @@ impl<M: Machine> Active<M> {
     }
 }
 
-/// Kafka's rule: the key's hash as Java makes it, without its sign, over the count of partitions.
+/// Kafka's rule: the absolute value of the key's Java `hashCode`, modulo the partition count.
 fn partition_of(key: &str, count: i32) -> i32 {
     let hash = key.encode_utf16().fold(0_i32, |hash, unit| {
         hash.wrapping_mul(31).wrapping_add(unit.into())
@@ -604,8 +602,8 @@ fn partition_of(key: &str, count: i32) -> i32 {
     hash.checked_abs().unwrap_or(0) % count.max(1)
 }
 
-/// The code that a coordinator's client receives when an append was refused with `code`. A real broker hides the errors of a log that
-/// the client has never heard of, and tells it where to turn.
+/// Translates the error of an append for a coordinator's client. Like Apache Kafka, it hides the errors of a log that the client does not
+/// know, behind codes that make the client retry or look up the coordinator.
 fn code_of(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::UnknownTopicOrPartition

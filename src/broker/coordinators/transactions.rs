@@ -13,11 +13,11 @@ use tokio::{sync::Notify, time::Instant};
 use super::runtime::Runtime;
 use crate::broker::Contact;
 
-/// The coordinator of the transactional ids whose partitions this broker leads, as handlers call it.
+/// The handlers' interface to the transaction coordinator on this broker.
 #[derive(Debug)]
 pub(crate) struct Transactions {
     runtime: Arc<Runtime<TransactionCoordinator>>,
-    /// A transaction's markers have all been written.
+    /// Notified when all markers of a transaction have been written.
     completed: Notify,
     contact: Arc<Contact>,
 }
@@ -49,7 +49,7 @@ impl Transactions {
             return Err(ErrorCode::InvalidRequest);
         }
         match self.runtime.call(transactional_id, request).await {
-            // The producer would retry at this broker forever, and never learn which one coordinates its transactions now.
+            // This broker is cut off from the controllers. The producer would retry here forever, and never find its new coordinator.
             Err(ErrorCode::ConcurrentTransactions) if self.contact.is_lost(clock::steady_now()) => {
                 Err(ErrorCode::CoordinatorNotAvailable)
             }
@@ -57,8 +57,8 @@ impl Transactions {
         }
     }
 
-    /// Like [`Self::call`], but waits while the markers of the producer's last transaction are being written. `look` runs before each
-    /// attempt, so its findings are never newer than the response.
+    /// Like [`Self::call`], but waits while the markers of the producer's last transaction are being written. `before_attempt` runs before
+    /// each attempt, so the state that it reads is never newer than the response.
     pub(crate) async fn call_with_retries(
         &self,
         transactional_id: &str,

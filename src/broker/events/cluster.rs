@@ -1,7 +1,7 @@
-//! The events in the difference of two cluster images.
+//! The events that follow from the difference between two cluster images.
 //!
-//! A partition's leader records its changes. Every broker records fencings and lost leaders, because any single one may be the next to
-//! fail. Partitions that change alike are one event.
+//! A partition's leader records the partition's changes. Every broker records fencings and lost leaders, because any broker may be the next
+//! to fail. Partitions with the same change share one event.
 
 use std::{collections::BTreeMap, sync::Arc};
 

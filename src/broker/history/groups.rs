@@ -1,7 +1,7 @@
-//! The progress of groups from one sample to the next: their rates, and the partitions in which they stand still.
+//! The progress of groups from one sample to the next: their rates, and the partitions in which they are stalled.
 //!
-//! A commit's timestamp cannot show that a group stands still, because the Java client commits an unchanged offset again and again.
-//! Neither can a record's timestamp, which its producer chooses.
+//! A commit's timestamp cannot show a stall, because the Java client keeps committing an unchanged offset. Neither can a record's
+//! timestamp, which its producer chooses.
 
 use std::sync::Arc;
 
@@ -17,13 +17,13 @@ use crate::{
     process::lock,
 };
 
-/// The share of its weight that an interval keeps in the rates, with each sample. It halves in half a minute.
+/// The factor by which each sample reduces the weight of earlier intervals in the rates. The weight halves in half a minute.
 const DECAY: f64 = 0.8;
 
-/// For how long a pause counts whole as the group's own pace.
+/// The group's usual pause between commits is halved after this time, unless it recurs.
 const PACE_KEPT_MS: i64 = 600_000;
 
-/// A longer pause is trouble, and not a pace. This is the default of `max.poll.interval.ms`.
+/// A longer pause is a stall, and never counts as usual. This is the default of `max.poll.interval.ms`.
 const PACE_MAX_MS: i64 = 300_000;
 
 /// One group, as of the last sample.
@@ -37,7 +37,7 @@ pub(crate) struct Progress {
     recent: [f64; 3],
     /// The longest recent pause that ended with a commit, and when it ended.
     pace: (i64, i64),
-    /// The partitions with a lag, while the group is stable. In the order of topics and indexes.
+    /// The partitions with a lag, while the group is stable. Sorted by topic and index.
     lagging: Vec<Lagging>,
 }
 
@@ -55,9 +55,9 @@ struct Lagging {
     index: i32,
     offset: i64,
     end: i64,
-    /// The first sample that found this offset below the end.
+    /// The time of the first sample that found this offset below the end offset.
     standing_since: i64,
-    /// The last sample at which the offset had reached the end of the sample before.
+    /// The time of the last sample at which the offset had reached the previous sample's end offset.
     trailing_since: i64,
 }
 
@@ -87,7 +87,7 @@ impl Progress {
         })
     }
 
-    /// Adds what the samples show to a group's summary, unless that has only some of the group's topics.
+    /// Adds the rates and stall times to a group's summary, unless the summary has only some of the group's topics.
     pub(crate) fn complete_summary(&self, summary: &mut Summary) {
         if summary.topics.len() == self.topic_count {
             summary.standing_ms = (summary.lagging.iter().map(|at| self.standing_ms(at))).collect();
@@ -96,7 +96,7 @@ impl Progress {
         }
     }
 
-    /// Adds what the samples show to a group's current state.
+    /// Adds the rates and stall times to a group's details.
     pub(crate) fn complete(&self, detail: &mut Detail) {
         detail.rates = self.rates();
         detail.usual_standing_ms = self.pace.0;
@@ -124,7 +124,7 @@ impl Progress {
         now: i64,
     ) -> Sample<2> {
         if PACE_KEPT_MS < now - self.pace.1 {
-            // Half of it still covers a regular pause, which then renews it.
+            // Half of the value is still below a regular pause, which then restores it.
             self.pace = (self.pace.0 / 2, now);
         }
         let (mut totals, mut is_whole) = (Totals::default(), true);
@@ -188,8 +188,8 @@ impl Progress {
         })
     }
 
-    /// Adds the last interval to the rates, and returns its consumed records a second. An interval in which the group got a partition
-    /// or was reset backwards does not count.
+    /// Adds the last interval to the rates, and returns its consumed records per second. An interval in which the group's partition count
+    /// changed, or its offsets moved backwards, does not count.
     fn count(&mut self, totals: Option<Totals>, now: i64) -> Option<f64> {
         let (before, after) = self.totals.zip(totals)?;
         let produced = after.ends.saturating_sub(before.ends);

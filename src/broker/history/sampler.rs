@@ -20,7 +20,7 @@ pub(super) struct Sampler {
     totals: Totals,
     usage: Option<Usage>,
     produce_times: Window,
-    /// With the size of the replicas here. A topic that has neither is left out.
+    /// Each topic's traffic, and the size of its local replicas. A topic that has neither is left out.
     topics: HashMap<Arc<str>, (Traffic, u64)>,
     is_first: bool,
 }
@@ -37,7 +37,7 @@ impl Sampler {
         }
     }
 
-    /// Blocks.
+    /// Blocks on the file system.
     pub(super) fn sample(&mut self, broker: &Broker, now: i64) {
         let at = Instant::now();
         let seconds = at.duration_since(self.at).as_secs_f64();
@@ -74,7 +74,7 @@ impl Sampler {
             let metric = disk_used(&it.path().to_string_lossy());
             Some((metric, space.total.saturating_sub(space.usable)))
         });
-        // Before the lock: a disk may hang.
+        // Collect before taking the lock, because a disk may hang.
         let disks: Vec<(String, u64)> = disks.collect();
 
         let mut rings = lock(&broker.history().node);
@@ -96,7 +96,7 @@ impl Sampler {
     ) {
         if self.topics.keys().any(|topic| !sizes.contains_key(topic)) {
             self.topics.retain(|topic, _| sizes.contains_key(topic));
-            // Otherwise a topic that returns would bring its old counts as traffic.
+            // Otherwise the old counts would appear as traffic if the topic returns.
             (broker.metrics()).retain_topics(|topic| sizes.contains_key(topic));
         }
         let samples = sizes.into_iter().map(|(name, size)| {
@@ -107,7 +107,7 @@ impl Sampler {
             }
             let rate = |of: fn(&Traffic) -> u64| per_second(of(&before), of(&traffic), seconds);
             let (bytes_in, bytes_out) = (rate(|it| it.bytes_in), rate(|it| it.bytes_out));
-            // A follower has no traffic, but its disk fills. The logs that a start has found are no growth.
+            // A follower has no traffic, but its disk fills. The logs that exist at startup do not count as growth.
             let growth = match self.is_first {
                 true => 0.0,
                 false => per_second(size_before, size, seconds),

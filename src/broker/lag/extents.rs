@@ -1,4 +1,5 @@
-//! Where partitions begin and end, for the lag of groups. A group's coordinator need not have the partitions that the group reads.
+//! The start and end offsets of partitions, for the lag of groups. A group's coordinator may have no replica of the partitions that the
+//! group reads.
 
 use std::{
     collections::BTreeSet,
@@ -14,14 +15,14 @@ use crate::broker::{
     share::{lag, session::Place},
 };
 
-/// How long leaders may take if this broker has a replica in the ISR of each partition. A frozen broker delays every scrape
-/// until it is fenced.
+/// The timeout for leaders if this broker is in the ISR of each partition. It is short, because a frozen broker delays every scrape until
+/// it is fenced.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long leaders may take for the console, which itself waits 2 s for this broker.
+/// The timeout for leaders in a query of the console, which itself waits 2 s for this broker.
 const CONSOLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The way from a blocking thread to the leaders of partitions.
+/// Lets a blocking thread send requests to the leaders of partitions.
 pub(crate) struct Remote {
     runtime: Handle,
     timeout: Duration,
@@ -35,7 +36,7 @@ impl Remote {
         }
     }
 
-    /// On one of the runtime's blocking threads.
+    /// Call it on one of the runtime's blocking threads.
     pub(crate) fn for_console() -> Self {
         Self {
             runtime: Handle::current(),

@@ -1,4 +1,4 @@
-//! Acknowledgements as members send them, made into ranges (pure).
+//! The parsing of a request's acknowledgement batches into ranges of offsets (pure).
 
 use protocol::share::AcknowledgementBatch;
 
@@ -7,9 +7,9 @@ use super::partition::{AcknowledgeType, Range};
 /// The acknowledgement types that a request may contain.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Allowed {
-    /// The version knows of renewals.
+    /// The request's version supports renewals.
     pub(crate) knows_renewals: bool,
-    /// The request says that it has some (`IsRenewAck`).
+    /// The request has set `IsRenewAck`.
     pub(crate) has_renewals: bool,
 }
 

@@ -15,10 +15,10 @@ use storage::{
 use super::partition::Range;
 use crate::request::Error;
 
-/// Smaller batches are read in passing, so that their headers cost less than a system call each.
+/// The headers of batches below this size are read in chunks, which saves a system call for each batch.
 const CHUNK: usize = 4096;
 
-/// Batches in a row.
+/// Consecutive batches.
 #[derive(Debug)]
 pub(crate) enum Content {
     Copied(Bytes),
@@ -27,7 +27,7 @@ pub(crate) enum Content {
 
 pub(super) struct Batches {
     content: Content,
-    /// Of the whole batches. The content may end with a part of one more.
+    /// The headers of the complete batches. The content may end with a partial batch.
     headers: Vec<Header>,
 }
 
@@ -104,13 +104,13 @@ impl Batches {
         self.headers.iter().filter(is_aborted).map(range).collect()
     }
 
-    /// How many bytes an offset has on average.
+    /// The average number of bytes per offset.
     pub(super) fn record_size(&self) -> Option<usize> {
         let offsets = self.headers.last()?.next_offset() - self.headers.first()?.base_offset;
         size(&self.headers).checked_div(usize::try_from(offsets).ok()?)
     }
 
-    /// The batches that have these offsets.
+    /// Keeps only the batches that contain the `needed` offsets.
     pub(super) fn cut(self, needed: Range, log: &Log) -> Result<Content, Error> {
         let headers = &self.headers;
         let before = headers.partition_point(|it| it.last_offset() < needed.first);

@@ -1,14 +1,13 @@
 //! A randomized model of a share group's members, the leaders of its partition and the share coordinator.
 //!
-//! Nothing here waits or runs in parallel: concurrent work is cut into steps, and chance decides which is next. Members accept,
-//! release, reject and renew, fall silent and crash. Another broker leads, and the one before goes on until it notices. The share
-//! coordinator is loaded again from its log. A write is late, or its response is lost. Then all comes to rest, and the model checks
-//! the delivery guarantees:
+//! Nothing here waits or runs in parallel: concurrent work is cut into steps, which run in random order. Members accept, release, reject,
+//! renew, time out and crash. The leader changes, and the old leader continues until it notices. The share coordinator reloads its log.
+//! Writes are delayed, and responses are lost. Then the faults stop, and the model checks the delivery guarantees:
 //!
-//! - no record was with two members within its lock, as long as the same broker led,
-//! - none was delivered more often than allowed, and no delivery was forgotten whose outcome was stored,
-//! - no accepted or rejected record came back,
-//! - no record is lost: each was accepted, or was given up and is in the dead letter queue if there is one.
+//! - no record was locked by two members at once within one leader epoch,
+//! - no record was delivered more often than allowed, and no stored delivery count was lost,
+//! - no accepted or rejected record was redelivered,
+//! - no record is lost: each was accepted, or was archived and is in the dead letter queue if there is one.
 //!
 //! The glue between [`SharePartition`] and [`ShareCoordinator`] repeats [`super::store`], [`super::load`] and [`super::dead_letters`]
 //! without IO. Faults injected into that glue show that the model finds violations.
@@ -100,22 +99,22 @@ fn injected_faults_are_found() {
 /// A fault that is injected into a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Broken {
-    /// The share coordinator does not hear that another broker leads.
+    /// The share coordinator ignores leader epochs.
     LeadersAreNotFenced,
-    /// Members are told "done" before it is stored.
+    /// The broker confirms acknowledgements before they are stored.
     RespondsTooSoon,
-    /// Each leader looks anew where the group begins.
+    /// Each leader chooses the group's start offset again.
     TheStartIsNotStored,
     /// A former leader reports dead letters as written without having written them.
     FormerLeadersBury,
     LocksEndTooSoon,
-    /// The last member has left, and something is still being stored.
+    /// The share partition closes with its last member, although a write is pending.
     ForgetsTooSoon,
-    /// The share coordinator has confirmed a write that a crash takes back.
+    /// A crash loses a write that the share coordinator has confirmed.
     TheLastRowIsLost,
 }
 
-/// Small, seeded, and good enough.
+/// A seeded SplitMix64 generator.
 struct Random(u64);
 
 impl Random {
@@ -142,14 +141,14 @@ struct Known {
     is_record: bool,
     /// The member that holds the record, the end of its lock, and the leader epoch of the delivery.
     holder: Option<(Arc<str>, i64, i32)>,
-    /// The highest count that a member was told.
+    /// The highest delivery count that a member has received.
     count: i16,
-    /// Of the last delivery whose outcome is stored for certain.
+    /// The count of the last delivery whose outcome is certainly stored.
     stored_count: i16,
-    /// A member was told that this is stored.
+    /// A member has received the confirmation that its acknowledgement is stored.
     is_accepted: bool,
     is_given_up: bool,
-    /// A member wanted that, and may not know whether it is stored.
+    /// A member has sent that acknowledgement, which may or may not be stored.
     may_be_accepted: bool,
     may_be_given_up: bool,
 }
@@ -161,12 +160,12 @@ struct Member {
     held: BTreeMap<i64, i16>,
 }
 
-/// A group's share of the partition on one broker.
+/// The group's share partition on one broker.
 struct Share {
     number: usize,
     leader_epoch: i32,
     phase: Phase,
-    /// The broker does not know that another one leads.
+    /// The broker believes that it is the leader.
     believes: bool,
     /// The broker serves requests from this share.
     is_open: bool,
@@ -179,7 +178,7 @@ enum Phase {
     Failed,
 }
 
-/// On its way to the share coordinator.
+/// A request in flight to the share coordinator.
 struct Message {
     share: usize,
     leader_epoch: i32,
@@ -195,12 +194,12 @@ enum Sent {
         write: Write,
         /// A member's acknowledgements, with the delivery counts that it knows.
         said: Vec<(i64, i16, AcknowledgeType)>,
-        /// These are in the dead letter queue.
+        /// Records that were written to the dead letter queue.
         buried: Vec<GivenUp>,
     },
 }
 
-/// Records on their way to the dead letter queue.
+/// Records that are being written to the dead letter queue.
 struct Burying {
     share: usize,
     letters: Vec<GivenUp>,
@@ -220,7 +219,7 @@ struct World<'a> {
     batches: Vec<Range>,
     log_end: i64,
     known: Vec<Known>,
-    /// The first record that a member was given. The guarantees do not cover those before it.
+    /// The first record that a member has acquired. The guarantees do not cover earlier ones.
     start: Option<i64>,
     leader_epoch: i32,
     shares: Vec<Share>,
@@ -336,7 +335,6 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Adds a new member.
     fn join(&mut self) {
         self.member_count += 1;
         self.members.push(Member {
@@ -365,7 +363,7 @@ impl World<'_> {
         self.expire();
     }
 
-    /// All brokers look for locks that have ended.
+    /// Releases expired locks on all brokers.
     fn expire(&mut self) {
         let ahead = if self.is(Broken::LocksEndTooSoon) {
             LOCK_MS / 2
@@ -393,7 +391,7 @@ impl World<'_> {
         }
     }
 
-    /// Another broker leads, and reads the state when the first member comes. The one before does not know of it yet.
+    /// Elects another leader, which loads the state at the first fetch. The old leader does not know this yet.
     fn lead(&mut self) {
         self.leader_epoch += 1;
         for member in &mut self.members {
@@ -425,7 +423,7 @@ impl World<'_> {
         }
     }
 
-    /// The member's connection ends. It comes back as another one.
+    /// The member disconnects, and rejoins with a new member id.
     fn leave(&mut self, at: usize) {
         self.join();
         let member = self.members.swap_remove(at);
@@ -458,7 +456,7 @@ impl World<'_> {
         share.filter(|it| it.is_open && it.leader_epoch == self.leader_epoch)
     }
 
-    /// The same. It is read from the share coordinator if it is not there.
+    /// Like [`Self::leading`], but starts to load the share partition if none is open.
     fn open(&mut self) -> Option<&mut Share> {
         if let Some(share) = self.leading()
             && matches!(share.phase, Phase::Failed)
@@ -526,7 +524,7 @@ impl World<'_> {
             }
         }
         if !self.is_resting && self.random.one_in(12) {
-            // It never hears of them.
+            // The member never receives the response.
             self.leave(at);
         }
         Ok(())
@@ -579,7 +577,7 @@ impl World<'_> {
         };
         let state_epoch = *state_epoch;
         let Ok(write) = records.acknowledge(&id, &responses, &rules, now) else {
-            // The locks have ended, or another broker had given the records.
+            // The locks have expired, or the records came from another leader.
             self.members[at].held.clear();
             return Ok(());
         };
@@ -609,7 +607,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// One message arrives or is lost, and so is its response.
+    /// Delivers one request. The request or its response may be lost.
     fn deliver(&mut self) -> Result<(), String> {
         if self.messages.is_empty() {
             return Ok(());
@@ -673,7 +671,7 @@ impl World<'_> {
                 response,
             ) => {
                 let is_stored = response.is_ok();
-                // The broker that had the records may be gone, and with it the member's connection.
+                // The broker that sent the write may have crashed, and then the member receives no response.
                 tell(&mut self.known, &said, is_stored && share.is_some());
                 let Some(share) = share else { return };
                 let Phase::Ready(_, records) = &mut share.phase else {
@@ -720,7 +718,7 @@ impl World<'_> {
         }
     }
 
-    /// One more letter is in the dead letter queue, or it is to be stored that all are.
+    /// Writes one more range to the dead letter queue. After the last one, sends the write that archives them.
     fn bury(&mut self) {
         if self.burying.is_empty() {
             return;
@@ -778,7 +776,7 @@ impl World<'_> {
         responses.pop().expect("an answer").1
     }
 
-    /// The last leader stays, nothing is lost any more, and one member accepts all that there is.
+    /// Stops all faults and leader changes, and lets one member accept all remaining records.
     fn rest(&mut self) -> Result<(), String> {
         self.is_resting = true;
         self.notice();
@@ -849,7 +847,7 @@ impl Message {
 }
 
 impl Known {
-    /// A member is given the offset.
+    /// Checks and records the delivery of this offset to a member.
     fn give(
         &mut self,
         id: &Arc<str>,

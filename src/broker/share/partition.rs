@@ -8,9 +8,9 @@
 //!
 //! - Every offset from `start` to `end` lies in a [`Span`], whose offsets are all in the same state.
 //! - The delivery count of a record rises when the record is acquired, and never falls. The limit is applied when the record
-//!   comes back.
-//! - Records that the group has given up go to its dead letter queue first, if it has one ([`archiving`]).
-//! - An outcome counts when the share coordinator has stored it. Until then the record stays locked ([`Write`]).
+//!   is released.
+//! - Rejected records, and those at the delivery limit, go to the group's dead letter queue first, if it has one ([`archiving`]).
+//! - An outcome takes effect when the share coordinator has stored it. Until then the record stays locked ([`Write`]).
 //! - Locks are not stored. After a change of leader, records that were locked are available again.
 
 pub(crate) mod archiving;
@@ -48,7 +48,7 @@ impl Outcome {
     }
 }
 
-/// A member's acknowledgement of records that it was given.
+/// How a member acknowledges records that it has acquired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AcknowledgeType {
     /// There is no record at the offset: the log was compacted, or has a control record there.
@@ -56,11 +56,11 @@ pub(crate) enum AcknowledgeType {
     Accept,
     Release,
     Reject,
-    /// The member works on the records, and needs more time.
+    /// The member is still processing the records, and extends their lock.
     Renew,
 }
 
-/// Offsets from `first` to `last`, both included.
+/// The offsets from `first` to `last`, inclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Range {
     pub(crate) first: i64,
@@ -68,7 +68,6 @@ pub(crate) struct Range {
 }
 
 impl Range {
-    /// A single offset.
     pub(crate) fn one(offset: i64) -> Self {
         Self {
             first: offset,
@@ -81,14 +80,14 @@ impl Range {
     }
 }
 
-/// Records that a member was given.
+/// Records that a member has acquired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Acquired {
     pub(crate) range: Range,
     pub(crate) delivery_count: i16,
 }
 
-/// Records whose outcome the share coordinator knows, or is to store.
+/// A state batch: records with one outcome and delivery count, as the share coordinator stores them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stored {
     pub(crate) range: Range,
@@ -96,7 +95,7 @@ pub(crate) struct Stored {
     pub(crate) delivery_count: i16,
 }
 
-/// Outcomes on their way to the share coordinator. [`SharePartition::finish`] takes the result of the write.
+/// Outcomes to send to the share coordinator. Pass the result of the write to [`SharePartition::finish`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Write {
     pub(crate) start_offset: i64,
@@ -106,7 +105,7 @@ pub(crate) struct Write {
     pub(crate) given_up: Vec<GivenUp>,
 }
 
-/// Why acknowledgements of a partition are refused, all of them together.
+/// Why a request's acknowledgements for a partition are refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refusal {
     /// These offsets were never delivered.
@@ -129,7 +128,8 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    /// Is a record with this delivery count alone in its response? A bad record then cannot spoil a good one's last chance.
+    /// Whether a record with this delivery count must be alone in its response, so that a poison record cannot waste the last delivery of a
+    /// good one.
     pub(crate) fn delivers_alone(&self, delivery_count: i16) -> bool {
         2 < self.delivery_count_limit && self.delivery_count_limit <= delivery_count
     }
@@ -150,9 +150,9 @@ pub(crate) struct Read<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RecordLimits {
     pub(crate) records_max: i64,
-    /// Not one record more than `records_max`. Otherwise the producer's batch in which it is reached is acquired whole.
+    /// `records_max` is exact. Otherwise the batch that reaches the limit is acquired whole.
     pub(crate) is_strict: bool,
-    /// Acquired records are told in pieces that end with a producer's batch once they are so large.
+    /// A range of acquired records ends at the first batch boundary after this many records.
     pub(crate) batch_size: i64,
     /// The response has records of other partitions already.
     pub(crate) has_others: bool,
@@ -162,7 +162,7 @@ pub(crate) struct RecordLimits {
 struct Span {
     last: i64,
     delivery_count: i16,
-    /// How many offsets were first delivered together. Bad records are found by delivering smaller parts of it.
+    /// How many offsets were first delivered together. Redeliveries use ever smaller parts of them, to isolate a poison record.
     delivered_with: i64,
     state: State,
 }
@@ -172,13 +172,13 @@ enum State {
     Available,
     Locked {
         member: Arc<str>,
-        /// When the lock ends (ms of the clock that the caller uses).
+        /// When the lock expires, in milliseconds of the caller's clock.
         until: i64,
         /// The outcome that is being stored.
         outcome: Option<Outcome>,
     },
     Archiving {
-        /// The dead letter queue has the records. Only that is still to be stored.
+        /// The dead letter queue has the records. The share coordinator has yet to store that they are archived.
         is_buried: bool,
     },
     Final(Outcome),
@@ -193,8 +193,8 @@ pub(crate) struct SharePartition {
 }
 
 impl SharePartition {
-    /// The state as the share coordinator has it. Offsets between the stored batches were locked when the last leader ended,
-    /// and are available.
+    /// Restores the state that the share coordinator has stored. Offsets between the stored batches were locked at the previous leader, and
+    /// become available.
     pub(crate) fn restore(start: i64, batches: &[Stored]) -> Self {
         let mut partition = Self {
             start,
@@ -232,7 +232,7 @@ impl SharePartition {
         self.end
     }
 
-    /// Where the next records are to be read. `None` while all records are locked that may be.
+    /// The offset to read from next. `None` while no record is available and `share.partition.max.record.locks` is reached.
     pub(crate) fn fetch_offset(&self, rules: &Rules) -> Option<i64> {
         let mut spans = self.spans.iter();
         let available = spans.find(|(_, span)| span.state == State::Available);
@@ -242,7 +242,7 @@ impl SharePartition {
         }
     }
 
-    /// Gives a member records of those that were read.
+    /// Locks records of `read` for a member.
     pub(crate) fn acquire(
         &mut self,
         member: &Arc<str>,
@@ -254,7 +254,7 @@ impl SharePartition {
         let (Some(first), Some(last)) = (read.batches.first(), read.batches.last()) else {
             return Vec::new();
         };
-        // The log does not have these any more.
+        // Retention or compaction has removed these records.
         self.archive_available(read.from, first.first.min(self.end) - 1);
         let lock = State::Locked {
             member: Arc::clone(member),
@@ -382,8 +382,8 @@ impl SharePartition {
         self.advance();
     }
 
-    /// Applies a member's acknowledgements. All are refused if one is. The outcomes count when the returned write is
-    /// [finished](Self::finish); there is none if only locks were renewed.
+    /// Applies a member's acknowledgements, or refuses all of them if one is invalid. The outcomes take effect when the returned write is
+    /// [finished](Self::finish). Renewals alone need no write.
     pub(crate) fn acknowledge(
         &mut self,
         member: &str,
@@ -493,7 +493,7 @@ impl SharePartition {
         })
     }
 
-    /// Takes the result of a write to the share coordinator. If it failed, the records stay locked until their locks expire.
+    /// Applies the result of a write to the share coordinator. After a failure the records stay locked until their locks expire.
     pub(crate) fn finish(&mut self, write: &Write, is_stored: bool) {
         for stored in &write.batches {
             let Range { first, last } = stored.range;
@@ -515,14 +515,14 @@ impl SharePartition {
         self.advance();
     }
 
-    /// How many records members work on.
+    /// How many records members hold and have not acknowledged.
     pub(crate) fn acquired_count(&self) -> i64 {
         let is_acquired = |span: &Span| matches!(span.state, State::Locked { outcome: None, .. });
         let acquired = self.spans.iter().filter(|(_, span)| is_acquired(span));
         acquired.map(|(first, span)| span.last - first + 1).sum()
     }
 
-    /// When the first lock ends.
+    /// When the next lock expires.
     pub(crate) fn next_deadline(&self) -> Option<i64> {
         let locks = self.spans.values().filter_map(|span| match &span.state {
             State::Locked {
@@ -563,7 +563,7 @@ impl SharePartition {
         self.advance();
     }
 
-    /// Adds a span from the end to `last`.
+    /// Adds a span from the end offset to `last`.
     fn append(&mut self, last: i64, delivery_count: i16, state: State) {
         let span = Span {
             last,
@@ -575,7 +575,7 @@ impl SharePartition {
         self.end = last + 1;
     }
 
-    /// Makes a span begin at `at`, if `at` is inside of one.
+    /// Splits the span that contains `at`, so that a span begins there.
     fn split(&mut self, at: i64) {
         let Some((first, span)) = self.spans.range_mut(..at).next_back() else {
             return;
@@ -587,7 +587,7 @@ impl SharePartition {
         }
     }
 
-    /// Moves the start over records with a final outcome.
+    /// Moves the start offset past records with a final outcome.
     fn advance(&mut self) {
         while let Some(first) = self.spans.first_entry()
             && matches!(first.get().state, State::Final(_))
@@ -600,7 +600,7 @@ impl SharePartition {
         }
     }
 
-    /// Makes one span of neighbours with a final outcome, in this range and around it: nothing tells them apart any more.
+    /// Merges adjacent spans with a final outcome, in and next to this range. Their differences no longer matter.
     fn join(&mut self, range: Range) {
         let before = self.spans.range(..range.first).next_back();
         let mut at = before.map_or(range.first, |(first, _)| *first);
@@ -625,7 +625,7 @@ impl SharePartition {
 }
 
 impl RecordLimits {
-    /// The last offset that is acquired if `count` records from `at` on are wanted.
+    /// The last offset to acquire for a request of `count` records from `at`.
     fn reach(&self, at: i64, count: i64, batches: &[Range]) -> i64 {
         let last = batches.last().map_or(at, |batch| batch.last);
         let wanted = at.saturating_add(count - 1).min(last);
@@ -637,8 +637,8 @@ impl RecordLimits {
     }
 }
 
-/// How many offsets of a span may be delivered at a time, if it has come back so often that one bad record among them is likely:
-/// half of the offsets that were delivered together, then a quarter, and so on.
+/// Limits the size of a redelivery once a span has been released so often that it probably holds a poison record. The limit is half of the
+/// offsets that were first delivered together, then a quarter, and so on.
 fn portion(span: &Span, limit: i16) -> Option<i64> {
     let suspicious = 2.max((limit + 1) / 2);
     if span.delivery_count < suspicious {
@@ -648,7 +648,7 @@ fn portion(span: &Span, limit: i16) -> Option<i64> {
     Some((span.delivered_with >> halvings.min(62)).max(1))
 }
 
-/// Adds acquired records, joined with those before them that were delivered as often.
+/// Adds acquired records. They extend the previous range if it is adjacent and has the same delivery count.
 fn push(acquired: &mut Vec<Acquired>, range: Range, delivery_count: i16) {
     match acquired.last_mut() {
         Some(before)

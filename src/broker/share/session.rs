@@ -1,7 +1,7 @@
 //! Share sessions: the partitions that each member fetches from this broker, so that requests name only changes (KIP-932). Pure.
 //!
-//! - A member has one session, and one count of requests for ShareFetch and ShareAcknowledge together.
-//! - Epoch 0 opens a session in place of an older one, and -1 ends it.
+//! - A member has one session, whose epoch counts both ShareFetch and ShareAcknowledge requests.
+//! - Epoch 0 opens a session and replaces an older one. Epoch -1 closes it.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -14,10 +14,9 @@ use uuid::Uuid;
 /// The epoch that opens a session.
 const OPENS: i32 = 0;
 
-/// The epoch that ends a session.
+/// The epoch that closes a session.
 const ENDS: i32 = -1;
 
-/// A partition by the id of its topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Place {
     pub(crate) topic_id: Uuid,
@@ -34,21 +33,21 @@ pub(crate) struct Member {
 pub(crate) enum Refusal {
     NotFound,
     InvalidEpoch,
-    /// There are as many sessions as there may be, or they have as many partitions as they may.
+    /// The limit on sessions, or on their total number of partitions, is reached.
     Full,
-    /// Nothing was given to the member in a session that only begins.
+    /// The request that opens a session has acknowledgements, but the member cannot have acquired records yet.
     AcknowledgesFirst,
 }
 
 #[derive(Debug)]
 struct Session {
-    /// Where the member was when it opened the session.
+    /// The client address of the connection that opened the session.
     from: SocketAddr,
     next_epoch: i32,
     partitions: BTreeSet<Place>,
-    /// The partitions that had an error in the last response: the member must be told when it clears.
+    /// The partitions that had an error in the last response. A later response must show that the error has cleared.
     failed: BTreeSet<Place>,
-    /// The partition that was the first to give records the last time.
+    /// The first partition that had records in the last response.
     served_first: Option<Place>,
 }
 
@@ -59,18 +58,18 @@ pub(crate) struct Sessions {
     /// By group and member.
     groups: HashMap<Arc<str>, HashMap<Arc<str>, Session>>,
     count: usize,
-    /// In all sessions. Members may name partitions that do not exist.
+    /// The total of all sessions. It needs a limit, because members may name partitions that do not exist.
     partition_count: usize,
 }
 
 /// The partitions of a request, merged with those of its session.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// In the order in which they are to be served. They take turns at being the first, so that none starves.
+    /// The partitions in the order in which to serve them. The order rotates, so that none starves.
     pub(crate) partitions: Vec<Place>,
     /// The partitions that the session did not have before.
     pub(crate) added: Vec<Place>,
-    /// The member leaves.
+    /// The request closes the session.
     pub(crate) is_last: bool,
 }
 
@@ -86,7 +85,7 @@ impl Sessions {
         }
     }
 
-    /// Has this broker a member of the group?
+    /// Whether a member of the group has a session on this broker.
     pub(crate) fn has_group(&self, group_id: &str) -> bool {
         self.groups.contains_key(group_id)
     }
@@ -103,7 +102,7 @@ impl Sessions {
         members.collect()
     }
 
-    /// Takes a ShareFetch. `acknowledges` says whether it has acknowledgements.
+    /// Opens or updates the session for a ShareFetch. `acknowledges` says whether the request has acknowledgements.
     pub(crate) fn fetch(
         &mut self,
         member: &Member,
@@ -155,7 +154,7 @@ impl Sessions {
         Ok(plan)
     }
 
-    /// Takes a ShareAcknowledge. Returns whether the member leaves.
+    /// Advances the session for a ShareAcknowledge. Returns whether the request closes the session.
     pub(crate) fn acknowledge(&mut self, member: &Member, epoch: i32) -> Result<bool, Refusal> {
         if epoch == OPENS {
             return Err(Refusal::InvalidEpoch);
@@ -173,14 +172,14 @@ impl Sessions {
         self.groups.get_mut(&member.group_id)?.get_mut(&member.id)
     }
 
-    /// Notes the first partition that gives records to a response. It is read last for the next response.
+    /// Records the first partition that has records in a response. The next fetch reads it last.
     pub(crate) fn served_first(&mut self, member: &Member, place: Place) {
         if let Some(session) = self.get_mut(member) {
             session.served_first = Some(place);
         }
     }
 
-    /// Notes whether a partition has an error in the response. Returns whether the response must include the partition even without
+    /// Records whether a partition has an error in the response. Returns whether the response must include the partition even without
     /// records.
     pub(crate) fn note(&mut self, member: &Member, place: Place, is_error: bool) -> bool {
         let Some(session) = self.get_mut(member) else {
@@ -195,8 +194,8 @@ impl Sessions {
         }
     }
 
-    /// The member has left, or its connection has ended. Returns whether that ends a session. The end of a connection does not end
-    /// a session that the member has opened on another one since.
+    /// Removes the session of a member that has left or disconnected, and returns whether there was one. A disconnect does not remove a
+    /// session that the member has since opened on another connection.
     pub(crate) fn end(&mut self, member: &Member, ended: Option<SocketAddr>) -> bool {
         let session = self.get(member);
         if session.is_none_or(|it| ended.is_some_and(|from| from != it.from)) {
@@ -213,7 +212,7 @@ impl Sessions {
         true
     }
 
-    /// Has the member heard that the partition has an error?
+    /// Whether the last response had an error for this partition.
     pub(crate) fn has_failed(&self, member: &Member, place: Place) -> bool {
         let session = self.get(member);
         session.is_some_and(|session| session.failed.contains(&place))

@@ -1,6 +1,6 @@
 //! This broker's statistics of share groups, by group and topic.
 //!
-//! A counter outlives its share, so that the records that consumers release just before they exit are visible too. It is dropped
+//! A counter outlives its share partitions, so that it still shows the records that consumers release just before they exit. It is dropped
 //! after an hour without use.
 
 use std::{
@@ -13,10 +13,10 @@ use std::{
 
 use super::partition::{AcknowledgeType, Acquired, Range};
 
-/// How long a count is kept that no share uses.
+/// How long counters are kept after their last share partition has closed.
 const KEPT_MS: i64 = 3_600_000;
 
-/// So many new counts are made before old ones are looked for.
+/// The least number of new entries between two searches for expired ones.
 const ROOM: usize = 1000;
 
 /// The outcomes of a topic's records in a group.
@@ -28,11 +28,11 @@ pub(crate) struct Counts {
     pub(crate) renewed: AtomicU64,
     /// Records that were delivered for at least the second time.
     pub(crate) redelivered: AtomicU64,
-    /// Records that came back after the last delivery that they may have.
+    /// Records that were released after their last allowed delivery.
     pub(crate) exhausted: AtomicU64,
-    /// Records that the dead letter queue has got.
+    /// Records that were written to the dead letter queue.
     pub(crate) buried: AtomicU64,
-    /// Records that the dead letter queue should have got, and never will.
+    /// Records that were archived although they could not be written to the dead letter queue.
     pub(crate) lost: AtomicU64,
 }
 
@@ -79,19 +79,19 @@ pub(crate) type Place = (Arc<str>, Arc<str>);
 #[derive(Debug, Default)]
 pub(super) struct Stats {
     known: HashMap<Place, Known>,
-    /// How many counts may be made until old ones are looked for.
+    /// How many entries may be added before the next search for expired ones.
     room: usize,
 }
 
 #[derive(Debug, Default)]
 struct Known {
     counts: Arc<Counts>,
-    /// When it was first seen that no share uses the counts (ms of the steady clock).
+    /// When the counters were first found unused, in milliseconds of the steady clock.
     idle_since: Option<i64>,
 }
 
 impl Stats {
-    /// Where the shares of a group in a topic count.
+    /// The counters that a group's partitions of this topic share.
     pub(super) fn of(&mut self, group_id: &Arc<str>, topic: &Arc<str>, now: i64) -> Arc<Counts> {
         let place = (Arc::clone(group_id), Arc::clone(topic));
         if !self.known.contains_key(&place) {

@@ -1,6 +1,6 @@
 //! The copy of one segment: COPY_SEGMENT_STARTED, the upload, COPY_SEGMENT_FINISHED.
 //!
-//! The first record comes before any object, so that no object is unknown. The next round deletes a copy that failed.
+//! The first record is written before any object, so that every object has metadata. The next round deletes a failed copy.
 
 use std::{slice, sync::Arc};
 
@@ -89,8 +89,8 @@ impl Tiering {
             .bucket
             .upload(&segment, upload_of(files))
             .await?;
-        // A follower may truncate the file while it is read. The segment's state may also have moved on without this broker, and
-        // then nobody else deletes objects that came late.
+        // If this broker has become a follower, it may have truncated the file during the upload. Another leader may also have deleted the
+        // segment meanwhile, and would not delete objects that arrived later.
         if check_wanted().is_err() || !self.finish(&segment).await? {
             self.remote.bucket.delete(&segment).await?;
             return Err(Error::Superseded);
@@ -105,7 +105,7 @@ impl Tiering {
         Ok(())
     }
 
-    /// Returns whether the segment counts as finished.
+    /// Writes COPY_SEGMENT_FINISHED, and returns whether the segment has reached that state.
     async fn finish(&self, segment: &Segment) -> Result<bool, Error> {
         let index = self
             .record(slice::from_ref(segment), State::CopyFinished)

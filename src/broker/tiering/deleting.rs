@@ -5,7 +5,7 @@ use tracing::info;
 
 use super::{Error, Tiering, stats::Operation};
 
-/// Segments whose states change in one batch of records.
+/// The most segments whose state changes go into one record batch.
 pub(super) const BATCH_MAX: usize = 100;
 
 impl Tiering {

@@ -1,7 +1,7 @@
-//! The beginning of a replica whose next records the leader has only in remote storage.
+//! The restart of a follower's log, when the leader has the follower's next records only in remote storage.
 //!
-//! The replica drops its log, and goes on after the remote segment that holds the offset before the leader's local part. That
-//! segment has the leader epochs and the producer state.
+//! The follower drops its log, and continues after the remote segment that holds the offset before the leader's local log. That segment
+//! provides the leader epochs and the producer state.
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -60,7 +60,7 @@ impl Tiering {
         let start = list_offset(EARLIEST).await.map_err(of_leader)?;
         let mut offset = list_offset(EARLIEST_LOCAL).await.map_err(of_leader)?;
         if offset <= start.max(asked.position.offset) {
-            // The remote part has expired meanwhile. The next Fetch shows how to go on.
+            // The remote segments have expired meanwhile. The next Fetch response shows where to continue.
             return Err(Error::Superseded);
         }
         if log.start_offset() == log.end_offset()
@@ -81,8 +81,8 @@ impl Tiering {
         self.blocking(begin).await.map(drop)
     }
 
-    /// A remote segment that holds `offset`, and is in the leader's lineage: the leader has the same epoch at its end. After an
-    /// unclean election only the segment that begins at the next offset may be.
+    /// Finds a remote segment that holds `offset` and is in the leader's lineage, which means that the leader has the same epoch at the
+    /// segment's end. After an unclean election, the only such segment may be the one that begins at the next offset.
     async fn leaders_segment(
         &self,
         partition: &Partition,

@@ -1,4 +1,4 @@
-//! The round of a partition's leader: it mends the log's start, deletes expired segments, and copies new ones.
+//! One round of tiering on a partition's leader: it repairs the log start offset, deletes expired segments, and copies new ones.
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -17,7 +17,7 @@ use super::{
     Error, Tiering, copied_end, deleting, id_of, lineage_of, mending::raise_start, stats::Gauges,
 };
 
-/// Segments that are copied before retention has its next turn.
+/// The most segments that a round copies, so that retention runs in between.
 const COPIES_MAX: usize = 16;
 
 /// No copy begins while this many failed ones could not be deleted. Each would add records to the metadata topic.
@@ -27,9 +27,9 @@ const FAILED_COPIES_MAX: usize = 8;
 struct Plan {
     leader_epoch: i32,
     lineage: Lineage,
-    /// Finished segments that retention has given up, and copies and deletions that broke off.
+    /// Finished segments that have expired, and interrupted copies and deletions.
     to_delete: Vec<Segment>,
-    /// Of those, the copies that are still to be made.
+    /// How many of `to_delete` are failed copies that must be repeated.
     failed_copies: usize,
     to_copy: Vec<LocalSegment>,
     gauges: Gauges,
@@ -41,7 +41,7 @@ impl Tiering {
         while self.round(&partition).await {}
     }
 
-    /// Returns whether anything was done.
+    /// Returns whether the round has copied or deleted segments.
     async fn round(&self, partition: &Arc<Partition>) -> bool {
         let planned = self.plan(partition).await;
         let Some(plan) = self.check("look for segments to copy or delete", partition, planned)
@@ -75,7 +75,7 @@ impl Tiering {
         let index = match self.current_index(id).await {
             Ok(index) => index,
             Err(err) => {
-                // The backlog grows while the metadata is away, too. The index of before tells its size, and decides nothing.
+                // The backlog also grows while the metadata is unavailable. The outdated index serves only for these gauges.
                 let (index, partition) = (self.remote.index.load_full(), Arc::clone(partition));
                 let backlog = self.blocking(move || {
                     Ok(Backlog::of(&index, &partition, &partition.log())?.gauges)
@@ -111,7 +111,7 @@ impl Tiering {
 struct Backlog {
     lineage: Lineage,
     copied_end: i64,
-    /// With the active segment.
+    /// Includes the active segment.
     uncopied_bytes: u64,
     due: Vec<LocalSegment>,
     gauges: Gauges,
@@ -131,7 +131,7 @@ impl Backlog {
             _ => &[],
         };
         let size = |segments: &[LocalSegment]| segments.iter().map(|it| it.size_bytes).sum();
-        // A segment that only its copy lag holds back is not late.
+        // A segment that only the configured copy lag holds back is not late.
         let late = copying::due(&uncopied, i64::MAX, &tiering, now).first();
         let summary = index.summary(id)?;
         let gauges = Gauges {
@@ -152,7 +152,7 @@ impl Backlog {
     }
 }
 
-/// Decides on a round, and makes the start offset durable that its deletions need. Blocks.
+/// Plans a round. Raises the log start offset, durably, before the round deletes segments below it. Blocks.
 fn plan(
     index: &Index,
     partition: &Arc<Partition>,
@@ -167,7 +167,7 @@ fn plan(
         ..
     } = &backlog;
 
-    // Another broker's copy may still be under way, if this one is a leader that has not heard of its successor.
+    // Another broker's copy may still be running, because this broker may be a stale leader.
     let is_over = |it: &Segment| {
         let is_needless = it.end_offset < *copied_end && !lineage.is_before(it);
         it.state == State::DeleteStarted || it.broker_id == node_id || is_needless
@@ -183,7 +183,7 @@ fn plan(
     let (config, start_offset) = (log.config(), log.start_offset());
     let estimate = backlog.gauges.remote_bytes;
     let remote_bytes = match u64::try_from(config.retention_bytes) {
-        // The estimate is too high by segments of other histories and below the start offset. A scan tells the size.
+        // The estimate includes segments of other lineages and segments below the start offset. A scan gives the exact size.
         Ok(limit) if limit < estimate + backlog.uncopied_bytes => {
             size_of(index, id, lineage, start_offset)?
         }
@@ -206,7 +206,7 @@ fn plan(
         }
         ControlFlow::Continue(())
     })?;
-    // The lineage is this leader's only if its epoch has lasted.
+    // The lineage is valid only if the leader epoch has not changed meanwhile.
     partition.check_epoch(leader_epoch)?;
     if !to_delete.is_empty() {
         raise_start(partition, retention.start_offset)?;

@@ -1,4 +1,4 @@
-//! The limits of tiered storage: tasks at a time, and bytes a second (KIP-956). Both follow dynamic changes.
+//! The limits of tiered storage: concurrent tasks, and bytes per second (KIP-956). Both follow dynamic configuration.
 
 use std::{sync::Mutex, time::Duration};
 
@@ -31,7 +31,7 @@ impl Limits {
     }
 }
 
-/// Stands for one of Apache Kafka's thread pools.
+/// A resizable semaphore in place of one of Apache Kafka's thread pools.
 pub(super) struct Pool {
     permits: Semaphore,
     size: Mutex<usize>,
@@ -77,8 +77,8 @@ impl Quota {
         Self(Mutex::new(Throttle::new(window_ms, quota.window_count)))
     }
 
-    /// Waits until the quota allows these bytes. They are charged second by second, because a segment can be larger than all that
-    /// the quota's windows remember.
+    /// Waits until the quota allows these bytes. They are charged one second's worth at a time, because a segment can exceed the total of
+    /// the quota's windows.
     pub(super) async fn charge(&self, mut bytes: u64, bytes_per_second: impl Fn() -> Option<u64>) {
         while let Some(limit) = bytes_per_second().filter(|_| 0 < bytes) {
             let (part, now) = (bytes.min(limit.max(1)), clock::steady_now());

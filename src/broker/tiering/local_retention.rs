@@ -21,7 +21,7 @@ impl Tiering {
             if tiered.is_empty() {
                 continue;
             }
-            // The rounds report metadata that cannot be read.
+            // The leaders' rounds already log metadata that cannot be read.
             let Ok((index, read)) = self.read_all().await else {
                 continue;
             };

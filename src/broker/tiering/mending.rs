@@ -1,6 +1,7 @@
-//! Makes a log's leader epochs and its start offset agree with remote storage.
+//! The repair of a log's leader epochs and start offset from the metadata of remote storage.
 //!
-//! The start offset rises only on evidence that nothing lies before it. Metadata or epochs may be lost, and the objects must then stay.
+//! The start offset rises only on evidence that no record lies before it. Metadata or epochs may have been lost, and the objects must then
+//! be kept.
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -38,7 +39,7 @@ impl Tiering {
         }
     }
 
-    /// Raises the start offset of a led partition to its first record. It is lower if this replica has missed the last deletions of an
+    /// Raises the log start offset of a leader to its first record. The offset is too low if this replica missed the last deletions of an
     /// earlier leader, or was down when the topic became tiered.
     pub(super) async fn mend_start(
         &self,
@@ -62,7 +63,7 @@ impl Tiering {
                 .remote
                 .bucket
                 .list(topic, id, |offset, _| offset < first);
-            // The round goes on. Only reads of the missing offsets fail.
+            // The round continues. Only reads of the missing offsets fail.
             if !earlier.await.is_ok_and(|objects| objects.is_empty()) {
                 self.report(
                     "find the log's oldest records",
@@ -84,19 +85,19 @@ impl Tiering {
     }
 }
 
-/// Raises the start offset, and returns when it is on the disk.
+/// Raises the log start offset, and returns when its checkpoint is on disk.
 pub(super) fn raise_start(partition: &Arc<Partition>, offset: i64) -> Result<(), Error> {
     partition.delete_records(offset)?;
     let mut written = checkpoint_start_offsets(std::slice::from_ref(partition)).into_iter();
     Ok(written.try_for_each(|outcome| outcome)?)
 }
 
-/// The first offset of the segments, remote or local, that are or may be the log's.
+/// The first offset of the remote and local segments that belong, or may belong, to this log.
 fn first_offset(index: &Index, id: PartitionId, log: &Log) -> Result<i64, Error> {
     let (start, mut first) = (log.start_offset(), log.local_start_offset());
     let lineage = restore_epochs(index, id, log)?;
     index.scan(id, start, |segment| {
-        // An unknown epoch does not make a segment foreign.
+        // A segment with an unknown epoch may still belong to this log.
         let is_unknown = segment.state == State::CopyFinished
             && start.max(segment.start_offset) < lineage.start_offset();
         if is_unknown || start.max(segment.start_offset) < lineage.shared(&segment).end {

@@ -1,4 +1,4 @@
-//! Offsets that only remote storage knows: by time, and the end of the copies.
+//! Offset lookups that need remote storage: by timestamp, and the first offset that is not copied.
 
 use std::sync::Arc;
 
@@ -10,14 +10,14 @@ use super::{Error, Tiering, copied_end, id_of, lineage_of, stop_if};
 use crate::{broker::Broker, request::Error as RequestError};
 
 impl Broker {
-    /// The first record of the whole log with this time (ms since the epoch) or a later one, tiered or not.
+    /// Finds the first record, remote or local, whose timestamp is at least `timestamp` (ms since the epoch).
     pub(crate) async fn offset_for_timestamp(
         self: &Arc<Self>,
         partition: &Partition,
         timestamp: i64,
     ) -> Result<Option<TimestampOffset>, RequestError> {
         let log = partition.log();
-        // The local part comes first. A segment that leaves the disk meanwhile is in the index by then.
+        // Search the local log first. A segment that is deleted locally meanwhile is in the remote index by then.
         let local = task::spawn_blocking(move || {
             let found = log.offset_for_timestamp(timestamp);
             found.map(|found| (found, log.local_start_offset()))
@@ -42,7 +42,7 @@ impl Broker {
 }
 
 impl Tiering {
-    /// The first offset that is not copied; `None` if no record has been copied that the log starts with or after.
+    /// The first offset that is not copied. `None` if no record at or after the log start offset has been copied.
     pub(crate) async fn first_uncopied(&self, partition: &Partition) -> Result<Option<i64>, Error> {
         let (id, log) = (id_of(partition), partition.log());
         let index = self.current_index(id).await?;
@@ -56,7 +56,7 @@ impl Tiering {
         self.blocking(find).await
     }
 
-    /// The first record below `local_start` with this time or a later one.
+    /// Finds the first record below `local_start` whose timestamp is at least `timestamp`.
     async fn search(
         &self,
         partition: &Partition,
@@ -85,7 +85,7 @@ impl Tiering {
             from = offsets.end;
             let readers = &self.remote.limits.readers;
             let _reader = readers.enter(|| self.setting(|it| it.reader_threads)).await;
-            // Its newest record may lie below the start offset.
+            // The segment may have no match, because its newest record may lie below the start offset.
             if let Some(found) = self
                 .remote
                 .bucket

@@ -1,9 +1,9 @@
-//! Remote reads that fetches have begun.
+//! Remote reads that fetches have started.
 //!
-//! A fetch never awaits a read. It starts one, and finds the result at a later look, or with the client's next request. Local
-//! partitions of the same fetch are therefore not delayed, and a read that takes longer than the fetch waits is not begun again.
+//! A fetch never awaits a read. It starts one, and collects the result when it is woken, or in the client's next request. So local
+//! partitions of the same fetch are not delayed, and a read that outlasts the fetch is not started again.
 //!
-//! At most `remote.log.reader.max.pending.tasks` reads run or wait to be claimed, each of a megabyte or one batch.
+//! At most `remote.log.reader.max.pending.tasks` reads run or wait to be claimed. Each holds up to a megabyte, or one batch.
 
 use std::{
     collections::HashMap,
@@ -20,7 +20,7 @@ use crate::process::lock;
 /// A result that no fetch has claimed for this long makes room for another read.
 const UNCLAIMED_MAX: Duration = Duration::from_secs(2);
 
-/// What a client reads of a partition.
+/// The parameters of a client's read of one partition.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Wanted {
     pub(crate) offset: i64,
@@ -58,8 +58,8 @@ impl PendingReads {
 }
 
 impl Tiering {
-    /// The records, if they have been read. Otherwise a read begins if there is room, and wakes the partition's readers at its end.
-    /// The records stay until [`Self::claim`].
+    /// Returns the records if the read has completed. Otherwise starts it, if the limit allows, and wakes the partition's fetches when it
+    /// completes. The records are kept until [`Self::claim`].
     pub(crate) fn poll_read(
         &self,
         partition: &Arc<Partition>,
@@ -89,7 +89,7 @@ impl Tiering {
         }
     }
 
-    /// Forgets records that go to the client. If it is known where the client goes on, the next read begins while they are sent.
+    /// Drops the records that a response has taken. With `next_offset`, starts the next read while the response is sent.
     pub(crate) fn claim(
         &self,
         partition: &Arc<Partition>,
@@ -105,7 +105,7 @@ impl Tiering {
         if let Some(offset) =
             next_offset.filter(|next| *next < partition.log().local_start_offset())
         {
-            // The other half is for reads that a client waits for.
+            // Read-ahead may use half of the limit. The other half is for reads that a client waits for.
             let room = self.remote.fixed_config.reader_max_pending_tasks / 2;
             self.begin_read(partition, Wanted { offset, ..wanted }, room);
         }

@@ -1,4 +1,4 @@
-//! One read of records below the local part of a log.
+//! One read of records below the local log start offset.
 
 use std::{ops::Range, sync::Arc};
 
@@ -15,17 +15,17 @@ use tiered::{
 
 use super::{Error, Tiering, Wanted, id_of, lineage_of, stats::Operation, stop_if};
 
-/// The most that is read at a time, unless the first batch is larger. It bounds the memory of pending reads.
+/// The size limit of a read, unless the first batch is larger. It bounds the memory of pending reads.
 const READ_MAX_BYTES: usize = 1 << 20;
 
-/// Segments with aborted transactions that are looked up at a time.
+/// How many segments with aborted transactions one scan of the index returns.
 const PAGE: usize = 64;
 
 /// Batches from remote storage.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RemoteRecords {
     pub(crate) bytes: Bytes,
-    /// The aborted transactions with records among them; only for `read_committed`.
+    /// The aborted transactions that overlap these batches. Only set for `read_committed`.
     pub(crate) aborted: Vec<Aborted>,
 }
 
@@ -60,7 +60,7 @@ impl Tiering {
             .await;
         let read = self.read_remote(partition, wanted).await;
         if wanted.offset < partition.log().start_offset() {
-            // Retention has passed the client meanwhile, so a missing object is no damage.
+            // Retention has deleted the offset meanwhile, so a missing object does not mean damage.
             return Err(Error::NoSegment(wanted.offset));
         }
         let size = read.as_ref().map(|it| it.bytes.len() as u64);
@@ -128,7 +128,7 @@ impl Tiering {
         self.blocking(read_local).await
     }
 
-    /// A segment that holds the log's record at `offset`, and the offset up to which it holds the log's records.
+    /// Finds a segment that holds this log's record at `offset`. Also returns the offset up to which the segment matches the log's lineage.
     async fn segment_at(
         &self,
         partition: &Partition,
@@ -168,7 +168,7 @@ impl Tiering {
         from: i64,
         to: i64,
     ) -> Result<Vec<Aborted>, Error> {
-        // The local part comes first. A segment that leaves the disk meanwhile is in the index by then.
+        // Search the local log first. A segment that is deleted locally meanwhile is in the remote index by then.
         let log = partition.log();
         let local = self.blocking(move || {
             Ok((
@@ -202,7 +202,7 @@ impl Tiering {
                 break;
             }
         }
-        // Segments overlap.
+        // Segments may overlap, so a transaction can be found twice.
         found.sort_unstable_by_key(|it| it.last_offset);
         found.dedup();
         Ok(found)

@@ -12,7 +12,7 @@ pub(crate) enum Operation {
     Copy,
     Fetch,
     Delete,
-    /// The beginning of a replica after the remote segments.
+    /// A follower builds its leader epochs and producer state from a remote segment.
     BuildState,
 }
 
@@ -24,18 +24,18 @@ pub(crate) struct Counts {
     pub(crate) bytes: u64,
 }
 
-/// By [`Operation`].
+/// Indexed by [`Operation`].
 pub(crate) type AllCounts = [Counts; 4];
 
 /// The state of a partition at its leader's last round.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Gauges {
-    /// Of the sealed segments without a copy.
+    /// The size of the sealed segments that have no copy.
     pub(crate) copy_lag_bytes: u64,
     pub(crate) copy_lag_segments: u64,
     /// When the oldest segment that is due for its copy was last written, in ms since the epoch.
     pub(crate) waiting_since_ms: Option<i64>,
-    /// Of the segments that the round deletes.
+    /// The size of the segments that the round deletes.
     pub(crate) delete_lag_bytes: u64,
     pub(crate) delete_lag_segments: u64,
     pub(crate) remote_bytes: u64,
@@ -52,7 +52,7 @@ pub(crate) struct Stats {
 }
 
 impl Stats {
-    /// Counts an operation, with its bytes. One that a new leader has made needless is not counted.
+    /// Counts an operation and its bytes, unless it was superseded, for example by a change of leader.
     pub(super) fn count(&self, topic: &str, operation: Operation, outcome: Result<u64, &Error>) {
         if let Err(Error::Superseded) = outcome {
             return;
@@ -70,7 +70,7 @@ impl Stats {
         lock(&self.by_partition).insert(partition, gauges);
     }
 
-    /// Forgets topics that are gone, and partitions that are not led here.
+    /// Drops the statistics of deleted topics, and of partitions that this broker does not lead.
     pub(super) fn retain(
         &self,
         exists: impl Fn(&str) -> bool,

@@ -1,7 +1,7 @@
 //! The deletion of remote data that no log refers to.
 //!
-//! The segments of a topic that is deleted, or no longer tiered, are deleted by the leader of their metadata partition. That needs
-//! no replica of the topic, so it does not matter which brokers were down when the topic went.
+//! The segments of a topic that is deleted, or no longer tiered, are deleted by the leader of their metadata partition. That needs no
+//! replica of the topic, so it does not matter which brokers were down at the time.
 
 use std::{collections::HashSet, ops::ControlFlow, sync::Arc};
 
@@ -25,7 +25,7 @@ impl Tiering {
         let abandoned = self.abandoned().await;
         let abandoned = abandoned
             .inspect_err(|err| self.report("read the metadata of remote segments", TOPIC, 0, err));
-        // That can take hours, and the index must stay up to date meanwhile.
+        // The deletion can take hours, and the index must stay up to date meanwhile.
         self.spawn(Task::DeleteAbandoned, |tiering| {
             tiering.delete_all(abandoned.unwrap_or_default())
         });
@@ -41,7 +41,7 @@ impl Tiering {
         }
     }
 
-    /// Deletes the objects of a led partition that have no metadata: a former leader may have uploaded them after their deletion.
+    /// Deletes a partition's objects that have no metadata. A former leader may have uploaded them after their segment was deleted.
     pub(super) async fn sweep_objects(self, partition: Arc<Partition>) {
         let swept = self.delete_unknown_of(&partition).await;
         self.check("delete objects without metadata", &partition, swept);
@@ -53,7 +53,7 @@ impl Tiering {
         let copied = self.blocking(move || {
             let local_start = log.local_start_offset();
             let end = copied_end(&index, id, &lineage_of(&log), log.start_offset())?;
-            // After a loss of metadata, unknown objects may be all that is left of their records.
+            // After a loss of metadata, unknown objects may be the only copy of their records.
             Ok((local_start <= end).then_some(end))
         });
         match copied.await? {
@@ -89,7 +89,7 @@ impl Tiering {
                 .iter_mut()
                 .for_each(|it| it.state = State::DeleteStarted);
             let is_last = segments.len() < BATCH_MAX;
-            // While segments are left, a crash makes the next round come by again.
+            // Do this before the last segments go: as long as one remains, the next sweep repeats the work after a crash.
             if is_last && self.broker.image().topic_by_id(id.topic_id).is_none() {
                 self.delete_unknown(&summary.topic, id, i64::MAX).await?;
             }
@@ -100,7 +100,7 @@ impl Tiering {
         }
     }
 
-    /// Records that the segments are being deleted, before tiering can be turned on again and a leader counts on them.
+    /// Writes DELETE_SEGMENT_STARTED, before tiering can be turned on again and a leader relies on the segments.
     async fn give_up(&self, id: PartitionId, segments: &[Segment]) -> Result<(), Error> {
         let new = segments
             .iter()
@@ -109,7 +109,7 @@ impl Tiering {
         if new.is_empty() {
             return Ok(());
         }
-        // A broker with a newer image may have copied them, of a topic that this one has not heard of yet.
+        // Check against the latest image: the segments may belong to a topic that this broker does not know yet.
         match self.is_abandoned(&*self.current_image().await?, id) {
             true => self.record_at_once(id, &new, State::DeleteStarted).await,
             false => Err(Error::Superseded),
@@ -125,8 +125,8 @@ impl Tiering {
         if objects.is_empty() {
             return Ok(());
         }
-        // A copy is recorded before its objects exist, so metadata from after the listing knows all that are in use. It must come
-        // from the metadata's current leader.
+        // A copy is recorded before its objects exist, so metadata that is read after the listing covers all objects in use. It must come
+        // from the current leader of the metadata partition.
         self.current_image().await?;
         let known = self.segment_ids(id).await?;
         for object in objects.iter().filter(|it| !known.contains(&it.segment_id)) {
@@ -137,7 +137,7 @@ impl Tiering {
     }
 
     fn is_abandoned(&self, image: &ClusterImage, id: PartitionId) -> bool {
-        // The configuration follows the image a moment later, and a recovery brings the setting together with the missing topics.
+        // The configuration lags the image by a moment, and a recovery changes the setting in the same image that lacks the topics.
         let is_kept =
             keeps_remote_segments(image) || self.broker.config().keeps_abandoned_remote_segments();
         let topic = image.topic_by_id(id.topic_id);

@@ -21,7 +21,7 @@ const LOG: &str = "sordini::coordinator::runtime::loading";
 /// The size of one read while a log is loaded.
 const LOAD_BYTES: usize = 4 << 20;
 
-/// How long a partition that could not be read rests before it is tried again: at first, and at most.
+/// The first and the longest backoff after a partition could not be read.
 const LOAD_REST: Duration = Duration::from_secs(1);
 const LOAD_REST_MAX: Duration = Duration::from_secs(60);
 
@@ -29,7 +29,7 @@ const LOAD_REST_MAX: Duration = Duration::from_secs(60);
 struct Loaded<M> {
     machine: M,
     record_count: u64,
-    /// Up to where it was read: the last of it may not have committed yet.
+    /// The end of the replayed records. The last of them may not be committed yet.
     end: Appended,
 }
 
@@ -74,8 +74,11 @@ impl<M: Machine> Runtime<M> {
         });
     }
 
+    /// Loads the shard and makes it active.
+    ///
     /// # Errors
-    /// If the log could not be read this time. A record that cannot be decoded is no such error, because a retry would not help.
+    ///
+    /// If the log could not be read. A record that cannot be decoded is not reported as an error, because a retry would not help.
     fn open(&self, shard: &Shard<M>) -> Result<(), Error> {
         let started = Instant::now();
         let partition = shard.partition.name();
@@ -117,8 +120,8 @@ impl<M: Machine> Runtime<M> {
         Ok(())
     }
 
-    /// Replays the partition from its first record to its last. Damaged batches are passed over: Apache Kafka leaves all
-    /// groups of the partition unserved for one of them.
+    /// Replays the partition from its first record to its last, and skips damaged batches. Apache Kafka serves no group of a partition that
+    /// has one.
     fn load(&self, shard: &Shard<M>) -> Result<Loaded<M>, LoadError> {
         let log = shard.partition.log();
         let end = log.end_offset();
@@ -136,7 +139,7 @@ impl<M: Machine> Runtime<M> {
                 read => read?,
             };
             let before = offset;
-            // The last one may be cut off.
+            // The last batch may be incomplete.
             while let Ok(header) = Header::parse(&bytes)
                 && header.size <= bytes.len()
             {
@@ -151,7 +154,7 @@ impl<M: Machine> Runtime<M> {
                     }
                 }
             }
-            // Nothing but emptiness up to the end: compaction may leave that.
+            // Compaction may have left no batch between here and the end.
             if offset == before {
                 break;
             }
@@ -171,7 +174,7 @@ impl<M: Machine> Runtime<M> {
     }
 }
 
-/// Says that records are passed over, and returns where to go on.
+/// Logs that damaged records are skipped, and returns the offset to continue at.
 fn pass_damage<M: Machine>(
     shard: &Shard<M>,
     log: &Log,

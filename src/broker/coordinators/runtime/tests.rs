@@ -1,4 +1,4 @@
-//! Tests of the runtime, on an in-process broker, with a machine that can be held while it loads.
+//! Tests of the runtime on an in-process broker, with a state machine whose loading can be paused.
 
 use std::{
     convert::Infallible,
@@ -24,7 +24,7 @@ use crate::{broker::Broker, node::Running};
 
 const TOPIC: &str = "counted";
 
-/// Of a counted record: that of a group without a name.
+/// The key of the counted records: the metadata of a group with an empty id.
 const KEY: &str = "\0\x02\0\0";
 
 /// Counts records. Replaying the first one waits for the test's signal.
@@ -35,7 +35,7 @@ struct Counter {
 
 #[derive(Debug)]
 enum Call {
-    /// How many records there were before this.
+    /// Appends a record, and returns the count before it.
     Count,
     Fail,
 }
@@ -46,7 +46,7 @@ impl Machine for Counter {
     type Record = ();
     type Task = Infallible;
 
-    // Any record that has a form.
+    // Any record that can be encoded will do.
     fn encode((): &(), out: &mut Encoded) -> Result<(), EncodeError> {
         let key = GroupMetadataKey::default();
         GroupRecord::GroupMetadata { key, value: None }.encode(0, out)
@@ -100,7 +100,7 @@ impl Machine for Counter {
     }
 }
 
-/// A broker with a topic of one partition, in which these keys are written.
+/// A broker with a topic of one partition, which holds records with the given keys.
 struct World {
     running: Running,
     dir: TempDir,
@@ -152,7 +152,7 @@ impl World {
         self.running.broker()
     }
 
-    /// A runtime that has begun to load, and the sender that lets its machine go on.
+    /// A runtime that has begun to load, and the sender that lets the loading continue.
     fn runtime(&self) -> (Arc<Runtime<Counter>>, Sender<()>) {
         let broker = Arc::clone(self.broker());
         let (go, held) = channel();
@@ -244,7 +244,7 @@ async fn a_partition_that_cannot_be_understood_is_not_served() {
 /// Apache Kafka serves nothing of a partition with a damaged batch.
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_records_are_passed_over() {
-    // Of a header nothing can be read; of a record only the CRC tells.
+    // The first damage makes the header unreadable. The second is in a record, where only the CRC shows it.
     for damage in [0..30, 67..68] {
         let world = World::new(&[KEY; 3]).await;
         let log = format!("{TOPIC}-0/00000000000000000000.log");
@@ -260,12 +260,12 @@ async fn damaged_records_are_passed_over() {
     }
 }
 
-/// Seen at a real broker with 50 partitions: which partition's leader FindCoordinator names.
+/// The expected partitions come from the FindCoordinator responses of Apache Kafka with 50 partitions.
 #[test]
 fn keys_are_spread_as_javas_hash_spreads_them() {
     assert_eq!(partition_of("", 50), 0);
     assert_eq!(partition_of("a", 50), 47);
-    // Its hash is the smallest integer there is, which has no absolute value.
+    // This key's hash is `i32::MIN`, which has no absolute value.
     assert_eq!(partition_of("polygenelubricants", 50), 0);
     assert_eq!(partition_of("grüße-😀", 7), partition_of("grüße-😀", 7));
 }

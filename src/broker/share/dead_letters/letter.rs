@@ -1,6 +1,6 @@
-//! Dead letters as records, as Apache Kafka 4.4 writes them (pure).
+//! The records of a dead letter queue, as Apache Kafka 4.4 writes them (pure).
 //!
-//! There is one for each offset, also where the log has no record. Headers say where the record was and why it was given up.
+//! Each offset gets one record, even if the log has no record there. Its headers name the original's position, and why it was archived.
 
 use protocol::{
     batch::{Batch, Builder},
@@ -9,15 +9,15 @@ use protocol::{
 
 use crate::broker::share::partition::archiving::{Cause, GivenUp};
 
-/// More than a record's sizes, times and counts take, and those of a header.
+/// Upper bounds for the bytes that the encoding adds to a record, and to a header.
 const RECORD_OVERHEAD: usize = 32;
 const HEADER_OVERHEAD: usize = 8;
 
-/// Batches are not larger without need (bytes).
+/// The size limit of a batch in bytes, unless its first record is larger.
 const BATCH_SIZE: usize = 1 << 20;
 
 pub(super) struct Letters<'a> {
-    /// Where the records are.
+    /// The topic of the original records.
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) group_id: &'a str,
@@ -29,12 +29,12 @@ pub(super) struct Letters<'a> {
 pub(super) struct Originals {
     /// In the order of their offsets.
     pub(super) records: Vec<Record>,
-    /// Up to here nothing is missing.
+    /// `records` is complete up to this offset.
     pub(super) last: i64,
 }
 
 impl Default for Originals {
-    /// Nothing is to be copied.
+    /// No records to copy.
     fn default() -> Self {
         Self {
             records: Vec::new(),
@@ -44,8 +44,8 @@ impl Default for Originals {
 }
 
 impl Letters<'_> {
-    /// Makes a batch of the letters from `next` on, as many as fit. Returns the offset after them too. A record that does not fit
-    /// in a batch of `max_bytes` is told of by its headers alone.
+    /// Builds a batch of as many records from `next` on as fit, and returns it with the next offset. If an original does not fit in a batch
+    /// of `max_bytes`, its record has only the headers.
     pub(super) fn batch(
         &self,
         mut next: i64,
@@ -85,7 +85,7 @@ impl Letters<'_> {
             next += 1;
         }
         let batch = builder.build();
-        // The first record goes in whatever its size.
+        // The loop adds the first record whatever its size.
         (batch.expect("at least one small record"), next)
     }
 

@@ -1,4 +1,4 @@
-//! Records that a group has given up, on their way to its dead letter queue (pure).
+//! The archiving of records that were rejected or have reached the delivery limit (pure).
 //!
 //! ```text
 //! locked -> archiving -> the dead letter queue has them -> archived
@@ -8,11 +8,11 @@
 
 use super::{Outcome, Range, Rules, SharePartition, State, Stored, Write};
 
-/// Why a group has given up records.
+/// Why a group no longer delivers records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cause {
     Rejected,
-    /// They came back after the last delivery that they may have.
+    /// The records were released after their last allowed delivery.
     DeliveredTooOften,
 }
 
@@ -25,13 +25,13 @@ pub(crate) struct GivenUp {
 }
 
 impl Write {
-    /// Are the records that were given up to go to the dead letter queue?
+    /// Whether this write sends records to the dead letter queue.
     pub(crate) fn has_dead_letters(&self) -> bool {
         let mut batches = self.batches.iter();
         batches.any(|stored| stored.outcome == Outcome::Archiving)
     }
 
-    /// How many records came back after their last delivery.
+    /// How many records have reached the delivery limit.
     pub(crate) fn exhausted_count(&self) -> i64 {
         let given_up = self.given_up.iter();
         let exhausted = given_up.filter(|it| it.cause == Cause::DeliveredTooOften);
@@ -39,7 +39,7 @@ impl Write {
     }
 }
 
-/// Outcomes that are put together for one write.
+/// The outcomes that are collected for one write.
 #[derive(Debug, Default)]
 pub(super) struct Decided {
     pub(super) batches: Vec<Stored>,
@@ -47,7 +47,7 @@ pub(super) struct Decided {
 }
 
 impl Decided {
-    /// Adds records, joined with those before them if nothing tells them apart.
+    /// Adds records. They extend the previous batch if it is adjacent and has the same outcome and delivery count.
     pub(super) fn add(
         &mut self,
         range: Range,
@@ -96,7 +96,7 @@ pub(super) fn rejected(rules: &Rules) -> (Outcome, Option<Cause>) {
     (given_up(rules), Some(Cause::Rejected))
 }
 
-/// The outcome of records that come back.
+/// The outcome of records that are released, or whose lock has expired.
 pub(super) fn released(delivery_count: i16, rules: &Rules) -> (Outcome, Option<Cause>) {
     match delivery_count < rules.delivery_count_limit {
         true => (Outcome::Available, None),
@@ -112,7 +112,7 @@ fn given_up(rules: &Rules) -> Outcome {
 }
 
 impl SharePartition {
-    /// Is something being stored, or is the dead letter queue still to have records?
+    /// Whether a write to the share coordinator or to the dead letter queue is pending.
     pub(crate) fn is_busy(&self) -> bool {
         let mut spans = self.spans.values();
         spans.any(|span| match span.state {
@@ -122,8 +122,8 @@ impl SharePartition {
         })
     }
 
-    /// The records that are still to be written to the dead letter queue, for a new leader. Why they were given up is not stored, so
-    /// it is inferred from their delivery count.
+    /// The records that a new leader must still write to the dead letter queue. The cause is not stored, so it is inferred from the
+    /// delivery count.
     pub(crate) fn dead_letters(&self, rules: &Rules) -> Vec<GivenUp> {
         let mut letters = Vec::new();
         for (first, span) in &self.spans {
@@ -143,7 +143,7 @@ impl SharePartition {
         letters
     }
 
-    /// The dead letter queue has these records, or can never have them. They are archived when the returned write is finished.
+    /// Archives records that the dead letter queue has taken, or can never take. This takes effect when the returned write is finished.
     pub(crate) fn archive(&mut self, letters: &[GivenUp]) -> Option<Write> {
         let mut decided = Decided::default();
         for letter in letters {

@@ -109,7 +109,7 @@ fn a_record_that_comes_back_too_often_is_found_and_archived() {
             break;
         };
         seen.push(get(&mut partition, "a", "0-7", 8));
-        // The record at 1 is bad, and a member that meets it gives everything back.
+        // Offset 1 is a poison record: a member that receives it releases all its records.
         let got = seen.last().expect("there is one");
         let met = got.starts_with("0-") && !got.starts_with("0-0") || got.starts_with("1-");
         let write = match met {
@@ -256,7 +256,7 @@ fn records_that_are_given_up_wait_for_the_dead_letter_queue() {
         (0, Some(10))
     );
 
-    // The next leader finds them, and goes on.
+    // The next leader resumes the archiving.
     let mut partition = SharePartition::restore(0, &write.batches);
     let left = partition.dead_letters(&rules);
     assert_eq!(left.len(), 1, "{left:?}");
@@ -312,8 +312,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Members acquire, acknowledge, leave and fall silent, and leaders restart. No record is with two members, none is delivered
-    /// more often than allowed, and no accepted record comes back.
+    /// Members acquire, acknowledge, leave and time out, and leaders restart. No record is held by two members, none is delivered more
+    /// often than allowed, and no accepted record is redelivered.
     #[test]
     fn every_record_is_with_one_member_or_done(steps in prop::collection::vec(step(), 1..80), has_dead_letters: bool) {
         let rules = Rules { has_dead_letters, ..RULES };
@@ -437,7 +437,7 @@ fn get(partition: &mut SharePartition, member: &str, batches: &str, records_max:
     acquire(partition, member, batches, limits(records_max), 0)
 }
 
-/// Reads from where the partition wants it. Batches before that are not read.
+/// Acquires from the partition's fetch offset. Earlier batches are left out of the read.
 fn acquire(
     partition: &mut SharePartition,
     member: &str,
