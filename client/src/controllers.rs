@@ -4,13 +4,9 @@
 //! responded. That controller still describes the cluster, and refuses changes.
 
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
-use protocol::{
-    ApiKey,
-    error::ErrorCode,
-    kraft::{UnregisterControllerRequest, UnregisterControllerResponse},
-};
+use protocol::{error::ErrorCode, kraft::UnregisterControllerRequest};
 
-use crate::{Client, Error, Refusal, address, groups::no_response, refused};
+use crate::{Client, Error, Refusal, address, refused};
 
 /// The endpoint type of controllers' listeners.
 const CONTROLLERS: i8 = 2;
@@ -51,16 +47,13 @@ impl Client {
 
     /// Removes the registration of a controller (KIP-1312). The voters stay as they are.
     pub async fn unregister_controller(&mut self, id: i32) -> Result<(), Error> {
-        let (key, timeout) = (ApiKey::UnregisterController, self.request_timeout());
+        let timeout = self.request_timeout();
         let request = UnregisterControllerRequest { controller_id: id };
         loop {
             let peer = self.first().await?;
-            let version = peer.version_within(key, UnregisterControllerResponse::VERSIONS)?;
-            let body = request.encode(version).map_err(|_| no_response())?;
-            let response = peer.call_written(key, version, &body, timeout).await;
+            let version = peer.version::<UnregisterControllerRequest>(i16::MAX)?;
+            let response = peer.call(version, &request, timeout).await;
             let response = response.inspect_err(|_| self.first = None)?;
-            let response = UnregisterControllerResponse::decode(response, version);
-            let response = response.map_err(|_| no_response())?;
             match refused(response.error_code, response.error_message.as_ref()) {
                 Err(refusal) if self.follows_election(&refusal).await? => (),
                 outcome => return Ok(outcome?),

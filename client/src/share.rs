@@ -2,21 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use bytes::BytesMut;
-use kafka_protocol::{
-    messages::{
-        AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
-        DescribeShareGroupOffsetsRequest, GroupId, ShareGroupDescribeRequest,
-        alter_share_group_offsets_request::{
-            AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-        },
-        delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
-        describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
-        share_group_describe_response::DescribedGroup,
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequest, GroupId, ShareGroupDescribeRequest,
+    alter_share_group_offsets_request::{
+        AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
     },
-    protocol::Encodable,
+    delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
+    describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
+    share_group_describe_response::DescribedGroup,
 };
-use protocol::{ApiKey, share::DescribeShareGroupOffsetsResponse};
+use protocol::message::Newest;
 
 use crate::{
     Client, Error, Partition, Refusal, by_topic, groups::no_response, refused, topic_name,
@@ -55,16 +51,9 @@ impl Client {
             .with_group_id(group_id(id))
             .with_topics(None);
         let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
-        let mut body = BytesMut::new();
-        // The request is the same in both versions.
-        let encoded = request.encode(&mut body, 0);
-        encoded.map_err(|_| no_response())?;
         let peer = self.peer(coordinator).await?;
-        let key = ApiKey::DescribeShareGroupOffsets;
-        let version = peer.version_within(key, DescribeShareGroupOffsetsResponse::VERSIONS)?;
-        let response = peer.call_written(key, version, &body, timeout).await?;
-        let response = DescribeShareGroupOffsetsResponse::decode(response, version);
-        let response = response.map_err(|_| no_response())?;
+        let version = peer.version::<Newest<DescribeShareGroupOffsetsRequest>>(i16::MAX)?;
+        let response = peer.call(version, &Newest(request), timeout).await?;
         let group = response.groups.into_iter().next().ok_or(no_response())?;
         refused(group.error_code, group.error_message.as_ref())?;
         let known = |number: i64| (0 <= number).then_some(number);

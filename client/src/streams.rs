@@ -1,9 +1,6 @@
 //! Requests about streams groups, to their coordinators.
 
-use protocol::{
-    ApiKey,
-    streams::{DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse},
-};
+use protocol::streams::{DescribedGroup, StreamsGroupDescribeRequest};
 
 use crate::{Client, Error, groups::no_response, refused};
 
@@ -16,12 +13,8 @@ impl Client {
             ..StreamsGroupDescribeRequest::default()
         };
         let peer = self.peer(coordinator).await?;
-        let key = ApiKey::StreamsGroupDescribe;
-        let version = peer.version_within(key, StreamsGroupDescribeResponse::VERSIONS)?;
-        let body = request.encode(version).map_err(|_| no_response())?;
-        let response = peer.call_written(key, version, &body, timeout).await?;
-        let response = StreamsGroupDescribeResponse::decode(response, version);
-        let groups = response.map_err(|_| no_response())?.groups;
+        let version = peer.version::<StreamsGroupDescribeRequest>(i16::MAX)?;
+        let groups = peer.call(version, &request, timeout).await?.groups;
         let group = groups.into_iter().next().ok_or(no_response())?;
         refused(group.error_code, group.error_message.as_ref())?;
         Ok(group)

@@ -20,10 +20,10 @@ use kafka_protocol::{
     protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
 };
 use protocol::{
-    ApiKey, codec,
+    ApiKey,
     error::ErrorCode,
     frame::{Inbox, TooLarge, USUAL_SIZE},
-    versions,
+    message::Message,
 };
 use tokio::io::AsyncReadExt;
 
@@ -164,7 +164,7 @@ impl Peer {
                 i16::from_be_bytes(*code) == ErrorCode::UnsupportedVersion.code()
             });
             let answered = if refused { 0 } else { version };
-            let response: ApiVersionsResponse = self.decode(body, ApiKey::ApiVersions, answered)?;
+            let response = self.decode::<ApiVersionsRequest>(body, answered)?;
             if !refused || version == 0 {
                 return Ok(response);
             }
@@ -197,9 +197,9 @@ impl Peer {
     }
 
     /// The newest version of `R`, up to `newest`, that both sides know.
-    pub fn version<R: Request>(&self, newest: i16) -> Result<i16, Error> {
-        let newest = newest.min(R::VERSIONS.max);
-        self.version_within(key::<R>(), R::VERSIONS.min..=newest)
+    pub fn version<R: Message>(&self, newest: i16) -> Result<i16, Error> {
+        let (min, max) = R::versions().into_inner();
+        self.version_within(R::key(), min..=newest.min(max))
     }
 
     /// The newest of these versions that the peer serves.
@@ -223,21 +223,21 @@ impl Peer {
     /// Sends a request in `version` and waits for its response. Each of the two may take `timeout`.
     ///
     /// After an error the connection is unusable: a response may still be on its way.
-    pub async fn call<R: Request>(
+    pub async fn call<R: Message>(
         &mut self,
         version: i16,
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, Error> {
         let frame = self.encode(version, request)?;
-        let header_version = R::Response::header_version(version);
+        let header_version = R::key().response_header_version(version);
         let body = self
-            .exchange(frame, key::<R>(), header_version, timeout)
+            .exchange(frame, R::key(), header_version, timeout)
             .await?;
-        self.decode(body, key::<R>(), versions::in_codec(key::<R>(), version))
+        self.decode::<R>(body, version)
     }
 
-    /// The same for a version that only `protocol::messages` knows: the body is written already, and comes back unread.
+    /// Like [`Self::call`], with a body that is encoded already. The response's body is not decoded.
     pub async fn call_written(
         &mut self,
         request: ApiKey,
@@ -246,8 +246,7 @@ impl Peer {
         timeout: Duration,
     ) -> Result<Bytes, Error> {
         let mut frame = BytesMut::with_capacity(USUAL_SIZE);
-        let header_version = request.request_header_version(version);
-        self.put_frame(&mut frame, request, version, header_version, &|frame| {
+        self.put_frame(&mut frame, request, version, &|frame| {
             frame.put_slice(body);
             Ok(())
         })?;
@@ -266,7 +265,7 @@ impl Peer {
         self.write(frame, timeout).await
     }
 
-    fn encode<R: Request>(&mut self, version: i16, request: &R) -> Result<BytesMut, Error> {
+    fn encode<R: Message>(&mut self, version: i16, request: &R) -> Result<BytesMut, Error> {
         let mut frame = BytesMut::with_capacity(USUAL_SIZE);
         self.put_request(&mut frame, version, request)?;
         Ok(frame)
@@ -302,15 +301,14 @@ impl Peer {
     }
 
     /// Appends a request with the next correlation id to `out`.
-    fn put_request<R: Request>(
+    fn put_request<R: Message>(
         &mut self,
         out: &mut BytesMut,
         version: i16,
         request: &R,
     ) -> Result<(), Error> {
-        let key = key::<R>();
-        self.put_frame(out, key, version, R::header_version(version), &|frame| {
-            let encoded = request.encode(frame, versions::in_codec(key, version));
+        self.put_frame(out, R::key(), version, &|frame| {
+            let encoded = request.encode_body(frame, version);
             encoded.map_err(|err| err.to_string())
         })
     }
@@ -320,7 +318,6 @@ impl Peer {
         out: &mut BytesMut,
         request: ApiKey,
         version: i16,
-        header_version: i16,
         body: &dyn Fn(&mut BytesMut) -> Result<(), String>,
     ) -> Result<(), Error> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
@@ -332,7 +329,7 @@ impl Peer {
         let unsendable = |reason: String| Error::Unsendable { request, reason };
         let start = out.len();
         out.put_u32(0);
-        let encoded = header.encode(out, header_version);
+        let encoded = header.encode(out, request.request_header_version(version));
         encoded
             .map_err(|err| err.to_string())
             .and_then(|()| body(out))
@@ -390,14 +387,9 @@ impl Peer {
         }
     }
 
-    fn decode<T: Decodable + HeaderVersion>(
-        &self,
-        body: Bytes,
-        request: ApiKey,
-        version: i16,
-    ) -> Result<T, Error> {
-        codec::decode_response(body, version)
-            .map_err(|err| self.not_kafka(format!("{request:?} response: {err}")))
+    fn decode<R: Message>(&self, body: Bytes, version: i16) -> Result<R::Response, Error> {
+        R::decode_response(body, version)
+            .map_err(|err| self.not_kafka(format!("{:?} response: {err}", R::key())))
     }
 
     fn broken(&self, source: io::Error) -> Error {
@@ -425,8 +417,7 @@ impl Transport {
 }
 
 pub fn key<R: Request>() -> ApiKey {
-    // The codec's requests have the codec's keys.
-    ApiKey::try_from(R::KEY).unwrap_or(ApiKey::ApiVersions)
+    R::key()
 }
 
 fn served(versions: &ApiVersionsResponse, key: i16) -> Option<(i16, i16)> {

@@ -15,7 +15,6 @@ use std::{
 use bytes::{Buf, BytesMut};
 use kafka_protocol::protocol::{HeaderVersion, Request};
 use nix::sys::socket::{setsockopt, sockopt};
-use protocol::versions;
 use tokio::io::AsyncWrite;
 
 use super::{Error, Peer, Transport, key, silent};
@@ -131,8 +130,7 @@ impl<R: Request> Pipeline<R> {
         let (correlation_id, _) = self.in_flight.pop_front().ok_or_else(unsolicited)?;
         let header_version = R::Response::header_version(self.version);
         let body = self.peer.body(frame, header_version, correlation_id)?;
-        let known = versions::in_codec(key::<R>(), self.version);
-        Poll::Ready(self.peer.decode(body, key::<R>(), known).map(Some))
+        Poll::Ready(self.peer.decode::<R>(body, self.version).map(Some))
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
