@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use config::{Config, TopicChange};
 use coordinator::{
     Producer,
     transaction::{
@@ -28,7 +29,7 @@ use kafka_protocol::messages::{
         AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
     },
 };
-use protocol::{error::ErrorCode, topic_name};
+use protocol::error::ErrorCode;
 use replication::cluster::ClusterImage;
 use security::acl::{Operation, access::Forbidden};
 
@@ -105,7 +106,7 @@ async fn answer(
     }
     let may_not = |topic: &TopicName, index: i32| match forbidden.contains(topic) {
         true => Some(ErrorCode::TopicAuthorizationFailed),
-        false => check(&image, is_client, topic, index),
+        false => check(broker.fixed_config(), &image, is_client, topic, index),
     };
     let refused = |topic: &AddPartitionsToTxnTopic| {
         let mut indexes = topic.partitions.iter();
@@ -145,8 +146,14 @@ async fn answer(
 
 /// Why the partition cannot be part of the transaction. A producer's offsets are made part of it by the broker that keeps
 /// them, and by no client.
-fn check(image: &ClusterImage, is_client: bool, topic: &str, index: i32) -> Option<ErrorCode> {
-    if is_client && topic_name::is_internal(topic) {
+fn check(
+    config: &Config,
+    image: &ClusterImage,
+    is_client: bool,
+    topic: &str,
+    index: i32,
+) -> Option<ErrorCode> {
+    if is_client && !config.topic_allows(topic, TopicChange::AddToTransaction) {
         return Some(ErrorCode::TopicAuthorizationFailed);
     }
     match image.partition(topic, index) {

@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 
+use config::TopicChange;
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, TopicName,
     create_partitions_request::CreatePartitionsTopic,
@@ -50,12 +51,15 @@ pub(crate) async fn handle(
     let forbidden: Vec<_> = once.extract_if(.., may_not).collect();
     let mut fixed = Vec::new();
     once.retain(|topic| {
-        let state_topic = broker.fixed_config().state_topic(&topic.name);
-        fixed.extend(state_topic.map(|it| {
+        let config = broker.fixed_config();
+        if config.topic_allows(&topic.name, TopicChange::AddPartitions) {
+            return true;
+        }
+        fixed.extend(config.state_topic(&topic.name).map(|it| {
             let refusal = Refusal::new(Reason::InvalidRequest, it.why_partitions_are_fixed());
             result(topic.name.clone(), Some(&refusal.into()))
         }));
-        state_topic.is_none()
+        false
     });
     let mut limit = Mutations::new(broker, ctx, QUOTAS);
     let image = broker.image();

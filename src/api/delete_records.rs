@@ -11,13 +11,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use config::TopicChange;
 use kafka_protocol::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse,
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
     delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
 };
 use network::task;
-use protocol::topic_name;
 use replication::partition::{Partition, checkpoint_start_offsets};
 use security::acl::Operation;
 
@@ -109,7 +109,10 @@ fn delete(
     asked: &DeleteRecordsPartition,
 ) -> Result<Deleted, Error> {
     let partition = broker.partition_for(ctx, Operation::DELETE, topic, asked.partition_index)?;
-    if topic_name::is_internal(topic) || broker.registry_writes(topic) {
+    if !broker
+        .fixed_config()
+        .topic_allows(topic, TopicChange::DeleteRecords)
+    {
         return Err(Error::InternalTopic);
     }
     if !partition.log().config().delete {

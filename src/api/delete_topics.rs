@@ -9,6 +9,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use config::TopicChange;
 use kafka_protocol::messages::{
     DeleteTopicsRequest, DeleteTopicsResponse, TopicName, delete_topics_request::DeleteTopicState,
     delete_topics_response::DeletableTopicResult,
@@ -73,10 +74,15 @@ pub(crate) async fn handle(
         }
         let known = image.topic_by_id(topic.id).map(|topic| &*topic.name);
         let name = topic.name.as_deref().map(|name| &**name).or(known);
+        let is_guarded = |name| {
+            !broker
+                .fixed_config()
+                .topic_allows(name, TopicChange::Delete)
+        };
         let allowed = name.filter(|_| !may_all);
         let allowed = allowed.map_or(Ok(()), |name| ctx.access.topic(Operation::DELETE, name));
         match allowed {
-            Ok(()) if name.is_some_and(|name| broker.registry_writes(name)) => {
+            Ok(()) if name.is_some_and(is_guarded) => {
                 let why = "This topic holds the schemas of the schema registry, which is on.";
                 let refusal = Refusal::new(Reason::InvalidRequest, why).into();
                 results.push(result(topic.name, topic.id, Err(&refusal)));

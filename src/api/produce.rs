@@ -31,6 +31,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use config::TopicChange;
 use coordinator::{Producer, transaction::state::Partitions};
 use kafka_protocol::{
     messages::{
@@ -542,10 +543,9 @@ fn find(
         let topic = broker.partitions().topic(name);
         topic.ok_or((|| Error::UnknownTopicOrPartition) as fn() -> Error)?
     };
-    // Only Kafka's own tools, which call themselves so, may write to the brokers' topics.
-    if topic_name::is_internal(topic.name()) && ctx.client_id.as_deref() != Some(ADMIN_CLIENT)
-        || broker.registry_writes(topic.name())
-    {
+    let by_admin_client = ctx.client_id.as_deref() == Some(ADMIN_CLIENT);
+    let change = TopicChange::Produce { by_admin_client };
+    if !broker.fixed_config().topic_allows(topic.name(), change) {
         return Err(|| Error::InternalTopic);
     }
     Ok(topic)

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use config::StateTopic;
 use network::task;
-use protocol::topic_name;
 use replication::{
     controller::topics::NewTopic,
     error::{Reason, Refusal},
@@ -21,15 +19,8 @@ impl Broker {
         let (config, image) = (self.config(), self.image());
         let topics: Vec<NewTopic> = names
             .into_iter()
-            .filter_map(|name| match config.state_topic(&name) {
-                Some(StateTopic::RemoteLogMetadata) => {
-                    let tiering = config.tiering.as_ref();
-                    tiering.map(|it| internal_topics::remote_log_metadata(&config, it, &image))
-                }
-                Some(StateTopic::Schemas) => Some(internal_topics::schemas(&config, &image)),
-                None if topic_name::is_internal(&name) => {
-                    internal_topics::new_topic(&config, &image, &name)
-                }
+            .filter_map(|name| match config.internal_topic(&name) {
+                Some(_) => internal_topics::new_topic(&config, &image, &name),
                 None => config.auto_create_topics_enable.then(|| NewTopic {
                     name,
                     // -1 leaves it to the controller's configuration.

@@ -32,7 +32,6 @@ use std::{
 
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
-use config::StateTopic;
 use hyper::http;
 use network::task;
 use protocol::{ApiKey, error::ErrorCode};
@@ -175,13 +174,6 @@ impl Registry {
     /// The time since this broker last had all committed records. `None` before the first complete read.
     pub(crate) fn age(&self) -> Option<Duration> {
         lock(&self.read_at).map(|at| at.elapsed())
-    }
-}
-
-impl Broker {
-    /// Whether this is the topic of a registry that is on. No client may change its records then.
-    pub(crate) fn registry_writes(&self, topic: &str) -> bool {
-        self.fixed_config().state_topic(topic) == Some(StateTopic::Schemas)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
-use config::{Config, Kind, Refused, StateTopic};
+use config::{Config, Kind, Refused, TopicChange};
 use replication::{
     cluster::{Resource, ResourceKind},
     controller::config::ConfigRules,
@@ -74,6 +74,9 @@ impl ConfigRules for ConfigValidator {
     }
 
     fn forbids_unclean_elections(&self, topic: &str) -> bool {
-        self.config.load().state_topic(topic) == Some(StateTopic::Schemas)
+        !self
+            .config
+            .load()
+            .topic_allows(topic, TopicChange::ElectUncleanly)
     }
 }

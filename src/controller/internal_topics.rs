@@ -1,10 +1,10 @@
-//! The settings of the internal topics in which coordinators keep their state (pure).
+//! The settings with which internal topics are created (pure).
 //!
 //! Kafka gives them three replicas unless told otherwise. A node that is the whole cluster can hold one, and a topic that
 //! cannot be made leaves every group and every transactional producer waiting. So the keys default to 1 there, unless the node's
 //! configuration shows that other brokers are to come: a topic keeps the replicas that it was created with.
 
-use config::{Config, TieringConfig};
+use config::{Config, InternalTopic};
 use protocol::topic_name;
 use replication::{cluster::ClusterImage, controller::topics::NewTopic};
 
@@ -120,121 +120,83 @@ pub(crate) fn unreplicated(image: &ClusterImage) -> Option<String> {
     (1 < image.brokers.len() && !names.is_empty()).then(|| names.join(", "))
 }
 
-/// The topic with the metadata of remote segments. A record that it loses makes a segment unreadable, so it keeps all for ever.
-pub(crate) fn remote_log_metadata(
-    config: &Config,
-    tiering: &TieringConfig,
-    image: &ClusterImage,
-) -> NewTopic {
-    let (factor, min_isr) = match is_whole_cluster(config, image)
-        && tiering.metadata_replication_factor.is_none_or(|it| it == 1)
-    {
-        true => (1, 1),
-        false => (3, 2),
-    };
-    let configs = [
-        ("cleanup.policy", "delete".to_owned()),
-        (
-            "min.insync.replicas",
-            tiering.metadata_min_isr.unwrap_or(min_isr).to_string(),
-        ),
-        ("remote.storage.enable", "false".to_owned()),
-        ("retention.bytes", "-1".to_owned()),
-        ("retention.ms", "-1".to_owned()),
-    ];
-    NewTopic {
-        name: tiered::metadata::TOPIC.to_owned(),
-        partition_count: tiering.metadata_partitions,
-        replication_factor: tiering.metadata_replication_factor.unwrap_or(factor),
-        assignments: Vec::new(),
-        configs: configs
-            .map(|(key, value)| (key.to_owned(), Some(value)))
-            .into(),
-    }
-}
-
-/// The schema registry's topic. It has as many replicas as that of the groups' offsets.
-pub(crate) fn schemas(config: &Config, image: &ClusterImage) -> NewTopic {
-    let replication_factor = Replicas::of(config, image).offsets;
-    let min_isr = if 3 <= replication_factor { "2" } else { "1" };
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("min.insync.replicas", min_isr),
-        ("unclean.leader.election.enable", "false"),
-    ];
-    NewTopic {
-        name: config.registry.topic.clone(),
-        partition_count: 1,
-        replication_factor,
-        assignments: Vec::new(),
-        configs: configs
-            .map(|(key, value)| (key.to_owned(), Some(value.to_owned())))
-            .into(),
-    }
-}
-
-/// `None` for a topic that no coordinator here uses.
+/// How the internal topic `name` is created. `None` for an ordinary topic, and for that of tiered storage while it is off.
 pub(crate) fn new_topic(config: &Config, image: &ClusterImage, name: &str) -> Option<NewTopic> {
-    let (groups, transactions) = (&config.groups, &config.transactions);
+    let (groups, transactions, share) = (&config.groups, &config.transactions, &config.share);
     let replicas = Replicas::of(config, image);
-    // The share coordinator deletes its obsolete records, and compaction would only get in its way.
-    let (mut cleanup_policy, share) = ("compact", &config.share);
-    let (partition_count, replication_factor, configs) = match name {
-        topic_name::OFFSETS => (
+    let topic = |partition_count, replication_factor, configs: &[(&str, &dyn ToString)]| {
+        let configs = configs.iter();
+        let configs = configs.map(|(key, value)| ((*key).to_owned(), Some(value.to_string())));
+        Some(NewTopic {
+            name: name.to_owned(),
+            partition_count,
+            replication_factor,
+            assignments: Vec::new(),
+            configs: configs.collect(),
+        })
+    };
+    match config.internal_topic(name)? {
+        InternalTopic::Offsets => topic(
             groups.offsets_topic_num_partitions,
             replicas.offsets,
-            vec![
-                ("compression.type", "producer".to_owned()),
-                (
-                    "segment.bytes",
-                    groups.offsets_topic_segment_bytes.to_string(),
-                ),
+            &[
+                ("compression.type", &"producer"),
+                ("segment.bytes", &groups.offsets_topic_segment_bytes),
+                ("cleanup.policy", &"compact"),
             ],
         ),
-        topic_name::TRANSACTIONS => (
+        InternalTopic::Transactions => topic(
             transactions.state_log_num_partitions,
             replicas.state_log,
-            vec![
-                ("compression.type", "uncompressed".to_owned()),
-                (
-                    "min.insync.replicas",
-                    replicas.state_log_min_isr.to_string(),
-                ),
-                (
-                    "segment.bytes",
-                    transactions.state_log_segment_bytes.to_string(),
-                ),
-                ("unclean.leader.election.enable", "false".to_owned()),
+            &[
+                ("compression.type", &"uncompressed"),
+                ("min.insync.replicas", &replicas.state_log_min_isr),
+                ("segment.bytes", &transactions.state_log_segment_bytes),
+                ("unclean.leader.election.enable", &false),
+                ("cleanup.policy", &"compact"),
             ],
         ),
-        topic_name::SHARE_STATE => {
-            cleanup_policy = "delete";
-            let configs = vec![
-                ("compression.type", "producer".to_owned()),
-                (
-                    "min.insync.replicas",
-                    replicas.share_state_min_isr.to_string(),
-                ),
-                ("retention.ms", "-1".to_owned()),
-                ("segment.bytes", share.state_topic_segment_bytes.to_string()),
-            ];
-            (
-                share.state_topic_num_partitions,
-                replicas.share_state,
-                configs,
+        InternalTopic::ShareState => topic(
+            share.state_topic_num_partitions,
+            replicas.share_state,
+            &[
+                ("compression.type", &"producer"),
+                ("min.insync.replicas", &replicas.share_state_min_isr),
+                ("retention.ms", &-1),
+                ("segment.bytes", &share.state_topic_segment_bytes),
+                // The share coordinator deletes its obsolete records itself.
+                ("cleanup.policy", &"delete"),
+            ],
+        ),
+        InternalTopic::RemoteLogMetadata => {
+            let tiering = config.tiering.as_ref()?;
+            let factor = tiering.metadata_replication_factor;
+            let is_alone = is_whole_cluster(config, image) && factor.is_none_or(|it| it == 1);
+            let (default_factor, min_isr) = if is_alone { (1, 1) } else { (3, 2) };
+            let min_isr = tiering.metadata_min_isr.unwrap_or(min_isr);
+            topic(
+                tiering.metadata_partitions,
+                factor.unwrap_or(default_factor),
+                &[
+                    ("cleanup.policy", &"delete"),
+                    ("min.insync.replicas", &min_isr),
+                    ("remote.storage.enable", &false),
+                    // A lost record makes a remote segment unreadable.
+                    ("retention.bytes", &-1),
+                    ("retention.ms", &-1),
+                ],
             )
         }
-        _ => return None,
-    };
-    let own = |(key, value): (&str, String)| (key.to_owned(), Some(value));
-    let cleanup = ("cleanup.policy", cleanup_policy.to_owned());
-    Some(NewTopic {
-        name: name.to_owned(),
-        partition_count,
-        replication_factor,
-        assignments: Vec::new(),
-        configs: configs.into_iter().chain([cleanup]).map(own).collect(),
-    })
+        InternalTopic::Schemas => {
+            let min_isr = if 3 <= replicas.offsets { 2 } else { 1 };
+            let configs: [(_, &dyn ToString); 3] = [
+                ("cleanup.policy", &"compact"),
+                ("min.insync.replicas", &min_isr),
+                ("unclean.leader.election.enable", &false),
+            ];
+            topic(1, replicas.offsets, &configs)
+        }
+    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
+use config::TopicChange;
 use network::{clock, task};
 use replication::{cluster::ClusterImage, partition::Partition};
 use storage::{
@@ -227,8 +228,11 @@ fn expire_producers(broker: &Broker) {
 fn retain(broker: &Broker) {
     let mut postponed = Vec::new();
     for partition in broker.partitions().all() {
-        // Such a topic may have inherited a retention from the broker.
-        if (broker.fixed_config().state_topic(&partition.name().topic)).is_some() {
+        let topic = &partition.name().topic;
+        if !broker
+            .fixed_config()
+            .topic_allows(topic, TopicChange::ApplyRetention)
+        {
             continue;
         }
         let (log, now) = (partition.log(), clock::now());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use storage::config::Tiering;
 
 use crate::{
-    Config, Refused,
+    Config, Refused, TopicChange,
     settings::{Reader, Settings},
     table,
     topic::Resolved,
@@ -43,15 +43,13 @@ impl Config {
                     .to_owned(),
             ));
         }
-        // Brokers load these topics from their own disks. Apache Kafka accepts the setting, and ignores it.
-        let state_topic = self.state_topic(name);
-        let is_internal = protocol::topic_name::is_internal(name) || state_topic.is_some();
-        if is_internal && is_tiered && !was_tiered {
+        if is_tiered && !was_tiered && !self.topic_allows(name, TopicChange::Tier) {
             return Err(Refused::InvalidConfig(format!(
                 "The internal topic {name} cannot be tiered."
             )));
         }
-        state_topic.map_or(Ok(()), |it| it.check(name, &new, proposed, existing))
+        self.internal_topic(name)
+            .map_or(Ok(()), |it| it.check(name, &new, proposed, existing))
     }
 }
 

@@ -199,7 +199,7 @@ fn leaders_logs<'a>(topic: &Topic, logs: &'a Gathered<TopicLogs>) -> HashMap<i32
 }
 
 pub(super) fn is_internal(config: &Config, topic: &str) -> bool {
-    protocol::topic_name::is_internal(topic) || config.state_topic(topic).is_some()
+    config.internal_topic(topic).is_some()
 }
 
 pub(super) fn no_topics(cx: &Cx) -> Markup {

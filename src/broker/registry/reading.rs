@@ -274,8 +274,10 @@ impl Snapshot {
 
 /// A refusal is logged, and the caller finds that there is still no topic.
 async fn create_topic(broker: &Broker) {
-    let topic = internal_topics::schemas(&broker.config(), &broker.image());
-    let name = topic.name.clone();
+    let name = broker.fixed_config().registry.topic.clone();
+    let Some(topic) = internal_topics::new_topic(&broker.config(), &broker.image(), &name) else {
+        return;
+    };
     if let Ok(outcomes) = broker.link().create_topics(vec![topic]).await
         && let Some(Err(refusal)) = outcomes.first()
         && refusal.reason != Reason::TopicAlreadyExists

@@ -13,7 +13,7 @@ mod letter;
 
 use std::{slice, sync::Arc, time::Duration};
 
-use config::ShareGroupConfig;
+use config::{ShareGroupConfig, TopicChange};
 use network::{clock, task};
 use protocol::{batch::Batch, error::ErrorCode};
 use replication::{
@@ -165,7 +165,9 @@ async fn target(
         return lasting("errors.deadletterqueue.group.enable of the topic is false");
     }
     // The broker's own appends do not pass the checks of Produce.
-    if topic_config.schema_validation.is_on() || broker_config.state_topic(name).is_some() {
+    if topic_config.schema_validation.is_on()
+        || !broker_config.topic_allows(name, TopicChange::WriteDeadLetters)
+    {
         return lasting("the topic has schema validation, or holds the broker's own state");
     }
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);

@@ -156,10 +156,10 @@ impl Tiering {
     async fn create_topic(&self) -> Result<i32, Failure> {
         if self.partition_count().is_err() {
             let (config, image) = (self.broker.config(), self.broker.image());
-            let topic =
-                internal_topics::remote_log_metadata(&config, &self.remote.fixed_config, &image);
+            let topic = internal_topics::new_topic(&config, &image, TOPIC);
             drop(config);
-            if let Ok(outcomes) = self.broker.link().create_topics(vec![topic]).await
+            if let Some(topic) = topic
+                && let Ok(outcomes) = self.broker.link().create_topics(vec![topic]).await
                 && let Some(Err(refusal)) = outcomes.first()
                 && refusal.reason != Reason::TopicAlreadyExists
                 && self.remote.log_throttle.should_log(TOPIC)

@@ -1,0 +1,166 @@
+//! The five topics in which brokers keep their own state, and what clients may do to each.
+//!
+//! The coordinators' topics respond as in Apache Kafka, except that they cannot be tiered. Kafka does not count the other two as
+//! internal. A record that they lose makes other data unreadable, so they are guarded more closely.
+
+use std::collections::BTreeMap;
+
+use protocol::topic_name;
+
+use crate::{Config, Refused, topic::Resolved};
+
+const POLICY: &str = "cleanup.policy";
+const UNCLEAN: &str = "unclean.leader.election.enable";
+
+type Values = BTreeMap<String, String>;
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum InternalTopic {
+    /// `__consumer_offsets`
+    Offsets,
+    /// `__transaction_state`
+    Transactions,
+    /// `__share_group_state`
+    ShareState,
+    /// `__remote_log_metadata`
+    RemoteLogMetadata,
+    /// `_schemas`, while this node has the schema registry on.
+    Schemas,
+}
+
+/// What a client's request, or the broker on its own, does to a topic.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TopicChange {
+    /// Kafka's own tools send the client id `__admin_client`.
+    Produce {
+        by_admin_client: bool,
+    },
+    AddToTransaction,
+    DeleteRecords,
+    Delete,
+    AddPartitions,
+    Tier,
+    ApplyRetention,
+    ElectUncleanly,
+    WriteDeadLetters,
+}
+
+/// The internal topics that are not a coordinator's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StateTopic {
+    /// `__remote_log_metadata`
+    RemoteLogMetadata,
+    /// `_schemas`, while this node has the schema registry on.
+    Schemas,
+}
+
+impl Config {
+    #[doc(hidden)]
+    pub fn internal_topic(&self, name: &str) -> Option<InternalTopic> {
+        match name {
+            _ if self.registry.is_on && name == self.registry.topic => Some(InternalTopic::Schemas),
+            topic_name::OFFSETS => Some(InternalTopic::Offsets),
+            topic_name::TRANSACTIONS => Some(InternalTopic::Transactions),
+            topic_name::SHARE_STATE => Some(InternalTopic::ShareState),
+            tiered::metadata::TOPIC => Some(InternalTopic::RemoteLogMetadata),
+            _ => None,
+        }
+    }
+
+    /// Whether the topic `name` allows `change`. An ordinary topic allows all.
+    #[doc(hidden)]
+    pub fn topic_allows(&self, name: &str, change: TopicChange) -> bool {
+        self.internal_topic(name)
+            .is_none_or(|topic| topic.allows(change))
+    }
+
+    /// The role of the topic `name`, if it has one.
+    pub fn state_topic(&self, name: &str) -> Option<StateTopic> {
+        match self.internal_topic(name)? {
+            InternalTopic::RemoteLogMetadata => Some(StateTopic::RemoteLogMetadata),
+            InternalTopic::Schemas => Some(StateTopic::Schemas),
+            _ => None,
+        }
+    }
+}
+
+impl InternalTopic {
+    #[rustfmt::skip]
+    pub fn allows(self, change: TopicChange) -> bool {
+        use TopicChange::*;
+        let [coordinators, remote_log_metadata, schemas] = match change {
+            // Brokers, those of Apache Kafka too, write `__remote_log_metadata` by Produce.
+            Produce { by_admin_client } => [by_admin_client, true,  false],
+            AddToTransaction            => [false,           false, false],
+            DeleteRecords               => [false,           true,  false],
+            Delete                      => [true,            true,  false],
+            AddPartitions               => [true,            false, false],
+            // Brokers load these topics from their own disks. Apache Kafka accepts the setting, and ignores it.
+            Tier                        => [false,           false, false],
+            // The last two may have inherited a retention from the broker.
+            ApplyRetention              => [true,            false, false],
+            ElectUncleanly              => [true,            true,  false],
+            WriteDeadLetters            => [false,           false, false],
+        };
+        match self {
+            Self::Offsets | Self::Transactions | Self::ShareState => coordinators,
+            Self::RemoteLogMetadata => remote_log_metadata,
+            Self::Schemas => schemas,
+        }
+    }
+
+    /// Refuses settings that lose records. A value that the topic already has blocks no other change.
+    pub(crate) fn check(
+        self,
+        name: &str,
+        topic: &Resolved<'_>,
+        proposed: &Values,
+        existing: &Values,
+    ) -> Result<(), Refused> {
+        let is_changed = |key: &str| proposed.get(key) != existing.get(key);
+        // A new topic inherits the broker's value.
+        let is_new = |key: &str| is_changed(key) || existing.is_empty();
+        let is_finite = |key: &str| 0 <= topic.long(key);
+        let policy = topic.list(POLICY);
+        let (key, safe) = match self {
+            Self::RemoteLogMetadata if is_finite("retention.ms") && is_new("retention.ms") => {
+                ("retention.ms", "-1")
+            }
+            // Apache Kafka's brokers create the topic without this key.
+            Self::RemoteLogMetadata
+                if is_finite("retention.bytes") && is_changed("retention.bytes") =>
+            {
+                ("retention.bytes", "-1")
+            }
+            Self::RemoteLogMetadata
+                if policy.iter().any(|it| it == "compact") && is_changed(POLICY) =>
+            {
+                (POLICY, "delete")
+            }
+            Self::Schemas if policy != ["compact"] && is_new(POLICY) => (POLICY, "compact"),
+            Self::Schemas if topic.boolean(UNCLEAN) && is_changed(UNCLEAN) => (UNCLEAN, "false"),
+            _ => return Ok(()),
+        };
+        let why = match self {
+            Self::Schemas => "the id of a lost schema would be given to another one",
+            _ => "without its oldest records, the segments in remote storage cannot be found",
+        };
+        Err(Refused::InvalidConfig(format!(
+            "{name} must have {key}={safe}: {why}."
+        )))
+    }
+}
+
+impl StateTopic {
+    /// The message for a request that adds partitions.
+    pub fn why_partitions_are_fixed(self) -> &'static str {
+        match self {
+            Self::RemoteLogMetadata => {
+                "The number of this topic's partitions decides where a remote segment's metadata is, and cannot change."
+            }
+            Self::Schemas => "The schema registry's topic has one partition.",
+        }
+    }
+}
