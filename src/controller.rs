@@ -84,10 +84,6 @@ pub(crate) struct Standing {
 }
 
 impl ActiveController {
-    pub(crate) fn node_id(&self) -> i32 {
-        self.node_id
-    }
-
     /// `security` is that of connections to the inter-broker listener.
     pub(crate) fn new(config: &Config, controller: Controller, security: Security) -> Self {
         let session_timeout = config.broker_session_timeout;

@@ -29,11 +29,13 @@ mod api;
 mod broker;
 pub mod cli;
 mod controller;
+mod host;
 mod http;
 mod node;
 mod process;
 mod request;
 mod server;
+mod services;
 
 /// A node's metrics, and the HTTP endpoint that serves them to Prometheus.
 pub mod metrics {
@@ -50,8 +52,8 @@ mod internal {
 }
 
 pub use self::{
-    broker::Failure,
     config::Config,
+    host::Failure,
     node::{Running, StartError, start, start_on},
     process::{descriptors, logging, resident, workers},
 };

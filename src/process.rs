@@ -8,6 +8,7 @@ pub mod logging;
 pub(crate) mod peak;
 pub mod resident;
 pub mod workers;
+pub(crate) mod yield_budget;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -46,7 +46,9 @@ async fn add(
         return Err(ErrorCode::InvalidRequest);
     }
     let Some(index) = broker.groups().partition_of(&req.group_id) else {
-        broker.create_missing(vec![topic_name::OFFSETS.to_owned()]);
+        broker
+            .host()
+            .create_missing(vec![topic_name::OFFSETS.to_owned()]);
         return Err(ErrorCode::CoordinatorNotAvailable);
     };
     let transactional_id: Arc<str> = Arc::from(&**req.transactional_id);

@@ -10,8 +10,9 @@ use security::acl::Operation;
 
 use super::kraft;
 use crate::{
-    broker::{Broker, CONTROLLER_TIMEOUT},
+    broker::Broker,
     controller::ActiveController,
+    host::CONTROLLER_TIMEOUT,
     request::{Context, Error},
 };
 

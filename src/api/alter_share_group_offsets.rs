@@ -101,7 +101,7 @@ async fn alter(
                 Ok(()) if topic_id.is_nil() => Err(ErrorCode::UnknownTopicOrPartition),
                 Ok(()) => {
                     let request = Request::Initialize(key, initial);
-                    share::persister::call_with_retries(broker, request).await
+                    share::persister::call_with_retries(broker.shares(), request).await
                 }
             };
             let response = AlterShareGroupOffsetsResponsePartition::default()

@@ -52,7 +52,8 @@ pub(crate) async fn handle(
         // What the share coordinator has of them goes first: without the group nobody knows that it is there.
         let mut left = Vec::with_capacity(group_ids.len());
         for group_id in group_ids {
-            match share::persister::forget(broker, index, &group_id).await {
+            match share::persister::forget(broker.shares(), broker.groups(), index, &group_id).await
+            {
                 Ok(()) => left.push(group_id),
                 Err(code) => results.push(refused(&group_id, code)),
             }

@@ -111,7 +111,7 @@ async fn delete_states(
             topic_id,
             partition,
         };
-        share::persister::call_with_retries(broker, Request::Delete(key)).await?;
+        share::persister::call_with_retries(broker.shares(), Request::Delete(key)).await?;
     }
     Ok(())
 }

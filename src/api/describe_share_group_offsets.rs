@@ -128,7 +128,7 @@ async fn describe(
         }
         let place = |index| Place { topic_id, index };
         let extents = extents(
-            broker,
+            broker.host(),
             indexes.iter().copied().map(place).collect(),
             REQUEST_TIMEOUT,
         )
@@ -177,7 +177,7 @@ fn forbidden(name: String, indexes: &BTreeSet<i32>, code: ErrorCode) -> OffsetsO
 
 /// What the share coordinator knows. Trouble there shows as a state that nobody knows.
 async fn summary(broker: &Arc<Broker>, key: Key) -> Summary {
-    match share::persister::call_with_retries(broker, Request::Summarize(key)).await {
+    match share::persister::call_with_retries(broker.shares(), Request::Summarize(key)).await {
         Ok(Response::Summary(summary)) => summary,
         _ => Summary::default(),
     }

@@ -35,7 +35,10 @@ use storage::log::TimestampOffset;
 
 use super::producer_state;
 use crate::{
-    broker::{Broker, tiering::Tiering},
+    broker::{
+        Broker,
+        tiering::{Tiering, offset_for_timestamp},
+    },
     request::{Context, Error},
 };
 
@@ -141,6 +144,7 @@ fn tiering_of(broker: &Arc<Broker>, partition: &Partition) -> Option<Tiering> {
     broker
         .tiering()
         .filter(|_| partition.log().config().tiering.is_some())
+        .cloned()
 }
 
 async fn find(
@@ -198,7 +202,7 @@ async fn find(
             let found = found.map_err(|err| Error::Partition(err.into()))?;
             found.or_else(|| Some(at(log.local_start_offset())))
         }
-        timestamp => broker.offset_for_timestamp(partition, timestamp).await?,
+        timestamp => offset_for_timestamp(broker.tiering(), partition, timestamp).await?,
     };
     // What is not visible yet has not been found.
     match found.filter(|found| found.offset < end) {

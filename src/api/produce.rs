@@ -420,7 +420,7 @@ impl Question {
         } = self;
         let look = || request.look_again(producer, client.bumps());
         let verified = verification::verify(
-            broker,
+            broker.transactions(),
             client,
             &transactional_id,
             producer,

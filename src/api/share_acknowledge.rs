@@ -78,7 +78,7 @@ pub(crate) async fn handle(
         }
     }
     if leaves {
-        broker.shares().leave(broker, &member, None);
+        broker.shares().leave(&member, None);
     }
     let leaders = leaders.into_iter();
     let config = group_config(broker, &member.group_id);

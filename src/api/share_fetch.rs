@@ -125,11 +125,9 @@ pub(crate) async fn handle(
         data.acknowledge_error_code = outcome.err().map_or(0, |err| err.code().code());
     }
     let shares = broker.shares();
-    shares
-        .drop_stale(broker, &member.group_id, &plan.added)
-        .await;
+    shares.drop_stale(&member.group_id, &plan.added).await;
     if plan.is_last {
-        shares.leave(broker, &member, None);
+        shares.leave(&member, None);
     } else if !req.is_renew_ack && 0 < req.max_records && 0 < req.max_bytes {
         fetch(broker, ctx, &member, &plan, &req, deadline, &mut answer).await;
     }
@@ -223,7 +221,7 @@ pub(super) async fn acknowledge(
                     return Err(Error::Share(ErrorCode::InvalidRecordState));
                 }
                 let share = known(broker, ctx, member, place)?;
-                Ok(share.acknowledge(broker, &member.id, &answers))
+                Ok(share.acknowledge(broker.shares(), &member.id, &answers))
             });
             storing.push((place, stored));
         }
@@ -284,7 +282,7 @@ async fn fetch(
     let shares = plan.partitions.iter();
     let open = |place: &Place| {
         allow(broker, ctx, *place)?;
-        broker.shares().open(broker, &member.group_id, *place)
+        broker.shares().open(&member.group_id, *place)
     };
     let mut shares: Vec<(Place, Result<Arc<Share>, Error>)> =
         shares.map(|place| (*place, open(place))).collect();
@@ -320,7 +318,7 @@ async fn fetch(
                     has_others: served_first.is_some(),
                 },
             };
-            match known.take(broker, &member.id, limits).await {
+            match known.take(broker.shares(), &member.id, limits).await {
                 Ok(None) => (),
                 Ok(Some(given)) => {
                     let counts = given.acquired.iter().map(|it| it.range.count());

@@ -131,10 +131,17 @@ async fn verified(
     }
     let partitions = BTreeMap::from([(Arc::from(topic_name::OFFSETS), BTreeSet::from([index]))]);
     let id = &req.transactional_id;
-    let verified = verification::verify(broker, client, id, producer, &partitions, || {
-        let looked = look();
-        std::mem::replace(&mut standing, looked) != looked
-    });
+    let verified = verification::verify(
+        broker.transactions(),
+        client,
+        id,
+        producer,
+        &partitions,
+        || {
+            let looked = look();
+            std::mem::replace(&mut standing, looked) != looked
+        },
+    );
     let (missing, refusal) = verified.await.map_err(unverified)?;
     match missing.is_empty() {
         true => standing,

@@ -22,7 +22,8 @@ use security::acl::Operation;
 
 use super::merge::merged;
 use crate::{
-    broker::{Broker, coordinators::markers, yield_budget::YieldBudget},
+    broker::{Broker, coordinators::markers},
+    process::yield_budget::YieldBudget,
     request::{Context, Error},
 };
 
@@ -67,7 +68,7 @@ pub(crate) async fn handle(
                         producer_id: 0..,
                         producer_epoch: 0..,
                         ..
-                    } => markers::append(broker, &topic.name, index, &written),
+                    } => markers::append(broker.groups(), &topic.name, index, &written),
                     _ => Err(Error::Nonsense("a marker without an epoch")),
                 };
                 outcomes.push((index, outcome));

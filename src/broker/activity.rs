@@ -21,10 +21,7 @@ use protocol::ApiKey;
 use security::principal::Principal;
 use uuid::Uuid;
 
-use super::{
-    Broker,
-    events::{Events, cut},
-};
+use super::events::{Events, cut};
 use crate::process::lock;
 
 /// The interval between the samples that rates are computed from.
@@ -71,15 +68,6 @@ struct State {
     samples: [(i64, Traffic<u64>); 2],
 }
 
-/// Samples the totals of all connections. Call it every [`SAMPLE_INTERVAL`].
-pub(crate) fn sample_all(broker: &Broker) {
-    let now = clock::now();
-    for activity in broker.connections().activities() {
-        let samples = &mut lock(&activity.state).samples;
-        *samples = [samples[1], (now, activity.totals())];
-    }
-}
-
 /// Folds a topic id into 64 bits, to fit an atomic. Ids are random, so keys do not collide in practice.
 pub(crate) fn topic_key(id: Uuid) -> u64 {
     let (high, low) = id.as_u64_pair();
@@ -87,12 +75,12 @@ pub(crate) fn topic_key(id: Uuid) -> u64 {
 }
 
 impl Activity {
-    pub(crate) fn new(broker: &Broker, address: SocketAddr, listener: &Arc<str>) -> Arc<Self> {
+    pub(crate) fn new(events: &Arc<Events>, address: SocketAddr, listener: &Arc<str>) -> Arc<Self> {
         let now = clock::now();
         Arc::new(Self {
             address,
             listener: Arc::clone(listener),
-            events: Arc::clone(&broker.events),
+            events: Arc::clone(events),
             opened_ms: now,
             last_request_ms: AtomicI64::new(now),
             totals: Traffic::default(),
@@ -106,6 +94,12 @@ impl Activity {
                 samples: [(now, Traffic::default()); 2],
             }),
         })
+    }
+
+    /// Samples the totals. To be called each [`SAMPLE_INTERVAL`].
+    pub(crate) fn sample(&self, now: i64) {
+        let samples = &mut lock(&self.state).samples;
+        *samples = [samples[1], (now, self.totals())];
     }
 
     pub(crate) fn set_principal(&self, principal: &Principal) {

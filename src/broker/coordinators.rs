@@ -8,43 +8,56 @@ pub(crate) mod runtime;
 pub(crate) mod transactions;
 pub(crate) mod verification;
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::Arc;
 
 use console::reports::events::Kind;
 use coordinator::{
     group::{GroupCoordinator, Task, rebalance::Rebalance, stats::Stats},
     share::{DeleteBefore, ShareCoordinator},
-    transaction::TransactionCoordinator,
 };
 use network::task;
 use protocol::topic_name;
 use tracing::warn;
 
-use self::runtime::{Host, Job, Runtime};
-use super::{Broker, share};
+use self::{
+    regex_resolver::RegexResolver,
+    runtime::{Job, Runtime},
+};
+use super::{
+    events::Events,
+    share::{Shares, persister},
+};
+use crate::host::Host;
 
 const LOG: &str = "sordini::broker::start::coordinators";
 
-pub(super) fn groups(
-    host: Host,
+pub(crate) fn groups(
+    host: &Arc<Host>,
     stats: &Arc<Stats>,
-    done_by: &Arc<OnceLock<Weak<Broker>>>,
-) -> Runtime<GroupCoordinator> {
+    resolver: &RegexResolver,
+    shares: &Arc<Shares>,
+    events: &Arc<Events>,
+) -> Arc<Runtime<GroupCoordinator>> {
     let stats = Arc::clone(stats);
     let empty = move || GroupCoordinator::counting(Arc::clone(&stats));
-    let done_by = Arc::clone(done_by);
+    let (resolver, shares, events) = (resolver.clone(), Arc::clone(shares), Arc::clone(events));
     let begin = move |job: Job<GroupCoordinator>| {
-        let Some(broker) = done_by.get().and_then(Weak::upgrade) else {
-            return;
-        };
-        let index = job.partition.name().index;
+        let (groups, index) = (Arc::clone(&job.runtime), job.partition.name().index);
         match job.task {
-            Task::Resolve(task) => drop(task::spawn(regex_resolver::resolve(broker, index, task))),
-            Task::Initialize(_) => drop(task::spawn(share::persister::initialize(broker, job))),
-            Task::Report(rebalance) => broker.events().record(event_of(rebalance)),
+            Task::Resolve(task) => drop(groups.host().spawn(resolver.clone().resolve(
+                job.runtime,
+                index,
+                task,
+            ))),
+            Task::Initialize(_) => drop(
+                groups
+                    .host()
+                    .spawn(persister::initialize(Arc::clone(&shares), job)),
+            ),
+            Task::Report(rebalance) => events.record(event_of(rebalance)),
         }
     };
-    Runtime::new(topic_name::OFFSETS, host, empty, begin)
+    Runtime::new(topic_name::OFFSETS, Arc::clone(host), empty, begin)
 }
 
 fn event_of(rebalance: Rebalance) -> Kind {
@@ -59,21 +72,7 @@ fn event_of(rebalance: Rebalance) -> Kind {
     }
 }
 
-pub(super) fn transactions(
-    host: Host,
-    done_by: &Arc<OnceLock<Weak<Broker>>>,
-) -> Runtime<TransactionCoordinator> {
-    let done_by = Arc::clone(done_by);
-    let begin = move |job| {
-        if let Some(broker) = done_by.get().and_then(Weak::upgrade) {
-            task::spawn(markers::write(broker, job));
-        }
-    };
-    let empty = TransactionCoordinator::default;
-    Runtime::new(topic_name::TRANSACTIONS, host, empty, begin)
-}
-
-pub(super) fn shares(host: Host) -> Runtime<ShareCoordinator> {
+pub(super) fn shares(host: &Arc<Host>) -> Arc<Runtime<ShareCoordinator>> {
     let begin = |job: Job<ShareCoordinator>| {
         let DeleteBefore(offset) = job.task;
         // It deletes files, which may wait for the disk.
@@ -88,7 +87,7 @@ pub(super) fn shares(host: Host) -> Runtime<ShareCoordinator> {
     };
     Runtime::new(
         topic_name::SHARE_STATE,
-        host,
+        Arc::clone(host),
         ShareCoordinator::default,
         begin,
     )

@@ -47,7 +47,7 @@ impl Departures {
 impl Broker {
     /// Waits until the leaders that this broker has just lost its connections to are fenced, and their partitions have new leaders.
     pub(crate) async fn elections(&self) {
-        let fetchers = self.partitions.fetchers();
+        let fetchers = self.partitions().fetchers();
         if !fetchers.are_needed() {
             return;
         }
@@ -60,7 +60,7 @@ impl Broker {
         let is_fenced =
             |image: &ClusterImage, id| image.brokers.get(&id).is_none_or(|it| it.fenced);
         let elected = self
-            .partitions
+            .partitions()
             .applied_so(|image| lost().into_iter().all(|id| is_fenced(image, id)));
         // The leader may be alive, with only the connection lost.
         let _ = tokio::time::timeout(ELECTION_MAX, elected).await;
@@ -68,9 +68,10 @@ impl Broker {
 
     /// Whether Metadata responses list the broker.
     pub(crate) fn is_listed(&self, broker: &cluster::Broker) -> bool {
-        let session = self.fixed_config.broker_session_timeout;
+        let session = self.fixed_config().broker_session_timeout;
         !broker.fenced
             || self
+                .membership
                 .departures
                 .is_within(session, broker.id, Instant::now())
     }

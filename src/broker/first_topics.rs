@@ -15,9 +15,9 @@ use super::Broker;
 impl Broker {
     /// Creates them. If they need more brokers than there are, this waits for others to come.
     pub(crate) async fn create_first_topics(self: Arc<Self>) {
-        let topics = self.fixed_config.first_topics.iter();
+        let topics = self.fixed_config().first_topics.iter();
         let mut topics: Vec<NewTopic> = topics.map(new_topic).collect();
-        let mut images = self.link().watch();
+        let mut images = self.router().watch_image();
         while !topics.is_empty() {
             let brokers = serving(&self.image());
             let outcomes = match self.link().create_topics(topics.clone()).await {

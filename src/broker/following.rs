@@ -10,15 +10,15 @@ use replication::{
     replica::fetchers::{Fetchers, Settings},
 };
 
-use super::Link;
+use crate::host::router::Router;
 
 pub(super) fn fetchers(
     config: &Config,
     broker_epoch: &Arc<AtomicI64>,
-    link: &Link,
+    router: &Router,
     security: &Security,
 ) -> Fetchers {
-    let (images, topics) = (link.watch(), link.watch());
+    let (images, topics) = (router.watch_image(), router.watch_image());
     let listener = config.inter_broker_listener_name.clone();
     let address_of = move |broker: i32| {
         let image = images.borrow();

@@ -1,37 +1,17 @@
 //! What clients get only if they have a right to it.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use coordinator::group::request::TypedRequest;
-use protocol::{ApiKey, error::ErrorCode};
+use protocol::error::ErrorCode;
 use replication::partition::Partition;
-use security::{
-    acl::{
-        Operation,
-        access::{Access, Authorization, Forbidden},
-    },
-    principal::Principal,
-};
+use security::acl::{Operation, access::Forbidden};
 use tracing::warn;
 
 use super::Broker;
 use crate::request::{Context, Error};
 
 impl Broker {
-    /// The authorizer of this node; `None` allows everything.
-    pub(crate) fn authorization(&self) -> Option<&Authorization> {
-        self.authorization.as_deref()
-    }
-
-    /// What the sender of a request may do.
-    pub(crate) fn access(&self, principal: &Principal, host: IpAddr, api_key: ApiKey) -> Access {
-        let Some(authorization) = &self.authorization else {
-            return Access::default();
-        };
-        let acls = Arc::clone(&self.image().acls);
-        authorization.access(acls, principal.clone(), host, api_key)
-    }
-
     /// Another node asks. If it may not, the log says what to do: it can only try again.
     pub(crate) fn admit_node(&self, ctx: &Context) -> Result<(), Forbidden> {
         let allowed = ctx.access.cluster(Operation::CLUSTER_ACTION);

@@ -18,8 +18,7 @@ use replication::cluster::ClusterImage;
 use tokio::sync::Notify;
 
 use self::sampler::Sampler;
-use super::Broker;
-use crate::process::lock;
+use crate::{process::lock, services::Services};
 
 /// The most topics that have lines, and the most groups.
 const SUBJECTS_MAX: usize = 200;
@@ -73,10 +72,10 @@ struct Rings {
 }
 
 /// Takes a sample at each multiple of [`STEP_MS`]. A node without a console starts when another node's console first queries it.
-pub(crate) async fn keep(broker: Arc<Broker>) {
-    let config = broker.fixed_config();
+pub(crate) async fn keep(services: Arc<Services>, connection_count: impl Fn() -> usize) {
+    let config = services.host.fixed_config();
     if config.console.wanted_listener().is_none() {
-        broker.history().queried.notified().await;
+        services.history.queried.notified().await;
     }
     let mut sampler = Sampler::new();
     loop {
@@ -84,9 +83,9 @@ pub(crate) async fn keep(broker: Arc<Broker>) {
         tokio::time::sleep(Duration::from_millis(wait_ms.unsigned_abs())).await;
         // The timer's clock and the wall clock drift apart.
         let now = (clock::now() + STEP_MS / 2) / STEP_MS * STEP_MS;
-        let sampled = Arc::clone(&broker);
+        let (sampled, connection_count) = (Arc::clone(&services), connection_count());
         let sampling = task::spawn_blocking(move || {
-            sampler.sample(&sampled, now);
+            sampler.sample(&sampled.host, &sampled.history, connection_count, now);
             groups::sample(&sampled, now);
             sampler
         });
@@ -103,7 +102,7 @@ impl History {
         lock(&self.fenced_at).clone()
     }
 
-    pub(super) fn note_fencings(&self, before: &ClusterImage, after: &ClusterImage) {
+    pub(crate) fn note_fencings(&self, before: &ClusterImage, after: &ClusterImage) {
         let is_fenced = |id: &i32| after.brokers.get(id).is_some_and(|it| it.fenced);
         let mut fenced_at = lock(&self.fenced_at);
         fenced_at.retain(|id, _| is_fenced(id));

@@ -225,7 +225,10 @@ fn take_over(
 
 /// A broker that is alive, and lags all the same, may be unable to reach this one. Its own log says so as well.
 fn tell_of_laggard(broker: &Broker, id: i32) {
-    let address = broker.address_of(broker.node_id()).unwrap_or_default();
+    let address = broker
+        .router()
+        .address_of(broker.node_id())
+        .unwrap_or_default();
     if broker.image().is_active(id) && broker.is_new_fault(&format!("{id} lags")) {
         warn!(
             target: LOG,

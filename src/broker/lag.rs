@@ -13,15 +13,18 @@ use std::{
     sync::Arc,
 };
 
-use coordinator::{group::stats::View, share::Key};
+use coordinator::{
+    group::{GroupCoordinator, stats::View},
+    share::Key,
+};
 use foldhash::fast::RandomState;
 
 pub(crate) use self::extents::Remote;
 use super::{
-    Broker,
-    coordinators::runtime::States,
-    share::{self, session::Place},
+    coordinators::runtime::{Runtime, States},
+    share::{self, Shares, session::Place},
 };
+use crate::host::Host;
 
 /// The limit on the total number of groups, topics and partitions in a view.
 const ROWS_MAX: usize = 200_000;
@@ -40,23 +43,23 @@ pub(crate) struct Queued {
 }
 
 /// A bounded copy of all groups and their offsets.
-pub(crate) fn view(broker: &Broker) -> (View, States) {
+pub(crate) fn view(groups: &Runtime<GroupCoordinator>) -> (View, States) {
     let (mut view, mut room) = (View::default(), ROWS_MAX);
-    let groups = broker.groups();
     let states = groups.each(|coordinator| coordinator.show(&mut view, &mut room));
     (view, states)
 }
 
 /// The share partitions that this broker coordinates, filtered by group and topic with `is_wanted`.
 pub(crate) fn queues(
-    broker: &Arc<Broker>,
+    host: &Arc<Host>,
+    shares: &Shares,
     remote: &Remote,
     is_wanted: impl Fn(&str, &str) -> bool,
 ) -> Vec<Queued> {
     let mut positions = Vec::new();
-    let coordinator = broker.shares().coordinator();
+    let coordinator = shares.coordinator();
     coordinator.each(|states| positions.extend(states.positions()));
-    let image = broker.image();
+    let image = host.image();
     let topic = |key: &Key| image.topic_by_id(key.topic_id).map(|it| &it.name);
     positions.retain(|(key, _)| topic(key).is_some_and(|topic| is_wanted(&key.group_id, topic)));
     let place = |key: &Key| Place {
@@ -64,7 +67,7 @@ pub(crate) fn queues(
         index: key.partition,
     };
     let places: Vec<_> = positions.iter().map(|(key, _)| place(key)).collect();
-    let queued = positions.into_iter().zip(remote.extents(broker, &places));
+    let queued = positions.into_iter().zip(remote.extents(host, &places));
     let queued = queued.filter_map(|((key, position), extent)| {
         Some(Queued {
             topic: Arc::clone(topic(&key)?),
@@ -79,16 +82,16 @@ pub(crate) fn queues(
 
 impl Ends {
     /// Fetches the high watermarks of all partitions of the topics that have an offset in `view`.
-    pub(crate) fn of(view: &View, broker: &Arc<Broker>, remote: &Remote) -> Self {
+    pub(crate) fn of(view: &View, host: &Arc<Host>, remote: &Remote) -> Self {
         let read = view.groups.iter().flat_map(|group| &group.topics);
         let names: HashSet<_, RandomState> = read.map(|topic| &*topic.name).collect();
-        let image = broker.image();
+        let image = host.image();
         let topics: Vec<_> = names.into_iter().filter_map(|it| image.topic(it)).collect();
         let places = topics.iter().flat_map(|topic| {
             let topic_id = topic.id;
             (topic.partitions.keys()).map(move |&index| Place { topic_id, index })
         });
-        let extents = remote.extents(broker, &places.collect::<Vec<_>>());
+        let extents = remote.extents(host, &places.collect::<Vec<_>>());
         let mut ends = extents.into_iter().map(|extent| Some(extent?.end));
         let by_topic = topics.into_iter().map(|topic| {
             let own = ends.by_ref().take(topic.partitions.len());

@@ -9,7 +9,10 @@
 
 use std::{
     convert::Infallible,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -19,7 +22,7 @@ use kafka_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
     broker_registration_request::{Feature, Listener},
 };
-use network::clock;
+use network::{clock, stream::Security};
 use protocol::{error::ErrorCode, messages::cordon_log_dirs};
 use replication::{
     cluster::{self, ClusterImage},
@@ -34,7 +37,8 @@ use replication::{
 use storage::directory::Directory;
 use tracing::warn;
 
-use super::{Broker, Failure};
+use super::{Broker, STOPPING, departures::Departures, witness::Witness};
+use crate::host::{Failure, Host};
 
 /// Between heartbeats of a broker that still catches up, or that is about to stop.
 const EAGER: Duration = Duration::from_millis(50);
@@ -53,6 +57,25 @@ const TELLING_MAX: Duration = Duration::from_secs(2);
 
 /// How long a broker waits until others lead what it led, before it stops all the same.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(300);
+
+/// A broker's place in the cluster, beyond its epoch and its lease.
+pub(super) struct Membership {
+    pub(super) witness: Witness,
+    pub(super) departures: Departures,
+    /// The heartbeats request a controlled shutdown. The broker still serves.
+    wants_shutdown: AtomicBool,
+}
+
+impl Membership {
+    /// `security` is that of connections to other brokers.
+    pub(super) fn new(host: &Host, security: &Security) -> Self {
+        Self {
+            witness: Witness::new(host.node_id(), security, Arc::clone(host.contact())),
+            departures: Departures::default(),
+            wants_shutdown: AtomicBool::new(false),
+        }
+    }
+}
 
 fn request(registration: &Registration, intact: Option<&Intact>) -> BrokerRegistrationRequest {
     let listeners = registration.endpoints.iter().map(|endpoint| {
@@ -86,6 +109,24 @@ fn request(registration: &Registration, intact: Option<&Intact>) -> BrokerRegist
 }
 
 impl Broker {
+    /// A broker stays ready without an active controller. It still serves its partitions then, and an outage of the controllers
+    /// must not take all brokers out of a load balancer.
+    pub(crate) fn readiness(&self) -> Result<(), &'static str> {
+        if self.is_stopping() || self.membership.wants_shutdown.load(Relaxed) {
+            return Err(STOPPING);
+        }
+        let has_leader = || {
+            self.link()
+                .own()
+                .is_some_and(|it| 0 <= it.decisions().quorum().leader)
+        };
+        match self.fixed_config().is_broker {
+            true if self.is_fenced() => Err("the active controller has fenced the broker"),
+            false if !has_leader() => Err("the quorum has no active controller"),
+            _ => Ok(()),
+        }
+    }
+
     /// Registers with the active controller, which gives this broker its epoch.
     ///
     /// Waits for an active controller without a limit: this node may be needed for the majority. While the session of an earlier
@@ -94,13 +135,13 @@ impl Broker {
         &self,
         registration: Registration,
     ) -> Result<Result<(), Refusal>, Error> {
-        let intact = Intact::of(self.partitions.directories().iter().map(Arc::as_ref));
-        let registered = match self.link.is_alone() {
+        let intact = Intact::of(self.partitions().directories().iter().map(Arc::as_ref));
+        let registered = match self.link().is_alone() {
             true => {
-                let controller = self.link.decisions()?;
+                let controller = self.link().decisions()?;
                 // Beside other brokers, lost logs must be reported before anything is elected.
-                let ready = self.image().brokers.keys().all(|id| *id == self.node_id);
-                let known = self.image().brokers.get(&self.node_id).map(|it| it.epoch);
+                let ready = self.image().brokers.keys().all(|id| *id == self.node_id());
+                let known = self.image().brokers.get(&self.node_id()).map(|it| it.epoch);
                 let registration = Registration {
                     ready,
                     ..registration
@@ -110,22 +151,22 @@ impl Broker {
                     .await?
             }
             false => {
-                self.ask_to_register(&request(&registration, intact.as_ref()))
+                self.call_to_register(&request(&registration, intact.as_ref()))
                     .await?
             }
         };
-        Ok(registered.map(|epoch| self.epoch.store(epoch, Relaxed)))
+        Ok(registered.map(|epoch| self.set_epoch(epoch)))
     }
 
-    async fn ask_to_register(
+    async fn call_to_register(
         &self,
         request: &BrokerRegistrationRequest,
     ) -> Result<Result<i64, Refusal>, Error> {
         let duplicate = ErrorCode::DuplicateBrokerRegistration.code();
-        let patience = self.fixed_config.initial_broker_registration_timeout;
+        let patience = self.fixed_config().initial_broker_registration_timeout;
         let mut refused_at: Option<Instant> = None;
         loop {
-            let answer = match self.link.ask(request.clone()).await {
+            let answer = match self.link().call(request.clone()).await {
                 Err(Error::NotController { .. }) => {
                     warn!(
                         "no controller is active: this broker waits until a majority of the controllers run and reach each other"
@@ -158,7 +199,7 @@ impl Broker {
                 code => {
                     let name = ErrorCode::try_from_code(code)
                         .map_or_else(|| code.to_string(), |code| format!("{code:?}"));
-                    let why = match &features::beyond(&self.link.image().features)[..] {
+                    let why = match &features::beyond(&self.image().features)[..] {
                         [] if code == ErrorCode::ClusterAuthorizationFailed.code() => {
                             "this broker's principal has no CLUSTER_ACTION on the cluster. Add it to super.users of the \
                              controllers; their log names it"
@@ -175,7 +216,7 @@ impl Broker {
 
     /// The broker that is registered with this one's id, as the log names it.
     fn namesake(&self) -> String {
-        let address = self.address_of(self.node_id);
+        let address = self.router().address_of(self.node_id());
         let address = address.map_or_else(String::new, |address| format!(" at {address}"));
         format!("a broker{address}")
     }
@@ -189,12 +230,12 @@ impl Broker {
     /// Returns when the cluster lets this broker serve. A node that is the whole quorum decides that itself, and must have reported
     /// its lost logs by now.
     pub(crate) async fn may_serve(&self) -> Result<Result<(), Refusal>, Error> {
-        if self.link.is_alone() && self.is_fenced() {
-            let controller = self.link.decisions()?;
+        if self.link().is_alone() && self.is_fenced() {
+            let controller = self.link().decisions()?;
             let unfenced = controller
-                .unfence_broker(self.node_id, self.epoch())
+                .unfence_broker(self.node_id(), self.epoch())
                 .await?;
-            self.partitions.applied(self.image().offset).await;
+            self.partitions().applied(self.image().offset).await;
             return Ok(unfenced);
         }
         self.is_known_as(|own| !own.fenced).await;
@@ -205,17 +246,17 @@ impl Broker {
     pub(crate) fn is_fenced(&self) -> bool {
         self.image()
             .brokers
-            .get(&self.node_id)
+            .get(&self.node_id())
             .is_none_or(|own| own.fenced)
     }
 
     async fn is_known_as(&self, is_so: fn(&cluster::Broker) -> bool) {
         let is_so = |image: &Arc<ClusterImage>| {
-            let own = image.brokers.get(&self.node_id);
+            let own = image.brokers.get(&self.node_id());
             own.is_some_and(|own| own.epoch == self.epoch() && is_so(own))
         };
         // An error means that nobody follows the cluster any more, which is told where it happens.
-        let _ = self.link.watch().wait_for(is_so).await;
+        let _ = self.router().watch_image().wait_for(is_so).await;
     }
 
     /// Sends heartbeats until the controller lets this broker stop. The broker fails if another process gets its id: both would
@@ -228,17 +269,17 @@ impl Broker {
             Some(()) = self.is_replaced() => self.fail(Failure::Process(format!(
                 "{} has registered with node.id {} in the place of this process. Each node needs an id of its own",
                 self.namesake(),
-                self.node_id
+                self.node_id()
             ))),
         }
     }
 
     /// Returns when the metadata has a later process with this broker's id; `None` if the metadata is not followed any more.
     async fn is_replaced(&self) -> Option<()> {
-        let mut images = self.link.watch();
+        let mut images = self.router().watch_image();
         let mut own = None;
         let is_replaced = |image: &Arc<ClusterImage>| {
-            image.brokers.get(&self.node_id).is_some_and(|known| {
+            image.brokers.get(&self.node_id()).is_some_and(|known| {
                 if known.epoch == self.epoch() {
                     own = Some(known.incarnation_id);
                 }
@@ -251,12 +292,12 @@ impl Broker {
     async fn send_heartbeats(&self, interval: Duration) {
         let mut served = false;
         let mut is_fenced = true;
-        let mut reports = self.witness.watch_reports();
-        let mut leaderless = self.partitions.watch_leaderless();
+        let mut reports = self.membership.witness.watch_reports();
+        let mut leaderless = self.partitions().watch_leaderless();
         loop {
             reports.mark_unchanged();
             leaderless.mark_unchanged();
-            let applied = self.partitions.applied_image();
+            let applied = self.partitions().applied_image();
             let leaving = applied.map_or_else(Vec::new, |image| self.leaving(&image));
             let another_leaves =
                 |image: &ClusterImage| self.leaving(image).iter().any(|it| !leaving.contains(it));
@@ -270,9 +311,10 @@ impl Broker {
                     "the controller does not know this broker any more: restart it"
                 ),
                 Ok(answer) => {
-                    self.contact.note(sent);
+                    self.contact().note(sent);
                     let fields = &answer.unknown_tagged_fields;
-                    self.witness
+                    self.membership
+                        .witness
                         .set_wanted(fields.contains_key(&witnesses::TAG));
                     if answer.is_fenced && !is_fenced {
                         warn!(
@@ -285,7 +327,7 @@ impl Broker {
                 }
                 Err(err) => warn!(%err, "no controller answers this broker's heartbeats"),
             }
-            let has_applied = self.partitions.applied_image().is_some();
+            let has_applied = self.partitions().applied_image().is_some();
             let pause = match has_applied && !served {
                 true => EAGER.min(interval),
                 false => interval,
@@ -296,9 +338,9 @@ impl Broker {
                 Ok(()) = leaderless.changed() => (),
                 () = self.lease_is_ending(), if is_granted => (),
                 // From then on the cluster may let it serve.
-                () = self.partitions.applied(0), if !has_applied => (),
+                () = self.partitions().applied(0), if !has_applied => (),
                 // It waits until all others have said that they know.
-                () = self.partitions.applied_so(another_leaves) => (),
+                () = self.partitions().applied_so(another_leaves) => (),
             }
         }
     }
@@ -306,13 +348,13 @@ impl Broker {
     /// Extends or revokes the lease by the response to a heartbeat that was sent at `sent`. Returns whether it was granted.
     fn note_grant(&self, response: &BrokerHeartbeatResponse, sent: i64) -> bool {
         if response.error_code != 0 || response.is_fenced {
-            self.contact.with_lease(Lease::revoke);
+            self.contact().with_lease(Lease::revoke);
             return false;
         }
         let field = response.unknown_tagged_fields.get(&lease::TAG);
         let grant = field.and_then(|it| Grant::decode(it)).unwrap_or_default();
-        let applied = self.partitions.applied_image().map_or(-1, |it| it.offset);
-        self.contact.with_lease(|lease| {
+        let applied = self.partitions().applied_image().map_or(-1, |it| it.offset);
+        self.contact().with_lease(|lease| {
             lease.grant(grant, sent, clock::steady_now());
             lease.apply(applied);
         });
@@ -321,9 +363,9 @@ impl Broker {
 
     /// Renews a lease that waits for the metadata, and returns when only another heartbeat can extend it.
     async fn lease_is_ending(&self) {
-        if let Some(offset) = self.contact.with_lease(|lease| lease.awaited_offset()) {
-            self.partitions.applied(offset).await;
-            self.contact.with_lease(|lease| lease.apply(offset));
+        if let Some(offset) = self.contact().with_lease(|lease| lease.awaited_offset()) {
+            self.partitions().applied(offset).await;
+            self.contact().with_lease(|lease| lease.apply(offset));
         }
         self.lease_is_short().await;
     }
@@ -332,7 +374,7 @@ impl Broker {
     async fn lease_is_short(&self) {
         let left = || {
             let due = clock::steady_now() + LEASE_MARGIN_MS;
-            u64::try_from(self.contact.lease_end().saturating_sub(due)).map(Duration::from_millis)
+            u64::try_from(self.contact().lease_end().saturating_sub(due)).map(Duration::from_millis)
         };
         loop {
             // A new witness shortens a lease that would have lasted a whole session.
@@ -346,7 +388,7 @@ impl Broker {
 
     /// Nobody can replace this broker while a majority of the controllers is down. Only a controller knows where all of them are.
     async fn extend_lease_without_controllers(&self) -> Infallible {
-        let Some(controller) = self.link.own() else {
+        let Some(controller) = self.link().own() else {
             return std::future::pending().await;
         };
         loop {
@@ -355,15 +397,16 @@ impl Broker {
             if self.may_be_replaced() {
                 tokio::time::sleep(LEASE_CHECK_MAX).await;
             } else if controller.has_lost_majority().await {
-                (self.contact).with_lease(|lease| lease.extend(sent, clock::steady_now()));
+                self.contact()
+                    .with_lease(|lease| lease.extend(sent, clock::steady_now()));
             }
         }
     }
 
     /// A node that is the whole quorum sends no heartbeats, which would carry its reports.
     pub(crate) async fn report_logs_to_own_controller(&self) {
-        if let Some(controller) = self.link.own().filter(|_| self.link.is_alone()) {
-            let (id, reports) = (self.node_id, self.partitions.reports());
+        if let Some(controller) = self.link().own().filter(|_| self.link().is_alone()) {
+            let (id, reports) = (self.node_id(), self.partitions().reports());
             // A controller that has failed ends the node.
             let _ = controller
                 .decisions()
@@ -374,19 +417,19 @@ impl Broker {
 
     /// The epochs of other brokers that are about to stop.
     fn leaving(&self, image: &ClusterImage) -> Vec<i64> {
-        let others = image.brokers.values().filter(|it| it.id != self.node_id);
+        let others = image.brokers.values().filter(|it| it.id != self.node_id());
         let leaving = others.filter(|it| it.in_controlled_shutdown && !it.fenced);
         leaving.map(|it| it.epoch).collect()
     }
 
     /// Others take over what this broker leads. It serves until they have.
     pub(crate) async fn leave(&self) {
-        if !self.fixed_config.is_broker {
+        if !self.fixed_config().is_broker {
             return;
         }
         // If a directory fails before the next start, only the controller knows which logs were in it.
-        let _ = tokio::time::timeout(TELLING_MAX, self.tell_places()).await;
-        if let Some(controller) = self.link.own().filter(|_| self.link.is_alone()) {
+        let _ = tokio::time::timeout(TELLING_MAX, self.report_directories()).await;
+        if let Some(controller) = self.link().own().filter(|_| self.link().is_alone()) {
             let relieved = controller.relieve_own_broker(self.epoch());
             if !matches!(
                 tokio::time::timeout(SILENCE_MAX, relieved).await,
@@ -398,7 +441,7 @@ impl Broker {
             }
             return;
         }
-        self.wants_shutdown.store(true, Relaxed);
+        self.membership.wants_shutdown.store(true, Relaxed);
         let leaving = async {
             loop {
                 let answer = tokio::time::timeout(SILENCE_MAX, self.beat()).await;
@@ -421,19 +464,19 @@ impl Broker {
 
     async fn beat(&self) -> Result<BrokerHeartbeatResponse, Error> {
         let applied = self
-            .partitions
+            .partitions()
             .applied_image()
             .map_or(-1, |image| image.offset);
         // A replica without a log would be elected as soon as this broker is unfenced.
-        let stays_fenced = self.is_fenced() && self.partitions.has_untold_loss(&self.image());
-        let directories = self.partitions.directories().iter();
+        let stays_fenced = self.is_fenced() && self.partitions().has_untold_loss(&self.image());
+        let directories = self.partitions().directories().iter();
         let offline = directories.filter(|one: &&Arc<Directory>| one.is_offline());
         let mut request = BrokerHeartbeatRequest::default()
-            .with_broker_id(BrokerId(self.node_id))
+            .with_broker_id(BrokerId(self.node_id()))
             .with_broker_epoch(self.epoch())
             .with_current_metadata_offset(applied)
             .with_want_fence(stays_fenced)
-            .with_want_shut_down(self.wants_shutdown.load(Relaxed))
+            .with_want_shut_down(self.membership.wants_shutdown.load(Relaxed))
             .with_offline_log_dirs(offline.map(|one| one.id()).collect());
         if let Some(cordoned) = self.newly_cordoned() {
             cordon_log_dirs(&mut request, &cordoned);
@@ -442,11 +485,11 @@ impl Broker {
         fields.insert(lease::TAG, Bytes::new());
         fields.insert(
             recovery::TAG,
-            recovery::Report::encode(&self.partitions.reports()),
+            recovery::Report::encode(&self.partitions().reports()),
         );
-        if self.fixed_config.uses_witnesses {
-            fields.insert(witnesses::TAG, self.witness.reports());
+        if self.fixed_config().uses_witnesses {
+            fields.insert(witnesses::TAG, self.membership.witness.reports());
         }
-        self.link.ask(request).await
+        self.link().call(request).await
     }
 }

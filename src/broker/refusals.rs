@@ -65,7 +65,7 @@ impl Broker {
         (topic, index): (&str, i32),
         err: &Error,
     ) {
-        if is_ordinary(err) {
+        if err.is_ordinary() {
             return;
         }
         let client_id = cut(client_id.unwrap_or_default());
@@ -98,21 +98,6 @@ impl Broker {
             warn!("{others} batches of other clients or for other topics were refused");
         }
     }
-}
-
-/// Clients deal with these by themselves, and see them whenever a leader changes or a coordinator starts.
-pub(super) fn is_ordinary(err: &Error) -> bool {
-    matches!(
-        (err, err.code()),
-        (Error::Transaction(ErrorCode::NotEnoughReplicas, _), _)
-            | (
-                _,
-                ErrorCode::UnknownTopicOrPartition
-                    | ErrorCode::UnknownTopicId
-                    | ErrorCode::NotLeaderOrFollower
-                    | ErrorCode::RequestTimedOut
-            )
-    )
 }
 
 fn cut(client_id: &str) -> &str {

@@ -24,10 +24,10 @@ use std::{
     net::IpAddr,
     ops::Deref,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use arc_swap::{ArcSwap, Guard};
@@ -47,8 +47,7 @@ use tokio::sync::{Notify, Semaphore};
 use uuid::Uuid;
 
 pub(crate) use self::readable::{Readable, Unreadable};
-use super::Broker;
-use crate::process::lock;
+use crate::host::{Host, replay::Reader};
 
 /// Confluent's codes.
 const NOT_PERMITTED: u32 = 42205;
@@ -56,9 +55,6 @@ const STORE_FAILED: u32 = 50001;
 const TIMED_OUT: u32 = 50002;
 const FORWARDING_FAILED: u32 = 50003;
 const NO_LEADER: u32 = 50004;
-
-/// The pause before another attempt while the partition has no leader that can serve.
-const BACKOFF: Duration = Duration::from_millis(25);
 
 /// How long a request waits for a blocking thread.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,12 +66,11 @@ type Response = http::Response<Bytes>;
 
 /// A broker's copy of the registry. Without a listener it stays empty until a topic's validation needs it.
 pub(crate) struct Registry {
+    host: Arc<Host>,
     snapshot: ArcSwap<Snapshot>,
-    /// When the last complete read of the topic began.
-    read_at: Mutex<Option<Instant>>,
+    reader: Reader,
     /// Starts the task that follows the topic.
     needed: Notify,
-    reading: Semaphore,
     writing: Semaphore,
     /// One blocking thread each: for GET requests, for the others, which may compare schemas for seconds, and for the leader's
     /// decisions. None of the three waits for another, and the other processors are for producers and consumers.
@@ -105,13 +100,13 @@ pub(crate) struct Call {
     host: IpAddr,
 }
 
-impl Default for Registry {
-    fn default() -> Self {
+impl Registry {
+    pub(crate) fn new(host: &Arc<Host>) -> Self {
         Self {
+            host: Arc::clone(host),
             snapshot: ArcSwap::default(),
-            read_at: Mutex::default(),
+            reader: Reader::default(),
             needed: Notify::new(),
-            reading: Semaphore::new(1),
             writing: Semaphore::new(1),
             getting: Arc::new(Semaphore::new(1)),
             proposing: Arc::new(Semaphore::new(1)),
@@ -120,39 +115,38 @@ impl Default for Registry {
             response_counts: Default::default(),
         }
     }
-}
 
-impl Registry {
     /// The state as far as this broker has read it. [`Self::catch_up`] returns a current one.
     pub(crate) fn state(&self) -> Guard<Arc<Snapshot>> {
         self.snapshot.load()
     }
 
     /// Serves a request to the REST API.
-    pub(crate) async fn serve(&self, broker: &Broker, call: Call) -> Result<Response, rest::Error> {
-        let (server, permissions) = (server(broker), call.permissions(broker));
+    pub(crate) async fn serve(&self, call: Call) -> Result<Response, rest::Error> {
+        let host = &*self.host;
+        let (server, permissions) = (server(host), call.permissions(host));
         if let Some(response) = call.request.known(&self.state(), &server, &permissions) {
             return Ok(response);
         }
         let call = Arc::new(call);
-        let snapshot = match self.catch_up(broker).await {
+        let snapshot = match self.catch_up().await {
             Ok(snapshot) => snapshot,
             Err(code) => {
                 let snapshot = self.snapshot.load_full();
                 let known = move || call.request.known_slowly(&snapshot, &server, &permissions);
                 let known = blocking(&self.getting, known).await?;
-                return known.ok_or_else(|| unavailable(broker, code));
+                return known.ok_or_else(|| unavailable(host, code));
             }
         };
         let thread = match call.http.method().is_safe() {
             true => &self.getting,
             false => &self.proposing,
         };
-        let decision = decide(broker, &call, &snapshot, thread).await?;
+        let decision = decide(host, &call, &snapshot, thread).await?;
         if decision.records.is_empty() {
             return Ok(decision.response);
         }
-        self.write(broker, &call, (snapshot, decision)).await
+        self.write(&call, (snapshot, decision)).await
     }
 
     pub(crate) fn count_response(&self, status: http::StatusCode) {
@@ -173,7 +167,7 @@ impl Registry {
 
     /// The time since this broker last had all committed records. `None` before the first complete read.
     pub(crate) fn age(&self) -> Option<Duration> {
-        lock(&self.read_at).map(|at| at.elapsed())
+        self.reader.current_at().map(|at| at.elapsed())
     }
 }
 
@@ -200,8 +194,8 @@ impl Call {
         })
     }
 
-    fn permissions(&self, broker: &Broker) -> Permissions {
-        Permissions(broker.access(&self.principal, self.host, ApiKey::SchemaRegistry))
+    fn permissions(&self, host: &Host) -> Permissions {
+        Permissions(host.access(&self.principal, self.host, ApiKey::SchemaRegistry))
     }
 }
 
@@ -228,12 +222,12 @@ impl rest::Authorizer for Permissions {
 }
 
 async fn decide(
-    broker: &Broker,
+    host: &Host,
     call: &Arc<Call>,
     snapshot: &Arc<Snapshot>,
     thread: &Arc<Semaphore>,
 ) -> Result<Decision, rest::Error> {
-    let (server, permissions) = (server(broker), call.permissions(broker));
+    let (server, permissions) = (server(host), call.permissions(host));
     let (call, snapshot) = (Arc::clone(call), Arc::clone(snapshot));
     blocking(thread, move || {
         call.request.decide(&snapshot, &server, &permissions)
@@ -257,13 +251,13 @@ async fn blocking<T: Send + 'static>(
     done.await.map_err(failed)
 }
 
-fn server(broker: &Broker) -> Server {
-    let config = &broker.fixed_config().registry;
+fn server(host: &Host) -> Server {
+    let config = &host.fixed_config().registry;
     // Only the leader's limit counts, and it has a replica.
-    let replica = broker.partition(&config.topic, 0);
+    let replica = host.partition(&config.topic, 0);
     let batch_size_max = replica.map_or(usize::MAX, |it| it.max_message_bytes());
     Server {
-        cluster_id: broker.image().cluster_id.to_string(),
+        cluster_id: host.image().cluster_id.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         commit_id: "unknown".to_owned(),
         compatibility: (config.compatibility_level.parse()).expect("the config checks the level"),
@@ -272,13 +266,13 @@ fn server(broker: &Broker) -> Server {
 }
 
 /// The error for a topic that cannot be read or written. Clients retry it.
-fn unavailable(broker: &Broker, code: ErrorCode) -> rest::Error {
+fn unavailable(host: &Host, code: ErrorCode) -> rest::Error {
     let number = match code {
         ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower => NO_LEADER,
         ErrorCode::RequestTimedOut => TIMED_OUT,
         _ => STORE_FAILED,
     };
-    rest::Error::new(number, reason(&broker.fixed_config().registry.topic, code))
+    rest::Error::new(number, reason(&host.fixed_config().registry.topic, code))
 }
 
 fn reason(topic: &str, code: ErrorCode) -> String {

@@ -61,8 +61,11 @@ use self::{
     session::{Member, Place, Sessions},
     stats::{Counts, Stats},
 };
-use super::{Broker, coordinators::runtime::Runtime};
-use crate::{process::lock, request::Error};
+use super::{
+    coordinators::{self, runtime::Runtime},
+    tiering::{Tiering, offset_for_timestamp},
+};
+use crate::{host::Host, process::lock, request::Error};
 
 const LOG: &str = "sordini::share";
 
@@ -78,7 +81,12 @@ const IDLE: Duration = Duration::from_secs(3600);
 /// The assumed size of a record (bytes) until the first ones are read.
 const RECORD_SIZE: usize = 1024;
 
+/// The partitions that all share sessions together may remember.
+const SESSION_PARTITIONS_MAX: usize = 1_000_000;
+
 pub(crate) struct Shares {
+    host: Arc<Host>,
+    tiering: Option<Tiering>,
     sessions: Mutex<Sessions>,
     open: Mutex<HashMap<Key, Arc<Share>>>,
     /// When the first lock of each share ends, by the steady clock (ms).
@@ -120,18 +128,17 @@ struct Ready {
 }
 
 impl Shares {
-    pub(crate) fn new(
-        coordinator: Runtime<ShareCoordinator>,
-        sessions_max: usize,
-        partitions_max: usize,
-    ) -> Self {
+    pub(crate) fn new(host: &Arc<Host>, tiering: Option<Tiering>) -> Self {
+        let sessions_max = host.fixed_config().share.max_share_sessions;
         Self {
-            sessions: Mutex::new(Sessions::new(sessions_max, partitions_max)),
+            host: Arc::clone(host),
+            tiering,
+            sessions: Mutex::new(Sessions::new(sessions_max, SESSION_PARTITIONS_MAX)),
             open: Mutex::default(),
             locks: Mutex::default(),
             sooner: Notify::new(),
             stats: Mutex::default(),
-            coordinator: Arc::new(coordinator),
+            coordinator: coordinators::shares(host),
         }
     }
 
@@ -146,12 +153,11 @@ impl Shares {
 
     /// A group's share of a partition that this broker leads.
     pub(crate) fn open(
-        &self,
-        broker: &Arc<Broker>,
+        self: &Arc<Self>,
         group_id: &Arc<str>,
         place: Place,
     ) -> Result<Arc<Share>, Error> {
-        let topic = broker.partitions().topic_by_id(place.topic_id);
+        let topic = self.host.partitions().topic_by_id(place.topic_id);
         let partition = topic.ok_or(Error::UnknownTopicId)?.get(place.index)?;
         let leader_epoch = partition.check_epoch(-1)?;
         let key = key(group_id, place);
@@ -175,18 +181,13 @@ impl Shares {
             record_size: AtomicUsize::new(RECORD_SIZE),
         });
         open.insert(key, Arc::clone(&share));
-        task::spawn(load(Arc::clone(broker), Arc::clone(&share)));
+        task::spawn(load(Arc::clone(self), Arc::clone(&share)));
         Ok(share)
     }
 
     /// Drops states that the share coordinator no longer has, so that they are read again. Leaders are not told when a group is moved
     /// or deleted. The group has no members then, so it is enough to check when a session adds partitions.
-    pub(crate) async fn drop_stale(
-        &self,
-        broker: &Arc<Broker>,
-        group_id: &Arc<str>,
-        places: &[Place],
-    ) {
+    pub(crate) async fn drop_stale(self: &Arc<Self>, group_id: &Arc<str>, places: &[Place]) {
         for place in places {
             let Some(share) = self.known(group_id, *place) else {
                 continue;
@@ -195,7 +196,7 @@ impl Shares {
                 continue;
             };
             let request = Request::Summarize(share.key.clone());
-            match persister::call_with_retries(broker, request)
+            match persister::call_with_retries(self, request)
                 .await
                 .map_err(told)
             {
@@ -237,35 +238,35 @@ impl Shares {
     }
 
     /// A connection has ended, and with it all sessions that were opened on it.
-    pub(crate) fn disconnected(&self, broker: &Arc<Broker>, peer: SocketAddr) {
+    pub(crate) fn disconnected(self: &Arc<Self>, peer: SocketAddr) {
         let members = self.sessions().opened_from(peer);
         for member in &members {
-            self.leave(broker, member, Some(peer));
+            self.leave(member, Some(peer));
         }
     }
 
     /// A member has left, or the connection `ended` that it had: its session is over, and its records go to others.
-    pub(crate) fn leave(&self, broker: &Arc<Broker>, member: &Member, ended: Option<SocketAddr>) {
+    pub(crate) fn leave(self: &Arc<Self>, member: &Member, ended: Option<SocketAddr>) {
         // Locks are not stored: when this broker stops, the next leader finds none.
-        if !self.sessions().end(member, ended) || broker.is_stopping() {
+        if !self.sessions().end(member, ended) || self.host.is_stopping() {
             return;
         }
         let open = lock(&self.open);
         let of_group = open
             .values()
             .filter(|it| it.key.group_id == member.group_id);
-        let shares: Vec<Arc<Share>> = of_group.cloned().collect();
+        let of_group: Vec<Arc<Share>> = of_group.cloned().collect();
         drop(open);
-        let (broker, member) = (Arc::clone(broker), member.clone());
+        let (shares, member) = (Arc::clone(self), member.clone());
         task::spawn(async move {
-            for share in &shares {
-                let rules = rules(&share.config(&broker));
+            for share in &of_group {
+                let rules = rules(&share.config(&shares));
                 let given_back = share.change(|records| records.release(&member.id, &rules));
                 if let Some((state_epoch, write)) = given_back {
-                    let _ = store(&broker, share, state_epoch, write).await;
+                    let _ = store(&shares, share, state_epoch, write).await;
                 }
             }
-            broker.shares().forget(&member.group_id, &shares);
+            shares.forget(&member.group_id, &of_group);
         });
     }
 
@@ -303,7 +304,7 @@ impl Shares {
     }
 
     /// Releases records whose locks have expired. Never returns.
-    pub(crate) async fn keep_time(&self, broker: &Arc<Broker>) {
+    pub(crate) async fn keep_time(self: &Arc<Self>) {
         loop {
             let now = clock::steady_now();
             let (due, next) = {
@@ -318,13 +319,13 @@ impl Shares {
             };
             let share = lock(&self.open).get(&key).cloned();
             if let Some(share) = share {
-                self.expire(broker, &share, now);
+                self.expire(&share, now);
             }
         }
     }
 
-    fn expire(&self, broker: &Arc<Broker>, share: &Arc<Share>, now: i64) {
-        let rules = rules(&share.config(broker));
+    fn expire(self: &Arc<Self>, share: &Arc<Share>, now: i64) {
+        let rules = rules(&share.config(self));
         let expired = share.change(|records| records.expire(&rules, now));
         if let Some((state_epoch, write)) = expired {
             debug!(
@@ -332,7 +333,7 @@ impl Shares {
                 partition = %share.partition.name(), group_id = &*share.key.group_id, "locks of records have ended"
             );
             // The write finishes even though its future is dropped.
-            drop(store(broker, share, state_epoch, write));
+            drop(store(self, share, state_epoch, write));
         }
         let next = share.look(|ready| ready.records.next_deadline());
         if let Some(next) = next.ok().flatten() {
@@ -343,8 +344,8 @@ impl Shares {
 
 impl Share {
     /// The group's current configuration.
-    pub(crate) fn config(&self, broker: &Broker) -> ShareGroupConfig {
-        group_config(broker, &self.key.group_id)
+    pub(crate) fn config(&self, shares: &Shares) -> ShareGroupConfig {
+        group_config(&shares.host, &self.key.group_id)
     }
 
     /// Wakes `waiter` when records come back or new ones are written, until the result is dropped.
@@ -364,11 +365,11 @@ impl Share {
     /// Applies a member's acknowledgements. The future completes when they are stored.
     pub(crate) fn acknowledge(
         self: &Arc<Self>,
-        broker: &Arc<Broker>,
+        shares: &Arc<Shares>,
         member: &str,
         responses: &[(Range, AcknowledgeType)],
     ) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
-        let rules = rules(&self.config(broker));
+        let rules = rules(&self.config(shares));
         let now = clock::steady_now();
         let noted = self.look(|ready| {
             let write = ready.records.acknowledge(member, responses, &rules, now);
@@ -379,7 +380,7 @@ impl Share {
             Ok(Err(Refusal::NeverDelivered)) => Err(ErrorCode::InvalidRequest),
             Ok(Err(Refusal::NotHeld)) => Err(ErrorCode::InvalidRecordState),
             Ok(Ok((_, None))) => Ok(None),
-            Ok(Ok((state_epoch, Some(write)))) => Ok(Some(store(broker, self, state_epoch, write))),
+            Ok(Ok((state_epoch, Some(write)))) => Ok(Some(store(shares, self, state_epoch, write))),
         };
         let (share, responses) = (Arc::clone(self), responses.to_vec());
         async move {
@@ -450,18 +451,18 @@ impl Drop for Listening {
 
 /// Stores the outcomes, and ends the locks. The task goes on if the future is dropped.
 fn store(
-    broker: &Arc<Broker>,
+    shares: &Arc<Shares>,
     share: &Arc<Share>,
     state_epoch: i32,
     write: Write,
 ) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
-    let (broker, share) = (Arc::clone(broker), Arc::clone(share));
+    let (shares, share) = (Arc::clone(shares), Arc::clone(share));
     let task = task::spawn(async move {
         let request = Request::Write(
             share.key.clone(),
             persister::write(&write, state_epoch, share.leader_epoch),
         );
-        let stored = persister::call_with_retries(&broker, request).await;
+        let stored = persister::call_with_retries(&shares, request).await;
         match stored {
             // Another leader has the state, or the group has begun anew.
             Err(code @ (ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch)) => {
@@ -476,28 +477,28 @@ fn store(
                 if stored.is_ok() {
                     share.count(|it| it.exhausted(write.exhausted_count()));
                     if write.has_dead_letters() {
-                        dead_letters::bury(&broker, &share, write.given_up);
+                        dead_letters::bury(&shares, &share, write.given_up);
                     }
                 }
                 if let (Err(_), Ok(Some(next))) = (&stored, next) {
                     let soon = clock::steady_now() + RETRY_MS;
-                    broker.shares().mind(&share, next.max(soon));
+                    shares.mind(&share, next.max(soon));
                 }
             }
         }
         // The last member may have left meanwhile.
         let group_id = &share.key.group_id;
-        broker.shares().forget(group_id, slice::from_ref(&share));
+        shares.forget(group_id, slice::from_ref(&share));
         stored.map(|_| ()).map_err(told)
     });
     async move { task.await.unwrap_or(Err(ErrorCode::UnknownServerError)) }
 }
 
 /// Reads the state of a share from the share coordinator.
-async fn load(broker: Arc<Broker>, share: Arc<Share>) {
+async fn load(shares: Arc<Shares>, share: Arc<Share>) {
     let request = Request::Read(share.key.clone(), share.leader_epoch);
-    let ready = match persister::call_with_retries(&broker, request).await {
-        Ok(Response::State(state)) => begin(&broker, &share, state).await,
+    let ready = match persister::call_with_retries(&shares, request).await {
+        Ok(Response::State(state)) => begin(&shares, &share, state).await,
         Ok(_) => Err(ErrorCode::UnknownServerError),
         Err(code) => Err(told(code)),
     };
@@ -505,13 +506,13 @@ async fn load(broker: Arc<Broker>, share: Arc<Share>) {
         Ok(ready) => {
             share.counts.get_or_init(|| {
                 let (group_id, topic) = (&share.key.group_id, &share.partition.name().topic);
-                lock(&broker.shares().stats).of(group_id, topic, clock::steady_now())
+                lock(&shares.stats).of(group_id, topic, clock::steady_now())
             });
-            let left = ready.records.dead_letters(&rules(&share.config(&broker)));
+            let left = ready.records.dead_letters(&rules(&share.config(&shares)));
             *lock(&share.state) = Phase::Ready(ready);
             share.changed();
             if !left.is_empty() {
-                dead_letters::bury(&broker, &share, left);
+                dead_letters::bury(&shares, &share, left);
             }
         }
         Err(code) => {
@@ -524,16 +525,16 @@ async fn load(broker: Arc<Broker>, share: Arc<Share>) {
     }
 }
 
-async fn begin(broker: &Arc<Broker>, share: &Arc<Share>, state: State) -> Result<Ready, ErrorCode> {
+async fn begin(shares: &Arc<Shares>, share: &Arc<Share>, state: State) -> Result<Ready, ErrorCode> {
     let log = share.partition.log();
     let start = match state.start_offset {
         0.. => state.start_offset,
         // Nothing was stored yet: the group begins where its configuration says.
-        _ => match share.config(broker).auto_offset_reset {
+        _ => match share.config(shares).auto_offset_reset {
             OffsetReset::Earliest => log.start_offset(),
             OffsetReset::Latest => share.latest,
             OffsetReset::ByDuration(ms) => {
-                offset_since(broker, &share.partition, clock::now() - ms).await?
+                offset_since(shares, &share.partition, clock::now() - ms).await?
             }
         },
     };
@@ -541,7 +542,7 @@ async fn begin(broker: &Arc<Broker>, share: &Arc<Share>, state: State) -> Result
         // The next leader must begin there too: members may by then have received records without acknowledging them.
         let write = persister::start(start, state.state_epoch, share.leader_epoch);
         let request = Request::Write(share.key.clone(), write);
-        let stored = persister::call_with_retries(broker, request).await;
+        let stored = persister::call_with_retries(shares, request).await;
         stored.map_err(told)?;
     }
     if log.end_offset() < start {
@@ -566,11 +567,11 @@ async fn begin(broker: &Arc<Broker>, share: &Arc<Share>, state: State) -> Result
 
 /// The first record that is not older than this time (ms since the epoch).
 async fn offset_since(
-    broker: &Arc<Broker>,
+    shares: &Arc<Shares>,
     partition: &Partition,
     timestamp: i64,
 ) -> Result<i64, ErrorCode> {
-    match broker.offset_for_timestamp(partition, timestamp).await {
+    match offset_for_timestamp(shares.tiering.as_ref(), partition, timestamp).await {
         Ok(found) => Ok(found.ok_or(ErrorCode::OffsetNotAvailable)?.offset),
         Err(err) => {
             if err.is_ours() {
@@ -598,11 +599,11 @@ fn told(code: ErrorCode) -> ErrorCode {
 }
 
 /// The effective configuration of a share group.
-pub(crate) fn group_config(broker: &Broker, group_id: &str) -> ShareGroupConfig {
-    let image = broker.image();
+pub(crate) fn group_config(host: &Host, group_id: &str) -> ShareGroupConfig {
+    let image = host.image();
     let mut config = match image.config(ResourceKind::Group, group_id) {
-        Some(overrides) => broker.config().share_group(overrides),
-        None => broker.config().share_group(&BTreeMap::new()),
+        Some(overrides) => host.config().share_group(overrides),
+        None => host.config().share_group(&BTreeMap::new()),
     };
     if image.feature("share.version") < DEAD_LETTERS {
         config.dead_letter_topic = None;

@@ -52,10 +52,10 @@ use tiered::{
 use tokio::sync::Semaphore;
 use tracing::{error, warn};
 
-use self::{limits::Limits, metadata::Readers, pending::PendingReads, stats::Stats};
-pub(crate) use self::{pending::Wanted, reading::RemoteRecords};
-use super::Broker;
+use self::{limits::Limits, metadata::ReplayedIndex, pending::PendingReads, stats::Stats};
+pub(crate) use self::{offsets::offset_for_timestamp, pending::Wanted, reading::RemoteRecords};
 use crate::{
+    host::Host,
     process::{lock, log_throttle::LogThrottle},
     request::Error as RequestError,
 };
@@ -76,11 +76,10 @@ pub(crate) struct RemoteStorage {
     fixed_config: TieringConfig,
     bucket: Bucket,
     /// Replaced when it is damaged.
-    index: ArcSwap<Index>,
+    index: ArcSwap<ReplayedIndex>,
     index_threads: Semaphore,
     /// The log directory that has the index. The lock keeps a second task from destroying an index that was just rebuilt.
     index_home: Mutex<PathBuf>,
-    readers: Readers,
     pending: PendingReads,
     limits: Limits,
     running: Mutex<HashSet<Task>>,
@@ -89,10 +88,10 @@ pub(crate) struct RemoteStorage {
     log_throttle: LogThrottle,
 }
 
-/// A broker that has tiered storage.
+/// The service. A broker has it with `remote.log.storage.system.enable`.
 #[derive(Clone)]
 pub(crate) struct Tiering {
-    broker: Arc<Broker>,
+    host: Arc<Host>,
     remote: Arc<RemoteStorage>,
 }
 
@@ -125,10 +124,9 @@ impl RemoteStorage {
     pub(crate) fn open(config: &TieringConfig, log_dir: &Path) -> Result<Self, Error> {
         Ok(Self {
             bucket: Bucket::open(&config.bucket)?,
-            index: ArcSwap::from_pointee(Index::open(&log_dir.join(INDEX_DIR))?),
+            index: ArcSwap::from_pointee(Index::open(&log_dir.join(INDEX_DIR))?.into()),
             index_threads: Semaphore::new(INDEX_THREADS),
             index_home: Mutex::new(log_dir.to_owned()),
-            readers: Readers::default(),
             pending: PendingReads::default(),
             limits: Limits::new(config),
             running: Mutex::default(),
@@ -136,6 +134,10 @@ impl RemoteStorage {
             log_throttle: LogThrottle::default(),
             fixed_config: config.clone(),
         })
+    }
+
+    fn index(&self) -> Arc<Index> {
+        Arc::clone(&self.index.load().index)
     }
 
     pub(crate) fn stats(&self) -> &Stats {
@@ -148,32 +150,29 @@ impl RemoteStorage {
 
     /// Saves the index, so that the next start need not read its newest part again. Blocks.
     pub(crate) fn close(&self) {
-        if let Err(err) = self.index.load().close() {
+        if let Err(err) = self.index().close() {
             warn!(%err, "cannot save the index of remote segments; the next start reads the metadata topic again");
         }
     }
 }
 
-impl Broker {
-    /// `None` without `remote.log.storage.system.enable`.
-    pub(crate) fn remote_storage(&self) -> Option<&RemoteStorage> {
-        self.remote_storage.as_deref()
-    }
-
-    /// `None` without `remote.log.storage.system.enable`.
-    pub(crate) fn tiering(self: &Arc<Self>) -> Option<Tiering> {
-        let remote = Arc::clone(self.remote_storage.as_ref()?);
-        let broker = Arc::clone(self);
-        Some(Tiering { broker, remote })
-    }
-}
-
 impl Tiering {
+    pub(crate) fn new(host: &Arc<Host>, remote: RemoteStorage) -> Self {
+        Self {
+            host: Arc::clone(host),
+            remote: Arc::new(remote),
+        }
+    }
+
+    pub(crate) fn remote_storage(&self) -> &RemoteStorage {
+        &self.remote
+    }
+
     /// Starts a round of each tiered partition that this broker leads, every `remote.log.manager.task.interval.ms`. Never returns.
     pub(crate) async fn run(self) {
         self.serve_followers();
         let tiering = self.clone();
-        self.broker.spawn_until_stop(|_| async move {
+        self.host.spawn(async move {
             if let Err(err) = tiering.remote.bucket.check().await {
                 error!("tiered storage cannot be used yet, and no local segment is deleted until it can: {err}");
             }
@@ -183,7 +182,7 @@ impl Tiering {
             self.remote.pending.forget_unclaimed();
             self.forget_stats();
             self.spawn(Task::ReadMetadata, Self::sweep);
-            for partition in self.broker.partitions().all() {
+            for partition in self.host.partitions().all() {
                 if self.leads_tiered(&partition) {
                     let id = id_of(&partition);
                     if round % ROUNDS_BETWEEN_SWEEPS == 0 {
@@ -208,7 +207,7 @@ impl Tiering {
         offset: i64,
         max: usize,
     ) -> Result<Vec<Segment>, Error> {
-        let index = self.remote.index.load_full();
+        let index = self.remote.index();
         let scan = move || {
             let mut segments = Vec::new();
             index.scan(partition, offset, |segment| {
@@ -225,12 +224,12 @@ impl Tiering {
 
     /// A setting in force, dynamic changes included.
     pub(crate) fn setting<T>(&self, read: impl FnOnce(&TieringConfig) -> T) -> T {
-        let config = self.broker.config();
+        let config = self.host.config();
         read(config.tiering.as_ref().unwrap_or(&self.remote.fixed_config))
     }
 
     fn forget_stats(&self) {
-        let partitions = self.broker.partitions();
+        let partitions = self.host.partitions();
         let is_led = |id: &PartitionId| {
             let partition = partitions
                 .topic_by_id(id.topic_id)
@@ -258,7 +257,7 @@ impl Tiering {
         if lock(&self.remote.running).insert(task) {
             let running = Running(Arc::clone(&self.remote), task);
             let work = work(self.clone());
-            self.broker.spawn_until_stop(|_| async move {
+            self.host.spawn(async move {
                 let _running = running;
                 work.await;
             });

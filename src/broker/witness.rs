@@ -23,7 +23,8 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::{Broker, contact::Contact};
+use super::Broker;
+use crate::host::Contact;
 
 /// The client id of a witness begins with this, and ends with its node id.
 pub(crate) const CLIENT_ID_PREFIX: &str = "sordini-witness-";
@@ -60,7 +61,10 @@ struct Reporting<'a>(&'a Witness, &'a Neighbour);
 impl Broker {
     /// Probes this broker's neighbours for as long as it is polled.
     pub(super) async fn probe_neighbours(self: &Arc<Self>) -> Infallible {
-        let (mut images, mut is_wanted) = (self.link.watch(), self.witness.is_wanted.subscribe());
+        let (mut images, mut is_wanted) = (
+            self.router().watch_image(),
+            self.membership.witness.is_wanted.subscribe(),
+        );
         let mut tasks = JoinSet::new();
         let mut probed: Vec<(Neighbour, AbortHandle)> = Vec::new();
         loop {
@@ -71,7 +75,8 @@ impl Broker {
             };
             let ids: Vec<i32> = wanted.iter().map(|it| it.id).collect();
             let now = clock::steady_now();
-            (self.contact).with_lease(|lease| lease.set_witnesses(&ids, now));
+            self.contact()
+                .with_lease(|lease| lease.set_witnesses(&ids, now));
             // The probe of a broker that is still a neighbour continues, and keeps the time that it has waited.
             for (_, task) in probed.extract_if(.., |(it, _)| !wanted.contains(it)) {
                 task.abort();
@@ -79,7 +84,8 @@ impl Broker {
             for neighbour in wanted {
                 if probed.iter().all(|(it, _)| *it != neighbour) {
                     let (broker, own) = (Arc::clone(self), neighbour.clone());
-                    let task = tasks.spawn(async move { broker.witness.watch(&own).await });
+                    let task =
+                        tasks.spawn(async move { broker.membership.witness.watch(&own).await });
                     probed.push((neighbour, task));
                 }
             }
@@ -92,8 +98,11 @@ impl Broker {
     }
 
     fn neighbours(&self) -> Vec<Neighbour> {
-        let (image, listener) = (self.image(), &self.fixed_config.inter_broker_listener_name);
-        let neighbours = neighbours(&image, self.node_id).into_iter();
+        let (image, listener) = (
+            self.image(),
+            &self.fixed_config().inter_broker_listener_name,
+        );
+        let neighbours = neighbours(&image, self.node_id()).into_iter();
         let reachable = neighbours.filter_map(|broker| {
             Some(Neighbour {
                 id: broker.id,

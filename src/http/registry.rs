@@ -98,7 +98,7 @@ impl Service {
 
         let request = http::Request::from_parts(head, read(body).await?);
         let call = Call::new(request, identity.principal, client.address.ip())?;
-        let response = self.broker.registry().serve(&self.broker, call).await?;
+        let response = self.broker.registry().serve(call).await?;
         if response.body().len() <= SMALL_RESPONSE_MAX {
             return Ok(response);
         }

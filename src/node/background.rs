@@ -31,13 +31,13 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// Applies the image there is, and starts the tasks that go on until the broker stops.
 pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
-    let mut images = broker.link().watch();
+    let mut images = broker.router().watch_image();
     let image = Arc::clone(&images.borrow_and_update());
     blocking(broker, move |broker| broker.apply(&image)).await;
     if broker.link().is_alone() {
         // An in-process controller responds at once. Remote ones may be down, and startup does not wait for them.
-        broker.tell_places().await;
-        broker.tell_cordoned().await;
+        broker.report_directories().await;
+        broker.report_cordoned().await;
     }
 
     // Signals a pending update for the controller. One permit is stored, to retry an update that failed above.
@@ -47,15 +47,15 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
     vec![
         task::spawn(follow(Arc::clone(broker), images, Arc::clone(&to_tell))),
         broker.spawn_until_stop(|broker| tell(broker, Arc::clone(&to_tell))),
-        broker.spawn_until_stop(keep_time),
+        broker.spawn(Arc::clone(broker.services()).keep_time()),
         broker.spawn_until_stop(call_controller),
         broker.spawn_until_stop(tier),
-        broker.spawn_until_stop(history::keep),
-        broker.spawn_until_stop(|broker| async move { broker.registry().follow(&broker).await }),
+        broker.spawn_until_stop(keep_history),
+        broker.spawn_until_stop(|broker| async move { broker.registry().follow().await }),
         task::spawn(cleaner::run(Arc::clone(broker))),
         task::spawn(watch_directories(Arc::clone(broker), to_tell)),
         every(broker, TICK, finish_pending),
-        every(broker, activity::SAMPLE_INTERVAL, activity::sample_all),
+        every(broker, activity::SAMPLE_INTERVAL, sample_connections),
         every(broker, MINUTE, Broker::count_refusals),
         every(broker, config.log_retention_check_interval, retain),
         every(
@@ -118,20 +118,11 @@ async fn follow(
 async fn tell(broker: Arc<Broker>, to_tell: Arc<Notify>) {
     loop {
         to_tell.notified().await;
-        while !broker.tell_places().await || !broker.tell_endpoints().await {
+        while !broker.report_directories().await || !broker.report_endpoints().await {
             tokio::time::sleep(TICK).await;
         }
-        broker.tell_cordoned().await;
+        broker.report_cordoned().await;
         broker.report_logs_to_own_controller().await;
-    }
-}
-
-async fn keep_time(broker: Arc<Broker>) {
-    tokio::select! {
-        () = broker.groups().keep_time() => (),
-        () = broker.transactions().runtime().keep_time() => (),
-        () = broker.shares().coordinator().keep_time() => (),
-        () = broker.shares().keep_time(&broker) => (),
     }
 }
 
@@ -142,16 +133,28 @@ async fn call_controller(broker: Arc<Broker>) {
     }
 }
 
+async fn keep_history(broker: Arc<Broker>) {
+    let services = Arc::clone(broker.services());
+    history::keep(services, || broker.connections().count()).await;
+}
+
+fn sample_connections(broker: &Broker) {
+    let now = clock::now();
+    for activity in broker.connections().activities() {
+        activity.sample(now);
+    }
+}
+
 async fn tier(broker: Arc<Broker>) {
     if let Some(tiering) = broker.tiering() {
-        tiering.run().await;
+        tiering.clone().run().await;
     }
 }
 
 async fn watch_directories(broker: Arc<Broker>, to_tell: Arc<Notify>) {
     while let Some(()) = broker.until_stop(broker.partitions().attention()).await {
         blocking(&broker, |broker| broker.partitions().take_offline()).await;
-        broker.tell_directories().await;
+        broker.report_failed_directories().await;
         to_tell.notify_one();
     }
 }

@@ -6,16 +6,13 @@ use axum::http;
 use bytes::Bytes;
 use config::{Config, HttpListener};
 use console::node::{Login, Node, Request, User, Visitor};
-use protocol::{
-    ApiKey,
-    between_brokers::{ConsoleRequest, ConsoleResponse, VERSION},
-    error::ErrorCode,
-};
+use protocol::{ApiKey, between_brokers::ConsoleRequest, error::ErrorCode};
 use replication::cluster::ClusterImage;
 use security::{acl::access::Access, http::Credentials};
 
 use crate::{
-    broker::{Broker, CONTROLLER_TIMEOUT, registry::Call},
+    broker::{Broker, registry::Call},
+    host::router::Route,
     http::authentication::Authenticator,
     server::relay,
 };
@@ -51,18 +48,8 @@ impl ConsoleNode {
             query,
             body,
         };
-        let request = request.encode(VERSION).map_err(io::Error::other)?;
-        let address = self.broker.address_of(id);
-        let address = address.ok_or_else(|| io::Error::other("it is not a registered broker"))?;
-        let peers = self.broker.peers();
-        let mut peer = peers
-            .take(&address, CONTROLLER_TIMEOUT)
-            .await
-            .map_err(io::Error::other)?;
-        let response = peer.call_written(ApiKey::Console, VERSION, &request, CONTROLLER_TIMEOUT);
-        let response = response.await.map_err(io::Error::other)?;
-        peers.keep(peer);
-        let response = ConsoleResponse::decode(response, VERSION).map_err(io::Error::other)?;
+        let response = self.broker.router().call(Route::Broker(id), &request).await;
+        let response = response.map_err(io::Error::other)?;
         match ErrorCode::try_from_code(response.error_code) {
             None => Ok(response.body),
             Some(code) => Err(refused(code)),
@@ -144,7 +131,7 @@ impl Node for ConsoleNode {
         Box::pin(async move {
             let served = async {
                 let call = Call::new(request, user.principal.clone(), user.address.ip())?;
-                self.broker.registry().serve(&self.broker, call).await
+                self.broker.registry().serve(call).await
             };
             served.await.unwrap_or_else(|err| err.response())
         })

@@ -6,7 +6,7 @@ use network::task;
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
-use crate::broker::{Broker, Failure};
+use crate::{broker::Broker, host::Failure};
 
 const LOG: &str = "sordini::broker::running";
 
@@ -92,8 +92,8 @@ impl Running {
         let close_logs = move || {
             broker.partitions().close();
             broker.partitions().write_high_watermarks();
-            if let Some(remote_storage) = broker.remote_storage() {
-                remote_storage.close();
+            if let Some(tiering) = broker.tiering() {
+                tiering.remote_storage().close();
             }
             for directory in broker.partitions().directories() {
                 if let Err(err) = directory.close(broker.epoch()) {

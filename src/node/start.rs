@@ -58,7 +58,7 @@ use super::{
 };
 use crate::{
     broker::{
-        Broker, Link, Parts,
+        Broker, Parts,
         certificates::Certificates,
         connections::{Connections, OwnLimits, Unresolved},
         listeners::Listeners,
@@ -66,6 +66,7 @@ use crate::{
         tiering::RemoteStorage,
     },
     controller::{ActiveController, config_rules::ConfigValidator, warnings},
+    host::{Link, router::Router},
     metrics::Metrics,
     process::descriptors::DescriptorBudget,
     request::Role,
@@ -189,7 +190,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let shared_config = Arc::new(ArcSwap::from_pointee(config.clone()));
     let brokers_endpoints = open.endpoints(&config.advertised_listeners);
     let mut followed = None;
-    let link = if let Some(voters) = voters {
+    let (controller, images, active) = if let Some(voters) = voters {
         let home = metadata_dir::open(&disk, &config, &cluster_id, &directories, now)?;
         let setup = controller_config(
             &config,
@@ -204,7 +205,9 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
             .await
             .map_err(|err| failed_directory(&directories).unwrap_or(err.into()))?;
         let controller = ActiveController::new(&config, controller, outgoing.brokers.clone());
-        Link::here(controller, &outgoing.controllers)
+        let decisions = controller.decisions();
+        let (images, active) = (decisions.images(), decisions.way_to_active());
+        (Some(controller), images, active)
     } else {
         let setup = following(&config, cluster_id, &directories, &outgoing.controllers);
         let metadata::Followed {
@@ -217,13 +220,15 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         check_logs_belong_to(&images.current(), config.node_id, &directories)
             .map_err(StartError::Metadata)?;
         followed = Some(task);
-        Link::there(config.node_id, images, active, &outgoing.controllers)
+        (None, images, active)
     };
+    let security = [&outgoing.brokers, &outgoing.controllers];
+    let router = Router::new(&config, images, active, security, stopping.subscribe());
+    let link = Link::new(controller, router);
 
     let registration = registration(&config, &link, brokers_endpoints, &directories);
     let parts = Parts {
-        config,
-        shared_config,
+        config: shared_config,
         link,
         directories,
         unusable,
@@ -334,7 +339,7 @@ fn registration(
     }
     Registration {
         broker_id: config.node_id,
-        cluster_id: link.image().cluster_id.to_string(),
+        cluster_id: link.router().image().cluster_id.to_string(),
         incarnation_id: Uuid::new_v4(),
         endpoints,
         features: features

@@ -231,6 +231,21 @@ impl Error {
         }
     }
 
+    /// Whether clients handle this by themselves. They see such errors whenever a leader changes or a coordinator starts.
+    pub(crate) fn is_ordinary(&self) -> bool {
+        matches!(
+            (self, self.code()),
+            (Self::Transaction(ErrorCode::NotEnoughReplicas, _), _)
+                | (
+                    _,
+                    ErrorCode::UnknownTopicOrPartition
+                        | ErrorCode::UnknownTopicId
+                        | ErrorCode::NotLeaderOrFollower
+                        | ErrorCode::RequestTimedOut
+                )
+        )
+    }
+
     /// Our own fault, which the operator should see in the log.
     pub(crate) fn is_ours(&self) -> bool {
         // Tiered storage has logged the cause.

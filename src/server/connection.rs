@@ -313,7 +313,7 @@ impl Connection {
         }
         self.stream.close();
         if self.has_share_sessions {
-            self.broker.shares().disconnected(&self.broker, self.peer);
+            self.broker.shares().disconnected(self.peer);
         }
         if let Some((id, epoch)) = self.heartbeats_of
             && let Some(controller) = self.broker.link().active()

@@ -18,7 +18,8 @@ use super::{
 };
 use crate::{
     api::{self, config_resource::BROKER_LOGGER, envelope, response::Response},
-    broker::{BACKOFF, Broker, CONTROLLER_TIMEOUT},
+    broker::Broker,
+    host::{BACKOFF, CONTROLLER_TIMEOUT},
     request::{Context, Role, quotas::throttle_time},
 };
 
@@ -79,7 +80,7 @@ pub(super) fn forward(
         let link = broker.link();
         let deadline = ctx.received_at + timeout(&request).min(CONTROLLER_TIMEOUT);
         loop {
-            let reply = match link.way(deadline).await {
+            let reply = match link.locate(deadline).await {
                 Ok(Way::Here) => serve_if_active(&broker, ctx.clone(), request.clone()).await,
                 Ok(remote) => {
                     let response = link.forward(&remote, frame.clone(), &ctx);

@@ -219,7 +219,7 @@ impl Listener {
         let (server, tls, sasl) = (Arc::clone(broker), self.tls(), self.sasl.clone());
         let (name, role) = (Arc::clone(&self.name), self.role);
         let serve = async move {
-            let activity = Activity::new(&server, peer, &name);
+            let activity = Activity::new(server.events(), peer, &name);
             let guest = match door::enter(socket, tls.as_deref(), sasl.is_some()).await {
                 Ok(guest) => guest,
                 Err(failure) => {

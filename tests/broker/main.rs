@@ -23,6 +23,8 @@ mod embedding;
 mod failover;
 mod followers;
 mod groups;
+#[cfg(feature = "tiered")]
+mod internal_topics;
 mod kraft;
 mod licences;
 mod listeners;

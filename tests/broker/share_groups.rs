@@ -34,7 +34,10 @@ use protocol::{
 };
 use uuid::Uuid;
 
-use crate::common::{self, Client, TestBroker, batch, produce_request, topic_name};
+use crate::{
+    common::{self, Client, TestBroker, batch, produce_request, topic_name},
+    silence,
+};
 
 /// How long a busy machine may take.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -63,7 +66,10 @@ impl Member {
 
     /// The same without its first question for records.
     fn open(broker: &TestBroker, id: &'static str) -> Member {
-        let mut client = broker.client();
+        Self::open_on(broker.client(), id)
+    }
+
+    fn open_on(mut client: Client, id: &'static str) -> Member {
         let request = MetadataRequest::default().with_topics(None);
         let metadata = client.call(12, &request);
         let mut topics = metadata.topics.iter();
@@ -1219,4 +1225,23 @@ fn a_member_that_acknowledges_at_the_wrong_broker_is_told_the_leader() {
     assert_eq!(partition.current_leader.leader_id, 2);
     let port = i32::from(leader.address.port());
     assert_eq!(answer.node_endpoints[0].port, port);
+}
+
+#[test]
+fn an_acknowledgement_goes_on_within_two_seconds_of_the_share_coordinators_freeze() {
+    silence::check_goes_on(|| {
+        let (nodes, [victim, one, other]) = silence::witnessed_cluster();
+        let mut client = nodes.client(one);
+        client.create_topic_replicated("__share_group_state", &[victim, one, other], &[]);
+        for topic in ["t", "__consumer_offsets"] {
+            client.create_topic_replicated(topic, &[one], &[]);
+        }
+        let mut member = Member::open_on(nodes.client(one), "a");
+        member.fetch(0, &[]);
+        client.produce("t", 0, batch(&["0"]));
+        assert_eq!(member.records(), [(0, 0, 1)]);
+        silence::time_with_frozen(&nodes, victim, || {
+            assert_eq!(member.tell(0, &[(0, 0, ACCEPT)]), 0);
+        })
+    });
 }

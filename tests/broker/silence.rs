@@ -1,7 +1,10 @@
-//! A frozen node is replaced on the word of its witnesses. The tests look at why it was fenced, not at the time, which depends on the
+//! A frozen node is replaced on the word of its witnesses. Most tests look at why it was fenced, not at the time, which depends on the
 //! machine's load: a session that expired first would be another reason.
 
-use std::sync::mpsc;
+use std::{
+    sync::mpsc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
@@ -16,7 +19,7 @@ use crate::{
         TestBroker,
         nodes::{BROKER, Nodes, PATIENCE, brokers, have_voters_caught_up, quorum},
         peers::{heartbeat, register},
-        roaming::{are_in_sync, leader},
+        roaming::{Transactions, are_in_sync, leader},
     },
     metrics::prometheus::{free_port, get},
 };
@@ -181,6 +184,61 @@ fn a_broker_responds_to_witnesses_while_all_its_workers_are_held_up() {
     workers.block_on(running.stop());
 }
 
+#[test]
+fn a_commit_goes_on_within_two_seconds_of_a_leaders_freeze() {
+    check_goes_on(|| {
+        let (nodes, [victim, one, other]) = witnessed_cluster();
+        let mut client = nodes.client(one);
+        client.create_topic_replicated("t", &[victim, one, other], &[]);
+        for topic in ["__transaction_state", "__consumer_offsets"] {
+            client.create_topic_replicated(topic, &[one, other], &[]);
+        }
+        let mut producer = Transactions::begin(&nodes.bootstrap(), "id", "t");
+        producer.run_one();
+        producer.write();
+        time_with_frozen(&nodes, victim, || {
+            producer.end();
+            nodes.until("both transactions have their markers", one, |client| {
+                4 <= client.fetch("t", 0, 0).responses[0].partitions[0].last_stable_offset
+            });
+        })
+    });
+}
+
+/// Three nodes with default timeouts, and their ids. The first is not the active controller, and has its witnesses.
+pub(crate) fn witnessed_cluster() -> (Nodes, [i32; 3]) {
+    let mut nodes = with_default_timeouts();
+    nodes.start_all();
+    let active = nodes.active();
+    let ids = [1 + active % 3, 1 + (active + 1) % 3, active];
+    until_witnessed(&nodes, ids[0]);
+    (nodes, ids)
+}
+
+pub(crate) fn until_witnessed(nodes: &Nodes, victim: i32) {
+    for id in nodes.ids().filter(|id| *id != victim) {
+        nodes.until_told(&[id], &format!("is a witness of broker {victim}"));
+    }
+}
+
+/// Freezes a node, and returns how long `work` takes from then on.
+pub(crate) fn time_with_frozen(nodes: &Nodes, victim: i32, work: impl FnOnce()) -> Duration {
+    nodes.signal(victim, SIGSTOP);
+    let frozen = Instant::now();
+    work();
+    frozen.elapsed()
+}
+
+/// One of three runs must take less than 2 s, so that a busy machine fails no test. No request has a timeout below 4.5 s.
+#[track_caller]
+pub(crate) fn check_goes_on(run: impl Fn() -> Duration) {
+    let mut times = Vec::new();
+    while times.last().is_none_or(|it| Duration::from_secs(2) <= *it) {
+        assert!(times.len() < 3, "{times:?}");
+        times.push(run());
+    }
+}
+
 fn with_default_timeouts() -> Nodes {
     let mut nodes = Nodes::new();
     nodes.has_default_timeouts = true;
@@ -192,9 +250,7 @@ fn with_default_timeouts() -> Nodes {
 fn freeze(nodes: &Nodes, victim: i32) -> [i32; 2] {
     let mut others = [1 + victim % 3, 1 + (victim + 1) % 3];
     others.sort_unstable();
-    for id in others {
-        nodes.until_told(&[id], &format!("is a witness of broker {victim}"));
-    }
+    until_witnessed(nodes, victim);
     let replicas = [victim, others[0], others[1]];
     nodes
         .client(victim)

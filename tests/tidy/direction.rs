@@ -14,15 +14,14 @@ const CRATE_ARROWS: [&str; 5] = [
 ];
 
 /// The same for the modules of `src/`. Modules between the same two arrows do not use each other.
-const MODULE_ARROWS: &str =
-    "node -> http, server -> api -> broker -> controller -> request, metrics, process";
+const MODULE_ARROWS: &str = "node -> http, server -> api -> broker -> services -> host -> controller -> request, metrics, process";
 
 /// The files that import upward, and what they import.
 const EXCEPTIONS: [(&str, &str); 2] = [
-    // Calls the handlers of a controller in the same process.
-    ("src/broker/link/request.rs", "api"),
     // Binds a listener that a dynamic configuration adds.
     ("src/broker/listeners.rs", "server"),
+    // Calls the handlers of a controller in the same process.
+    ("src/host/link/request.rs", "api"),
 ];
 
 /// These crates work without a runtime.

@@ -42,7 +42,7 @@ pub(super) async fn list(
     query: Groups,
 ) -> Result<List, Refusal> {
     blocking(broker, ctx, move |broker, access| {
-        let (mut view, states) = lag::view(broker);
+        let (mut view, states) = lag::view(broker.groups());
         let image = broker.image();
         view.groups.retain_mut(|group| {
             let is_queue = group.kind == SHARE;
@@ -58,7 +58,7 @@ pub(super) async fn list(
             });
             is_queue || query.topic.is_none() || !group.topics.is_empty()
         });
-        let ends = Ends::of(&view, broker, &Remote::for_console());
+        let ends = Ends::of(&view, broker.host(), &Remote::for_console());
         let mut groups: Vec<_> = view
             .groups
             .iter()
@@ -162,7 +162,7 @@ pub(super) async fn offsets(
                 });
             }
         };
-        for group in &lag::view(broker).0.groups {
+        for group in &lag::view(broker.groups()).0.groups {
             for topic in &group.topics {
                 for &(index, offset) in &topic.offsets {
                     add(&group.id, false, &topic.name, index, offset);
@@ -200,7 +200,13 @@ pub(super) async fn queues(
                 && access.sees_group(group)
                 && access.sees_topic(topic)
         };
-        let partitions = lag::queues(broker, &Remote::for_console(), is_wanted).into_iter();
+        let partitions = lag::queues(
+            broker.host(),
+            broker.shares(),
+            &Remote::for_console(),
+            is_wanted,
+        )
+        .into_iter();
         let partitions = partitions.take(ROWS_MAX).map(|it| QueuePartition {
             group: it.group.to_string(),
             start: position(&it.topic, it.index, it.start_offset),

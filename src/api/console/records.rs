@@ -35,7 +35,7 @@ use crate::{
     broker::{
         Broker,
         registry::{Readable, Unreadable},
-        tiering::{RemoteRecords, Wanted},
+        tiering::{RemoteRecords, Wanted, offset_for_timestamp},
     },
     process::workers::block_in_place,
     request::{Context, Error},
@@ -91,7 +91,7 @@ pub(super) async fn bounds(
             let start = match query.since_ms {
                 None => partition.log().start_offset(),
                 Some(time) => {
-                    let first = broker.offset_for_timestamp(&partition, time).await?;
+                    let first = offset_for_timestamp(broker.tiering(), &partition, time).await?;
                     first.map_or(end, |it| it.offset)
                 }
             };
@@ -267,7 +267,10 @@ impl Step {
         };
         // A slow read or a wait for the registry must not leave each step a single record.
         let deadline = self.deadline.max(Instant::now() + STEP / 4);
-        let (readable, is_stale) = (Readable::new(&self.broker, &self.access), Cell::new(false));
+        let (readable, is_stale) = (
+            Readable::new(self.broker.registry(), &self.access),
+            Cell::new(false),
+        );
         let look_up = |part, id| {
             let schema = readable.schema(&format!("{}-{part}", self.query.topic), id);
             schema.map_err(|err| match (err, freshness) {
@@ -312,7 +315,7 @@ impl Step {
     }
 
     async fn catch_up(&self) -> Freshness {
-        match timeout(WAIT_MAX, self.broker.registry().catch_up(&self.broker)).await {
+        match timeout(WAIT_MAX, self.broker.registry().catch_up()).await {
             Ok(Ok(_)) => Freshness::Current,
             Ok(Err(_)) | Err(_) => Freshness::Unavailable,
         }

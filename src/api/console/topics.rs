@@ -131,7 +131,11 @@ pub(super) fn late_copies(broker: &Broker, partition: &Partition, now: i64) -> O
 }
 
 fn gauges(broker: &Broker, partition: &Partition) -> Option<Gauges> {
-    broker.remote_storage()?.stats().gauges(id_of(partition))
+    broker
+        .tiering()?
+        .remote_storage()
+        .stats()
+        .gauges(id_of(partition))
 }
 
 pub(super) fn describe_cluster(ctx: &Context) -> Result<(), Refusal> {

@@ -44,7 +44,7 @@ impl Remote {
             });
         let partition = Arc::clone(partition);
         Ok(Self {
-            tiering,
+            tiering: tiering.clone(),
             partition,
             wanted,
             found,

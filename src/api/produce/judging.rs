@@ -87,7 +87,7 @@ impl Request {
         // A pass with unlimited effort leaves a batch only if the schemas are behind, which they are once at most.
         loop {
             if let Schemas::Behind = self.schemas {
-                let caught_up = broker.registry().catch_up(broker).await;
+                let caught_up = broker.registry().catch_up().await;
                 self.schemas = caught_up.map_or_else(Schemas::Unavailable, Schemas::CaughtUp);
                 if self.judge_quickly(broker) {
                     return;

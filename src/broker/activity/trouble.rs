@@ -11,14 +11,14 @@ use security::acl::{
 };
 
 use super::Activity;
-use crate::{broker::refusals::is_ordinary, process::lock, request::Error};
+use crate::{process::lock, request::Error};
 
 impl Activity {
     pub(crate) fn record_refusal(&self, (topic, partition): (&str, i32), err: &Error, now: i64) {
         let code = err.code();
         self.set_last_error(ApiKey::Produce, code.code(), now);
         // A denial is an event of its own.
-        if is_ordinary(err) || matches!(err, Error::Forbidden(_)) {
+        if err.is_ordinary() || matches!(err, Error::Forbidden(_)) {
             return;
         }
         self.record(("batch", topic, code.code()), |client| Kind::RefusedBatch {

@@ -9,9 +9,12 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use coordinator::transaction::{
-    TransactionCoordinator, WriteMarkers,
-    request::{Request, Response},
+use coordinator::{
+    group::GroupCoordinator,
+    transaction::{
+        TransactionCoordinator, WriteMarkers,
+        request::{Request, Response},
+    },
 };
 use network::clock;
 use protocol::{error::ErrorCode, topic_name};
@@ -19,11 +22,11 @@ use replication::partition::{Appended, Error as PartitionError, Partition, marke
 use tokio::{task::JoinSet, time::Instant};
 use tracing::{error, warn};
 
-use super::{remote, runtime::Job};
-use crate::{
-    broker::{Broker, yield_budget::YieldBudget},
-    request::Error,
+use super::{
+    remote,
+    runtime::{Job, Runtime},
 };
+use crate::{host::Host, process::yield_budget::YieldBudget, request::Error};
 
 const LOG: &str = "sordini::coordinator::transaction::markers";
 
@@ -33,27 +36,26 @@ const RETRY: Duration = Duration::from_millis(100);
 /// The interval between warnings that markers cannot be written.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Tells the partitions, and then the coordinator that they have been told. Ends when the broker stops.
-pub(crate) async fn write(broker: Arc<Broker>, job: Job<TransactionCoordinator>) {
-    broker.until_stop(tell_all(&broker, &job)).await;
-}
+type Groups = Arc<Runtime<GroupCoordinator>>;
 
-async fn tell_all(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>) {
-    let timeout = broker.config().groups.offsets_commit_timeout;
+/// Writes the markers of a transaction, and then reports that to its coordinator.
+pub(super) async fn complete(groups: &Groups, job: &Job<TransactionCoordinator>) {
+    let host = groups.host();
+    let timeout = host.config().groups.offsets_commit_timeout;
     while !job.committed(timeout).await {
-        if !still_coordinates(broker, job) {
+        if !still_coordinates(host, job) {
             return;
         }
         tokio::time::sleep(RETRY).await;
     }
-    if tell_partitions(broker, job).await {
-        tell_coordinator(broker, job).await;
+    if write_markers(groups, job).await {
+        report_to_coordinator(host, job).await;
     }
-    broker.transactions().notify();
 }
 
 /// Returns `false` if another coordinator must write the markers.
-async fn tell_partitions(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>) -> bool {
+async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bool {
+    let host = groups.host();
     let WriteMarkers {
         producer,
         commit,
@@ -77,49 +79,49 @@ async fn tell_partitions(broker: &Arc<Broker>, job: &Job<TransactionCoordinator>
     loop {
         let mut written = Vec::with_capacity(left.len());
         let mut failed = Vec::new();
-        let (here, by_node) = by_leader(broker, left);
-        let mut told = JoinSet::new();
+        let (local, by_node) = by_leader(host, left);
+        let mut remote_writes = JoinSet::new();
         for (node, partitions) in by_node {
-            let broker = Arc::clone(broker);
-            told.spawn(async move {
-                let codes = remote::write_marker(&broker, node, &marker, &partitions).await;
+            let groups = Arc::clone(groups);
+            remote_writes.spawn(async move {
+                let codes = remote::write_marker(groups.host(), node, &marker, &partitions).await;
                 (partitions, codes)
             });
         }
-        for (topic, index) in here {
-            match append(broker, &topic, index, &marker) {
+        for (topic, index) in local {
+            match append(groups, &topic, index, &marker) {
                 Ok((partition, appended)) => written.push((topic, index, partition, appended)),
-                Err(err) => match fate(broker, &topic, index, &err) {
-                    Fate::Done => (),
-                    Fate::NotOurs => return false,
-                    Fate::Later => failed.push((topic, index, err)),
+                Err(err) => match consequence(host, &topic, index, &err) {
+                    Consequence::Done => (),
+                    Consequence::Fenced => return false,
+                    Consequence::Retry => failed.push((topic, index, err)),
                 },
             }
             budget.step().await;
         }
-        let deadline = std::time::Instant::now() + broker.config().groups.offsets_commit_timeout;
+        let deadline = std::time::Instant::now() + host.config().groups.offsets_commit_timeout;
         for (topic, index, partition, appended) in written {
             if let Err(err) = partition.committed(&appended, true, deadline).await {
                 failed.push((topic, index, err.into()));
             }
         }
-        while let Some(response) = told.join_next().await {
+        while let Some(response) = remote_writes.join_next().await {
             let (partitions, codes) = response.expect("sending a marker does not panic");
             for ((topic, index), code) in partitions.into_iter().zip(codes) {
                 let Some(err) = Error::of_transaction(code) else {
                     continue;
                 };
-                match fate(broker, &topic, index, &err) {
-                    Fate::Done => (),
-                    Fate::NotOurs => return false,
-                    Fate::Later => failed.push((topic, index, err)),
+                match consequence(host, &topic, index, &err) {
+                    Consequence::Done => (),
+                    Consequence::Fenced => return false,
+                    Consequence::Retry => failed.push((topic, index, err)),
                 }
             }
         }
         let Some((topic, index, err)) = failed.first() else {
             return true;
         };
-        if !still_coordinates(broker, job) {
+        if !still_coordinates(host, job) {
             return false;
         }
         if warn_at <= Instant::now() {
@@ -144,21 +146,21 @@ type Targets = Vec<(Arc<str>, i32)>;
 
 /// Splits the partitions into local ones and remote ones by leader. A partition without a leader counts as local, where the append
 /// reports that there is no leader.
-fn by_leader(broker: &Broker, partitions: Targets) -> (Targets, BTreeMap<i32, Targets>) {
-    let image = broker.image();
-    let mut here = Vec::new();
+fn by_leader(host: &Host, partitions: Targets) -> (Targets, BTreeMap<i32, Targets>) {
+    let image = host.image();
+    let mut local = Vec::new();
     let mut by_node: BTreeMap<i32, Targets> = BTreeMap::new();
     for (topic, index) in partitions {
         let leader = image.partition(&topic, index).map(|known| known.leader);
-        match leader.filter(|leader| 0 <= *leader && *leader != broker.node_id()) {
+        match leader.filter(|leader| 0 <= *leader && *leader != host.node_id()) {
             Some(leader) => by_node.entry(leader).or_default().push((topic, index)),
-            None => here.push((topic, index)),
+            None => local.push((topic, index)),
         }
     }
-    (here, by_node)
+    (local, by_node)
 }
 
-async fn tell_coordinator(broker: &Broker, job: &Job<TransactionCoordinator>) {
+async fn report_to_coordinator(host: &Host, job: &Job<TransactionCoordinator>) {
     let index = job.partition.name().index;
     let mut new_id = None;
     loop {
@@ -167,25 +169,20 @@ async fn tell_coordinator(broker: &Broker, job: &Job<TransactionCoordinator>) {
             producer: job.task.producer,
             new_id,
         };
-        match broker
-            .transactions()
-            .runtime()
-            .call_partition(index, request)
-            .await
-        {
+        match job.runtime.call_partition(index, request).await {
             Ok(Response::Done) => return,
-            Ok(Response::NeedsId) if new_id.is_none() => match broker.next_producer_id().await {
+            Ok(Response::NeedsId) if new_id.is_none() => match host.next_producer_id().await {
                 Ok(id) => new_id = Some(id),
-                Err(_) if !still_coordinates(broker, job) => return,
+                Err(_) if !still_coordinates(host, job) => return,
                 Err(_) => tokio::time::sleep(RETRY).await,
             },
             Ok(other) => {
                 error!(target: LOG, ?other, "unexpected answer of the transaction coordinator");
                 return;
             }
-            // Another broker is told of it when it has read that the markers are to be written.
+            // The next coordinator finds the `Prepare` record, and starts this task again.
             Err(ErrorCode::NotCoordinator | ErrorCode::InvalidTxnState) => return,
-            Err(_) if !still_coordinates(broker, job) => return,
+            Err(_) if !still_coordinates(host, job) => return,
             Err(_) => tokio::time::sleep(RETRY).await,
         }
     }
@@ -193,43 +190,47 @@ async fn tell_coordinator(broker: &Broker, job: &Job<TransactionCoordinator>) {
 
 /// Writes one marker, as the leader of the partition.
 pub(crate) fn append(
-    broker: &Broker,
+    groups: &Groups,
     topic: &str,
     index: i32,
     marker: &Marker,
 ) -> Result<(Arc<Partition>, Appended), Error> {
     // Offsets that groups have committed in the transaction must commit or abort together with its records.
     if topic == topic_name::OFFSETS {
-        return broker.groups().end_transaction(index, marker);
+        return groups.end_transaction(index, marker);
     }
-    let partition = broker.partition(topic, index)?;
+    let partition = groups.host().partition(topic, index)?;
     let appended = partition.append_marker(marker, clock::now())?;
     Ok((partition, appended))
 }
 
 /// The consequence of a failure to write a marker.
-enum Fate {
+enum Consequence {
     /// No marker is needed: the transaction has ended there, or the partition is gone.
     Done,
-    Later,
-    /// A later coordinator has been here.
-    NotOurs,
+    Retry,
+    /// A later coordinator has written to the partition.
+    Fenced,
 }
 
-fn fate(broker: &Broker, topic: &str, index: i32, err: &Error) -> Fate {
+fn consequence(host: &Host, topic: &str, index: i32, err: &Error) -> Consequence {
     use storage::error::Error as S;
     match err {
-        Error::Partition(PartitionError::Storage(S::CoordinatorFenced { .. })) => Fate::NotOurs,
+        Error::Partition(PartitionError::Storage(S::CoordinatorFenced { .. })) => {
+            Consequence::Fenced
+        }
         // Another writer, such as an administrator, has ended the transaction here, and the next one too.
-        Error::Partition(PartitionError::Storage(S::InvalidProducerEpoch { .. })) => Fate::Done,
-        Error::Transaction(ErrorCode::TransactionCoordinatorFenced, _) => Fate::NotOurs,
-        Error::Transaction(ErrorCode::InvalidProducerEpoch, _) => Fate::Done,
-        _ if broker.image().partition(topic, index).is_none() => Fate::Done,
-        _ => Fate::Later,
+        Error::Partition(PartitionError::Storage(S::InvalidProducerEpoch { .. })) => {
+            Consequence::Done
+        }
+        Error::Transaction(ErrorCode::TransactionCoordinatorFenced, _) => Consequence::Fenced,
+        Error::Transaction(ErrorCode::InvalidProducerEpoch, _) => Consequence::Done,
+        _ if host.image().partition(topic, index).is_none() => Consequence::Done,
+        _ => Consequence::Retry,
     }
 }
 
-fn still_coordinates(broker: &Broker, job: &Job<TransactionCoordinator>) -> bool {
+fn still_coordinates(host: &Host, job: &Job<TransactionCoordinator>) -> bool {
     let leadership = job.partition.leadership();
-    leadership.leader == broker.node_id() && leadership.leader_epoch == job.leader_epoch
+    leadership.leader == host.node_id() && leadership.leader_epoch == job.leader_epoch
 }

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use coordinator::group::ResolveExpressions;
+use coordinator::group::{GroupCoordinator, ResolveExpressions};
 use tokio::{sync::Semaphore, task};
 use tracing::error;
 
-use crate::broker::Broker;
+use super::runtime::Runtime;
 
 const LOG: &str = "sordini::coordinator::group::expressions";
 
 /// Limits the matching to `group.coordinator.background.threads` threads.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct RegexResolver(Arc<Semaphore>);
 
 impl RegexResolver {
@@ -36,16 +36,17 @@ impl RegexResolver {
             )
             .ok()
     }
-}
 
-/// Resolves a group's regular expressions, and passes the result to the coordinator of partition `index`. Ends at shutdown.
-pub(crate) async fn resolve(broker: Arc<Broker>, index: i32, task: ResolveExpressions) {
-    let resolve_and_tell = async {
-        // If the task fails, the coordinator starts it again after a timeout. If the coordinator cannot take the result, for example
-        // because this broker no longer leads the partition, nothing waits for it.
-        if let Some(resolution) = broker.regex_resolver().run(move || task.run()).await {
-            let _ = broker.groups().call_groups(index, resolution).await;
+    /// Resolves a group's regular expressions, and passes the result to the coordinator of partition `index`.
+    pub(super) async fn resolve(
+        self,
+        groups: Arc<Runtime<GroupCoordinator>>,
+        index: i32,
+        task: ResolveExpressions,
+    ) {
+        // After a failure the coordinator starts the task again. If it no longer leads the partition, nothing waits for the result.
+        if let Some(resolution) = self.run(move || task.run()).await {
+            let _ = groups.call_groups(index, resolution).await;
         }
-    };
-    broker.until_stop(resolve_and_tell).await;
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! After a failure the caller looks up the leader again and retries.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc};
 
 use coordinator::{
     Producer,
@@ -12,31 +12,26 @@ use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, ProducerId, TopicName, TransactionalId, WriteTxnMarkersResponse,
     add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
 };
-use network::peer;
 use protocol::{
-    ApiKey, codec,
     error::ErrorCode,
     messages::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest},
-    versions,
 };
 use replication::partition::marker::Marker;
 
-use crate::broker::Broker;
-
-/// The timeout of a request to another broker.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// First version in which TRANSACTION_ABORTABLE is told.
-const ADD_PARTITIONS: i16 = 5;
+use crate::host::{
+    Host,
+    leader::Leader,
+    router::{Route, check},
+};
 
 /// Sends a marker to the broker that leads these partitions. Returns the error code of each.
 pub(super) async fn write_marker(
-    broker: &Broker,
+    host: &Host,
     node: i32,
     marker: &Marker,
     partitions: &[(Arc<str>, i32)],
 ) -> Vec<i16> {
-    let response = match send_marker(broker, node, marker, partitions).await {
+    let response = match send_marker(host, node, marker, partitions).await {
         Ok(response) => response,
         Err(code) => return vec![code.code(); partitions.len()],
     };
@@ -47,16 +42,16 @@ pub(super) async fn write_marker(
             codes.insert(key, partition.error_code);
         }
     }
-    let unsaid = ErrorCode::UnknownServerError.code();
+    let missing = ErrorCode::UnknownServerError.code();
     let code_of = |(topic, index): &(Arc<str>, i32)| codes.get(&(&**topic, *index)).copied();
     partitions
         .iter()
-        .map(|partition| code_of(partition).unwrap_or(unsaid))
+        .map(|partition| code_of(partition).unwrap_or(missing))
         .collect()
 }
 
 async fn send_marker(
-    broker: &Broker,
+    host: &Host,
     node: i32,
     marker: &Marker,
     partitions: &[(Arc<str>, i32)],
@@ -81,35 +76,13 @@ async fn send_marker(
             transaction_version: i8::try_from(marker.transaction_version).unwrap_or(0),
         }],
     };
-    let address = broker
-        .address_of(node)
-        .ok_or(ErrorCode::BrokerNotAvailable)?;
-    let sent = async {
-        let mut peer = broker.peers().take(&address, REQUEST_TIMEOUT).await?;
-        let version =
-            peer.version_within(ApiKey::WriteTxnMarkers, WriteTxnMarkersRequest::VERSIONS)?;
-        let Ok(body) = request.encode(version) else {
-            return Ok(None);
-        };
-        let response = peer.call_written(ApiKey::WriteTxnMarkers, version, &body, REQUEST_TIMEOUT);
-        let response = response.await?;
-        broker.peers().keep(peer);
-        Ok::<_, peer::Error>(Some((response, version)))
-    };
-    let (response, version) = sent
-        .await
-        .map_err(|_| ErrorCode::NetworkException)?
-        .ok_or(ErrorCode::UnknownServerError)?;
-    let known = versions::in_codec(ApiKey::WriteTxnMarkers, version);
-    let decoded = codec::decode(response, known);
-    decoded.map_err(|_| ErrorCode::UnknownServerError)
+    Ok(host.router().call(Route::Broker(node), &request).await?)
 }
 
 /// Calls the remote coordinator of a transactional id to add partitions to its transaction, or only to verify that they are part of
 /// it.
 pub(super) async fn add_partitions(
-    broker: &Broker,
-    node: i32,
+    coordinator: &Leader<'_>,
     transactional_id: &str,
     producer: Producer,
     partitions: &Partitions,
@@ -127,15 +100,8 @@ pub(super) async fn add_partitions(
         .with_verify_only(verify_only)
         .with_topics(topics.collect());
     let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
-    let address = broker
-        .address_of(node)
-        .ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    let response = broker
-        .peers()
-        .call(&address, ADD_PARTITIONS, &request, REQUEST_TIMEOUT)
-        .await
-        .map_err(|_| ErrorCode::NetworkException)?;
-    refused(response.error_code)?;
+    let response = coordinator.call(&request).await?;
+    check(response.error_code)?;
     let mut missing = Partitions::new();
     let results = response.results_by_transaction.iter();
     for topic in results.flat_map(|transaction| &transaction.topic_results) {
@@ -145,16 +111,9 @@ pub(super) async fn add_partitions(
                     let indexes = missing.entry(Arc::from(&**topic.name)).or_default();
                     indexes.insert(partition.partition_index);
                 }
-                _ => refused(partition.partition_error_code)?,
+                _ => check(partition.partition_error_code)?,
             }
         }
     }
     Ok(Response::Missing(missing))
-}
-
-fn refused(code: i16) -> Result<(), ErrorCode> {
-    match ErrorCode::try_from_code(code) {
-        None if code == 0 => Ok(()),
-        code => Err(code.unwrap_or(ErrorCode::UnknownServerError)),
-    }
 }

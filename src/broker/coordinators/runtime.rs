@@ -25,7 +25,6 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use config::Config;
 use coordinator::{
     Effects, Env, Machine, Origin, Outcome, Producer, Ticket,
     batches::{DECOMPRESSED_MAX, batch_of},
@@ -35,7 +34,6 @@ use protocol::{compression::Compression, error::ErrorCode};
 use replication::{
     cluster::ClusterImage,
     partition::{Appended, Partition, marker::Marker},
-    partitions::Partitions,
 };
 use storage::producers::{self, Standing};
 use tokio::sync::{Notify, oneshot};
@@ -43,6 +41,7 @@ use tracing::{error, warn};
 use uuid::Uuid;
 
 use crate::{
+    host::{Host, leader::Leader},
     process::{lock, log_throttle::LogThrottle},
     request::Error as ApiError,
 };
@@ -61,17 +60,9 @@ const RECORD_SHOWN_MAX: usize = 200;
 /// The value of `wake_at` while no shard has a deadline.
 const NEVER: i64 = i64::MAX;
 
-/// The parts of the broker that a runtime and its machines use.
-pub(crate) struct Host {
-    pub(crate) node_id: i32,
-    pub(crate) partitions: Arc<Partitions>,
-    pub(crate) config: Arc<ArcSwap<Config>>,
-    pub(crate) image: Box<dyn Fn() -> Arc<ClusterImage> + Send + Sync>,
-}
-
 pub(crate) struct Runtime<M: Machine> {
     topic: &'static str,
-    host: Host,
+    host: Arc<Host>,
     /// Creates the state machine of a partition, before any replay.
     empty: Box<dyn Fn() -> M + Send + Sync>,
     /// Starts a task that a machine has requested.
@@ -86,6 +77,7 @@ pub(crate) struct Runtime<M: Machine> {
 
 /// A task that a state machine has requested. It runs outside the shard's lock.
 pub(crate) struct Job<M: Machine> {
+    pub(crate) runtime: Arc<Runtime<M>>,
     /// The machine's partition.
     pub(crate) partition: Arc<Partition>,
     /// The epoch in which this broker leads the partition.
@@ -155,11 +147,11 @@ impl<M: Machine> Runtime<M> {
     /// The runtime has no shards until the first [`Runtime::follow`].
     pub(crate) fn new(
         topic: &'static str,
-        host: Host,
+        host: Arc<Host>,
         empty: impl Fn() -> M + Send + Sync + 'static,
         begin: impl Fn(Job<M>) + Send + Sync + 'static,
-    ) -> Self {
-        Self {
+    ) -> Arc<Self> {
+        Arc::new(Self {
             topic,
             host,
             empty: Box::new(empty),
@@ -168,12 +160,21 @@ impl<M: Machine> Runtime<M> {
             wake_at: AtomicI64::new(NEVER),
             sooner: Notify::new(),
             log_throttle: LogThrottle::default(),
-        }
+        })
+    }
+
+    pub(crate) fn host(&self) -> &Host {
+        &self.host
+    }
+
+    /// The leader of the partition that owns `key`.
+    pub(crate) fn leader_of(&self, key: &str) -> Option<Leader<'_>> {
+        self.host.leader(self.topic, self.partition_of(key)?).ok()
     }
 
     /// The partition that owns `key`, a group id or a transactional id. `None` while the topic does not exist.
     pub(crate) fn partition_of(&self, key: &str) -> Option<i32> {
-        let image = (self.host.image)();
+        let image = self.host.image();
         let count = image.topic(self.topic)?.partitions.len();
         Some(partition_of(key, i32::try_from(count).ok()?))
     }
@@ -210,7 +211,7 @@ impl<M: Machine> Runtime<M> {
         if let Some(appended) = given.after.filter(|_| given.response.is_ok())
             && !shard.partition.is_committed(&appended, true)
         {
-            let timeout = self.host.config.load().groups.offsets_commit_timeout;
+            let timeout = self.host.config().groups.offsets_commit_timeout;
             let deadline = Instant::now() + timeout;
             let committed = shard.partition.committed(&appended, true, deadline).await;
             committed.map_err(|err| code_of(ApiError::from(err).code()))?;
@@ -351,7 +352,7 @@ impl<M: Machine> Runtime<M> {
     }
 
     /// Returns whether there may be more to do. Requests can lock the shard between two calls.
-    fn tick(&self, shard: &Shard<M>, active: &mut Active<M>) -> bool {
+    fn tick(self: &Arc<Self>, shard: &Shard<M>, active: &mut Active<M>) -> bool {
         for _ in 0..TICKS_MAX {
             let Some(effects) = self.with_env(shard, |env| active.machine.tick(env)) else {
                 return false;
@@ -401,9 +402,9 @@ impl<M: Machine> Runtime<M> {
         let led = topic
             .partitions
             .iter()
-            .filter(|(_, info)| info.leader == self.host.node_id);
+            .filter(|(_, info)| info.leader == self.host.node_id());
         let found = led.filter_map(|(&index, info)| {
-            let partition = self.host.partitions.partition(self.topic, index).ok()?;
+            let partition = self.host.partition(self.topic, index).ok()?;
             Some((index, (partition, info.leader_epoch)))
         });
         found.collect()
@@ -428,12 +429,12 @@ impl<M: Machine> Runtime<M> {
     }
 
     /// Appends and replays the records, sends the responses, and starts the tasks.
-    fn carry_out(&self, shard: &Shard<M>, active: &mut Active<M>, effects: Effects<M>) {
+    fn carry_out(self: &Arc<Self>, shard: &Shard<M>, active: &mut Active<M>, effects: Effects<M>) {
         self.carry_out_in(shard, active, effects, Standing::Unverified);
     }
 
     fn carry_out_in(
-        &self,
+        self: &Arc<Self>,
         shard: &Shard<M>,
         active: &mut Active<M>,
         effects: Effects<M>,
@@ -476,6 +477,7 @@ impl<M: Machine> Runtime<M> {
         }
         for task in tasks.into_iter().filter(|_| written.is_ok()) {
             (self.begin)(Job {
+                runtime: Arc::clone(self),
                 partition: Arc::clone(&shard.partition),
                 leader_epoch: shard.leader_epoch,
                 after: active.newest.clone(),
@@ -493,7 +495,7 @@ impl<M: Machine> Runtime<M> {
     ) -> Result<Appended, ErrorCode> {
         let now = clock::now();
         let partition = &shard.partition;
-        let compression = M::compression(&self.host.config.load());
+        let compression = M::compression(&self.host.config());
         let bytes_max = self.records_bytes_max(shard);
         let batch = batch_of::<M>(records, producer, compression, bytes_max, now);
         // The records may exceed a limit of the batch format, or `max.message.bytes`.
@@ -527,7 +529,7 @@ impl<M: Machine> Runtime<M> {
     /// The size limit for the keys and values of one append.
     fn records_bytes_max(&self, shard: &Shard<M>) -> usize {
         let batch_bytes = shard.partition.max_message_bytes();
-        match M::compression(&self.host.config.load()) {
+        match M::compression(&self.host.config()) {
             Compression::None => batch_bytes,
             // The compressed size is known only after compression.
             _ => batch_bytes
@@ -569,8 +571,8 @@ impl<M: Machine> Runtime<M> {
         work(&mut Env {
             now: clock::now(),
             steady_now: clock::steady_now(),
-            image: &(self.host.image)(),
-            config: &self.host.config.load(),
+            image: &self.host.image(),
+            config: &self.host.config(),
             records_bytes_max: self.records_bytes_max(shard),
             new_id: &mut Uuid::new_v4,
         })

@@ -2,42 +2,45 @@
 
 use std::{sync::Arc, time::Duration};
 
-use coordinator::transaction::{
-    TransactionCoordinator,
-    request::{Request, Response},
+use coordinator::{
+    group::GroupCoordinator,
+    transaction::{
+        TransactionCoordinator,
+        request::{Request, Response},
+    },
 };
-use network::clock;
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, topic_name};
 use tokio::{sync::Notify, time::Instant};
 
-use super::runtime::Runtime;
-use crate::broker::Contact;
+use super::{markers, runtime::Runtime};
+use crate::host::Host;
 
 /// The handlers' interface to the transaction coordinator on this broker.
 #[derive(Debug)]
 pub(crate) struct Transactions {
     runtime: Arc<Runtime<TransactionCoordinator>>,
     /// Notified when all markers of a transaction have been written.
-    completed: Notify,
-    contact: Arc<Contact>,
+    completed: Arc<Notify>,
 }
 
 impl Transactions {
-    pub(crate) fn new(runtime: Runtime<TransactionCoordinator>, contact: Arc<Contact>) -> Self {
-        Self {
-            contact,
-            runtime: Arc::new(runtime),
-            completed: Notify::new(),
-        }
+    pub(crate) fn new(host: &Arc<Host>, groups: &Arc<Runtime<GroupCoordinator>>) -> Self {
+        let completed = Arc::new(Notify::new());
+        let (groups, notify) = (Arc::clone(groups), Arc::clone(&completed));
+        let begin = move |job| {
+            let (writer, completed) = (Arc::clone(&groups), Arc::clone(&notify));
+            groups.host().spawn(async move {
+                markers::complete(&writer, &job).await;
+                completed.notify_waiters();
+            });
+        };
+        let empty = TransactionCoordinator::default;
+        let runtime = Runtime::new(topic_name::TRANSACTIONS, Arc::clone(host), empty, begin);
+        Self { runtime, completed }
     }
 
     pub(crate) fn runtime(&self) -> &Arc<Runtime<TransactionCoordinator>> {
         &self.runtime
-    }
-
-    /// Wakes the requests that wait for the end of a transaction.
-    pub(super) fn notify(&self) {
-        self.completed.notify_waiters();
     }
 
     pub(crate) async fn call(
@@ -50,7 +53,7 @@ impl Transactions {
         }
         match self.runtime.call(transactional_id, request).await {
             // This broker is cut off from the controllers. The producer would retry here forever, and never find its new coordinator.
-            Err(ErrorCode::ConcurrentTransactions) if self.contact.is_lost(clock::steady_now()) => {
+            Err(ErrorCode::ConcurrentTransactions) if self.runtime.host().is_cut_off() => {
                 Err(ErrorCode::CoordinatorNotAvailable)
             }
             response => response,

@@ -19,10 +19,9 @@ use coordinator::{
         state::{BUMPING, Partitions},
     },
 };
-use protocol::{error::ErrorCode, topic_name};
+use protocol::error::ErrorCode;
 
-use super::remote;
-use crate::broker::Broker;
+use super::{remote, transactions::Transactions};
 
 /// The transaction features that a client supports, by the version of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +57,7 @@ impl Client {
 ///
 /// `look` notes the [`storage::producers::Standing`] in the partitions, and returns whether it is another than before.
 pub(crate) async fn verify(
-    broker: &Broker,
+    transactions: &Transactions,
     client: Client,
     transactional_id: &str,
     producer: Producer,
@@ -70,13 +69,13 @@ pub(crate) async fn verify(
         Client::Abortable | Client::Adding => ErrorCode::TransactionAbortable,
     };
     let response = loop {
-        let response = match remote_coordinator(broker, transactional_id) {
-            Some(node) => {
+        let coordinator = transactions.runtime().leader_of(transactional_id);
+        let response = match coordinator.filter(|it| !it.is_local()) {
+            Some(coordinator) => {
                 look();
                 let verify_only = !client.bumps();
                 remote::add_partitions(
-                    broker,
-                    node,
+                    &coordinator,
                     transactional_id,
                     producer,
                     partitions,
@@ -86,7 +85,7 @@ pub(crate) async fn verify(
             }
             None => {
                 call_local(
-                    broker,
+                    transactions,
                     client,
                     transactional_id,
                     producer,
@@ -113,19 +112,8 @@ pub(crate) async fn verify(
     }
 }
 
-/// The broker that coordinates the transaction, if it is not this one.
-fn remote_coordinator(broker: &Broker, transactional_id: &str) -> Option<i32> {
-    let index = broker
-        .transactions()
-        .runtime()
-        .partition_of(transactional_id)?;
-    let image = broker.image();
-    let leader = image.partition(topic_name::TRANSACTIONS, index)?.leader;
-    (0 <= leader && leader != broker.node_id()).then_some(leader)
-}
-
 async fn call_local(
-    broker: &Broker,
+    transactions: &Transactions,
     client: Client,
     transactional_id: &str,
     producer: Producer,
@@ -142,7 +130,12 @@ async fn call_local(
                 partitions,
                 client_version: BUMPING,
             };
-            let timeout = broker.config().transactions.add_partitions_retry_max;
+            let timeout = transactions
+                .runtime()
+                .host()
+                .config()
+                .transactions
+                .add_partitions_retry_max;
             (request, timeout)
         }
         Client::First | Client::Abortable => {
@@ -154,7 +147,6 @@ async fn call_local(
             (request, Duration::ZERO)
         }
     };
-    let transactions = broker.transactions();
     transactions
         .call_with_retries(&transactional_id, request, timeout, look)
         .await

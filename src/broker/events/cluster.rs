@@ -8,7 +8,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use console::reports::events::{Kind, Partitions};
 use replication::cluster::{ClusterImage, NO_LEADER, Topic};
 
-use crate::broker::Broker;
+use super::Events;
+use crate::host::Host;
 
 /// The most partitions that an event names.
 const NAMED_MAX: usize = 20;
@@ -21,26 +22,30 @@ struct Changes {
     isrs: BTreeMap<(Vec<i32>, Vec<i32>), Partitions>,
 }
 
-impl Broker {
-    pub(in crate::broker) fn record_changes(&self, before: &ClusterImage, after: &ClusterImage) {
+impl Events {
+    pub(crate) fn record_changes(&self, host: &Host, before: &ClusterImage, after: &ClusterImage) {
         // Until a starting broker sees its own registration, it replays changes of the past.
-        let own = before.brokers.get(&self.node_id);
-        if own.is_none_or(|own| own.epoch != self.epoch()) {
+        let own = before.brokers.get(&host.node_id());
+        if own.is_none_or(|own| own.epoch != host.epoch()) {
             return;
         }
-        for (&node, broker) in after.brokers.iter().filter(|(id, _)| **id != self.node_id) {
+        for (&node, broker) in after
+            .brokers
+            .iter()
+            .filter(|(id, _)| **id != host.node_id())
+        {
             let is_fenced = broker.fenced;
             if before.brokers.get(&node).is_none_or(|it| it.fenced) != is_fenced {
-                self.events.record(Kind::Fencing { node, is_fenced });
+                self.record(Kind::Fencing { node, is_fenced });
             }
         }
         let mut changes = Changes::default();
         for topic in after.topics_changed_since(before) {
             if let Some(old) = before.topic_by_id(topic.id) {
-                changes.add(self.node_id, old, topic);
+                changes.add(host.node_id(), old, topic);
             }
         }
-        changes.kinds().for_each(|kind| self.events.record(kind));
+        changes.kinds().for_each(|kind| self.record(kind));
     }
 }
 

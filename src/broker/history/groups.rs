@@ -10,11 +10,9 @@ use coordinator::group::stats::GroupView;
 
 use super::Sample;
 use crate::{
-    broker::{
-        Broker,
-        lag::{self, Ends, Remote},
-    },
+    broker::lag::{self, Ends, Remote},
     process::lock,
+    services::Services,
 };
 
 /// The factor by which each sample reduces the weight of earlier intervals in the rates. The weight halves in half a minute.
@@ -62,10 +60,10 @@ struct Lagging {
 }
 
 /// Samples the groups that this broker coordinates. Blocks until other brokers respond.
-pub(super) fn sample(broker: &Arc<Broker>, now: i64) {
-    let (view, _) = lag::view(broker);
-    let ends = Ends::of(&view, broker, &Remote::for_console());
-    let mut known = lock(&broker.history().progress);
+pub(super) fn sample(services: &Services, now: i64) {
+    let (view, _) = lag::view(&services.groups);
+    let ends = Ends::of(&view, &services.host, &Remote::for_console());
+    let mut known = lock(&services.history.progress);
     let groups = view.groups.iter().filter(|it| !it.topics.is_empty());
     let mut samples = Vec::new();
     for group in groups {
@@ -74,7 +72,7 @@ pub(super) fn sample(broker: &Arc<Broker>, now: i64) {
     }
     known.retain(|_, progress| progress.sampled_ms == now);
     drop(known);
-    broker.history().groups.record(now, samples);
+    services.history.groups.record(now, samples);
 }
 
 impl Progress {

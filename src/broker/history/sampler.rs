@@ -7,9 +7,9 @@ use console::reports::history::{
     REQUESTS, SIZE, disk_used,
 };
 
-use super::Sample;
+use super::{History, Sample};
 use crate::{
-    broker::Broker,
+    host::Host,
     metrics::{Totals, Traffic, Usage, Window},
     process::lock,
 };
@@ -38,21 +38,40 @@ impl Sampler {
     }
 
     /// Blocks on the file system.
-    pub(super) fn sample(&mut self, broker: &Broker, now: i64) {
+    pub(super) fn sample(
+        &mut self,
+        host: &Host,
+        history: &History,
+        connection_count: usize,
+        now: i64,
+    ) {
         let at = Instant::now();
         let seconds = at.duration_since(self.at).as_secs_f64();
-        let sizes = broker.topic_sizes();
-        self.sample_node(broker, now, seconds, sizes.values().sum());
-        self.sample_topics(broker, now, seconds, sizes);
+        let sizes = host.topic_sizes();
+        self.sample_node(
+            host,
+            history,
+            now,
+            seconds,
+            (connection_count, sizes.values().sum()),
+        );
+        self.sample_topics(host, history, now, seconds, sizes);
         (self.at, self.is_first) = (at, false);
     }
 
-    fn sample_node(&mut self, broker: &Broker, now: i64, seconds: f64, size: u64) {
-        let (totals, usage) = (broker.metrics().totals(), Usage::of_process());
+    fn sample_node(
+        &mut self,
+        host: &Host,
+        history: &History,
+        now: i64,
+        seconds: f64,
+        (connection_count, size): (usize, u64),
+    ) {
+        let (totals, usage) = (host.metrics().totals(), Usage::of_process());
         let rate = |of: fn(&Totals) -> u64| per_second(of(&self.totals), of(&totals), seconds);
         let cpu = self.usage.zip(usage);
         let cpu = cpu.map(|(before, after)| after.cpu_seconds - before.cpu_seconds);
-        let p99 = broker.metrics().produce_p99(&mut self.produce_times);
+        let p99 = host.metrics().produce_p99(&mut self.produce_times);
         let values = [
             (BYTES_IN, rate(|it| it.traffic.bytes_in)),
             (BYTES_OUT, rate(|it| it.traffic.bytes_out)),
@@ -65,11 +84,11 @@ impl Sampler {
             ),
             (CPU, cpu.map_or(f64::NAN, |cpu| 100.0 * cpu / seconds)),
             (MEMORY, usage.map_or(f64::NAN, |it| it.resident_bytes)),
-            (CONNECTIONS, broker.connections().count() as f64),
+            (CONNECTIONS, connection_count as f64),
             (SIZE, size as f64),
         ];
         (self.totals, self.usage) = (totals, usage);
-        let disks = broker.partitions().directories().iter().filter_map(|it| {
+        let disks = host.partitions().directories().iter().filter_map(|it| {
             let space = it.space().ok()?;
             let metric = disk_used(&it.path().to_string_lossy());
             Some((metric, space.total.saturating_sub(space.usable)))
@@ -77,7 +96,7 @@ impl Sampler {
         // Collect before taking the lock, because a disk may hang.
         let disks: Vec<(String, u64)> = disks.collect();
 
-        let mut rings = lock(&broker.history().node);
+        let mut rings = lock(&history.node);
         rings.advance(now);
         for (metric, value) in values {
             rings.set(metric, value);
@@ -89,7 +108,8 @@ impl Sampler {
 
     fn sample_topics(
         &mut self,
-        broker: &Broker,
+        host: &Host,
+        history: &History,
         now: i64,
         seconds: f64,
         sizes: HashMap<Arc<str>, u64>,
@@ -97,10 +117,10 @@ impl Sampler {
         if self.topics.keys().any(|topic| !sizes.contains_key(topic)) {
             self.topics.retain(|topic, _| sizes.contains_key(topic));
             // Otherwise the old counts would appear as traffic if the topic returns.
-            (broker.metrics()).retain_topics(|topic| sizes.contains_key(topic));
+            (host.metrics()).retain_topics(|topic| sizes.contains_key(topic));
         }
         let samples = sizes.into_iter().map(|(name, size)| {
-            let traffic = broker.metrics().traffic(&name);
+            let traffic = host.metrics().traffic(&name);
             let (before, size_before) = self.topics.get(&name).copied().unwrap_or_default();
             if (traffic, size) != (before, size_before) {
                 self.topics.insert(Arc::clone(&name), (traffic, size));
@@ -123,7 +143,7 @@ impl Sampler {
                 ],
             }
         });
-        broker.history().topics.record(now, samples);
+        history.topics.record(now, samples);
     }
 }
 

@@ -10,9 +10,9 @@ use std::{
 
 use tokio::runtime::Handle;
 
-use crate::broker::{
-    Broker,
-    share::{lag, session::Place},
+use crate::{
+    broker::share::{lag, session::Place},
+    host::Host,
 };
 
 /// The timeout for leaders if this broker is in the ISR of each partition. It is short, because a frozen broker delays every scrape until
@@ -47,20 +47,16 @@ impl Remote {
     /// Requests the offsets from the leaders: a follower learns the high watermark only with its next fetch, and a consumer may have
     /// committed it by then. If a leader does not respond, a replica of the ISR on this broker stands in. Without one the partition has
     /// `None`. The result is in the order of `places`.
-    pub(super) fn extents(
-        &self,
-        broker: &Arc<Broker>,
-        places: &[Place],
-    ) -> Vec<Option<Range<i64>>> {
+    pub(super) fn extents(&self, host: &Arc<Host>, places: &[Place]) -> Vec<Option<Range<i64>>> {
         let (mut extents, mut remote) = (Vec::with_capacity(places.len()), Vec::new());
         for of_topic in places.chunk_by(|a, b| a.topic_id == b.topic_id) {
-            let topic = broker.partitions().topic_by_id(of_topic[0].topic_id);
+            let topic = host.partitions().topic_by_id(of_topic[0].topic_id);
             for place in of_topic {
                 let (mut extent, mut is_led) = (None, false);
                 if let Some(partition) = topic.as_ref().and_then(|it| it.get(place.index).ok()) {
                     let leadership = partition.leadership();
-                    is_led = leadership.leader == broker.node_id();
-                    if leadership.isr.contains(&broker.node_id()) {
+                    is_led = leadership.leader == host.node_id();
+                    if leadership.isr.contains(&host.node_id()) {
                         extent = Some(lag::extent(&partition));
                     }
                 }
@@ -75,9 +71,9 @@ impl Remote {
             };
             let (sender, response) = mpsc::channel();
             let wanted: BTreeSet<_> = remote.iter().map(|&at| places[at]).collect();
-            let broker = Arc::clone(broker);
+            let host = Arc::clone(host);
             self.runtime
-                .spawn(async move { sender.send(lag::extents(&broker, wanted, timeout).await) });
+                .spawn(async move { sender.send(lag::extents(&host, wanted, timeout).await) });
             let found = response.recv_timeout(2 * timeout).unwrap_or_default();
             for at in remote {
                 if let Some(extent) = found.get(&places[at]) {

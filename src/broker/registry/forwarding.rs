@@ -1,59 +1,35 @@
 //! The forwarding of a request to the leader, over the listener between brokers.
 
 use hyper::http::{self, header};
-use protocol::{
-    ApiKey,
-    between_brokers::{SchemaRegistryRequest, SchemaRegistryResponse, VERSION},
-    error::ErrorCode,
-};
+use protocol::{between_brokers::SchemaRegistryRequest, error::ErrorCode};
 use registry::rest;
 
-use super::{
-    Call, FORWARDING_FAILED, Response, unavailable,
-    writing::{Failure, WRITE_TIMEOUT},
-};
-use crate::broker::{Broker, own_client::Target};
+use super::{Call, FORWARDING_FAILED, Response, unavailable, writing::Failure};
+use crate::host::{Host, leader::Leader, router::check};
 
 /// The error code of a leader without `sordini.registry.listener`.
 pub(super) const REGISTRY_IS_OFF: ErrorCode = ErrorCode::InvalidConfig;
 
-pub(super) async fn forward(
-    broker: &Broker,
-    target: &Target,
-    call: &Call,
-) -> Result<Response, Failure> {
-    let address = broker.address_of(target.leader);
-    let address = address.ok_or(ErrorCode::LeaderNotAvailable)?;
-    let body = request(call).encode(VERSION);
-    let body = body.or(Err(ErrorCode::MessageTooLarge))?;
-    let mut peer = tokio::select! {
-        peer = broker.peers().take(&address, WRITE_TIMEOUT) => peer.or(Err(ErrorCode::NetworkException))?,
-        () = target.replaced(broker) => return Err(ErrorCode::NotLeaderOrFollower.into()),
+pub(super) async fn forward(leader: &Leader<'_>, call: &Call) -> Result<Response, Failure> {
+    let response = match leader.call(&request(call)).await {
+        Ok(response) => response,
+        Err(err) if err.was_sent => return Err(uncertain(leader, &err)),
+        Err(err) => return Err(Failure::NotAppended(err.into())),
     };
-    let exchange = peer.call_written(ApiKey::SchemaRegistry, VERSION, &body, WRITE_TIMEOUT);
-    let response = tokio::select! {
-        response = exchange => response.map_err(|err| uncertain(target, &err))?,
-        () = target.replaced(broker) => return Err(uncertain(target, &"it no longer leads")),
-    };
-    broker.peers().keep(peer);
-    let response = SchemaRegistryResponse::decode(response, VERSION);
-    let response = response.map_err(|err| uncertain(target, &err))?;
-    if let Some(code) = ErrorCode::try_from_code(response.error_code) {
-        return Err(code.into());
-    }
+    check(response.error_code)?;
     http::Response::builder()
         .status(response.status)
         .header(header::CONTENT_TYPE, response.content_type.as_str())
         .body(response.body)
-        .map_err(|err| uncertain(target, &err))
+        .map_err(|err| uncertain(leader, &err))
 }
 
 /// The error for a leader's refusal that another attempt would not change.
-pub(super) fn refused(broker: &Broker, code: ErrorCode) -> rest::Error {
+pub(super) fn refused(host: &Host, code: ErrorCode) -> rest::Error {
     if code != REGISTRY_IS_OFF {
-        return unavailable(broker, code);
+        return unavailable(host, code);
     }
-    let topic = &broker.fixed_config().registry.topic;
+    let topic = &host.fixed_config().registry.topic;
     let why = format!(
         "The broker that leads {topic}-0 has no sordini.registry.listener. Every broker needs this setting."
     );
@@ -73,10 +49,10 @@ fn request(call: &Call) -> SchemaRegistryRequest {
     }
 }
 
-fn uncertain(target: &Target, why: &dyn std::fmt::Display) -> Failure {
+fn uncertain(leader: &Leader<'_>, why: &dyn std::fmt::Display) -> Failure {
     let why = format!(
         "Broker {} has not responded to the forwarded request: {why}",
-        target.leader
+        leader.id
     );
     Failure::Uncertain(rest::Error::new(FORWARDING_FAILED, why))
 }

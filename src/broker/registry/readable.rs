@@ -15,8 +15,7 @@ use registry::{
 };
 use security::acl::access::Access;
 
-use super::{Permissions, Snapshot, server};
-use crate::broker::Broker;
+use super::{Permissions, Registry, Snapshot, server};
 
 /// The registry as far as this broker has read it.
 pub(crate) struct Readable {
@@ -32,10 +31,10 @@ pub(crate) enum Unreadable {
 }
 
 impl Readable {
-    pub(crate) fn new(broker: &Broker, access: &Access) -> Self {
+    pub(crate) fn new(registry: &Registry, access: &Access) -> Self {
         Self {
-            snapshot: broker.registry().snapshot.load_full(),
-            server: server(broker),
+            snapshot: registry.snapshot.load_full(),
+            server: server(&registry.host),
             permissions: Permissions(access.clone()),
         }
     }

@@ -19,17 +19,13 @@ use protocol::{batch::Batch, error::ErrorCode};
 use replication::{
     cluster::ResourceKind,
     controller::topics::NewTopic,
-    error::Reason,
     partition::{Isolation, Source},
 };
 use tracing::{debug, warn};
 
 use self::letter::{Letters, Originals};
-use super::{Share, batches::Content, partition::archiving::GivenUp, store};
-use crate::{
-    broker::{Broker, own_client::Target, tiering::Wanted},
-    request::Error,
-};
+use super::{Share, Shares, batches::Content, partition::archiving::GivenUp, store};
+use crate::{broker::tiering::Wanted, host::leader::Leader, request::Error};
 
 const LOG: &str = "sordini::share::dead_letters";
 
@@ -57,30 +53,25 @@ impl From<ErrorCode> for Problem {
 }
 
 /// Writes these records, which are stored as archiving, to the dead letter queue in the background.
-pub(super) fn bury(broker: &Arc<Broker>, share: &Arc<Share>, records: Vec<GivenUp>) {
-    let (broker, share) = (Arc::clone(broker), Arc::clone(share));
-    task::spawn(async move {
-        let writing = async {
-            for given_up in &records {
-                write(&broker, &share, given_up).await;
-            }
-            // If another broker leads now, it writes the remaining records and archives them.
-            if share.is_current() {
-                archive(&broker, &share, &records).await;
-            }
-        };
-        tokio::select! {
-            () = writing => broker.shares().forget(&share.key.group_id, slice::from_ref(&share)),
-            () = broker.stopping() => (),
+pub(super) fn bury(shares: &Arc<Shares>, share: &Arc<Share>, records: Vec<GivenUp>) {
+    let (shares, share) = (Arc::clone(shares), Arc::clone(share));
+    Arc::clone(&shares.host).spawn(async move {
+        for given_up in &records {
+            write(&shares, &share, given_up).await;
         }
+        // If another broker leads now, it writes the remaining records and archives them.
+        if share.is_current() {
+            archive(&shares, &share, &records).await;
+        }
+        shares.forget(&share.key.group_id, slice::from_ref(&share));
     });
 }
 
-async fn write(broker: &Arc<Broker>, share: &Share, given_up: &GivenUp) {
+async fn write(shares: &Arc<Shares>, share: &Share, given_up: &GivenUp) {
     let (mut next, last) = (given_up.range.first, given_up.range.last);
     let mut backoff = BACKOFF;
     while next <= last && share.is_current() {
-        match write_some(broker, share, given_up, next).await {
+        match write_some(shares, share, given_up, next).await {
             Ok(end) => {
                 share.count(|it| it.buried(end - next));
                 next = end;
@@ -109,15 +100,15 @@ async fn write(broker: &Arc<Broker>, share: &Share, given_up: &GivenUp) {
 
 /// Writes as many records as one batch takes. Returns the offset after them.
 async fn write_some(
-    broker: &Arc<Broker>,
+    shares: &Arc<Shares>,
     share: &Share,
     given_up: &GivenUp,
     next: i64,
 ) -> Result<i64, Problem> {
-    let config = share.config(broker);
-    let (target, max_message_bytes) = target(broker, share, &config).await?;
+    let config = share.config(shares);
+    let (leader, max_message_bytes) = target(shares, share, &config).await?;
     let originals = match config.copies_dead_letters {
-        true => read(broker, share, next).await,
+        true => read(shares, share, next).await,
         false => None,
     };
     let source = share.partition.name();
@@ -129,33 +120,33 @@ async fn write_some(
     };
     let originals = originals.unwrap_or_default();
     let (batch, end) = letters.batch(next, &originals, max_message_bytes, clock::now());
-    target.produce(broker, &batch).await?;
+    leader.produce(&batch).await?;
     Ok(end)
 }
 
 /// Finds the partition that gets the records and its largest batch (bytes), and has the topic made if that is allowed.
-async fn target(
-    broker: &Broker,
+async fn target<'a>(
+    shares: &'a Shares,
     share: &Share,
     config: &ShareGroupConfig,
-) -> Result<(Target, usize), Problem> {
+) -> Result<(Leader<'a>, usize), Problem> {
     let lasting = |why: &str| Err(Problem::Lasting(why.to_owned()));
     let Some(name) = &config.dead_letter_topic else {
         return lasting("the group has none any more");
     };
-    let broker_config = broker.config();
+    let broker_config = shares.host.config();
     let rules = &broker_config.share;
     if !name.starts_with(&rules.dead_letter_prefix) {
         return lasting("its name must begin with errors.deadletterqueue.topic.name.prefix");
     }
-    let image = broker.image();
+    let image = shares.host.image();
     let Some(topic) = image.topic(name) else {
         if !rules.dead_letter_auto_create {
             return lasting(
                 "the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false",
             );
         }
-        return Err(create(broker, name).await);
+        return Err(create(shares, name).await);
     };
     let topic_config = match image.config(ResourceKind::Topic, name) {
         Some(overrides) => broker_config.topic(overrides),
@@ -173,13 +164,13 @@ async fn target(
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let index = share.partition.name().index % count.max(1);
     Ok((
-        Target::find(broker, name, index)?,
+        shares.host.leader(name, index)?,
         topic_config.max_message_bytes,
     ))
 }
 
 /// Creates the topic. Returns why records cannot be written yet.
-async fn create(broker: &Broker, name: &str) -> Problem {
+async fn create(shares: &Shares, name: &str) -> Problem {
     let own = |(key, value): (&str, &str)| (key.to_owned(), Some(value.to_owned()));
     let configs = [
         ("errors.deadletterqueue.group.enable", "true"),
@@ -193,17 +184,14 @@ async fn create(broker: &Broker, name: &str) -> Problem {
         assignments: Vec::new(),
         configs: configs.map(own).into(),
     };
-    let created = broker.link().create_topics(vec![topic]).await;
-    match created.map(|outcomes| outcomes.into_iter().next()) {
-        Ok(Some(Err(refusal))) if refusal.reason != Reason::TopicAlreadyExists => {
-            Problem::Lasting(format!("the topic cannot be created: {refusal}"))
-        }
-        _ => Problem::Passing(ErrorCode::UnknownTopicOrPartition),
+    match shares.host.create_topic(topic).await {
+        Ok(()) => Problem::Passing(ErrorCode::UnknownTopicOrPartition),
+        Err(refusal) => Problem::Lasting(format!("the topic cannot be created: {refusal}")),
     }
 }
 
 /// Reads the batch that has the record at this offset, or the next one. `None` if there is none, or if it cannot be read.
-async fn read(broker: &Arc<Broker>, share: &Share, offset: i64) -> Option<Originals> {
+async fn read(shares: &Arc<Shares>, share: &Share, offset: i64) -> Option<Originals> {
     let isolation = Isolation::ReadUncommitted;
     let read = share
         .partition
@@ -216,8 +204,9 @@ async fn read(broker: &Arc<Broker>, share: &Share, offset: i64) -> Option<Origin
                 isolation,
             };
             Content::Copied(
-                broker
-                    .tiering()?
+                shares
+                    .tiering
+                    .as_ref()?
                     .read(&share.partition, wanted)
                     .await
                     .ok()?
@@ -242,10 +231,10 @@ async fn read(broker: &Arc<Broker>, share: &Share, offset: i64) -> Option<Origin
 }
 
 /// Has the share coordinator store that the records are finished.
-async fn archive(broker: &Arc<Broker>, share: &Arc<Share>, records: &[GivenUp]) {
+async fn archive(shares: &Arc<Shares>, share: &Arc<Share>, records: &[GivenUp]) {
     let mut backoff = BACKOFF;
     while let Some((state_epoch, write)) = share.change(|it| it.archive(records)) {
-        if store(broker, share, state_epoch, write).await.is_ok() {
+        if store(shares, share, state_epoch, write).await.is_ok() {
             return;
         }
         tokio::time::sleep(backoff).await;

@@ -17,9 +17,10 @@ use replication::partition::Partition;
 use tokio::{task::JoinSet, time::timeout};
 
 use super::session::Place;
-use crate::broker::{
-    Broker,
-    own_client::{EARLIEST, LATEST},
+use crate::host::{
+    Host,
+    leader::{EARLIEST, LATEST},
+    router::Route,
 };
 
 /// How long other brokers may take. A scrape of metrics waits for them.
@@ -43,12 +44,8 @@ pub(crate) fn extent(partition: &Partition) -> Range<i64> {
 }
 
 /// The readable offsets on the leaders. A partition whose leader does not respond within `wait` is left out.
-pub(crate) async fn extents(
-    broker: &Arc<Broker>,
-    places: BTreeSet<Place>,
-    wait: Duration,
-) -> Extents {
-    let image = broker.image();
+pub(crate) async fn extents(host: &Arc<Host>, places: BTreeSet<Place>, wait: Duration) -> Extents {
+    let image = host.image();
     let mut extents = Extents::new();
     let mut remote: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
     for place in places {
@@ -56,8 +53,8 @@ pub(crate) async fn extents(
             continue;
         };
         match topic.partitions.get(&place.index).map(|it| it.leader) {
-            Some(leader) if leader == broker.node_id() => {
-                let partition = broker.partition(&topic.name, place.index).ok();
+            Some(leader) if leader == host.node_id() => {
+                let partition = host.partition(&topic.name, place.index).ok();
                 extents.extend(partition.map(|it| (place, extent(&it))));
             }
             Some(leader) => remote.entry(leader).or_default().push(place),
@@ -66,7 +63,7 @@ pub(crate) async fn extents(
     }
     let mut requests = JoinSet::new();
     for (leader, places) in remote {
-        requests.spawn(timeout(wait, call(Arc::clone(broker), leader, places)));
+        requests.spawn(timeout(wait, call(Arc::clone(host), leader, places)));
     }
     while let Some(response) = requests.join_next().await {
         if let Ok(Ok(Some(found))) = response {
@@ -76,20 +73,20 @@ pub(crate) async fn extents(
     extents
 }
 
-async fn call(broker: Arc<Broker>, leader: i32, places: Vec<Place>) -> Option<Extents> {
-    let starts = list_offsets(&broker, leader, &places, EARLIEST).await?;
-    let ends = list_offsets(&broker, leader, &places, LATEST).await?;
+async fn call(host: Arc<Host>, leader: i32, places: Vec<Place>) -> Option<Extents> {
+    let starts = list_offsets(&host, leader, &places, EARLIEST).await?;
+    let ends = list_offsets(&host, leader, &places, LATEST).await?;
     let extent = |(place, start)| Some((place, start..*ends.get(&place)?));
     Some(starts.into_iter().filter_map(extent).collect())
 }
 
 async fn list_offsets(
-    broker: &Broker,
+    host: &Host,
     leader: i32,
     places: &[Place],
     timestamp: i64,
 ) -> Option<HashMap<Place, i64>> {
-    let image = broker.image();
+    let image = host.image();
     let by_topic = places.chunk_by(|a, b| a.topic_id == b.topic_id);
     let topics = by_topic.filter_map(|places| {
         let name = &image.topic_by_id(places.first()?.topic_id)?.name;
@@ -104,11 +101,7 @@ async fn list_offsets(
     let request = ListOffsetsRequest::default()
         .with_replica_id(BrokerId(-1))
         .with_topics(topics.collect());
-    let address = broker.address_of(leader)?;
-    let response = broker
-        .peers()
-        .call(&address, 9, &request, REQUEST_TIMEOUT)
-        .await;
+    let response = host.router().call(Route::Broker(leader), &request).await;
     let mut offsets = HashMap::new();
     for topic in response.ok()?.topics {
         let topic_id = image.topic(&topic.name)?.id;

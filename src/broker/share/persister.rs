@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::BytesMut;
 use coordinator::{
     group::{
         GroupCoordinator, Task,
@@ -20,89 +19,77 @@ use coordinator::{
 use kafka_protocol::{
     messages::{
         DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
-        ReadShareGroupStateSummaryRequest, WriteShareGroupStateResponse,
-        delete_share_group_state_request, initialize_share_group_state_request,
-        read_share_group_state_request, read_share_group_state_summary_request,
+        ReadShareGroupStateSummaryRequest, delete_share_group_state_request,
+        initialize_share_group_state_request, read_share_group_state_request,
+        read_share_group_state_summary_request,
     },
-    protocol::{Encodable, StrBytes},
+    protocol::StrBytes,
 };
-use network::peer;
 use protocol::{
-    ApiKey, codec,
     error::ErrorCode,
+    message::Newest,
     records::share::StateBatch,
-    share::{
-        ReadShareGroupStateSummaryResponse, WriteShareGroupStateRequest, WriteStateData,
-        WriteStatePartition,
-    },
-    topic_name, versions,
+    share::{WriteShareGroupStateRequest, WriteStateData, WriteStatePartition},
+    topic_name,
 };
 use tracing::warn;
 use uuid::Uuid;
 
-use super::partition::{Outcome, Range, Stored, Write};
-use crate::broker::{Broker, coordinators::runtime::Job};
+use super::{
+    Shares,
+    partition::{Outcome, Range, Stored, Write},
+};
+use crate::{
+    broker::coordinators::runtime::{Job, Runtime},
+    host::{leader::Leader, router::only},
+};
 
 const LOG: &str = "sordini::share::coordinator";
 
-/// The timeout of a request to another broker.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How often a request is tried, and the first pause between two attempts. Each one is twice as long as the one before.
-const ATTEMPTS: u32 = 8;
-const BACKOFF: Duration = Duration::from_millis(25);
+/// How long a request is retried. It outlasts the default session of a frozen coordinator that has no witnesses.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Calls the share coordinator, and retries while it is unavailable.
 pub(crate) async fn call_with_retries(
-    broker: &Arc<Broker>,
+    shares: &Shares,
     request: Request,
 ) -> Result<Response, ErrorCode> {
-    let mut backoff = BACKOFF;
-    for _ in 1..ATTEMPTS {
-        match call(broker, request.clone()).await {
-            Err(
-                ErrorCode::CoordinatorLoadInProgress
+    let is_unavailable = |code: &ErrorCode| {
+        matches!(
+            code,
+            ErrorCode::CoordinatorLoadInProgress
                 | ErrorCode::CoordinatorNotAvailable
                 | ErrorCode::NotCoordinator
-                | ErrorCode::NetworkException,
-            ) => tokio::select! {
-                () = tokio::time::sleep(backoff) => (),
-                () = broker.stopping() => return Err(ErrorCode::CoordinatorNotAvailable),
-            },
-            response => return response,
-        }
-        backoff *= 2;
-    }
-    call(broker, request).await
-}
-
-async fn call(broker: &Arc<Broker>, request: Request) -> Result<Response, ErrorCode> {
-    let coordinator = broker.shares().coordinator();
-    let Some(index) = coordinator.partition_of(&request.key().text()) else {
-        broker.create_missing(vec![topic_name::SHARE_STATE.to_owned()]);
-        return Err(ErrorCode::CoordinatorNotAvailable);
+                | ErrorCode::NetworkException
+        )
     };
-    let image = broker.image();
-    let leader = image.partition(topic_name::SHARE_STATE, index);
-    match leader.map(|it| it.leader) {
-        Some(leader) if leader == broker.node_id() => {
-            coordinator.call_partition(index, request).await
+    let attempt = || call(shares, &request);
+    shares
+        .host
+        .router()
+        .retry(RETRY_TIMEOUT, is_unavailable, attempt)
+        .await
+}
+
+async fn call(shares: &Shares, request: &Request) -> Result<Response, ErrorCode> {
+    let (host, coordinator) = (&shares.host, shares.coordinator());
+    match coordinator.leader_of(&request.key().text()) {
+        Some(leader) if leader.is_local() => {
+            coordinator
+                .call_partition(leader.index, request.clone())
+                .await
         }
-        Some(leader) => call_remote(broker, leader, &request).await,
-        None => Err(ErrorCode::CoordinatorNotAvailable),
+        Some(leader) => call_remote(&leader, request).await,
+        None => {
+            if host.image().topic(topic_name::SHARE_STATE).is_none() {
+                host.create_missing(vec![topic_name::SHARE_STATE.to_owned()]);
+            }
+            Err(ErrorCode::CoordinatorNotAvailable)
+        }
     }
 }
 
-async fn call_remote(
-    broker: &Broker,
-    leader: i32,
-    request: &Request,
-) -> Result<Response, ErrorCode> {
-    let address = broker
-        .address_of(leader)
-        .ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    let peers = broker.peers();
-    let network = |_: peer::Error| ErrorCode::NetworkException;
+async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response, ErrorCode> {
     let Key {
         group_id,
         topic_id,
@@ -122,10 +109,9 @@ async fn call_remote(
             let request = InitializeShareGroupStateRequest::default()
                 .with_group_id(group_id)
                 .with_topics(vec![topic]);
-            let response = peers.call(&address, 0, &request, REQUEST_TIMEOUT).await;
-            let response = response.map_err(network)?;
-            let mut results = response.results.iter().flat_map(|topic| &topic.partitions);
-            done(results.next().map(|it| it.error_code))
+            let response = leader.call(&request).await?;
+            let results = response.results.iter().flat_map(|topic| &topic.partitions);
+            only(results, |it| it.error_code).map(|_| Response::Done)
         }
         Request::Read(_, leader_epoch) => {
             use read_share_group_state_request::{PartitionData, ReadStateData};
@@ -138,11 +124,9 @@ async fn call_remote(
             let request = ReadShareGroupStateRequest::default()
                 .with_group_id(group_id)
                 .with_topics(vec![topic]);
-            let response = peers.call(&address, 0, &request, REQUEST_TIMEOUT).await;
-            let response = response.map_err(network)?;
-            let mut results = response.results.iter().flat_map(|topic| &topic.partitions);
-            let result = results.next().ok_or(ErrorCode::UnknownServerError)?;
-            done(Some(result.error_code))?;
+            let response = leader.call(&request).await?;
+            let results = response.results.iter().flat_map(|topic| &topic.partitions);
+            let result = only(results, |it| it.error_code)?;
             let batches = result.state_batches.iter().map(|batch| StateBatch {
                 first_offset: batch.first_offset,
                 last_offset: batch.last_offset,
@@ -171,30 +155,9 @@ async fn call_remote(
                     partitions: vec![partition],
                 }],
             };
-            let mut peer = peers
-                .take(&address, REQUEST_TIMEOUT)
-                .await
-                .map_err(network)?;
-            let known = WriteShareGroupStateRequest::VERSIONS;
-            let version = peer.version_within(ApiKey::WriteShareGroupState, known);
-            let version = version.map_err(network)?;
-            let body = request.encode(version);
-            let body = body.map_err(|_| ErrorCode::UnknownServerError)?;
-            let response = peer
-                .call_written(
-                    ApiKey::WriteShareGroupState,
-                    version,
-                    &body,
-                    REQUEST_TIMEOUT,
-                )
-                .await;
-            let response = response.map_err(network)?;
-            peers.keep(peer);
-            let known = versions::in_codec(ApiKey::WriteShareGroupState, version);
-            let response = codec::decode::<WriteShareGroupStateResponse>(response, known);
-            let response = response.map_err(|_| ErrorCode::UnknownServerError)?;
-            let mut results = response.results.iter().flat_map(|topic| &topic.partitions);
-            done(results.next().map(|it| it.error_code))
+            let response = leader.call(&request).await?;
+            let results = response.results.iter().flat_map(|topic| &topic.partitions);
+            only(results, |it| it.error_code).map(|_| Response::Done)
         }
         Request::Delete(_) => {
             use delete_share_group_state_request::{DeleteStateData, PartitionData};
@@ -205,10 +168,9 @@ async fn call_remote(
             let request = DeleteShareGroupStateRequest::default()
                 .with_group_id(group_id)
                 .with_topics(vec![topic]);
-            let response = peers.call(&address, 0, &request, REQUEST_TIMEOUT).await;
-            let response = response.map_err(network)?;
-            let mut results = response.results.iter().flat_map(|topic| &topic.partitions);
-            done(results.next().map(|it| it.error_code))
+            let response = leader.call(&request).await?;
+            let results = response.results.iter().flat_map(|topic| &topic.partitions);
+            only(results, |it| it.error_code).map(|_| Response::Done)
         }
         Request::Summarize(_) => {
             use read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};
@@ -219,31 +181,9 @@ async fn call_remote(
             let request = ReadShareGroupStateSummaryRequest::default()
                 .with_group_id(group_id)
                 .with_topics(vec![topic]);
-            let mut peer = peers
-                .take(&address, REQUEST_TIMEOUT)
-                .await
-                .map_err(network)?;
-            let known = ReadShareGroupStateSummaryResponse::VERSIONS;
-            let version = peer.version_within(ApiKey::ReadShareGroupStateSummary, known);
-            let version = version.map_err(network)?;
-            let mut body = BytesMut::new();
-            let encoded = request.encode(&mut body, 0);
-            encoded.map_err(|_| ErrorCode::UnknownServerError)?;
-            let response = peer
-                .call_written(
-                    ApiKey::ReadShareGroupStateSummary,
-                    version,
-                    &body,
-                    REQUEST_TIMEOUT,
-                )
-                .await;
-            let response = response.map_err(network)?;
-            peers.keep(peer);
-            let response = ReadShareGroupStateSummaryResponse::decode(response, version);
-            let response = response.map_err(|_| ErrorCode::UnknownServerError)?;
-            let mut results = response.results.iter().flat_map(|topic| &topic.partitions);
-            let result = results.next().ok_or(ErrorCode::UnknownServerError)?;
-            done(Some(result.error_code))?;
+            let response = leader.call(&Newest(request)).await?;
+            let results = response.results.iter().flat_map(|topic| &topic.partitions);
+            let result = only(results, |it| it.error_code)?;
             Ok(Response::Summary(Summary {
                 state_epoch: result.state_epoch,
                 leader_epoch: result.leader_epoch,
@@ -254,72 +194,62 @@ async fn call_remote(
     }
 }
 
-fn done(code: Option<i16>) -> Result<Response, ErrorCode> {
-    match code {
-        Some(0) => Ok(Response::Done),
-        Some(code) => Err(ErrorCode::try_from_code(code).unwrap_or(ErrorCode::UnknownServerError)),
-        None => Err(ErrorCode::UnknownServerError),
+/// Initializes the states that a group has requested, and reports to the group.
+pub(crate) async fn initialize(shares: Arc<Shares>, job: Job<GroupCoordinator>) {
+    let Task::Initialize(states) = &job.task else {
+        return;
+    };
+    let timeout = shares.host.config().groups.offsets_commit_timeout;
+    if !job.committed(timeout).await {
+        return;
     }
-}
-
-/// Initializes the states that a group has requested, and reports to the group. Ends when the broker stops.
-pub(crate) async fn initialize(broker: Arc<Broker>, job: Job<GroupCoordinator>) {
-    let begin_and_tell = async {
-        let Task::Initialize(states) = &job.task else {
-            return;
-        };
-        let timeout = broker.config().groups.offsets_commit_timeout;
-        if !job.committed(timeout).await {
-            return;
-        }
-        let mut begun: BTreeMap<Uuid, BTreeSet<i32>> = BTreeMap::new();
-        for (topic_id, indexes, start_offset) in &states.topics {
-            for index in indexes {
-                let key = Key {
-                    group_id: Arc::clone(&states.group_id),
-                    topic_id: *topic_id,
-                    partition: *index,
-                };
-                let initial = request::Initial {
-                    state_epoch: states.epoch,
-                    start_offset: *start_offset,
-                };
-                match call_with_retries(&broker, Request::Initialize(key, initial)).await {
-                    Ok(_) => {
-                        begun.entry(*topic_id).or_default().insert(*index);
-                    }
-                    // The group retries.
-                    Err(code) => {
-                        let group_id = &*states.group_id;
-                        warn!(
-                            target: LOG,
-                            group_id, %topic_id, index, ?code, "the state of a share group cannot begin"
-                        );
-                    }
+    let mut begun: BTreeMap<Uuid, BTreeSet<i32>> = BTreeMap::new();
+    for (topic_id, indexes, start_offset) in &states.topics {
+        for index in indexes {
+            let key = Key {
+                group_id: Arc::clone(&states.group_id),
+                topic_id: *topic_id,
+                partition: *index,
+            };
+            let initial = request::Initial {
+                state_epoch: states.epoch,
+                start_offset: *start_offset,
+            };
+            match call_with_retries(&shares, Request::Initialize(key, initial)).await {
+                Ok(_) => {
+                    begun.entry(*topic_id).or_default().insert(*index);
+                }
+                // The group retries.
+                Err(code) => {
+                    let group_id = &*states.group_id;
+                    warn!(
+                        target: LOG,
+                        group_id, %topic_id, index, ?code, "the state of a share group cannot begin"
+                    );
                 }
             }
         }
-        let initialized = Initialized {
-            group_id: Arc::clone(&states.group_id),
-            partitions: begun,
-        };
-        if !initialized.partitions.is_empty() {
-            let index = job.partition.name().index;
-            let _ = broker.groups().call_groups(index, initialized).await;
-        }
+    }
+    let initialized = Initialized {
+        group_id: Arc::clone(&states.group_id),
+        partitions: begun,
     };
-    broker.until_stop(begin_and_tell).await;
+    if !initialized.partitions.is_empty() {
+        let index = job.partition.name().index;
+        let _ = job.runtime.call_groups(index, initialized).await;
+    }
 }
 
 /// Deletes the share coordinator's states of a group that is about to be deleted. `index` is the group's partition of
 /// `__consumer_offsets`. A group of another kind has no such states.
 pub(crate) async fn forget(
-    broker: &Arc<Broker>,
+    shares: &Shares,
+    groups: &Arc<Runtime<GroupCoordinator>>,
     index: i32,
     group_id: &Arc<str>,
 ) -> Result<(), ErrorCode> {
     let deleting = Deleting(Arc::clone(group_id));
-    let states = broker.groups().call_groups(index, deleting).await?;
+    let states = groups.call_groups(index, deleting).await?;
     for (topic_id, indexes) in states {
         for partition in indexes {
             let key = Key {
@@ -327,7 +257,7 @@ pub(crate) async fn forget(
                 topic_id,
                 partition,
             };
-            match call_with_retries(broker, Request::Delete(key)).await {
+            match call_with_retries(shares, Request::Delete(key)).await {
                 // The topic is gone, and its states with it.
                 Ok(_) | Err(ErrorCode::UnknownTopicOrPartition) => (),
                 Err(code) => return Err(code),

@@ -7,16 +7,13 @@ use replication::partition::{self, Isolation, Source};
 use storage::{aborted::Aborted, error::Error as StorageError, log::Slice};
 
 use super::{
-    Phase, Share,
+    Phase, Share, Shares,
     batches::{Batches, Content},
     lock,
     partition::{Acquired, Range, Read, RecordLimits},
     rules,
 };
-use crate::{
-    broker::{Broker, tiering::Wanted},
-    request::Error,
-};
+use crate::{broker::tiering::Wanted, request::Error};
 
 /// How much a member may get of one partition.
 #[derive(Debug, Clone, Copy)]
@@ -58,11 +55,11 @@ impl Share {
     /// Acquires available records for the member. There are none if the state is still being read.
     pub(crate) async fn take(
         &self,
-        broker: &Arc<Broker>,
+        shares: &Arc<Shares>,
         member: &Arc<str>,
         limits: Limits,
     ) -> Result<Option<Given>, Error> {
-        let config = self.config(broker);
+        let config = self.config(shares);
         let rules = rules(&config);
         let isolation = match config.is_read_committed {
             true => Isolation::ReadCommitted,
@@ -86,7 +83,7 @@ impl Share {
             max_bytes: size,
             isolation,
         };
-        let Some((batches, aborted)) = self.read(broker, wanted, limits).await? else {
+        let Some((batches, aborted)) = self.read(shares, wanted, limits).await? else {
             return Ok(None);
         };
         if let Some(record_size) = batches.record_size() {
@@ -106,9 +103,7 @@ impl Share {
         let (acquired, next) = acquired.map_err(Error::Share)?;
         self.count(|it| it.delivered(&acquired));
         if let (Some(first), Some(last)) = (acquired.first(), acquired.last()) {
-            broker
-                .shares()
-                .mind(self, steady_now + rules.lock_duration_ms);
+            shares.mind(self, steady_now + rules.lock_duration_ms);
             let needed = Range {
                 first: first.range.first,
                 last: last.range.last,
@@ -130,7 +125,7 @@ impl Share {
     /// The next batches, and the aborted transactions among them. `None` if there are too few, or remote ones are still being read.
     async fn read(
         &self,
-        broker: &Arc<Broker>,
+        shares: &Arc<Shares>,
         wanted: Wanted,
         limits: Limits,
     ) -> Result<Option<(Batches, Vec<Aborted>)>, Error> {
@@ -150,7 +145,7 @@ impl Share {
                 return Ok(None);
             }
             Err(partition::Error::Storage(StorageError::NotLocal { .. })) => {
-                return self.read_remote(broker, wanted, limits);
+                return self.read_remote(shares, wanted, limits);
             }
             Err(err) => return Err(err.into()),
         };
@@ -159,17 +154,17 @@ impl Share {
         let Some(slice) = read.slice.filter(enough).filter(fits) else {
             return Ok(None);
         };
-        let batches = Batches::read(slice, broker.config().sendfile_min_bytes).await?;
+        let batches = Batches::read(slice, shares.host.config().sendfile_min_bytes).await?;
         Ok(Some((batches, read.aborted.unwrap_or_default())))
     }
 
     fn read_remote(
         &self,
-        broker: &Arc<Broker>,
+        shares: &Arc<Shares>,
         wanted: Wanted,
         limits: Limits,
     ) -> Result<Option<(Batches, Vec<Aborted>)>, Error> {
-        let tiering = broker.tiering().ok_or(Error::RemoteUnavailable)?;
+        let tiering = shares.tiering.as_ref().ok_or(Error::RemoteUnavailable)?;
         let Some(mut records) = tiering.poll_read(&self.partition, wanted)? else {
             return Ok(None);
         };

@@ -68,7 +68,7 @@ impl Tiering {
             id: Uuid::new_v4(),
             start_offset: local.base_offset,
             end_offset: local.next_offset - 1,
-            broker_id: self.broker.node_id(),
+            broker_id: self.host.node_id(),
             max_timestamp_ms: local.largest_timestamp,
             event_timestamp_ms: clock::now(),
             epochs: lineage.epochs_of(local.base_offset..local.next_offset),

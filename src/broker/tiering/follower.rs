@@ -12,15 +12,17 @@ use storage::log::LogState;
 use tiered::segment::{Segment, State};
 
 use super::{Error, Task, Tiering, id_of, stats::Operation};
-use crate::broker::own_client::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, Target};
+use crate::host::leader::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, Leader};
 
 impl Tiering {
     pub(super) fn serve_followers(&self) {
-        let broker = Arc::downgrade(&self.broker);
+        // The partitions own this hook, and must not keep their host alive.
+        let (host, remote) = (Arc::downgrade(&self.host), Arc::downgrade(&self.remote));
         let moved = move |partition: &Arc<Partition>, asked| {
-            let Some(tiering) = broker.upgrade().and_then(|broker| broker.tiering()) else {
+            let Some((host, remote)) = host.upgrade().zip(remote.upgrade()) else {
                 return;
             };
+            let tiering = Tiering { host, remote };
             let partition = Arc::clone(partition);
             tiering.spawn(Task::Follow(id_of(&partition)), |tiering| async move {
                 let begun = tiering.begin_at_tier(&partition, asked).await;
@@ -36,7 +38,7 @@ impl Tiering {
                 );
             });
         };
-        self.broker
+        self.host
             .partitions()
             .fetchers()
             .on_moved_to_tier(Box::new(moved));
@@ -48,15 +50,17 @@ impl Tiering {
             .enter(|| self.setting(|it| it.follower_threads))
             .await;
         let (name, log) = (partition.name(), partition.log());
-        let leader = Target::find(&self.broker, &name.topic, name.index).map_err(of_leader)?;
+        let leader = self
+            .host
+            .leader(&name.topic, name.index)
+            .map_err(of_leader)?;
         // The leader may know before this broker that the topic is tiered.
         if (leader.topic_id, leader.leader_epoch) != (name.topic_id, asked.leader_epoch)
             || log.config().tiering.is_none()
         {
             return Err(Error::Superseded);
         }
-        let list_offset =
-            |timestamp| leader.list_offset(&self.broker, self.broker.node_id(), timestamp);
+        let list_offset = |timestamp| leader.list_offset(self.host.node_id(), timestamp);
         let start = list_offset(EARLIEST).await.map_err(of_leader)?;
         let mut offset = list_offset(EARLIEST_LOCAL).await.map_err(of_leader)?;
         if offset <= start.max(asked.position.offset) {
@@ -86,7 +90,7 @@ impl Tiering {
     async fn leaders_segment(
         &self,
         partition: &Partition,
-        leader: &Target,
+        leader: &Leader<'_>,
         offset: i64,
     ) -> Result<Segment, Error> {
         let id = id_of(partition);
@@ -106,10 +110,7 @@ impl Tiering {
             let Some(epoch) = segment.epoch_at(segment.end_offset) else {
                 continue;
             };
-            let end = leader
-                .end_of_epoch(&self.broker, epoch)
-                .await
-                .map_err(of_leader)?;
+            let end = leader.end_of_epoch(epoch).await.map_err(of_leader)?;
             if end.is_some_and(|end| segment.end_offset < end) {
                 return Ok(segment);
             }

@@ -76,7 +76,7 @@ impl Tiering {
             Ok(index) => index,
             Err(err) => {
                 // The backlog also grows while the metadata is unavailable. The outdated index serves only for these gauges.
-                let (index, partition) = (self.remote.index.load_full(), Arc::clone(partition));
+                let (index, partition) = (self.remote.index(), Arc::clone(partition));
                 let backlog = self.blocking(move || {
                     Ok(Backlog::of(&index, &partition, &partition.log())?.gauges)
                 });
@@ -85,7 +85,7 @@ impl Tiering {
             }
         };
         self.mend_start(&index, partition, leader_epoch).await?;
-        let (partition, node_id) = (Arc::clone(partition), self.broker.node_id());
+        let (partition, node_id) = (Arc::clone(partition), self.host.node_id());
         let plan = self
             .blocking(move || plan(&index, &partition, leader_epoch, node_id))
             .await?;

@@ -13,10 +13,10 @@ use super::{Error, Tiering, copied_end, id_of, lineage_of};
 impl Tiering {
     /// Applies local retention every `log.retention.check.interval.ms`. Never returns.
     pub(super) async fn retain_locally(self) {
-        let interval = self.broker.fixed_config().log_retention_check_interval;
+        let interval = self.host.fixed_config().log_retention_check_interval;
         loop {
             tokio::time::sleep(interval).await;
-            let mut tiered = self.broker.partitions().all();
+            let mut tiered = self.host.partitions().all();
             tiered.retain(|it| it.log().config().tiering.is_some());
             if tiered.is_empty() {
                 continue;

@@ -5,8 +5,8 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, Weak},
-    time::{Duration, Instant},
+    sync::{Arc, Mutex},
+    time::Instant,
 };
 
 use bytes::Bytes;
@@ -15,53 +15,42 @@ use protocol::{
     batch::{Batch, Builder},
     error::ErrorCode,
 };
-use replication::error::Reason;
 use tiered::{
     index::Index,
     metadata::{self, TOPIC},
     segment::{PartitionId, Segment, State},
 };
-use tokio::sync::Semaphore;
 use tracing::warn;
 
 use super::{Error, INDEX_DIR, Tiering};
-use crate::{broker::own_client::Target, controller::internal_topics, process::lock};
+use crate::{
+    host::{
+        leader::Leader,
+        replay::{Reader, Replica},
+    },
+    process::lock,
+};
 
-/// The first pause between two attempts, and the longest.
-const BACKOFF: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
-
-const FETCH_MAX_BYTES: i32 = 1 << 20;
-
-/// The readers of the metadata partitions, by partition.
-#[derive(Default)]
-pub(super) struct Readers(Mutex<HashMap<i32, Arc<Reader>>>);
-
-struct Reader {
-    turn: Semaphore,
-    /// When the last complete read began, and the index that has its records.
-    completed: Mutex<Option<(Instant, Weak<Index>)>>,
+/// The index with the readers that feed it. They are replaced together, so no reader's progress is taken for that of another index.
+pub(super) struct ReplayedIndex {
+    pub(super) index: Arc<Index>,
+    /// By metadata partition.
+    readers: Mutex<HashMap<i32, Arc<Reader>>>,
 }
 
-impl Readers {
-    fn of(&self, partition: i32) -> Arc<Reader> {
-        let new = || {
-            Arc::new(Reader {
-                turn: Semaphore::new(1),
-                completed: Mutex::default(),
-            })
-        };
-        Arc::clone(lock(&self.0).entry(partition).or_insert_with(new))
+impl From<Index> for ReplayedIndex {
+    fn from(index: Index) -> Self {
+        Self {
+            index: Arc::new(index),
+            readers: Mutex::default(),
+        }
     }
 }
 
-impl Reader {
-    /// The index, if it has all that was committed before `since`. `None` for `since` accepts any complete read.
-    fn index(&self, since: Option<Instant>) -> Option<Arc<Index>> {
-        let (began, index) = lock(&self.completed).clone()?;
-        let index = index.upgrade().filter(|index| !index.is_damaged())?;
-        (since < Some(began)).then_some(index)
-    }
+/// The index as a replica of the metadata partitions.
+struct IndexReplica<'a> {
+    tiering: &'a Tiering,
+    index: Arc<Index>,
 }
 
 /// Why one attempt failed.
@@ -93,7 +82,7 @@ impl Tiering {
     /// Reads all metadata partitions that have a leader, and saves the index. Returns it with the partitions that it has whole.
     pub(super) async fn read_all(&self) -> Result<(Arc<Index>, Vec<i32>), Error> {
         let count = self.retry(|| self.create_topic()).await?;
-        let (index, since) = (self.remote.index.load_full(), Some(Instant::now()));
+        let (index, since) = (self.remote.index(), Some(Instant::now()));
         let mut read = Vec::new();
         for partition in 0..count {
             // The partitions' own tasks report a metadata partition that they need.
@@ -121,7 +110,7 @@ impl Tiering {
         state: State,
     ) -> Result<Arc<Index>, Error> {
         let Some(first) = segments.first() else {
-            return Ok(self.remote.index.load_full());
+            return Ok(self.remote.index());
         };
         let values = self.updates(segments, state);
         self.retry(|| self.write(first.partition, &values)).await?;
@@ -144,7 +133,7 @@ impl Tiering {
 
     fn partition_count(&self) -> Result<i32, ErrorCode> {
         let count = self
-            .broker
+            .host
             .image()
             .topic(TOPIC)
             .map(|topic| topic.partitions.len());
@@ -154,133 +143,71 @@ impl Tiering {
 
     /// Creates the topic unless it exists. Returns the number of its partitions.
     async fn create_topic(&self) -> Result<i32, Failure> {
-        if self.partition_count().is_err() {
-            let (config, image) = (self.broker.config(), self.broker.image());
-            let topic = internal_topics::new_topic(&config, &image, TOPIC);
-            drop(config);
-            if let Some(topic) = topic
-                && let Ok(outcomes) = self.broker.link().create_topics(vec![topic]).await
-                && let Some(Err(refusal)) = outcomes.first()
-                && refusal.reason != Reason::TopicAlreadyExists
-                && self.remote.log_throttle.should_log(TOPIC)
-            {
-                warn!(
-                    "tiered storage waits for {TOPIC}, which cannot be created yet (rlmm.config.remote.log.metadata.topic.*): {refusal}"
-                );
-            }
+        if let Err(refusal) = self.host.create_internal_topic(TOPIC).await
+            && self.remote.log_throttle.should_log(TOPIC)
+        {
+            warn!(
+                "tiered storage waits for {TOPIC}, which cannot be created yet (rlmm.config.remote.log.metadata.topic.*): {refusal}"
+            );
         }
         Ok(self.partition_count()?)
     }
 
     fn updates(&self, segments: &[Segment], state: State) -> Vec<Bytes> {
         let updated =
-            |segment| metadata::updated(segment, state, self.broker.node_id(), clock::now());
+            |segment| metadata::updated(segment, state, self.host.node_id(), clock::now());
         segments.iter().map(updated).collect()
     }
 
     async fn write(&self, id: PartitionId, values: &[Bytes]) -> Result<(), Failure> {
-        let target = Target::find(&self.broker, TOPIC, self.metadata_partition(id)?)?;
+        let leader = self.host.leader(TOPIC, self.metadata_partition(id)?)?;
         let mut builder = Builder::new();
         for value in values {
             builder.push(clock::now(), None, Some(value), &[]);
         }
         match builder.build() {
-            Some(batch) => Ok(target.produce(&self.broker, &batch).await?),
+            Some(batch) => Ok(leader.produce(&batch).await?),
             None => Ok(()),
         }
     }
 
+    /// The index, with all that was committed in a metadata partition before `since`. `None` accepts any complete read.
     async fn read_to_end(
         &self,
         partition: i32,
         since: Option<Instant>,
     ) -> Result<Arc<Index>, Failure> {
-        let reader = self.remote.readers.of(partition);
-        if let Some(index) = reader.index(since) {
-            return Ok(index);
-        }
-        let _turn = reader.turn.acquire().await;
-        if let Some(index) = reader.index(since) {
-            return Ok(index);
-        }
-        let began = Instant::now();
-        let target = Target::find(&self.broker, TOPIC, partition)?;
-        let index = self.remote.index.load_full();
-        let mut next = self.apply(&index, &target, Vec::new()).await?;
-        let end = target.end_offset(&self.broker).await?;
-        if end < next {
-            warn!(
-                partition,
-                end,
-                read = next,
-                "{TOPIC} has lost records that this broker has read: building the index again"
-            );
-            self.rebuild(index).await;
-            return Err(ErrorCode::OffsetNotAvailable.into());
-        }
-        while next < end {
-            next = match target.fetch(&self.broker, next, FETCH_MAX_BYTES).await {
-                Ok(batches) if batches.is_empty() => {
-                    return Err(ErrorCode::OffsetNotAvailable.into());
-                }
-                Ok(batches) => self.apply(&index, &target, batches).await?,
-                Err(ErrorCode::OffsetOutOfRange) => self.skip_deleted(&target, next).await?,
-                Err(code) => return Err(code.into()),
+        let replayed = self.remote.index.load_full();
+        let reader = Arc::clone(lock(&replayed.readers).entry(partition).or_default());
+        let replica = IndexReplica {
+            tiering: self,
+            index: Arc::clone(&replayed.index),
+        };
+        let is_enough = || since.is_none() && reader.is_loaded();
+        let mut read = Ok(());
+        if !is_enough() {
+            let turn = reader.turn().await;
+            let leader = self.host.leader(TOPIC, partition)?;
+            read = match since {
+                Some(since) => turn.catch_up(&leader, &replica, since).await,
+                None if is_enough() => Ok(()),
+                None => turn.read_to_end(&leader, &replica).await,
             };
         }
-        *lock(&reader.completed) = Some((began, Arc::downgrade(&index)));
-        Ok(index)
-    }
-
-    /// Returns the next offset to read.
-    async fn apply(
-        &self,
-        index: &Arc<Index>,
-        target: &Target,
-        batches: Vec<Batch>,
-    ) -> Result<i64, Failure> {
-        let (applying, topic_id, partition) = (Arc::clone(index), target.topic_id, target.index);
-        let applied = self.blocking(move || {
-            if !batches.is_empty() {
-                applying.apply(topic_id, partition, &batches)?;
-            }
-            Ok(applying.next_offset(topic_id, partition)?)
-        });
-        let applied = applied.await;
-        if index.is_damaged() {
-            self.rebuild(Arc::clone(index)).await;
+        if replica.index.is_damaged() {
+            self.rebuild(replica.index).await;
+            return read.and(Err(ErrorCode::OffsetNotAvailable.into()));
         }
-        applied.map_err(Failure::Index)
-    }
-
-    /// Returns the start offset of a metadata partition whose oldest records were deleted.
-    async fn skip_deleted(&self, target: &Target, next: i64) -> Result<i64, ErrorCode> {
-        let start = target.start_offset(&self.broker).await?;
-        if start <= next {
-            return Err(ErrorCode::OffsetOutOfRange);
-        }
-        if self
-            .remote
-            .log_throttle
-            .should_log(&format!("{TOPIC} start"))
-        {
-            let partition = target.index;
-            warn!(
-                partition,
-                start,
-                "records of {TOPIC} were deleted: remote segments that only they describe cannot be read"
-            );
-        }
-        Ok(start)
+        read.map(|()| replica.index)
     }
 
     /// Puts an empty index in the place of this one, unless another task has done so.
     async fn rebuild(&self, old: Arc<Index>) {
         let remote = Arc::clone(&self.remote);
-        let directories = self.broker.partitions().directories().to_vec();
+        let directories = self.host.partitions().directories().to_vec();
         let rebuilt = self.blocking(move || {
             let mut home = lock(&remote.index_home);
-            if !Arc::ptr_eq(&remote.index.load(), &old) {
+            if !Arc::ptr_eq(&remote.index(), &old) {
                 return Ok(());
             }
             let mut new = old.rebuild();
@@ -293,8 +220,7 @@ impl Tiering {
                     }
                 }
             }
-            remote.index.store(Arc::new(new?));
-            lock(&remote.readers.0).clear();
+            remote.index.store(Arc::new(new?.into()));
             Ok(())
         });
         if let Err(err) = rebuilt.await {
@@ -307,19 +233,58 @@ impl Tiering {
     where
         F: Future<Output = Result<T, Failure>>,
     {
-        let (began, mut backoff) = (Instant::now(), BACKOFF);
-        loop {
-            let is_late = || self.remote.fixed_config.metadata_timeout <= began.elapsed();
-            match attempt().await {
-                Ok(done) => return Ok(done),
-                Err(Failure::Refused(code)) if !code.is_retriable() => {
-                    return Err(Failure::Refused(code).into());
-                }
-                Err(failure) if is_late() => return Err(failure.into()),
-                Err(_) => tokio::time::sleep(backoff).await,
+        let is_retriable = |failure: &Failure| match failure {
+            Failure::Refused(code) => code.is_retriable(),
+            Failure::Index(_) => true,
+        };
+        let timeout = self.remote.fixed_config.metadata_timeout;
+        Ok(self
+            .host
+            .router()
+            .retry(timeout, is_retriable, attempt)
+            .await?)
+    }
+}
+
+impl Replica for IndexReplica<'_> {
+    type Error = Failure;
+
+    const FETCH_MAX_BYTES: i32 = 1 << 20;
+
+    async fn next_offset(&self, leader: &Leader<'_>) -> Result<i64, Failure> {
+        self.apply(leader, Vec::new()).await
+    }
+
+    async fn apply(&self, leader: &Leader<'_>, batches: Vec<Batch>) -> Result<i64, Failure> {
+        let (index, topic_id, partition) = (Arc::clone(&self.index), leader.topic_id, leader.index);
+        let applied = self.tiering.blocking(move || {
+            if !batches.is_empty() {
+                index.apply(topic_id, partition, &batches)?;
             }
-            backoff = (2 * backoff).min(BACKOFF_MAX);
+            Ok(index.next_offset(topic_id, partition)?)
+        });
+        applied.await.map_err(Failure::Index)
+    }
+
+    fn skip_to(&self, leader: &Leader<'_>, start: i64) {
+        let throttle = &self.tiering.remote.log_throttle;
+        if throttle.should_log(&format!("{TOPIC} start")) {
+            warn!(
+                partition = leader.index,
+                start,
+                "records of {TOPIC} were deleted: remote segments that only they describe cannot be read"
+            );
         }
+    }
+
+    async fn reset(&self, leader: &Leader<'_>, read: i64, end: i64) {
+        warn!(
+            partition = leader.index,
+            end,
+            read,
+            "{TOPIC} has lost records that this broker has read: building the index again"
+        );
+        self.tiering.rebuild(Arc::clone(&self.index)).await;
     }
 }
 

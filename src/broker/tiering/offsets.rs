@@ -1,44 +1,40 @@
 //! Offset lookups that need remote storage: by timestamp, and the first offset that is not copied.
 
-use std::sync::Arc;
-
 use network::task;
 use replication::partition::{self, Partition};
 use storage::log::TimestampOffset;
 
 use super::{Error, Tiering, copied_end, id_of, lineage_of, stop_if};
-use crate::{broker::Broker, request::Error as RequestError};
+use crate::request::Error as RequestError;
 
-impl Broker {
-    /// Finds the first record, remote or local, whose timestamp is at least `timestamp` (ms since the epoch).
-    pub(crate) async fn offset_for_timestamp(
-        self: &Arc<Self>,
-        partition: &Partition,
-        timestamp: i64,
-    ) -> Result<Option<TimestampOffset>, RequestError> {
-        let log = partition.log();
-        // Search the local log first. A segment that is deleted locally meanwhile is in the remote index by then.
-        let local = task::spawn_blocking(move || {
-            let found = log.offset_for_timestamp(timestamp);
-            found.map(|found| (found, log.local_start_offset()))
-        });
-        let local = local.await.map_err(|_| RequestError::ShuttingDown)?;
-        let (local, local_start) = local.map_err(partition::Error::Storage)?;
-        let Some(tiering) = self.tiering() else {
-            return Ok(local);
-        };
-        let remote = tiering.search(partition, timestamp, local_start).await;
-        let name = partition.name();
-        let remote = remote.inspect_err(|err| {
-            tiering.report(
-                "look up a time in remote storage",
-                &name.topic,
-                name.index,
-                err,
-            )
-        });
-        Ok(remote?.or(local))
-    }
+/// Finds the first record, remote or local, whose timestamp is at least `timestamp` (ms since the epoch).
+pub(crate) async fn offset_for_timestamp(
+    tiering: Option<&Tiering>,
+    partition: &Partition,
+    timestamp: i64,
+) -> Result<Option<TimestampOffset>, RequestError> {
+    let log = partition.log();
+    // Search the local log first. A segment that is deleted locally meanwhile is in the remote index by then.
+    let local = task::spawn_blocking(move || {
+        let found = log.offset_for_timestamp(timestamp);
+        found.map(|found| (found, log.local_start_offset()))
+    });
+    let local = local.await.map_err(|_| RequestError::ShuttingDown)?;
+    let (local, local_start) = local.map_err(partition::Error::Storage)?;
+    let Some(tiering) = tiering else {
+        return Ok(local);
+    };
+    let remote = tiering.search(partition, timestamp, local_start).await;
+    let name = partition.name();
+    let remote = remote.inspect_err(|err| {
+        tiering.report(
+            "look up a time in remote storage",
+            &name.topic,
+            name.index,
+            err,
+        )
+    });
+    Ok(remote?.or(local))
 }
 
 impl Tiering {

@@ -132,7 +132,7 @@ impl Tiering {
         reads.insert(key, Read::Running);
         drop(reads);
         let (tiering, partition) = (self.clone(), Arc::clone(partition));
-        self.broker.spawn_until_stop(|_| async move {
+        self.host.spawn(async move {
             let outcome = tiering.read(&partition, wanted).await;
             lock(&tiering.remote.pending.0).insert(key, Read::Done(Instant::now(), outcome));
             partition.wake();

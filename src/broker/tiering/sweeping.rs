@@ -65,12 +65,12 @@ impl Tiering {
     async fn abandoned(&self) -> Result<Vec<Summary>, Error> {
         let (index, read) = self.read_all().await?;
         let mut summaries = self.blocking(move || Ok(index.summaries()?)).await?;
-        let image = self.broker.image();
+        let image = self.host.image();
         let is_led = |at: i32| {
             read.contains(&at)
                 && image
                     .partition(TOPIC, at)
-                    .is_some_and(|it| it.leader == self.broker.node_id())
+                    .is_some_and(|it| it.leader == self.host.node_id())
         };
         summaries.retain(|it| {
             self.is_abandoned(&image, it.partition)
@@ -90,7 +90,7 @@ impl Tiering {
                 .for_each(|it| it.state = State::DeleteStarted);
             let is_last = segments.len() < BATCH_MAX;
             // Do this before the last segments go: as long as one remains, the next sweep repeats the work after a crash.
-            if is_last && self.broker.image().topic_by_id(id.topic_id).is_none() {
+            if is_last && self.host.image().topic_by_id(id.topic_id).is_none() {
                 self.delete_unknown(&summary.topic, id, i64::MAX).await?;
             }
             self.delete(&segments).await?;
@@ -139,13 +139,13 @@ impl Tiering {
     fn is_abandoned(&self, image: &ClusterImage, id: PartitionId) -> bool {
         // The configuration lags the image by a moment, and a recovery changes the setting in the same image that lacks the topics.
         let is_kept =
-            keeps_remote_segments(image) || self.broker.config().keeps_abandoned_remote_segments();
+            keeps_remote_segments(image) || self.host.config().keeps_abandoned_remote_segments();
         let topic = image.topic_by_id(id.topic_id);
         !is_kept && topic.is_none_or(|topic| !is_tiered(image, topic))
     }
 
     async fn current_image(&self) -> Result<Arc<ClusterImage>, Error> {
-        let image = self.broker.current_image().await;
+        let image = self.host.current_image().await;
         image.ok_or_else(|| Error::Unavailable("there is no active controller".to_owned()))
     }
 

@@ -37,7 +37,7 @@ const STREAMS_STATES: [&str; 6] = [
 ];
 
 pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {
-    let (mut view, states) = lag::view(broker);
+    let (mut view, states) = lag::view(broker.groups());
     for (state, count) in [
         ("loading", states.loading),
         ("active", states.active),
@@ -51,7 +51,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
     view.groups
         .sort_unstable_by(|a, b| (a.member_count == 0, &a.id).cmp(&(b.member_count == 0, &b.id)));
 
-    let ends = Ends::of(&view, broker, &Remote::for_scrape(runtime));
+    let ends = Ends::of(&view, broker.host(), &Remote::for_scrape(runtime));
     let mut is_cut = vec![false; view.groups.len()];
     for scrape in [scrape_sums, scrape_partitions] {
         for (group, is_cut) in view.groups.iter().zip(&mut is_cut) {

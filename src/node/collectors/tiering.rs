@@ -18,9 +18,10 @@ use crate::{
 };
 
 pub(super) fn scrape(broker: &Arc<Broker>, to: &mut Scrape<'_>) {
-    let (Some(tiering), Some(remote)) = (broker.tiering(), broker.remote_storage()) else {
+    let Some(tiering) = broker.tiering() else {
         return;
     };
+    let remote = tiering.remote_storage();
     let mut topics: BTreeMap<Arc<str>, Vec<Gauges>> = BTreeMap::new();
     for partition in broker.partitions().all() {
         if partition.log().config().tiering.is_some() {

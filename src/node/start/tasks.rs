@@ -5,10 +5,7 @@ use std::sync::Arc;
 use replication::{controller::Failed, metadata};
 use tokio::task::JoinHandle;
 
-use crate::{
-    broker::{Broker, Failure},
-    controller::ActiveController,
-};
+use crate::{broker::Broker, controller::ActiveController, host::Failure};
 
 /// A node whose controller has failed cannot go on either.
 pub(super) fn fail_with_controller(

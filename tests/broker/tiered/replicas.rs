@@ -18,7 +18,7 @@ use super::{
     s3::{Fault, Request},
     until, until_equal,
 };
-use crate::common::topic_name;
+use crate::{common::topic_name, silence};
 
 #[test]
 fn a_replica_without_a_log_begins_at_the_leaders_local_start() {
@@ -272,4 +272,23 @@ fn the_metadata_topic_is_replicated_never_expires_and_keeps_its_partition_count(
         let response = cluster.client().call(4, &request);
         assert_eq!(response.results[0].configs[0].value, Some(value.into()));
     }
+}
+
+#[test]
+fn a_round_goes_on_within_two_seconds_of_the_metadata_leaders_freeze() {
+    silence::check_goes_on(|| {
+        let mut cluster = Cluster::new(
+            3,
+            &["rlmm.config.remote.log.metadata.topic.num.partitions=1"],
+        );
+        cluster.nodes.has_default_timeouts = true;
+        let cluster = cluster.started();
+        let victim = cluster.describe(1, METADATA_TOPIC).partitions[0]
+            .leader_id
+            .0;
+        silence::until_witnessed(&cluster.nodes, victim);
+        let mut t = cluster.create_on("t", &[1 + victim % 3], &[]);
+        cluster.offload(&mut t, 1);
+        silence::time_with_frozen(&cluster.nodes, victim, || cluster.offload(&mut t, 1))
+    });
 }

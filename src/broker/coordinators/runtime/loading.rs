@@ -79,7 +79,7 @@ impl<M: Machine> Runtime<M> {
     /// # Errors
     ///
     /// If the log could not be read. A record that cannot be decoded is not reported as an error, because a retry would not help.
-    fn open(&self, shard: &Shard<M>) -> Result<(), Error> {
+    fn open(self: &Arc<Self>, shard: &Shard<M>) -> Result<(), Error> {
         let started = Instant::now();
         let partition = shard.partition.name();
         let loaded = self.load(shard);

@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use config::Config;
 use protocol::{
     batch::Builder,
     error::DecodeError,
@@ -154,16 +155,10 @@ impl World {
 
     /// A runtime that has begun to load, and the sender that lets the loading continue.
     fn runtime(&self) -> (Arc<Runtime<Counter>>, Sender<()>) {
-        let broker = Arc::clone(self.broker());
         let (go, held) = channel();
         let held = Mutex::new(Some(held));
-        let host = Host {
-            node_id: broker.node_id(),
-            partitions: Arc::clone(broker.partitions()),
-            config: Arc::new(ArcSwap::new(Arc::clone(&broker.config()))),
-            image: Box::new(move || broker.image()),
-        };
-        let runtime = Arc::new(Runtime::new(
+        let host = Arc::clone(self.broker().host());
+        let runtime = Runtime::new(
             TOPIC,
             host,
             move || Counter {
@@ -171,7 +166,7 @@ impl World {
                 count: 0,
             },
             |job: Job<Counter>| match job.task {},
-        ));
+        );
         runtime.follow(&self.broker().image());
         (runtime, go)
     }

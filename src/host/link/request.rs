@@ -1,13 +1,9 @@
-//! What a broker asks of the active controller: the same typed request, whether the controller is in this process or not.
+//! The requests to the active controller. A controller in the same process gets them without encoding.
 
-use kafka_protocol::{
-    messages::{
-        AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest,
-        BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest,
-        CreateTopicsResponse, EnvelopeRequest, TopicName,
-        create_topics_response::CreatableTopicResult,
-    },
-    protocol::Request,
+use kafka_protocol::messages::{
+    AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest,
+    BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest, CreateTopicsResponse,
+    EnvelopeRequest, TopicName, create_topics_response::CreatableTopicResult,
 };
 use protocol::error::ErrorCode;
 use replication::error::Refusal;
@@ -18,44 +14,37 @@ use crate::{
         broker_registration, create_topics,
     },
     controller::ActiveController,
+    host::router::Outbound,
 };
 
-/// A request that the active controller answers.
-pub(in crate::broker) trait Ask: Request + Clone + Send + Sync {
-    /// The newest version that is asked.
-    const NEWEST: i16;
-
-    /// The answer's own error code.
-    fn code(answer: &Self::Response) -> i16;
+pub(crate) trait ControllerRequest: Outbound + Clone + Send + Sync {
+    /// The error code of the response as a whole.
+    fn error_code(response: &Self::Response) -> i16;
 }
 
 /// A request that a broker of the controller's own process hands over as it is.
-pub(in crate::broker) trait HandOver: Ask {
+pub(crate) trait HandOver: ControllerRequest {
     fn hand_over(
         self,
         controller: &ActiveController,
     ) -> impl Future<Output = Self::Response> + Send;
 }
 
-impl Ask for CreateTopicsRequest {
-    const NEWEST: i16 = 7;
-
-    /// The answer has a code for each topic alone.
-    fn code(answer: &Self::Response) -> i16 {
-        answer.topics.first().map_or(0, |topic| topic.error_code)
+impl ControllerRequest for CreateTopicsRequest {
+    /// The response has a code for each topic alone.
+    fn error_code(response: &Self::Response) -> i16 {
+        response.topics.first().map_or(0, |topic| topic.error_code)
     }
 }
 
-impl Ask for AlterPartitionRequest {
-    const NEWEST: i16 = 3;
-
+impl ControllerRequest for AlterPartitionRequest {
     /// A controller that knows less of one partition than its leader is not the active one any more.
-    fn code(answer: &Self::Response) -> i16 {
+    fn error_code(response: &Self::Response) -> i16 {
         let not_controller = ErrorCode::NotController.code();
-        let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         match partitions.any(|partition| partition.error_code == not_controller) {
             true => not_controller,
-            false => answer.error_code,
+            false => response.error_code,
         }
     }
 }
@@ -89,13 +78,11 @@ impl HandOver for CreateTopicsRequest {
     }
 }
 
-macro_rules! ask {
-    ($($request:ident up to $newest:literal $(, answered by $handler:ident)?;)*) => {$(
-        impl Ask for $request {
-            const NEWEST: i16 = $newest;
-
-            fn code(answer: &Self::Response) -> i16 {
-                answer.error_code
+macro_rules! controller_requests {
+    ($($request:ident $(, served by $handler:ident)?;)*) => {$(
+        impl ControllerRequest for $request {
+            fn error_code(response: &Self::Response) -> i16 {
+                response.error_code
             }
         }
 
@@ -107,10 +94,10 @@ macro_rules! ask {
     )*};
 }
 
-ask! {
-    BrokerRegistrationRequest up to 4, answered by broker_registration;
-    BrokerHeartbeatRequest up to 2, answered by broker_heartbeat;
-    AllocateProducerIdsRequest up to 0, answered by allocate_producer_ids;
-    AssignReplicasToDirsRequest up to 0, answered by assign_replicas_to_dirs;
-    EnvelopeRequest up to 0;
+controller_requests! {
+    BrokerRegistrationRequest, served by broker_registration;
+    BrokerHeartbeatRequest, served by broker_heartbeat;
+    AllocateProducerIdsRequest, served by allocate_producer_ids;
+    AssignReplicasToDirsRequest, served by assign_replicas_to_dirs;
+    EnvelopeRequest;
 }

@@ -1,4 +1,4 @@
-//! Topics that are created because somebody asks for them.
+//! The topics that a broker creates on demand, for clients and for its services.
 
 use std::sync::Arc;
 
@@ -9,12 +9,37 @@ use replication::{
 };
 use tracing::{info, warn};
 
-use super::Broker;
+use super::Host;
 use crate::controller::{internal_topics, warnings};
 
-impl Broker {
-    /// Creates the topics a client has named, if that is allowed, and those that coordinators need, in any case.
-    /// Nobody waits for it.
+const LOG: &str = "sordini::broker::missing_topics";
+
+impl Host {
+    /// Creates a topic that a service needs. The caller finds out from the image whether it exists.
+    ///
+    /// # Errors
+    /// If the controller refuses it for another reason than that it exists.
+    pub(crate) async fn create_topic(&self, topic: NewTopic) -> Result<(), Refusal> {
+        let outcomes = self.link.create_topics(vec![topic]).await;
+        match outcomes.into_iter().flatten().next() {
+            Some(Err(refusal)) if refusal.reason != Reason::TopicAlreadyExists => Err(refusal),
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`Self::create_topic`], for an internal topic that the image lacks.
+    pub(crate) async fn create_internal_topic(&self, name: &str) -> Result<(), Refusal> {
+        if self.image().topic(name).is_some() {
+            return Ok(());
+        }
+        let topic = internal_topics::new_topic(&self.config(), &self.image(), name);
+        match topic {
+            Some(topic) => self.create_topic(topic).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Creates these topics in the background: internal ones always, others if `auto.create.topics.enable` allows it.
     pub(crate) fn create_missing(self: &Arc<Self>, names: Vec<String>) {
         let (config, image) = (self.config(), self.image());
         let topics: Vec<NewTopic> = names
@@ -40,44 +65,46 @@ impl Broker {
         if topics.is_empty() {
             return;
         }
-        let broker = Arc::clone(self);
+        let host = Arc::clone(self);
         task::spawn(async move {
             let wanted = topics.clone();
-            match broker.link().create_topics(topics).await {
+            match host.link().create_topics(topics).await {
                 Ok(outcomes) => {
                     for (topic, outcome) in wanted.iter().zip(outcomes) {
                         match outcome {
-                            Ok(()) => broker.explain(topic),
-                            // Two clients may ask for the same topic; that is no news.
+                            Ok(()) => host.explain(topic),
+                            // Two clients may request the same topic.
                             Err(refusal) if refusal.reason == Reason::TopicAlreadyExists => (),
-                            Err(refusal) => broker.complain(&topic.name, &refusal),
+                            Err(refusal) => host.warn_of_refusal(&topic.name, &refusal),
                         }
                     }
                 }
-                Err(err) => warn!(%err, "topics cannot be created automatically"),
+                Err(err) => warn!(target: LOG, %err, "topics cannot be created automatically"),
             }
         });
     }
 
-    /// Says how a coordinator's topic was made where that is not what Kafka's defaults say.
+    /// Logs that a coordinator's topic has fewer replicas than by Kafka's defaults.
     fn explain(&self, topic: &NewTopic) {
         let Some(key) = internal_topics::key_left_out(&self.config(), topic) else {
             return;
         };
         info!(
+            target: LOG,
             topic = topic.name,
             "created with one replica, since this broker is the whole cluster and {key} is not set"
         );
     }
 
-    /// Says why a topic cannot be created that a client waits for. The client only sees that the topic is not there.
-    fn complain(&self, name: &str, refusal: &Refusal) {
+    /// Logs why a topic cannot be created that a client waits for. The client only sees that the topic is not there.
+    fn warn_of_refusal(&self, name: &str, refusal: &Refusal) {
         if !self.is_new_fault(&format!("{name}: {refusal}")) {
             return;
         }
         let why = warnings::of_factor(&self.config(), &self.image(), name)
             .unwrap_or_else(|| refusal.to_string());
         warn!(
+            target: LOG,
             topic = name,
             "clients wait for a topic that cannot be created: {why}"
         );

@@ -1,14 +1,12 @@
-//! The way from a broker to the active controller, in this process or over a connection.
+//! The requests of a broker to the active controller, in this process or in another.
 //!
-//! What the cluster decides comes back by the metadata log alone, so both ways end in the same images. A request over the
-//! network is sent again, to whichever controller is active then, until its time is over.
+//! The controller's decisions come back by the metadata log alone, so both cases end in the same images. A request is sent again, to
+//! whichever controller is active then, until its timeout.
 
 mod request;
 
 use std::{
-    future::Future,
     net::IpAddr,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -21,22 +19,21 @@ use kafka_protocol::messages::{
     create_topics_request::{CreatableTopic, CreatableTopicConfig},
     create_topics_response::CreatableTopicResult,
 };
-use network::{peer::key, stream::Security};
-use protocol::{ApiKey, error::ErrorCode, principal};
+use protocol::{error::ErrorCode, principal};
 use replication::{
-    cluster::ClusterImage,
     controller::{
         Controller, directories::Place, producer_ids::Block, topics::NewTopic, voters::Voters,
     },
     error::{Error, Reason, Refusal},
-    metadata::{Active, Images, Way},
+    metadata::Way,
 };
-use tokio::sync::watch;
 use tracing::debug;
 
-use self::request::{Ask, HandOver};
-use super::peers::Peers;
+use self::request::{ControllerRequest, HandOver};
+use super::router::{Route, Router};
 use crate::{controller::ActiveController, request::Context};
+
+const LOG: &str = "sordini::broker::link";
 
 /// The pause before a request is sent again.
 pub(crate) const BACKOFF: Duration = Duration::from_millis(50);
@@ -44,54 +41,19 @@ pub(crate) const BACKOFF: Duration = Duration::from_millis(50);
 /// How long a request is tried for (`controller.socket.timeout.ms`).
 pub(crate) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long a heartbeat waits for its answer before it is sent on another connection: half of the default session. After a
-/// cut TCP repeats a lost packet ever more rarely, and a new connection does not wait for that.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(4500);
-
 pub(crate) struct Link {
-    images: Arc<Images>,
     /// The controller of this node.
     own: Option<ActiveController>,
-    others: Others,
-}
-
-/// Controllers of other nodes.
-struct Others {
-    active: Active,
-    peers: Peers,
+    router: Router,
 }
 
 impl Link {
-    /// To the quorum that the controller of this node belongs to. `security` is that of connections to other controllers.
-    pub(crate) fn here(controller: ActiveController, security: &Security) -> Self {
-        let decisions = controller.decisions();
-        Self {
-            images: decisions.images(),
-            others: Others::new(controller.node_id(), decisions.way_to_active(), security),
-            own: Some(controller),
-        }
+    pub(crate) fn new(own: Option<ActiveController>, router: Router) -> Self {
+        Self { own, router }
     }
 
-    /// To controllers of other nodes, whose metadata is followed.
-    pub(crate) fn there(
-        node_id: i32,
-        images: Arc<Images>,
-        active: Active,
-        security: &Security,
-    ) -> Self {
-        Self {
-            images,
-            own: None,
-            others: Others::new(node_id, active, security),
-        }
-    }
-
-    pub(crate) fn image(&self) -> Arc<ClusterImage> {
-        self.images.current()
-    }
-
-    pub(crate) fn watch(&self) -> watch::Receiver<Arc<ClusterImage>> {
-        self.images.watch()
+    pub(crate) fn router(&self) -> &Router {
+        &self.router
     }
 
     /// This node's own controller, while it is the active one.
@@ -116,39 +78,55 @@ impl Link {
         self.own.is_some() && self.voters().is_none()
     }
 
-    /// What the active controller decides by, if it is in this process.
+    /// The active controller, if it is in this process.
     pub(crate) fn decisions(&self) -> Result<&Controller, Error> {
         let active = self.active().map(ActiveController::decisions);
         active.ok_or(Error::NotController { leader: None })
     }
 
-    /// Asks the active controller, and again if another one has become active.
-    pub(super) async fn ask<R: HandOver>(&self, request: R) -> Result<R::Response, Error> {
+    /// Calls the active controller, and again if another one has become active.
+    pub(crate) async fn call<R: HandOver>(&self, request: R) -> Result<R::Response, Error> {
         if let Some(own) = self.own.as_ref().filter(|_| self.is_alone()) {
             return Ok(request.hand_over(own).await);
         }
-        let (others, deadline) = (&self.others, Instant::now() + CONTROLLER_TIMEOUT);
+        let deadline = Instant::now() + CONTROLLER_TIMEOUT;
         loop {
-            let answer = match (others.way(deadline).await?, &self.own) {
+            let response = match (self.locate(deadline).await?, &self.own) {
                 (Way::Here, Some(own)) => {
-                    let answer = request.clone().hand_over(own).await;
-                    (!is_elsewhere::<R>(&answer)).then_some(answer)
+                    let response = request.clone().hand_over(own).await;
+                    (!is_not_controller::<R>(&response)).then_some(response)
                 }
-                (way, _) => others.ask(&way, &request).await,
+                (way, _) => self.call_remote(&way, &request).await,
             };
-            match answer {
-                Some(answer) => return Ok(answer),
+            match response {
+                Some(response) => return Ok(response),
                 None => tokio::time::sleep(BACKOFF).await,
             }
         }
     }
 
-    /// The way to the active controller. Waits for one, but no longer than a request is tried.
-    pub(crate) async fn way(&self, deadline: Instant) -> Result<Way, Error> {
-        match self.is_alone() {
-            true => Ok(Way::Here),
-            false => self.others.way(deadline).await,
+    /// Where the active controller is. Waits for one until `deadline`.
+    pub(crate) async fn locate(&self, deadline: Instant) -> Result<Way, Error> {
+        if self.is_alone() {
+            return Ok(Way::Here);
         }
+        before(deadline, self.router.active_controller()).await
+    }
+
+    /// `None` if that controller is no longer active, or does not respond.
+    async fn call_remote<R: ControllerRequest>(
+        &self,
+        way: &Way,
+        request: &R,
+    ) -> Option<R::Response> {
+        match self.router.call(Route::Controller(way), request).await {
+            Ok(response) if is_not_controller::<R>(&response) => {
+                debug!(target: LOG, "another controller is active")
+            }
+            Ok(response) => return Some(response),
+            Err(err) => debug!(target: LOG, %err, "the active controller does not respond"),
+        }
+        None
     }
 
     /// A block of producer ids that no other broker hands out.
@@ -160,19 +138,19 @@ impl Link {
         let request = AllocateProducerIdsRequest::default()
             .with_broker_id(BrokerId(id))
             .with_broker_epoch(epoch);
-        let answer = self.ask(request).await?;
-        Ok(refused(answer.error_code).map(|()| Block {
-            first: answer.producer_id_start.0,
-            count: answer.producer_id_len.into(),
+        let response = self.call(request).await?;
+        Ok(refused(response.error_code).map(|()| Block {
+            first: response.producer_id_start.0,
+            count: response.producer_id_len.into(),
         }))
     }
 
-    /// Asks for other in-sync sets.
+    /// Proposes new ISRs.
     pub(crate) async fn alter_partitions(
         &self,
         request: AlterPartitionRequest,
     ) -> Result<AlterPartitionResponse, Error> {
-        self.ask(request).await
+        self.call(request).await
     }
 
     /// Notes where replicas of this broker are.
@@ -211,8 +189,8 @@ impl Link {
             .with_broker_id(BrokerId(id))
             .with_broker_epoch(epoch)
             .with_directories(directories.collect());
-        let answer = self.ask(request).await?;
-        Ok(refused(answer.error_code))
+        let response = self.call(request).await?;
+        Ok(refused(response.error_code))
     }
 
     /// Creates topics that clients or coordinators need.
@@ -239,18 +217,18 @@ impl Link {
         let request = CreateTopicsRequest::default()
             .with_timeout_ms(i32::try_from(CONTROLLER_TIMEOUT.as_millis()).unwrap_or(i32::MAX))
             .with_topics(topics.collect());
-        let answer = self.ask(request).await?;
+        let response = self.call(request).await?;
         let refusal = |topic: CreatableTopicResult| {
             refused(topic.error_code).map_err(|refusal| Refusal {
                 message: topic.error_message.map(|text| text.to_string()),
                 ..refusal
             })
         };
-        Ok(answer.topics.into_iter().map(refusal).collect())
+        Ok(response.topics.into_iter().map(refusal).collect())
     }
 
-    /// Passes a client's request on to the controller there, as it came. The answer is as it goes to the client, with its
-    /// size in front, or why there is none; `None` if that controller is not active any more, or has gone.
+    /// Forwards a client's request unchanged. Returns the response as a frame for the client, or why there is none. `None` if that
+    /// controller is no longer active, or does not respond.
     pub(crate) async fn forward(
         &self,
         way: &Way,
@@ -266,68 +244,30 @@ impl Link {
             .with_request_data(request)
             .with_request_principal(Some(principal))
             .with_client_host_address(address);
-        let answer = self.others.ask(way, &envelope).await?;
-        Some(unwrapped(answer))
+        let response = self.call_remote(way, &envelope).await?;
+        Some(unwrapped(response))
     }
 }
 
-impl Others {
-    fn new(node_id: i32, active: Active, security: &Security) -> Self {
-        Self {
-            active,
-            peers: Peers::new(node_id, security),
-        }
-    }
-
-    async fn way(&self, deadline: Instant) -> Result<Way, Error> {
-        in_time(self.active.way(), deadline).await
-    }
-
-    /// Asks the controller there. `None` if it is not active any more, or has gone.
-    async fn ask<R: Ask>(&self, way: &Way, request: &R) -> Option<R::Response> {
-        let Way::To(address) = way else {
-            return None;
-        };
-        let patience = match key::<R>() {
-            ApiKey::BrokerHeartbeat => HEARTBEAT_TIMEOUT,
-            _ => CONTROLLER_TIMEOUT,
-        };
-        let answer = tokio::select! {
-            answer = self.peers.call(address, R::NEWEST, request, patience) => answer,
-            // It may leave without an answer.
-            () = self.active.left(way) => return None,
-        };
-        match answer {
-            Ok(answer) if is_elsewhere::<R>(&answer) => debug!("another controller is active"),
-            Ok(answer) => return Some(answer),
-            Err(err) => debug!(%err, "the active controller does not answer"),
-        }
-        None
-    }
+/// Also fails for a future that is ready at once. A controller that never responds may stay known, and must not keep its caller.
+async fn before<T>(deadline: Instant, future: impl Future<Output = T>) -> Result<T, Error> {
+    let done = tokio::time::timeout_at(deadline.into(), future).await;
+    let done = done.ok().filter(|_| Instant::now() < deadline);
+    done.ok_or(Error::NotController { leader: None })
 }
 
-/// What is known at once counts only until the deadline, too: a controller may stay known that never answers.
-async fn in_time<T>(known: impl Future<Output = T>, deadline: Instant) -> Result<T, Error> {
-    let late = || Error::NotController { leader: None };
-    if deadline <= Instant::now() {
-        return Err(late());
-    }
-    let known = tokio::time::timeout_at(deadline.into(), known).await;
-    known.map_err(|_| late())
-}
-
-/// The answer in an envelope as it goes to the client, or why there is none.
-fn unwrapped(answer: EnvelopeResponse) -> Result<Bytes, String> {
-    if answer.error_code != 0 {
-        let code = match ErrorCode::try_from_code(answer.error_code) {
+/// The response in an envelope as it goes to the client, or why there is none.
+fn unwrapped(response: EnvelopeResponse) -> Result<Bytes, String> {
+    if response.error_code != 0 {
+        let code = match ErrorCode::try_from_code(response.error_code) {
             Some(code) => format!("{code:?}"),
-            None => answer.error_code.to_string(),
+            None => response.error_code.to_string(),
         };
         return Err(format!(
             "the active controller does not take the request: {code}"
         ));
     }
-    let data = answer.response_data.unwrap_or_default();
+    let data = response.response_data.unwrap_or_default();
     let size = i32::try_from(data.len()).unwrap_or(i32::MAX);
     let mut frame = BytesMut::with_capacity(size_of::<i32>() + data.len());
     frame.put_i32(size);
@@ -335,12 +275,11 @@ fn unwrapped(answer: EnvelopeResponse) -> Result<Bytes, String> {
     Ok(frame.freeze())
 }
 
-/// Does the answer say that another controller is active?
-fn is_elsewhere<R: Ask>(answer: &R::Response) -> bool {
-    R::code(answer) == ErrorCode::NotController.code()
+fn is_not_controller<R: ControllerRequest>(response: &R::Response) -> bool {
+    R::error_code(response) == ErrorCode::NotController.code()
 }
 
-/// A refusal by its number: the controller's own words do not come with it.
+/// The refusal for an error code. The response has no message.
 fn refused(code: i16) -> Result<(), Refusal> {
     let reason = match ErrorCode::try_from_code(code) {
         None if code == 0 => return Ok(()),
@@ -362,14 +301,14 @@ mod tests {
     async fn a_request_is_not_sent_after_its_time() {
         let known = || std::future::ready(1);
         let now = Instant::now();
-        assert!(in_time(known(), now + CONTROLLER_TIMEOUT).await.is_ok());
-        assert!(in_time(known(), now).await.is_err());
+        assert!(before(now + CONTROLLER_TIMEOUT, known()).await.is_ok());
+        assert!(before(now, known()).await.is_err());
     }
 
     #[test]
-    fn a_refused_envelope_is_no_answer() {
-        let answer = EnvelopeResponse::default().with_response_data(Some("answer".into()));
-        assert_eq!(unwrapped(answer).as_deref(), Ok(&b"\0\0\0\x06answer"[..]));
+    fn a_refused_envelope_is_no_response() {
+        let response = EnvelopeResponse::default().with_response_data(Some("answer".into()));
+        assert_eq!(unwrapped(response).as_deref(), Ok(&b"\0\0\0\x06answer"[..]));
         let refused = EnvelopeResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
         let why = unwrapped(refused).expect_err("nothing for the client");
         assert!(why.contains("InvalidRequest"), "{why}");

@@ -29,7 +29,7 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
-    pub(super) fn new(session: Duration) -> Self {
+    pub(crate) fn new(session: Duration) -> Self {
         let session_ms = i64::try_from(session.as_millis()).unwrap_or(i64::MAX);
         Self {
             session_ms,
@@ -40,16 +40,16 @@ impl Contact {
     }
 
     /// Records the response to a heartbeat that was sent at `sent`.
-    pub(super) fn note(&self, sent: i64) {
+    pub(crate) fn note(&self, sent: i64) {
         self.heard.store(sent, Relaxed);
     }
 
     /// When the lease expires, in milliseconds of the steady clock.
-    pub(super) fn lease_end(&self) -> i64 {
+    pub(crate) fn lease_end(&self) -> i64 {
         self.lease_end.load(Relaxed)
     }
 
-    pub(super) fn with_lease<T>(&self, change: impl FnOnce(&mut Lease) -> T) -> T {
+    pub(crate) fn with_lease<T>(&self, change: impl FnOnce(&mut Lease) -> T) -> T {
         let mut lease = lock(&self.lease);
         let result = change(&mut lease);
         self.lease_end.store(lease.end(), Relaxed);

@@ -1,6 +1,6 @@
 //! Producer ids. The controller gives them to a broker in blocks.
 //!
-//! One task asks for the next block when a producer finds none. Producers wait for that task only for a while, because the controllers
+//! One task requests the next block when a producer finds none. Producers wait for that task only for a while, because the controllers
 //! may be away for long.
 
 use std::{ops::Range, sync::Arc, time::Duration};
@@ -9,10 +9,12 @@ use replication::cluster::ClusterImage;
 use tokio::sync::watch;
 use tracing::warn;
 
-use super::{BACKOFF, Broker, CONTROLLER_TIMEOUT};
+use super::{BACKOFF, CONTROLLER_TIMEOUT, Host};
 use crate::request::Error;
 
-/// How long a producer waits for a block. It is well below the time-outs of clients' requests.
+const LOG: &str = "sordini::broker::producer_ids";
+
+/// How long a producer waits for a block. It is well below the timeouts of clients' requests.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -44,17 +46,17 @@ impl ProducerIds {
     }
 }
 
-impl Broker {
+impl Host {
     /// An id that no producer has had before.
     ///
     /// # Errors
-    /// [`Error::CoordinatorLoading`] if the controller gives no block in time. Apache Kafka answers so, and every client tries again.
+    /// [`Error::CoordinatorLoading`] if the controller gives no block in time. Apache Kafka responds so too, and every client retries.
     pub(crate) async fn next_producer_id(&self) -> Result<i64, Error> {
         let id = tokio::time::timeout(WAIT_MAX, self.producer_ids.take()).await;
         id.map_err(|_| Error::CoordinatorLoading)
     }
 
-    /// Asks for a block whenever one is wanted. Never returns.
+    /// Requests a block whenever one is wanted. Never returns.
     pub(crate) async fn supply_producer_ids(&self) {
         let ProducerIds(blocks) = &self.producer_ids;
         loop {
@@ -69,7 +71,7 @@ impl Broker {
                 }),
                 Err(err) => {
                     if self.is_new_fault("no producer ids") {
-                        warn!(%err, "the controller gives no producer ids: new idempotent and transactional producers wait");
+                        warn!(target: LOG, %err, "the controller gives no producer ids: new idempotent and transactional producers wait");
                     }
                     tokio::time::sleep(BACKOFF).await;
                     // Producers that still wait say so again.
@@ -84,15 +86,17 @@ impl Broker {
     /// Only a write shows that a controller is still the active one. This one costs a block of producer ids.
     pub(crate) async fn current_image(&self) -> Option<Arc<ClusterImage>> {
         let block = self.allocate_producer_ids().await.ok()?;
-        let mut images = self.link.watch();
+        let mut images = self.router().watch_image();
         let has_block = images.wait_for(|image| block.end <= image.next_producer_id());
         let image = tokio::time::timeout(CONTROLLER_TIMEOUT, has_block).await;
         Some(Arc::clone(&*image.ok()?.ok()?))
     }
 
     async fn allocate_producer_ids(&self) -> Result<Range<i64>, Error> {
-        let asked = self.link.allocate_producer_ids(self.node_id, self.epoch());
-        let block = asked.await??;
+        let allocated = self
+            .link
+            .allocate_producer_ids(self.node_id(), self.epoch());
+        let block = allocated.await??;
         Ok(block.first..block.first + block.count)
     }
 }

@@ -1,0 +1,165 @@
+//! What a broker reports to the controller beside its heartbeats: its log directories and its listeners.
+
+use std::sync::Arc;
+
+use replication::controller::brokers::{Registration, SupportedFeature};
+use storage::directory::Directory;
+use tracing::{error, warn};
+use uuid::Uuid;
+
+use super::Broker;
+use crate::host::Failure;
+
+const LOG: &str = "sordini::broker";
+
+impl Broker {
+    /// Tells the controller where replicas are, where it knows nothing or something else. Returns false if that must be
+    /// tried again soon. Otherwise what was refused is told again with the next image.
+    pub(crate) async fn report_directories(&self) -> bool {
+        let places = self.partitions().misplaced(&self.image());
+        if places.is_empty() {
+            return true;
+        }
+        let (id, epoch) = (self.node_id(), self.epoch());
+        let telling = self.link().assign_directories(id, epoch, places);
+        match telling.await {
+            Ok(Ok(())) => true,
+            Ok(Err(refusal)) => {
+                error!(target: LOG, %refusal, "the controller refused to record the directories of replicas");
+                // This broker stays fenced until the controller knows of a lost log.
+                !self.partitions().has_untold_loss(&self.image())
+            }
+            Err(err) => {
+                error!(target: LOG, %err, "cannot report the directories of replicas to the controller");
+                false
+            }
+        }
+    }
+
+    /// Tells the controller at which addresses this broker is reached, if listeners were added or removed. Returns false if it could
+    /// not be told.
+    pub(crate) async fn report_endpoints(&self) -> bool {
+        if !self.listeners.take_change() {
+            return true;
+        }
+        let image = self.image();
+        let Some(own) = image.brokers.get(&self.node_id()) else {
+            return true;
+        };
+        let features = own
+            .features
+            .iter()
+            .map(|(name, (min, max))| SupportedFeature {
+                name: name.clone(),
+                min: *min,
+                max: *max,
+            });
+        // The same process with other endpoints: it keeps its epoch.
+        let registration = Registration {
+            broker_id: self.node_id(),
+            cluster_id: image.cluster_id.to_string(),
+            incarnation_id: own.incarnation_id,
+            endpoints: self
+                .listeners
+                .endpoints(&self.config().advertised_listeners),
+            features: features.collect(),
+            rack: own.rack.clone(),
+            log_dirs: own.log_dirs.clone(),
+            previous_epoch: own.epoch,
+            ready: true,
+        };
+        let told = self.register(registration).await;
+        if let Ok(Ok(())) = told {
+            return true;
+        }
+        warn!(
+            target: LOG,
+            ?told,
+            "the controller does not know the listeners of this broker yet"
+        );
+        self.listeners.not_told();
+        false
+    }
+
+    /// Tells the controller which directories take no new partitions, if that has changed.
+    pub(crate) async fn report_cordoned(&self) {
+        let Some(cordoned) = self.newly_cordoned() else {
+            return;
+        };
+        let (id, epoch) = (self.node_id(), self.epoch());
+        // Controllers of other processes hear it from heartbeats.
+        let Ok(controller) = self.controller() else {
+            return;
+        };
+        match controller.cordon_directories(id, epoch, cordoned).await {
+            Ok(Ok(())) => (),
+            Ok(Err(refusal)) => {
+                error!(target: LOG, %refusal, "the controller refused to record the cordoned directories")
+            }
+            Err(err) => {
+                error!(target: LOG, %err, "cannot report the cordoned directories to the controller")
+            }
+        }
+    }
+
+    /// The directories that take no new partitions, if the cluster believes that it is others.
+    pub(super) fn newly_cordoned(&self) -> Option<Vec<Uuid>> {
+        let config = self.config();
+        let directories = self.partitions().directories().iter();
+        let is_cordoned = |one: &&Arc<Directory>| {
+            let mut cordoned = config.cordoned_log_dirs.iter();
+            cordoned.any(|path| path == one.path())
+        };
+        let cordoned: Vec<Uuid> = directories
+            .filter(is_cordoned)
+            .map(|one| one.id())
+            .collect();
+        let image = self.image();
+        let known = image.brokers.get(&self.node_id())?;
+        (known.cordoned() != cordoned).then_some(cordoned)
+    }
+
+    /// Tells the controller which directories are left, if one has failed. Without any, or without the one
+    /// that has the metadata log, the broker cannot go on.
+    pub(crate) async fn report_failed_directories(&self) {
+        let directories = self.partitions().directories();
+        let online = directories.iter().filter(|one| !one.is_offline());
+        let online: Vec<Uuid> = online.map(|directory| directory.id()).collect();
+        if online.len() == directories.len() {
+            return;
+        }
+        let metadata = &self.fixed_config().metadata_log_dir;
+        let has_metadata = |one: &&Arc<Directory>| one.path() == metadata;
+        let why = if online.is_empty() {
+            let paths = directories
+                .iter()
+                .map(|one| one.path().display().to_string());
+            let paths: Vec<String> = paths.collect();
+            Failure::Directory(format!("all log dirs in {} have failed", paths.join(", ")))
+        } else if directories
+            .iter()
+            .any(|one| has_metadata(&one) && one.is_offline())
+        {
+            Failure::Directory(format!(
+                "the metadata log dir {} has failed",
+                metadata.display()
+            ))
+        } else {
+            let (id, epoch) = (self.node_id(), self.epoch());
+            // Controllers of other processes hear it from heartbeats.
+            let Ok(controller) = self.controller() else {
+                return;
+            };
+            match controller.fail_directories(id, epoch, online).await {
+                Ok(Ok(())) => return,
+                Ok(Err(refusal)) => Failure::Process(format!(
+                    "the controller refused the report of a failed log dir: {refusal}"
+                )),
+                Err(err) => Failure::Process(format!(
+                    "cannot report a failed log dir to the controller: {err}"
+                )),
+            }
+        };
+        self.fail(why);
+    }
+}

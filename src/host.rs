@@ -1,0 +1,182 @@
+//! The part of a broker that its services may use: its configuration, the cluster image, its partitions and the routes to other nodes.
+//!
+//! A host knows no service. A service that needs another one gets it when it is built.
+
+mod contact;
+pub(crate) mod leader;
+mod link;
+mod producer_ids;
+pub(crate) mod replay;
+pub(crate) mod router;
+mod stopping;
+mod topics;
+
+use std::{
+    collections::HashMap,
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering::Relaxed},
+    },
+};
+
+use arc_swap::{ArcSwap, Guard};
+use config::Config;
+use network::clock;
+use protocol::ApiKey;
+use replication::{
+    cluster::ClusterImage,
+    partition::Partition,
+    partitions::{Missing, Partitions},
+};
+use security::{
+    acl::access::{Access, Authorization},
+    principal::Principal,
+};
+use tokio::sync::watch;
+
+pub use self::stopping::Failure;
+pub(crate) use self::{
+    contact::Contact,
+    link::{BACKOFF, CONTROLLER_TIMEOUT, Link},
+};
+use self::{producer_ids::ProducerIds, router::Router};
+use crate::{metrics::Metrics, process::log_throttle::LogThrottle};
+
+pub struct Host {
+    /// -1 until the broker has registered.
+    epoch: Arc<AtomicI64>,
+    fixed_config: Config,
+    config: Arc<ArcSwap<Config>>,
+    authorization: Option<Arc<Authorization>>,
+    link: Link,
+    contact: Arc<Contact>,
+    partitions: Arc<Partitions>,
+    producer_ids: ProducerIds,
+    metrics: Arc<Metrics>,
+    log_throttle: LogThrottle,
+    stopping: watch::Sender<bool>,
+    failure: watch::Sender<Option<Failure>>,
+}
+
+impl Host {
+    /// `config` has no dynamic changes yet. The fetchers of `partitions` read `epoch`.
+    pub(crate) fn new(
+        config: Arc<ArcSwap<Config>>,
+        epoch: Arc<AtomicI64>,
+        link: Link,
+        partitions: Partitions,
+        metrics: Arc<Metrics>,
+        stopping: watch::Sender<bool>,
+    ) -> Self {
+        let fixed_config = Config::clone(&config.load());
+        // The session that counts is in the controller's file, and may be longer than the one here.
+        let session = fixed_config.broker_session_timeout;
+        let session = session.max(2 * fixed_config.broker_heartbeat_interval);
+        Self {
+            epoch,
+            authorization: Authorization::new(fixed_config.authorizer.clone()),
+            fixed_config,
+            config,
+            link,
+            contact: Arc::new(Contact::new(session)),
+            partitions: Arc::new(partitions),
+            producer_ids: ProducerIds::default(),
+            metrics,
+            log_throttle: LogThrottle::default(),
+            stopping,
+            failure: watch::Sender::new(None),
+        }
+    }
+
+    pub(crate) fn node_id(&self) -> i32 {
+        self.fixed_config.node_id
+    }
+
+    /// The broker epoch, which tells this process from others with the same id. -1 before the registration.
+    pub(crate) fn epoch(&self) -> i64 {
+        self.epoch.load(Relaxed)
+    }
+
+    pub(crate) fn set_epoch(&self, epoch: i64) {
+        self.epoch.store(epoch, Relaxed);
+    }
+
+    /// The configuration of the start, without dynamic changes.
+    pub(crate) fn fixed_config(&self) -> &Config {
+        &self.fixed_config
+    }
+
+    /// The configuration in force, dynamic changes included.
+    pub(crate) fn config(&self) -> Guard<Arc<Config>> {
+        self.config.load()
+    }
+
+    /// Puts `config` in force, and returns the one before.
+    pub(crate) fn replace_config(&self, config: Config) -> Arc<Config> {
+        self.config.swap(Arc::new(config))
+    }
+
+    /// The newest cluster image. The partitions may not have applied it yet.
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
+        self.router().image()
+    }
+
+    pub(crate) fn link(&self) -> &Link {
+        &self.link
+    }
+
+    pub(crate) fn router(&self) -> &Router {
+        self.link.router()
+    }
+
+    pub(crate) fn contact(&self) -> &Arc<Contact> {
+        &self.contact
+    }
+
+    /// Whether no controller has responded to a heartbeat for a whole session.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        !self.link.is_alone() && self.contact.is_lost(clock::steady_now())
+    }
+
+    pub(crate) fn partitions(&self) -> &Arc<Partitions> {
+        &self.partitions
+    }
+
+    pub(crate) fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, Missing> {
+        self.partitions.partition(topic, index)
+    }
+
+    /// The bytes in this broker's replicas, by topic. Walks all segments.
+    pub(crate) fn topic_sizes(&self) -> HashMap<Arc<str>, u64> {
+        let mut sizes = HashMap::new();
+        for partition in self.partitions.all() {
+            let topic = Arc::clone(&partition.name().topic);
+            *sizes.entry(topic).or_default() += partition.log().size();
+        }
+        sizes
+    }
+
+    /// The authorizer of this node. `None` allows everything.
+    pub(crate) fn authorization(&self) -> Option<&Authorization> {
+        self.authorization.as_deref()
+    }
+
+    /// The permissions of a request's sender.
+    pub(crate) fn access(&self, principal: &Principal, host: IpAddr, api_key: ApiKey) -> Access {
+        let Some(authorization) = &self.authorization else {
+            return Access::default();
+        };
+        let acls = Arc::clone(&self.image().acls);
+        authorization.access(acls, principal.clone(), host, api_key)
+    }
+
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
+    /// Whether to log a fault of this broker, which clients may meet again and again.
+    pub(crate) fn is_new_fault(&self, fault: &str) -> bool {
+        self.log_throttle.should_log(fault)
+    }
+}

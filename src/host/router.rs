@@ -1,0 +1,280 @@
+//! The requests of this broker to other nodes: their routes, their connections and their retries.
+//!
+//! - A call ends as soon as the cluster no longer has its route. A frozen node therefore delays it until that node is fenced, and not
+//!   for the request's timeout.
+//! - A request has a connection to itself, so that none waits for another.
+//! - Callers serve a request to this broker directly, and encode nothing.
+//!
+//! Fetchers, witnesses and Raft keep connections of their own, because they use each one continuously.
+
+mod requests;
+
+use std::{
+    collections::HashMap,
+    fmt,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use config::Config;
+use network::{
+    peer::{self, Peer},
+    stream::{Caller, Security},
+};
+use protocol::{ApiKey, error::ErrorCode};
+use replication::{
+    cluster::ClusterImage,
+    metadata::{Active, Images, Way},
+};
+use tokio::{sync::watch, time::sleep};
+
+pub(crate) use self::requests::Outbound;
+use super::leader::Leader;
+use crate::process::lock;
+
+/// The most idle connections to one address.
+const IDLE_MAX: usize = 4;
+
+/// The first pause between two attempts, and the longest.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+pub(crate) struct Router {
+    images: Arc<Images>,
+    active: Active,
+    /// `inter.broker.listener.name`
+    listener: String,
+    brokers: Pool,
+    controllers: Pool,
+    stopping: watch::Receiver<bool>,
+}
+
+/// Where a request goes.
+#[derive(Clone, Copy)]
+pub(crate) enum Route<'a> {
+    /// Lost when another broker leads the partition, or none does.
+    Leader(&'a Leader<'a>),
+    /// Lost when the broker is fenced or registers again.
+    Broker(i32),
+    /// Lost when another controller is active, or none is.
+    Controller(&'a Way),
+}
+
+/// Why a call has no response.
+#[derive(Debug)]
+pub(crate) struct Error {
+    /// Whether the node may have received the request. Only a request that is safe to repeat may then be sent again.
+    pub(crate) was_sent: bool,
+    cause: Cause,
+}
+
+#[derive(Debug)]
+enum Cause {
+    NoAddress,
+    RouteLost,
+    Peer(peer::Error),
+}
+
+/// The idle connections of one listener, by address.
+struct Pool {
+    caller: Caller,
+    idle: Mutex<HashMap<String, Vec<Peer>>>,
+}
+
+impl Router {
+    pub(crate) fn new(
+        config: &Config,
+        images: Arc<Images>,
+        active: Active,
+        [brokers, controllers]: [&Security; 2],
+        stopping: watch::Receiver<bool>,
+    ) -> Self {
+        let pool = |security: &Security| Pool {
+            caller: security.caller(&format!("sordini-broker-{}", config.node_id)),
+            idle: Mutex::default(),
+        };
+        Self {
+            images,
+            active,
+            listener: config.inter_broker_listener_name.clone(),
+            brokers: pool(brokers),
+            controllers: pool(controllers),
+            stopping,
+        }
+    }
+
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
+        self.images.current()
+    }
+
+    pub(crate) fn watch_image(&self) -> watch::Receiver<Arc<ClusterImage>> {
+        self.images.watch()
+    }
+
+    /// Where other brokers reach the broker `id`, as `host:port`.
+    pub(crate) fn address_of(&self, id: i32) -> Option<String> {
+        Some(
+            self.image()
+                .brokers
+                .get(&id)?
+                .endpoint(&self.listener)?
+                .address(),
+        )
+    }
+
+    /// Waits until a controller is active.
+    pub(super) async fn active_controller(&self) -> Way {
+        self.active.way().await
+    }
+
+    /// Sends a request once, in the newest version that both sides know.
+    pub(crate) async fn call<R: Outbound>(
+        &self,
+        route: Route<'_>,
+        request: &R,
+    ) -> Result<R::Response, Error> {
+        let (pool, address) = match route {
+            Route::Leader(leader) => (&self.brokers, self.address_of(leader.id)),
+            Route::Broker(id) => (&self.brokers, self.address_of(id)),
+            Route::Controller(Way::To(address)) => (&self.controllers, Some(address.clone())),
+            Route::Controller(Way::Here) => (&self.controllers, None),
+        };
+        let mut was_sent = false;
+        let exchange = async {
+            let address = address.ok_or(Cause::NoAddress)?;
+            let mut peer = pool.take(&address, R::TIMEOUT).await?;
+            let version = match R::key() {
+                // ApiVersions does not list the requests that only sordini has.
+                ApiKey::Console | ApiKey::SchemaRegistry => R::NEWEST,
+                key => peer.version_within(key, *R::versions().start()..=R::NEWEST)?,
+            };
+            was_sent = true;
+            let response = peer.call(version, request, R::TIMEOUT).await?;
+            pool.keep(peer);
+            Ok(response)
+        };
+        let response = tokio::select! {
+            biased;
+            response = exchange => response,
+            () = self.lost(route) => Err(Cause::RouteLost),
+        };
+        response.map_err(|cause| Error { was_sent, cause })
+    }
+
+    /// Repeats `attempt` while its error `is_retriable`. Returns the last error after `timeout`, or when the broker stops. An attempt that
+    /// has begun is not cancelled.
+    ///
+    /// The pauses double. A new image starts them over, because it may name another leader.
+    pub(crate) async fn retry<T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        timeout: Duration,
+        is_retriable: impl Fn(&E) -> bool,
+        mut attempt: impl FnMut() -> F,
+    ) -> Result<T, E> {
+        let (began, mut backoff) = (Instant::now(), BACKOFF_MIN);
+        let (mut images, mut stopping) = (self.watch_image(), self.stopping.clone());
+        loop {
+            let err = match attempt().await {
+                Err(err) if is_retriable(&err) => err,
+                done => return done,
+            };
+            let new_image = async {
+                sleep(BACKOFF_MIN).await;
+                images.changed().await
+            };
+            backoff = tokio::select! {
+                biased;
+                _ = stopping.wait_for(|it| *it) => return Err(err),
+                () = sleep(timeout.saturating_sub(began.elapsed())) => return Err(err),
+                Ok(()) = new_image => BACKOFF_MIN,
+                () = sleep(backoff) => BACKOFF_MAX.min(2 * backoff),
+            };
+        }
+    }
+
+    /// Returns when the cluster no longer has `route`, or the node stops.
+    pub(crate) async fn lost(&self, route: Route<'_>) {
+        let mut images = self.watch_image();
+        let _ = match route {
+            Route::Leader(leader) => images
+                .wait_for(|image| !leader.leads_in(image))
+                .await
+                .map(drop),
+            Route::Broker(id) => {
+                let state =
+                    |image: &ClusterImage| image.brokers.get(&id).map(|it| (it.epoch, it.fenced));
+                let before = state(&images.borrow());
+                let unfenced = before.map(|(epoch, _)| (epoch, false));
+                images
+                    .wait_for(|image| ![before, unfenced].contains(&state(image)))
+                    .await
+                    .map(drop)
+            }
+            Route::Controller(way) => return self.active.left(way).await,
+        };
+    }
+}
+
+impl Pool {
+    async fn take(&self, address: &str, timeout: Duration) -> Result<Peer, peer::Error> {
+        let kept = {
+            let mut idle = lock(&self.idle);
+            // Nodes that have gone leave nothing behind.
+            idle.retain(|_, peers| {
+                peers.retain_mut(|peer| !peer.has_ended());
+                !peers.is_empty()
+            });
+            idle.get_mut(address).and_then(Vec::pop)
+        };
+        match kept {
+            Some(peer) => Ok(peer),
+            None => Peer::connect(address, &self.caller, timeout).await,
+        }
+    }
+
+    fn keep(&self, peer: Peer) {
+        let mut idle = lock(&self.idle);
+        let peers = idle.entry(peer.address().to_owned()).or_default();
+        if peers.len() < IDLE_MAX {
+            peers.push(peer);
+        }
+    }
+}
+
+/// The error code of a response as a result.
+pub(crate) fn check(code: i16) -> Result<(), ErrorCode> {
+    ErrorCode::try_from_code(code).map_or(Ok(()), Err)
+}
+
+/// The result for the one partition of a request, unless it has an error code.
+pub(crate) fn only<T>(
+    mut results: impl Iterator<Item = T>,
+    code: impl FnOnce(&T) -> i16,
+) -> Result<T, ErrorCode> {
+    let result = results.next().ok_or(ErrorCode::UnknownServerError)?;
+    check(code(&result)).map(|()| result)
+}
+
+impl From<peer::Error> for Cause {
+    fn from(err: peer::Error) -> Self {
+        Self::Peer(err)
+    }
+}
+
+impl From<Error> for ErrorCode {
+    fn from(_: Error) -> Self {
+        Self::NetworkException
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.cause {
+            Cause::NoAddress => f.write_str("it is not a registered broker"),
+            Cause::RouteLost => f.write_str("it was fenced or replaced"),
+            Cause::Peer(err) => err.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for Error {}

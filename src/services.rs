@@ -1,0 +1,89 @@
+//! The features of a broker that have state and tasks of their own.
+//!
+//! A service takes a [`Host`] and the services that it needs, and never the broker. It calls other nodes by the host's router, and
+//! reads an internal topic by its replay.
+
+use std::sync::Arc;
+
+use coordinator::group::{GroupCoordinator, stats::Stats};
+use replication::cluster::ClusterImage;
+use tokio::sync::Semaphore;
+
+use crate::{
+    broker::{
+        coordinators::{
+            self, regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions,
+        },
+        events::Events,
+        history::History,
+        registry::Registry,
+        share::Shares,
+        tiering::{RemoteStorage, Tiering},
+    },
+    host::Host,
+};
+
+/// The console's searches that may run at a time. The other CPUs are for producers and consumers.
+const SCANS_MAX: usize = 2;
+
+pub(crate) struct Services {
+    pub(crate) host: Arc<Host>,
+    pub(crate) groups: Arc<Runtime<GroupCoordinator>>,
+    pub(crate) group_stats: Arc<Stats>,
+    pub(crate) regex_resolver: RegexResolver,
+    pub(crate) transactions: Transactions,
+    pub(crate) shares: Arc<Shares>,
+    pub(crate) tiering: Option<Tiering>,
+    pub(crate) registry: Registry,
+    pub(crate) events: Arc<Events>,
+    pub(crate) history: History,
+    pub(crate) scans: Arc<Semaphore>,
+}
+
+impl Services {
+    /// Builds each service after those that it needs.
+    pub(crate) fn new(host: &Arc<Host>, remote_storage: Option<RemoteStorage>) -> Self {
+        let (events, group_stats) = (Arc::default(), Arc::default());
+        let regex_resolver = RegexResolver::new(host.fixed_config().groups.background_threads);
+        let tiering = remote_storage.map(|it| Tiering::new(host, it));
+        let shares = Arc::new(Shares::new(host, tiering.clone()));
+        let groups = coordinators::groups(host, &group_stats, &regex_resolver, &shares, &events);
+        Self {
+            host: Arc::clone(host),
+            transactions: Transactions::new(host, &groups),
+            groups,
+            group_stats,
+            regex_resolver,
+            shares,
+            tiering,
+            registry: Registry::new(host),
+            events,
+            history: History::default(),
+            scans: Arc::new(Semaphore::new(SCANS_MAX)),
+        }
+    }
+
+    /// Loads and drops the coordinators' partitions. Call it when the partitions have applied `image`.
+    pub(crate) fn follow(&self, image: &Arc<ClusterImage>) {
+        self.groups.follow(image);
+        self.transactions.runtime().follow(image);
+        self.shares.coordinator().follow(image);
+    }
+
+    /// Runs the timers of the coordinators and of the record locks. Never returns.
+    pub(crate) async fn keep_time(self: Arc<Self>) {
+        tokio::select! {
+            () = self.groups.keep_time() => (),
+            () = self.transactions.runtime().keep_time() => (),
+            () = self.shares.coordinator().keep_time() => (),
+            () = self.shares.keep_time() => (),
+        }
+    }
+
+    /// Fails the requests that wait in a coordinator. A rebalance may take longer than a broker takes to stop.
+    pub(crate) fn close(&self) {
+        self.groups.close();
+        self.transactions.runtime().close();
+        self.shares.coordinator().close();
+    }
+}
