@@ -1,31 +1,17 @@
 //! The state of a running broker, which handlers work with: its partitions, its coordinators and its link to the controllers.
 
 pub(crate) mod accounts;
-pub(crate) mod activity;
-pub(crate) mod certificates;
 pub(crate) mod cleaner;
-pub(crate) mod connections;
-pub(crate) mod coordinators;
-mod departures;
-pub(crate) mod events;
 pub(crate) mod fetch_sessions;
 mod first_topics;
 mod following;
 mod for_clients;
-pub(crate) mod history;
 pub(crate) mod isr;
-pub(crate) mod lag;
 pub(crate) mod late_transactions;
-mod lifecycle;
 pub(crate) mod listeners;
-pub(crate) mod outgoing;
+pub(crate) mod membership;
 mod parts;
 mod refusals;
-pub(crate) mod registry;
-mod reports;
-pub(crate) mod share;
-pub(crate) mod tiering;
-pub(crate) mod witness;
 
 use std::{
     collections::BTreeMap,
@@ -48,20 +34,16 @@ use tracing::{error, warn};
 
 pub(crate) use self::parts::Parts;
 use self::{
-    certificates::Certificates,
     cleaner::Cleaner,
-    connections::{Connections, OwnLimits, Unresolved},
-    coordinators::{regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions},
-    events::Events,
     fetch_sessions::FetchSessions,
-    history::History,
     isr::IsrUpdates,
-    lifecycle::Membership,
-    listeners::Listeners,
+    listeners::{
+        Listeners,
+        certificates::Certificates,
+        connections::{Connections, OwnLimits, Unresolved},
+    },
+    membership::Membership,
     refusals::Refusals,
-    registry::Registry,
-    share::Shares,
-    tiering::Tiering,
 };
 use crate::{
     controller::warnings,
@@ -69,7 +51,16 @@ use crate::{
     metrics::Metrics,
     process::{lock, log_throttle::LogThrottle},
     request::{Context, quotas::Quotas},
-    services::Services,
+    services::{
+        Services,
+        activity::{events::Events, history::History},
+        coordinators::{
+            regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions,
+        },
+        registry::Registry,
+        share::Shares,
+        tiering::Tiering,
+    },
 };
 
 /// Why a node that stops is not ready.
@@ -261,8 +252,7 @@ impl Broker {
         let before = self.partitions().applied_image();
         if let Some(before) = &before {
             self.membership
-                .departures
-                .note(before, image, Instant::now());
+                .note_departures(before, image, Instant::now());
             self.events().record_changes(self, before, image);
             self.history().note_fencings(before, image);
         }

@@ -3,25 +3,26 @@
 //! A service takes a [`Host`] and the services that it needs, and never the broker. It calls other nodes by the host's router, and
 //! reads an internal topic by its replay.
 
+pub(crate) mod activity;
+pub(crate) mod coordinators;
+pub(crate) mod registry;
+pub(crate) mod share;
+pub(crate) mod tiering;
+
 use std::sync::Arc;
 
 use coordinator::group::{GroupCoordinator, stats::Stats};
 use replication::cluster::ClusterImage;
 use tokio::sync::Semaphore;
 
-use crate::{
-    broker::{
-        coordinators::{
-            self, regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions,
-        },
-        events::Events,
-        history::History,
-        registry::Registry,
-        share::Shares,
-        tiering::{RemoteStorage, Tiering},
-    },
-    host::Host,
+use self::{
+    activity::{events::Events, history::History},
+    coordinators::{regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions},
+    registry::Registry,
+    share::Shares,
+    tiering::{RemoteStorage, Tiering},
 };
+use crate::host::Host;
 
 /// The console's searches that may run at a time. The other CPUs are for producers and consumers.
 const SCANS_MAX: usize = 2;

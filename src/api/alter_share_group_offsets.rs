@@ -29,10 +29,7 @@ use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::share_group_heartbeat::is_served;
-use crate::{
-    broker::{Broker, share},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context, services::share};
 
 /// An error code and its message, for a request or a part of it.
 pub(super) struct Refusal {

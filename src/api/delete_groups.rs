@@ -19,10 +19,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{
-    broker::{Broker, share},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context, services::share};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

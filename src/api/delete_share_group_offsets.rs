@@ -21,10 +21,7 @@ use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::alter_share_group_offsets::{Refusal, empty_group};
-use crate::{
-    broker::{Broker, share},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context, services::share};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

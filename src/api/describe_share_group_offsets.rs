@@ -34,15 +34,13 @@ use super::{
     share_group_heartbeat::is_served,
 };
 use crate::{
-    broker::{
-        Broker,
-        share::{
-            self,
-            lag::{REQUEST_TIMEOUT, extents, lag},
-            session::Place,
-        },
-    },
+    broker::Broker,
     request::Context,
+    services::share::{
+        self,
+        lag::{REQUEST_TIMEOUT, extents, lag},
+        session::Place,
+    },
 };
 
 pub(crate) async fn handle(

@@ -15,10 +15,7 @@ use protocol::{
 };
 use security::principal::Principal;
 
-use crate::{
-    broker::{Broker, activity::Activity},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context, services::activity::connection::Activity};
 
 /// Bytes of the size that precedes a response on a connection, but not in an envelope.
 const SIZE_PREFIX: usize = 4;

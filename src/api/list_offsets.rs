@@ -35,11 +35,9 @@ use storage::log::TimestampOffset;
 
 use super::producer_state;
 use crate::{
-    broker::{
-        Broker,
-        tiering::{Tiering, offset_for_timestamp},
-    },
+    broker::Broker,
     request::{Context, Error},
+    services::tiering::{Tiering, offset_for_timestamp},
 };
 
 const LATEST: i64 = -1;

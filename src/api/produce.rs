@@ -53,13 +53,13 @@ use uuid::Uuid;
 use self::judging::Schemas;
 use super::merge::merged;
 use crate::{
-    broker::{
-        Broker,
-        activity::Activity,
-        coordinators::verification::{self, Client},
-    },
+    broker::Broker,
     metrics::{Counts, Metrics},
     request::{Context, Error},
+    services::{
+        activity::connection::Activity,
+        coordinators::verification::{self, Client},
+    },
 };
 
 /// First version that names topics by id.

@@ -10,10 +10,7 @@ use protocol::{
 };
 use security::principal::Principal;
 
-use crate::{
-    broker::{Broker, registry::Call},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context, services::registry::Call};
 
 pub(crate) async fn handle(
     broker: &Broker,

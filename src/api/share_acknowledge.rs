@@ -20,11 +20,9 @@ use super::{
     share_fetch::{acknowledge, code_of, endpoint, leader, member},
 };
 use crate::{
-    broker::{
-        Broker,
-        share::{acknowledgement::Allowed, group_config},
-    },
+    broker::Broker,
     request::Context,
+    services::share::{acknowledgement::Allowed, group_config},
 };
 
 /// First version with renewals.

@@ -43,19 +43,17 @@ use super::{
     share_group_heartbeat::{is_member_id, is_served},
 };
 use crate::{
-    broker::{
-        Broker,
-        share::{
-            Content, Given, Limits, Share,
-            acknowledgement::{self, Allowed},
-            group_config,
-            partition::RecordLimits,
-            session::{Member, Place, Plan, Refusal},
-        },
-    },
+    broker::Broker,
     request::{
         Context, Error,
         quotas::{QuotaUsage, Throttling, throttle_time},
+    },
+    services::share::{
+        Content, Given, Limits, Share,
+        acknowledgement::{self, Allowed},
+        group_config,
+        partition::RecordLimits,
+        session::{Member, Place, Plan, Refusal},
     },
 };
 

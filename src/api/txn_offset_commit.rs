@@ -28,11 +28,9 @@ use storage::producers::Standing;
 
 use super::committed_topics::{By, Named, both, refuse, sort};
 use crate::{
-    broker::{
-        Broker,
-        coordinators::verification::{self, Client},
-    },
+    broker::Broker,
     request::{Context, Error},
+    services::coordinators::verification::{self, Client},
 };
 
 /// First version whose clients know TRANSACTION_ABORTABLE.

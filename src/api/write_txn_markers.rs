@@ -22,9 +22,10 @@ use security::acl::Operation;
 
 use super::merge::merged;
 use crate::{
-    broker::{Broker, coordinators::markers},
+    broker::Broker,
     process::yield_budget::YieldBudget,
     request::{Context, Error},
+    services::coordinators::markers,
 };
 
 const CLUSTER: Forbidden = Forbidden(ErrorCode::ClusterAuthorizationFailed);

@@ -1,5 +1,9 @@
 //! The bound listeners. Dynamic configuration can add and remove client listeners.
 
+pub(crate) mod certificates;
+pub(crate) mod connections;
+pub(crate) mod outgoing;
+
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -17,7 +21,7 @@ use tokio::{
 };
 use tracing::{error, info};
 
-use super::certificates::Certificates;
+use self::certificates::Certificates;
 use crate::{
     process::lock,
     request::Role,

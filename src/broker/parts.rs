@@ -14,16 +14,22 @@ use storage::directory::Directory;
 use tokio::sync::watch;
 
 use super::{
-    Broker, certificates::Certificates, cleaner::Cleaner, connections::Connections,
-    fetch_sessions::FetchSessions, following::fetchers, isr::IsrUpdates, lifecycle::Membership,
-    listeners::Listeners, outgoing::Outgoing, tiering::RemoteStorage,
+    Broker,
+    cleaner::Cleaner,
+    fetch_sessions::FetchSessions,
+    following::fetchers,
+    isr::IsrUpdates,
+    listeners::{
+        Listeners, certificates::Certificates, connections::Connections, outgoing::Outgoing,
+    },
+    membership::Membership,
 };
 use crate::{
     host::{Host, Link},
     metrics::Metrics,
     process::log_throttle::LogThrottle,
     request::quotas::Quotas,
-    services::Services,
+    services::{Services, tiering::RemoteStorage},
 };
 
 /// Partitions that all fetch sessions together may remember. A partition costs about 200 bytes.

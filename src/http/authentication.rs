@@ -19,10 +19,12 @@ use security::{
 use tokio::sync::Semaphore;
 use tracing::info;
 
-use crate::broker::{
-    Broker,
-    accounts::{Accounts, Identity},
-    activity::Activity,
+use crate::{
+    broker::{
+        Broker,
+        accounts::{Accounts, Identity},
+    },
+    services::activity::connection::Activity,
 };
 
 pub(crate) struct Authenticator {

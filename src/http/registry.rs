@@ -22,7 +22,7 @@ use super::{
     origin::{self, Hosts},
     with_permit,
 };
-use crate::broker::{Broker, registry::Call};
+use crate::{broker::Broker, services::registry::Call};
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 

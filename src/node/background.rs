@@ -17,7 +17,10 @@ use tokio::{
 };
 use tracing::{error, warn};
 
-use crate::broker::{Broker, activity, cleaner, history, isr};
+use crate::{
+    broker::{Broker, cleaner, isr},
+    services::activity::{connection, history},
+};
 
 const LOG: &str = "sordini::upkeep";
 
@@ -55,7 +58,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         task::spawn(cleaner::run(Arc::clone(broker))),
         task::spawn(watch_directories(Arc::clone(broker), to_tell)),
         every(broker, TICK, finish_pending),
-        every(broker, activity::SAMPLE_INTERVAL, sample_connections),
+        every(broker, connection::SAMPLE_INTERVAL, sample_connections),
         every(broker, MINUTE, Broker::count_refusals),
         every(broker, config.log_retention_check_interval, retain),
         every(

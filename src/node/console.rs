@@ -11,10 +11,8 @@ use replication::cluster::ClusterImage;
 use security::{acl::access::Access, http::Credentials};
 
 use crate::{
-    broker::{Broker, registry::Call},
-    host::router::Route,
-    http::authentication::Authenticator,
-    server::relay,
+    broker::Broker, host::router::Route, http::authentication::Authenticator, server::relay,
+    services::registry::Call,
 };
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

@@ -59,11 +59,12 @@ use super::{
 use crate::{
     broker::{
         Broker, Parts,
-        certificates::Certificates,
-        connections::{Connections, OwnLimits, Unresolved},
-        listeners::Listeners,
-        outgoing::Outgoing,
-        tiering::RemoteStorage,
+        listeners::{
+            Listeners,
+            certificates::Certificates,
+            connections::{Connections, OwnLimits, Unresolved},
+            outgoing::Outgoing,
+        },
     },
     controller::{ActiveController, config_rules::ConfigValidator, warnings},
     host::{Link, router::Router},
@@ -71,6 +72,7 @@ use crate::{
     process::descriptors::DescriptorBudget,
     request::Role,
     server::Early,
+    services::tiering::RemoteStorage,
 };
 
 const LOG: &str = "sordini::broker::start";

@@ -55,9 +55,10 @@ use super::{
 };
 use crate::{
     api::fetch,
-    broker::{Broker, accounts::Accounts, activity::Activity, witness},
+    broker::{Broker, accounts::Accounts, membership::witness},
     metrics::SoftwareToken,
     request::{Context, Role, Software, quotas::Throttling},
+    services::activity::connection::Activity,
 };
 
 /// Requests of one connection that may wait for replicas at the same time. Clients keep five in

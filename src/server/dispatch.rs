@@ -31,11 +31,12 @@ use crate::{
         response::{NodesOnly, error_codes},
         *,
     },
-    broker::{Broker, activity::Activity},
+    broker::Broker,
     request::{
         Context, Role,
         quotas::{QuotaUsage, throttle_time},
     },
+    services::activity::connection::Activity,
 };
 
 /// Starts to serve a request. Produce and Fetch bypass the table: they allocate no future unless they have to wait.

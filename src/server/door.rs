@@ -6,8 +6,7 @@ use tokio::net::TcpStream;
 use tracing::{debug, info};
 
 use crate::{
-    broker::{Broker, activity::Activity},
-    metrics::Listener as Counts,
+    broker::Broker, metrics::Listener as Counts, services::activity::connection::Activity,
 };
 
 /// Who has come in.

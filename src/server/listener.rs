@@ -16,9 +16,10 @@ use tracing::{debug, info, warn};
 
 use super::{Port, connection::Connection, door};
 use crate::{
-    broker::{Broker, activity::Activity, connections::Limits},
+    broker::{Broker, listeners::connections::Limits},
     metrics::Listener as Counts,
     request::Role,
+    services::activity::connection::Activity,
 };
 
 /// How long to wait after the system had no descriptor or memory for a connection.

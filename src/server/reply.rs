@@ -8,11 +8,12 @@ use storage::log::Slice;
 
 use crate::{
     api::response::{Frame, Response},
-    broker::{Broker, activity::Activity},
+    broker::Broker,
     request::{
         Context,
         quotas::{QuotaUsage, Throttling},
     },
+    services::activity::connection::Activity,
 };
 
 /// What goes to the socket.

@@ -1,6 +1,6 @@
 //! The direction of imports, between crates and between the modules of `src/`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::{CRATES, code, is_in_word, name, read, root, sources};
 
@@ -22,6 +22,23 @@ const EXCEPTIONS: [(&str, &str); 2] = [
     ("src/broker/listeners.rs", "server"),
     // Calls the handlers of a controller in the same process.
     ("src/host/link/request.rs", "api"),
+];
+
+/// The files that open connections. All but the router probe whether a node is alive.
+const CONNECTING: [&str; 3] = [
+    "src/broker/membership/witness.rs",
+    "src/controller/probe.rs",
+    "src/host/router.rs",
+];
+
+/// The services, the creation of their topics, and the handlers that route to a coordinator.
+const NAMING_INTERNAL_TOPICS: [&str; 6] = [
+    "src/services/",
+    "src/controller/internal_topics.rs",
+    "src/controller/warnings.rs",
+    "src/api/add_offsets_to_txn.rs",
+    "src/api/find_coordinator.rs",
+    "src/api/txn_offset_commit.rs",
 ];
 
 /// These crates work without a runtime.
@@ -79,6 +96,36 @@ fn the_modules_of_the_node_use_only_the_modules_below_them() {
     upward.dedup();
     let upward: Vec<(&str, &str)> = upward.iter().map(|(a, b)| (&**a, &**b)).collect();
     assert_eq!(upward, EXCEPTIONS);
+}
+
+#[test]
+fn only_the_router_and_the_probes_connect_to_other_nodes() {
+    let connects = |path: &PathBuf| code(path).contains("Peer::connect");
+    let found: Vec<String> = sources("src")
+        .into_iter()
+        .filter(connects)
+        .map(|it| name(&it))
+        .collect();
+    assert_eq!(found, CONNECTING);
+}
+
+#[test]
+fn internal_topics_are_named_only_by_their_table_and_their_services() {
+    let names = [
+        "topic_name::OFFSETS",
+        "topic_name::TRANSACTIONS",
+        "topic_name::SHARE_STATE",
+        "metadata::TOPIC",
+    ];
+    for path in sources("src") {
+        let (text, name) = (code(&path), name(&path));
+        let may_name = NAMING_INTERNAL_TOPICS.iter().any(|it| name.starts_with(it));
+        let named = names.iter().find(|it| text.contains(*it));
+        assert!(
+            may_name || named.is_none(),
+            "{name} has {named:?}: use Config::topic_allows"
+        );
+    }
 }
 
 #[test]

@@ -9,10 +9,7 @@ use console::reports::{
 use network::{clock, task};
 use security::acl::{Operation, access::Access};
 
-use crate::{
-    broker::{Broker, activity::topic_key},
-    request::Context,
-};
+use crate::{broker::Broker, request::Context, services::activity::connection::topic_key};
 
 pub(super) async fn handle(
     broker: &Arc<Broker>,

@@ -21,12 +21,10 @@ use security::acl::access::Access;
 
 use super::blocking;
 use crate::{
-    broker::{
-        Broker,
-        lag::{self, Ends, Remote},
-    },
+    broker::Broker,
     process::lock,
     request::Context,
+    services::activity::lag::{self, Ends, Remote},
 };
 
 /// The most lagging partitions that a list names, in all and for one group. The console reads a record of each.

@@ -32,13 +32,13 @@ use tokio::{
 };
 
 use crate::{
-    broker::{
-        Broker,
+    broker::Broker,
+    process::workers::block_in_place,
+    request::{Context, Error},
+    services::{
         registry::{Readable, Unreadable},
         tiering::{RemoteRecords, Wanted, offset_for_timestamp},
     },
-    process::workers::block_in_place,
-    request::{Context, Error},
 };
 
 /// How long a step searches.

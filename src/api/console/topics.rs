@@ -16,11 +16,9 @@ use tiered::segment::{Segment, State};
 
 use super::blocking;
 use crate::{
-    broker::{
-        Broker,
-        tiering::{id_of, stats::Gauges},
-    },
+    broker::Broker,
     request::Context,
+    services::tiering::{id_of, stats::Gauges},
 };
 
 /// The values of a sparkline: ten minutes.

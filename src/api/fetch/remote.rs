@@ -5,11 +5,9 @@ use std::{sync::Arc, time::Duration};
 use replication::partition::{Isolation, Partition};
 
 use crate::{
-    broker::{
-        Broker, fetch_sessions,
-        tiering::{RemoteRecords, Tiering, Wanted},
-    },
+    broker::{Broker, fetch_sessions},
     request::Error,
+    services::tiering::{RemoteRecords, Tiering, Wanted},
 };
 
 pub(super) struct Remote {

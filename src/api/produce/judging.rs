@@ -23,9 +23,7 @@ use tokio::sync::Semaphore;
 
 use super::Request;
 use crate::{
-    broker::{Broker, registry::Snapshot},
-    process::workers::block_in_place,
-    request::Error,
+    broker::Broker, process::workers::block_in_place, request::Error, services::registry::Snapshot,
 };
 
 /// The checks of a batch end after so many invalid records. Each reason may take a kilobyte of the response.

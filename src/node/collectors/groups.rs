@@ -10,11 +10,9 @@ use tokio::runtime::Handle;
 
 use super::label::shortened;
 use crate::{
-    broker::{
-        Broker,
-        lag::{self, Ends, Remote},
-    },
+    broker::Broker,
     metrics::{Metric, Scrape, list},
+    services::activity::lag::{self, Ends, Remote},
 };
 
 /// Kafka's states of groups, all of which are shown, also when no group is in one.

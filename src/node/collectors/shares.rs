@@ -13,12 +13,12 @@ use tokio::runtime::Handle;
 
 use super::label::shortened;
 use crate::{
-    broker::{
-        Broker,
-        lag::{self, Remote},
+    broker::Broker,
+    metrics::{Scrape, list},
+    services::{
+        activity::lag::{self, Remote},
         share::stats,
     },
-    metrics::{Scrape, list},
 };
 
 pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {

@@ -7,14 +7,12 @@ use network::clock;
 use replication::partition::Partition;
 
 use crate::{
-    broker::{
-        Broker,
-        tiering::{
-            id_of,
-            stats::{AllCounts, Gauges},
-        },
-    },
+    broker::Broker,
     metrics::{Scrape, list},
+    services::tiering::{
+        id_of,
+        stats::{AllCounts, Gauges},
+    },
 };
 
 pub(super) fn scrape(broker: &Arc<Broker>, to: &mut Scrape<'_>) {

@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use super::{METRICS_LISTENER, StartError};
 use crate::{
-    broker::{Broker, certificates::Certificates},
+    broker::{Broker, listeners::certificates::Certificates},
     http,
     metrics::Metrics,
     node::{console::ConsoleNode, health::Health},

@@ -6,7 +6,7 @@ use replication::error::Refusal;
 use security::sasl::gssapi;
 
 use super::METRICS_LISTENER;
-use crate::{broker::certificates::Unusable, host::Failure};
+use crate::{broker::listeners::certificates::Unusable, host::Failure};
 
 /// Why the broker did not start. The text says what was tried and what to do.
 #[derive(Debug)]

@@ -20,6 +20,8 @@ use crate::host::{
     leader::{Leader, code_of},
 };
 
+const LOG: &str = "sordini::broker::registry::writing";
+
 /// For finding the leader and for the commit together.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -139,7 +141,7 @@ impl Registry {
         }
         if let Some(why) = unsafe_topic(&self.host, &partition) {
             if self.host.is_new_fault(&why) {
-                warn!("the schema registry refuses changes: {why}");
+                warn!(target: LOG, "the schema registry refuses changes: {why}");
             }
             return Ok(rest::Error::new(NOT_PERMITTED, why).response());
         }

@@ -11,8 +11,8 @@ use std::{
 use tokio::runtime::Handle;
 
 use crate::{
-    broker::share::{lag, session::Place},
     host::Host,
+    services::share::{lag, session::Place},
 };
 
 /// The timeout for leaders if this broker is in the ISR of each partition. It is short, because a frozen broker delays every scrape until

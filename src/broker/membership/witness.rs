@@ -23,8 +23,9 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::Broker;
-use crate::host::Contact;
+use crate::{broker::Broker, host::Contact};
+
+const LOG: &str = "sordini::broker::witness";
 
 /// The client id of a witness begins with this, and ends with its node id.
 pub(crate) const CLIENT_ID_PREFIX: &str = "sordini-witness-";
@@ -148,19 +149,22 @@ impl Witness {
             match Peer::connect(address, &self.caller, TIMEOUT).await {
                 Ok(peer) => {
                     if std::mem::take(&mut is_first) {
-                        info!("this broker is a witness of broker {broker}");
+                        info!(target: LOG, "this broker is a witness of broker {broker}");
                     }
                     backoff = PROBE_INTERVAL;
                     match self.probe_on(peer, neighbour).await {
                         Ok(()) => continue,
-                        Err(err) => debug!(broker, %err, "a probe has failed"),
+                        Err(err) => debug!(target: LOG, broker, %err, "a probe has failed"),
                     }
                 }
                 Err(err) if backoff < TIMEOUT && TIMEOUT <= backoff * 2 => warn!(
+                    target: LOG,
                     broker, %err,
                     "cannot connect to a broker as its witness: if it falls silent, it is fenced only after broker.session.timeout.ms"
                 ),
-                Err(err) => debug!(broker, %err, "cannot connect to a broker as its witness"),
+                Err(err) => {
+                    debug!(target: LOG, broker, %err, "cannot connect to a broker as its witness")
+                }
             }
             sleep(backoff).await;
             backoff = TIMEOUT.min(backoff * 2);
@@ -201,6 +205,7 @@ impl Witness {
             reporting.set(silent_ms);
             if SILENCE_MS <= silent_ms && !std::mem::replace(&mut has_warned, true) {
                 warn!(
+                    target: LOG,
                     broker = neighbour.id,
                     address = neighbour.address,
                     silent_ms,

@@ -25,7 +25,7 @@ use tracing::{debug, warn};
 
 use self::letter::{Letters, Originals};
 use super::{Share, Shares, batches::Content, partition::archiving::GivenUp, store};
-use crate::{broker::tiering::Wanted, host::leader::Leader, request::Error};
+use crate::{host::leader::Leader, request::Error, services::tiering::Wanted};
 
 const LOG: &str = "sordini::share::dead_letters";
 

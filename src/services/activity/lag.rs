@@ -20,11 +20,13 @@ use coordinator::{
 use foldhash::fast::RandomState;
 
 pub(crate) use self::extents::Remote;
-use super::{
-    coordinators::runtime::{Runtime, States},
-    share::{self, Shares, session::Place},
+use crate::{
+    host::Host,
+    services::{
+        coordinators::runtime::{Runtime, States},
+        share::{self, Shares, session::Place},
+    },
 };
-use crate::host::Host;
 
 /// The limit on the total number of groups, topics and partitions in a view.
 const ROWS_MAX: usize = 200_000;

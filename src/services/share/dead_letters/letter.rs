@@ -7,7 +7,7 @@ use protocol::{
     record::Record,
 };
 
-use crate::broker::share::partition::archiving::{Cause, GivenUp};
+use crate::services::share::partition::archiving::{Cause, GivenUp};
 
 /// Upper bounds for the bytes that the encoding adds to a record, and to a header.
 const RECORD_OVERHEAD: usize = 32;
@@ -111,7 +111,7 @@ impl Letters<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::share::partition::Range;
+    use crate::services::share::partition::Range;
 
     const GIVEN_UP: GivenUp = GivenUp {
         range: Range { first: 5, last: 9 },

@@ -10,8 +10,7 @@ use std::{
 use arc_swap::ArcSwap;
 use tokio::{sync::Notify, task::AbortHandle};
 
-use super::activity::Activity;
-use crate::process::lock;
+use crate::{process::lock, services::activity::connection::Activity};
 
 /// The limits of `max.connections.per.ip.overrides`, by address.
 #[derive(Debug, Default)]

@@ -19,6 +19,8 @@ use uuid::Uuid;
 
 use super::{Error, Task, Tiering, copied_end, deleting::BATCH_MAX, id_of, lineage_of, stop_if};
 
+const LOG: &str = "sordini::broker::tiering::sweeping";
+
 impl Tiering {
     /// Brings the index up to date, and deletes abandoned segments.
     pub(super) async fn sweep(self) {
@@ -131,7 +133,7 @@ impl Tiering {
         let known = self.segment_ids(id).await?;
         for object in objects.iter().filter(|it| !known.contains(&it.segment_id)) {
             self.remote.bucket.delete_object(object).await?;
-            info!(%object, "deleted an object without metadata");
+            info!(target: LOG, %object, "deleted an object without metadata");
         }
         Ok(())
     }

@@ -10,9 +10,11 @@ use coordinator::group::stats::GroupView;
 
 use super::Sample;
 use crate::{
-    broker::lag::{self, Ends, Remote},
     process::lock,
-    services::Services,
+    services::{
+        Services,
+        activity::lag::{self, Ends, Remote},
+    },
 };
 
 /// The factor by which each sample reduces the weight of earlier intervals in the rates. The weight halves in half a minute.

@@ -13,7 +13,7 @@ use super::{
     partition::{Acquired, Range, Read, RecordLimits},
     rules,
 };
-use crate::{broker::tiering::Wanted, request::Error};
+use crate::{request::Error, services::tiering::Wanted};
 
 /// How much a member may get of one partition.
 #[derive(Debug, Clone, Copy)]

@@ -40,8 +40,8 @@ use super::{
     partition::{Outcome, Range, Stored, Write},
 };
 use crate::{
-    broker::coordinators::runtime::{Job, Runtime},
     host::{leader::Leader, router::only},
+    services::coordinators::runtime::{Job, Runtime},
 };
 
 const LOG: &str = "sordini::share::coordinator";

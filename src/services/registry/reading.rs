@@ -20,6 +20,8 @@ use crate::host::{
     replay::Replica,
 };
 
+const LOG: &str = "sordini::broker::registry::reading";
+
 /// How long a request waits for a leader and for its records.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -66,7 +68,7 @@ impl Registry {
                 Err(code) => {
                     let why = reason(&config.topic, code);
                     if QUIET_FAILURE_MAX < succeeded_at.elapsed() && self.host.is_new_fault(&why) {
-                        warn!("the schema registry serves only the ids that it knows: {why}");
+                        warn!(target: LOG, "the schema registry serves only the ids that it knows: {why}");
                     }
                     self.read_replica().await;
                 }
@@ -89,6 +91,7 @@ impl Registry {
             && self.host.is_new_fault(topic)
         {
             info!(
+                target: LOG,
                 "the schema registry waits for {topic}, which cannot be created yet (offsets.topic.replication.factor): {refusal}"
             );
         }
@@ -103,6 +106,7 @@ impl Registry {
         if is_first {
             let counts = snapshot.counts();
             info!(
+                target: LOG,
                 topic,
                 subjects = counts.subjects,
                 ids = counts.ids,
@@ -151,6 +155,7 @@ impl Registry {
         for (offset, why) in skipped {
             if self.skipped_count.fetch_add(1, Relaxed) < SKIPPED_LOGGED_MAX {
                 warn!(
+                    target: LOG,
                     offset,
                     "the schema registry skips a record of its topic: {why}"
                 );
@@ -205,6 +210,7 @@ impl Replica for Registry {
 
     async fn reset(&self, leader: &Leader<'_>, read: i64, end: i64) {
         error!(
+            target: LOG,
             topic = &*leader.topic,
             read,
             end,

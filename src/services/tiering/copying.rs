@@ -17,6 +17,8 @@ use uuid::Uuid;
 
 use super::{Error, Tiering, id_of, stats::Operation};
 
+const LOG: &str = "sordini::broker::tiering::copying";
+
 impl Tiering {
     /// Copies a sealed segment of a partition that this broker leads in `leader_epoch`.
     pub(super) async fn copy(
@@ -96,6 +98,7 @@ impl Tiering {
             return Err(Error::Superseded);
         }
         info!(
+            target: LOG,
             partition = %partition.name(),
             base_offset = segment.start_offset,
             end_offset = segment.end_offset,

@@ -15,8 +15,7 @@ use std::{
 
 use replication::cluster::{self, ClusterImage};
 
-use super::Broker;
-use crate::process::lock;
+use crate::{broker::Broker, process::lock};
 
 /// The longest wait for an election. It is enough even if the active controller has crashed too.
 const ELECTION_MAX: Duration = Duration::from_millis(500);

@@ -31,6 +31,8 @@ use crate::{
     process::lock,
 };
 
+const LOG: &str = "sordini::broker::tiering::metadata";
+
 /// The index with the readers that feed it. They are replaced together, so no reader's progress is taken for that of another index.
 pub(super) struct ReplayedIndex {
     pub(super) index: Arc<Index>,
@@ -147,6 +149,7 @@ impl Tiering {
             && self.remote.log_throttle.should_log(TOPIC)
         {
             warn!(
+                target: LOG,
                 "tiered storage waits for {TOPIC}, which cannot be created yet (rlmm.config.remote.log.metadata.topic.*): {refusal}"
             );
         }
@@ -270,6 +273,7 @@ impl Replica for IndexReplica<'_> {
         let throttle = &self.tiering.remote.log_throttle;
         if throttle.should_log(&format!("{TOPIC} start")) {
             warn!(
+                target: LOG,
                 partition = leader.index,
                 start,
                 "records of {TOPIC} were deleted: remote segments that only they describe cannot be read"
@@ -279,6 +283,7 @@ impl Replica for IndexReplica<'_> {
 
     async fn reset(&self, leader: &Leader<'_>, read: i64, end: i64) {
         warn!(
+            target: LOG,
             partition = leader.index,
             end,
             read,

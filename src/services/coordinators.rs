@@ -24,14 +24,14 @@ use self::{
     runtime::{Job, Runtime},
 };
 use super::{
-    events::Events,
+    activity::events::Events,
     share::{Shares, persister},
 };
 use crate::host::Host;
 
 const LOG: &str = "sordini::broker::start::coordinators";
 
-pub(crate) fn groups(
+pub(super) fn groups(
     host: &Arc<Host>,
     stats: &Arc<Stats>,
     resolver: &RegexResolver,

@@ -7,6 +7,10 @@
 //! A node that is the whole quorum lives as long as its controller: it lets itself serve, and sends no
 //! heartbeats.
 
+mod departures;
+mod reports;
+pub(crate) mod witness;
+
 use std::{
     convert::Infallible,
     sync::{
@@ -37,8 +41,11 @@ use replication::{
 use storage::directory::Directory;
 use tracing::warn;
 
-use super::{Broker, STOPPING, departures::Departures, witness::Witness};
+use self::{departures::Departures, witness::Witness};
+use super::{Broker, STOPPING};
 use crate::host::{Failure, Host};
+
+const LOG: &str = "sordini::broker::lifecycle";
 
 /// Between heartbeats of a broker that still catches up, or that is about to stop.
 const EAGER: Duration = Duration::from_millis(50);
@@ -60,8 +67,8 @@ const SHUTDOWN_MAX: Duration = Duration::from_secs(300);
 
 /// A broker's place in the cluster, beyond its epoch and its lease.
 pub(super) struct Membership {
-    pub(super) witness: Witness,
-    pub(super) departures: Departures,
+    witness: Witness,
+    departures: Departures,
     /// The heartbeats request a controlled shutdown. The broker still serves.
     wants_shutdown: AtomicBool,
 }
@@ -74,6 +81,16 @@ impl Membership {
             departures: Departures::default(),
             wants_shutdown: AtomicBool::new(false),
         }
+    }
+
+    /// Notes the brokers that were fenced between two images.
+    pub(super) fn note_departures(
+        &self,
+        before: &ClusterImage,
+        after: &ClusterImage,
+        now: Instant,
+    ) {
+        self.departures.note(before, after, now);
     }
 }
 
@@ -169,6 +186,7 @@ impl Broker {
             let answer = match self.link().call(request.clone()).await {
                 Err(Error::NotController { .. }) => {
                     warn!(
+                        target: LOG,
                         "no controller is active: this broker waits until a majority of the controllers run and reach each other"
                     );
                     continue;
@@ -188,6 +206,7 @@ impl Broker {
                 code if code == duplicate => {
                     if refused_at.is_none() {
                         warn!(
+                            target: LOG,
                             "{} is alive by what the controller knows, and has the same node.id: this broker is not let in \
                              before that session has ended (broker.session.timeout.ms)",
                             self.namesake()
@@ -307,6 +326,7 @@ impl Broker {
             match response {
                 Ok(answer) if answer.should_shut_down => return,
                 Ok(answer) if answer.error_code != 0 => warn!(
+                    target: LOG,
                     code = ?ErrorCode::try_from_code(answer.error_code),
                     "the controller does not know this broker any more: restart it"
                 ),
@@ -318,6 +338,7 @@ impl Broker {
                         .set_wanted(fields.contains_key(&witnesses::TAG));
                     if answer.is_fenced && !is_fenced {
                         warn!(
+                            target: LOG,
                             "the controller had no heartbeat of this broker in time: others lead its partitions until it has \
                              caught up"
                         );
@@ -325,7 +346,9 @@ impl Broker {
                     is_fenced = answer.is_fenced;
                     served |= !is_fenced;
                 }
-                Err(err) => warn!(%err, "no controller answers this broker's heartbeats"),
+                Err(err) => {
+                    warn!(target: LOG, %err, "no controller answers this broker's heartbeats")
+                }
             }
             let has_applied = self.partitions().applied_image().is_some();
             let pause = match has_applied && !served {
@@ -436,6 +459,7 @@ impl Broker {
                 Ok(Ok(()))
             ) {
                 warn!(
+                    target: LOG,
                     "not all other brokers have heard that this one stops: it stops all the same"
                 );
             }
@@ -450,6 +474,7 @@ impl Broker {
                     Ok(Ok(_)) => tokio::time::sleep(EAGER).await,
                     Ok(Err(_)) | Err(_) => {
                         warn!(
+                            target: LOG,
                             "no controller answers: what this broker leads has no leader until one does"
                         );
                         return;
@@ -458,7 +483,7 @@ impl Broker {
             }
         };
         if tokio::time::timeout(SHUTDOWN_MAX, leaving).await.is_err() {
-            warn!("other brokers have not taken over what this one leads: it stops all the same");
+            warn!(target: LOG, "other brokers have not taken over what this one leads: it stops all the same");
         }
     }
 

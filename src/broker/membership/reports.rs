@@ -7,8 +7,7 @@ use storage::directory::Directory;
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use super::Broker;
-use crate::host::Failure;
+use crate::{broker::Broker, host::Failure};
 
 const LOG: &str = "sordini::broker";
 

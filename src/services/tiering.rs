@@ -60,6 +60,8 @@ use crate::{
     request::Error as RequestError,
 };
 
+const LOG: &str = "sordini::broker::tiering";
+
 /// The index, below a log directory. Apache Kafka does not start with a directory there that it does not know. It passes over its
 /// own cache, and in that over a name that begins with an offset and a segment id.
 const INDEX_DIR: &str = "remote-log-index-cache/0_AAAAAAAAAAAAAAAAAAAAAA.sordini";
@@ -151,7 +153,7 @@ impl RemoteStorage {
     /// Saves the index, so that the next start need not read its newest part again. Blocks.
     pub(crate) fn close(&self) {
         if let Err(err) = self.index().close() {
-            warn!(%err, "cannot save the index of remote segments; the next start reads the metadata topic again");
+            warn!(target: LOG, %err, "cannot save the index of remote segments; the next start reads the metadata topic again");
         }
     }
 }
@@ -174,7 +176,7 @@ impl Tiering {
         let tiering = self.clone();
         self.host.spawn(async move {
             if let Err(err) = tiering.remote.bucket.check().await {
-                error!("tiered storage cannot be used yet, and no local segment is deleted until it can: {err}");
+                error!(target: LOG, "tiered storage cannot be used yet, and no local segment is deleted until it can: {err}");
             }
         });
         self.spawn(Task::RetainLocally, Self::retain_locally);
@@ -287,7 +289,7 @@ impl Tiering {
             .log_throttle
             .should_log(&format!("{action} {subject}"))
         {
-            error!(partition = %format_args!("{topic}-{index}"), "cannot {action}: {err}");
+            error!(target: LOG, partition = %format_args!("{topic}-{index}"), "cannot {action}: {err}");
         }
     }
 }

@@ -5,6 +5,8 @@ use tracing::info;
 
 use super::{Error, Tiering, stats::Operation};
 
+const LOG: &str = "sordini::broker::tiering::deleting";
+
 /// The most segments whose state changes go into one record batch.
 pub(super) const BATCH_MAX: usize = 100;
 
@@ -52,6 +54,7 @@ impl Tiering {
         );
         deleted?;
         info!(
+            target: LOG,
             partition = %format_args!("{}-{}", segment.topic, segment.partition.index),
             base_offset = segment.start_offset,
             end_offset = segment.end_offset,
