@@ -95,13 +95,14 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// The directories of the crates below `src/`.
-const CRATES: [&str; 12] = [
+const CRATES: [&str; 13] = [
     "protocol",
     "security",
     "storage",
     "tiered",
     "registry",
     "network",
+    "cluster",
     "replication",
     "config",
     "coordinator",

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use replication::replica::{fetchers::Limits, throttle::Throttle};
+use cluster::{settings::Limits, throttle::Throttle};
 
 use crate::settings::Reader;
 

@@ -86,10 +86,10 @@ pub use tokens::DelegationTokens;
 pub use topic::{Compression, TopicConfig};
 pub use transaction::Transactions;
 
+use ::cluster::ResourceKind;
 use environment::FirstAccount;
 use listener_limits::ListenerLimits;
 use listeners::Network;
-use replication::cluster::ResourceKind;
 use security::{acl::authorizer::Authorizer, http::Allowed, sasl::client::Login};
 use settings::{Reader, Settings};
 

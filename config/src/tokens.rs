@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use replication::controller::tokens::Lifetimes;
+use cluster::settings::Lifetimes;
 use security::{sasl::Secret, token::Key};
 
 use crate::settings::Reader;

@@ -1,6 +1,6 @@
 //! Unsupported settings that are refused, because ignoring them silently would be dangerous.
 
-use replication::cluster::ResourceKind;
+use cluster::ResourceKind;
 
 use crate::{Config, settings::Reader};
 

@@ -27,6 +27,7 @@ pub mod transaction;
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
+use cluster::ClusterImage;
 use config::Config;
 use protocol::{
     compression::Compression,
@@ -34,7 +35,6 @@ use protocol::{
     records::Encoded,
     schema::EncodeError,
 };
-use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 /// A request that waits for its response. It gets exactly one.

@@ -16,6 +16,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use cluster::ClusterImage;
 use protocol::{
     error::{DecodeError, ErrorCode},
     records::{
@@ -24,7 +25,6 @@ use protocol::{
     },
     schema::EncodeError,
 };
-use replication::cluster::ClusterImage;
 
 pub use self::request::Key;
 use self::{

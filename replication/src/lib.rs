@@ -5,7 +5,6 @@
 
 pub mod admission;
 mod blocking;
-pub mod cluster;
 pub mod controller;
 pub mod error;
 #[doc(hidden)]
@@ -19,4 +18,5 @@ mod wait;
 pub mod watermark;
 
 // Released under these paths.
+pub use cluster;
 pub use network::{peer, stream};

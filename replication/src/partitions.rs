@@ -442,7 +442,7 @@ mod tests {
         partitions.take_offline();
         assert_eq!(partitions.offline_count(), 1);
         assert!(partitions.fetchers().followed().is_empty());
-        assert_eq!(partition.leadership().leader, crate::cluster::NO_LEADER);
+        assert_eq!(partition.leadership().leader, cluster::NO_LEADER);
     }
 
     /// A leader would commit what too few replicas have.
@@ -627,7 +627,7 @@ mod tests {
         assert!(partitions.fetchers().followed().is_empty());
         assert_eq!(partitions.partition("t", 0).err(), Some(Missing::Offline));
         let reported = partitions.misplaced(&tiered)[0].directory;
-        assert_eq!(reported, crate::cluster::LOST_DIRECTORY);
+        assert_eq!(reported, cluster::LOST_DIRECTORY);
 
         let local = with_config(&tiered, "remote.storage.enable", "false");
         partitions.apply(&Arc::new(local), 0);

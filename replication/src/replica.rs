@@ -37,4 +37,5 @@ pub mod follower;
 pub mod leader;
 pub mod sender;
 mod starts;
-pub mod throttle;
+
+pub use cluster::throttle;

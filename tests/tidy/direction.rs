@@ -5,15 +5,20 @@ use std::path::{Path, PathBuf};
 use super::{CRATES, code, is_in_word, name, read, root, sources};
 
 /// A crate may use every crate that a path of arrows leads to.
-const CRATE_ARROWS: [&str; 5] = [
-    "src -> console -> tools -> client -> config -> replication -> network -> security -> protocol",
+const CRATE_ARROWS: [&str; 7] = [
+    "src -> console, tools -> client -> config -> network -> security -> protocol",
     "src -> coordinator -> config",
-    "replication -> storage -> protocol",
-    "config -> tiered -> storage",
-    "tools -> registry -> protocol",
+    "console, tools -> registry, replication",
+    "replication -> cluster, network, storage",
+    "config -> cluster -> security",
+    "config -> tiered -> storage -> protocol",
+    "registry -> protocol",
 ];
 
-/// The same for the modules of `src/`. Modules between the same two arrows do not use each other.
+/// The tests of the first crate may use the second.
+const TESTS_ONLY: (&str, &str) = ("coordinator", "replication");
+
+/// The arrows between the modules of `src/`. Modules between the same two arrows do not use each other.
 const MODULE_ARROWS: &str = "node -> http, server -> api -> broker -> services -> host -> controller -> request, metrics, process";
 
 /// The files that import upward, and what they import.
@@ -42,9 +47,10 @@ const NAMING_INTERNAL_TOPICS: [&str; 6] = [
 ];
 
 /// These crates work without a runtime.
-const WITHOUT_TOKIO: [&str; 6] = [
+const WITHOUT_TOKIO: [&str; 7] = [
     "protocol",
     "security",
+    "cluster",
     "storage",
     "config",
     "coordinator",
@@ -55,8 +61,16 @@ const WITHOUT_TOKIO: [&str; 6] = [
 fn crates_use_only_the_crates_below_them() {
     for user in CRATES {
         let manifest = read(&root().join(user).join("Cargo.toml"));
+        let product = manifest
+            .split("[dev-dependencies]")
+            .next()
+            .expect("a first part");
         for used in CRATES.into_iter().filter(|it| depends_on(&manifest, it)) {
-            assert!(leads_to(&CRATE_ARROWS, user, used), "{user} uses {used}");
+            let is_for_tests = (user, used) == TESTS_ONLY && !depends_on(product, used);
+            assert!(
+                is_for_tests || leads_to(&CRATE_ARROWS, user, used),
+                "{user} uses {used}"
+            );
         }
         let is_forbidden = |used| match used {
             "tokio" => WITHOUT_TOKIO.contains(&user),

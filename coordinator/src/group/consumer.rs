@@ -35,12 +35,12 @@ mod tests;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use cluster::ClusterImage;
 use config::ConsumerGroupConfig;
 use protocol::{
     error::ErrorCode,
     records::group::{ConsumerGroupMetadataValue, GroupRecord, TargetAssignmentMetadataValue},
 };
-use replication::cluster::ClusterImage;
 use security::acl::access::Access;
 use uuid::Uuid;
 

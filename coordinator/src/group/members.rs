@@ -5,10 +5,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use cluster::ResourceKind;
 use protocol::records::group::{
     GroupKey, GroupRecord, MemberKey, TargetAssignmentMemberValue, TopicPartitions,
 };
-use replication::cluster::ResourceKind;
 
 use super::{
     Effects, Group, GroupCoordinator, Kind, assignor::Partitions, consumer::ConsumerGroup,

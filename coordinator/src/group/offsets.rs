@@ -21,8 +21,8 @@ use std::{
     sync::Arc,
 };
 
+use cluster::ClusterImage;
 use protocol::records::group::{LegacyOffsetCommitValue, OffsetCommitKey, OffsetCommitValue};
-use replication::cluster::ClusterImage;
 
 pub(crate) use self::table::Topics;
 use self::table::{Committed, Names, Table};

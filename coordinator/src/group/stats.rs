@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use replication::cluster::ClusterImage;
+use cluster::ClusterImage;
 use uuid::Uuid;
 
 use super::{Group, GroupCoordinator};

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster::ClusterImage;
 use config::Config;
 use protocol::{
     error::ErrorCode,
@@ -10,7 +11,6 @@ use protocol::{
         share::{ShareRecord, StateBatch},
     },
 };
-use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use super::{

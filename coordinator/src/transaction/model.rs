@@ -13,9 +13,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use cluster::ClusterImage;
 use config::Config;
 use protocol::batch::{Batch, Builder};
-use replication::{cluster::ClusterImage, partition::marker::Marker};
+use replication::partition::marker::Marker;
 use storage::{
     error::Error as StorageError,
     producers::{self, Producers, Standing, Verdict},

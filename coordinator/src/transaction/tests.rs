@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use cluster::ClusterImage;
 use config::Config;
 use protocol::records::transaction::TransactionRecord;
-use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use super::{

@@ -10,20 +10,13 @@ use crate::{
     error::{Error, Reason, Refusal},
 };
 
+pub use cluster::settings::Lifetimes;
+
 /// The first metadata version with records of tokens.
 const METADATA_VERSION_FOR_TOKENS: i16 = 14;
 
 /// How many expired tokens one decision removes.
 const REMOVED_MAX: usize = 1000;
-
-/// Times in milliseconds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Lifetimes {
-    /// `delegation.token.max.lifetime.ms`.
-    pub max: i64,
-    /// `delegation.token.expiry.time.ms`.
-    pub until_renewed: i64,
-}
 
 /// A token that somebody wants. Principals are `User:name`.
 #[derive(Debug, Clone, PartialEq, Eq)]

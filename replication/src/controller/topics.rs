@@ -21,23 +21,13 @@ use crate::{
     error::{Reason, Refusal},
 };
 
+pub use cluster::NewTopic;
+
 /// The longest name a directory `NAME-PARTITION` leaves room for.
 const NAME_MAX: usize = 249;
 
 /// How many partitions one request may create, as in Apache Kafka.
 pub const PARTITIONS_MAX: i64 = 10_000;
-
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct NewTopic {
-    pub name: String,
-    /// -1 for the default, and with `assignments`.
-    pub partition_count: i32,
-    /// -1 for the default, and with `assignments`.
-    pub replication_factor: i16,
-    /// Partition index and replicas, as the client gave them.
-    pub assignments: Vec<(i32, Vec<i32>)>,
-    pub configs: Vec<(String, Option<String>)>,
-}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Created {

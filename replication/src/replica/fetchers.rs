@@ -35,6 +35,8 @@ use crate::{
     partition::{Error as PartitionError, Name, Partition},
 };
 
+pub use cluster::settings::Limits;
+
 /// How this broker fetches from others.
 pub struct Settings {
     pub node_id: i32,
@@ -65,15 +67,6 @@ pub struct Settings {
     pub quota_window: (Duration, usize),
     /// How many of the newest bytes of a followed log stay in the page cache; `None` leaves that to the kernel.
     pub cached_bytes: Option<u64>,
-}
-
-/// The settings that can change while the broker runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limits {
-    /// `num.replica.fetchers`
-    pub per_broker: usize,
-    /// `follower.replication.throttled.rate`, in bytes a second; `None` if there is no limit.
-    pub throttled_rate: Option<u64>,
 }
 
 /// Is told of a partition whose next records the leader has only in remote storage, and of the request that has shown it.

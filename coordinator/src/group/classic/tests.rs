@@ -6,9 +6,9 @@ mod scripts;
 use std::{collections::HashSet, sync::Arc};
 
 use bytes::Bytes;
+use cluster::ClusterImage;
 use config::Config;
 use protocol::error::ErrorCode;
-use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use crate::{

@@ -13,12 +13,12 @@ use std::{
 };
 
 use bytes::Bytes;
+use cluster::ClusterImage;
 use kafka_protocol::messages::{
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
     LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse, leave_group_response::MemberResponse,
 };
 use protocol::error::ErrorCode;
-use replication::cluster::ClusterImage;
 
 use super::{
     ConsumerGroup, Timer,

@@ -14,11 +14,11 @@ use std::{
 };
 
 use bytes::Bytes;
+use cluster::ClusterImage;
 use protocol::{
     error::ErrorCode,
     records::group::{GroupMetadataKey, GroupMetadataValue, GroupRecord, MemberMetadata},
 };
-use replication::cluster::ClusterImage;
 
 use super::{
     ConsumerGroup, Timer, epoch_record,

@@ -9,11 +9,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use cluster::ClusterImage;
 use protocol::records::group::{
     ConsumerGroupRegularExpressionValue, GroupRecord, RegularExpressionKey,
 };
 use regex::{Regex, RegexBuilder};
-use replication::cluster::ClusterImage;
 
 /// The size limit of a compiled expression, and of its cache.
 const COMPILED_BYTES_MAX: usize = 1 << 20;

@@ -9,8 +9,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use cluster::ClusterImage;
 use protocol::error::ErrorCode;
-use replication::cluster::ClusterImage;
 use security::acl::access::Access;
 use tracing::warn;
 

@@ -5,11 +5,11 @@ use std::{
     sync::Arc,
 };
 
+use cluster::ClusterImage;
 use kafka_protocol::messages::{
     GroupId,
     consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
 };
-use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use super::{ConsumerGroup, MemberState};

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use replication::cluster::{ClusterImage, Topic};
+use cluster::{ClusterImage, Topic};
 use twox_hash::XxHash3_64;
 use uuid::Uuid;
 

@@ -6,8 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use cluster::ClusterImage;
 use config::Groups;
-use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use super::{ConsumerGroup, member::About, partition_count};

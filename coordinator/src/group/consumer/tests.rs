@@ -13,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use cluster::ClusterImage;
 use config::Config;
 use kafka_protocol::{
     messages::{
@@ -35,7 +36,6 @@ use protocol::{
         metadata::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord},
     },
 };
-use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use super::{

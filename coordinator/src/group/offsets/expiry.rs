@@ -7,8 +7,8 @@
 
 use std::{collections::BTreeSet, mem, sync::Arc};
 
+use cluster::ClusterImage;
 use protocol::records::group::GroupRecord;
-use replication::cluster::ClusterImage;
 
 use super::{
     super::{Effects, Group, GroupCoordinator, RetentionBase, Timer},

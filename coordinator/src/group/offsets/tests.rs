@@ -11,6 +11,7 @@ mod rules;
 use std::{fmt::Write as _, sync::Arc};
 
 use bytes::Bytes;
+use cluster::ClusterImage;
 use config::Config;
 use kafka_protocol::messages::{
     GroupId, JoinGroupRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest,
@@ -32,7 +33,6 @@ use protocol::{
         metadata::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord},
     },
 };
-use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use crate::{

@@ -5,12 +5,12 @@ use std::{
     sync::Arc,
 };
 
+use cluster::ClusterImage;
 use kafka_protocol::messages::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
     share_group_heartbeat_response::{Assignment, TopicPartitions},
 };
 use protocol::{error::ErrorCode, records::group::GroupRecord};
-use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use super::{

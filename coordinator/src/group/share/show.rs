@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use cluster::ClusterImage;
 use kafka_protocol::messages::{
     GroupId, TopicName,
     share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
 };
-use replication::cluster::ClusterImage;
 
 use super::ShareGroup;
 use crate::{

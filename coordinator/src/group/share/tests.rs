@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use cluster::ClusterImage;
 use config::Config;
 use kafka_protocol::{
     messages::{GroupId, ShareGroupHeartbeatRequest, TopicName},
@@ -18,7 +19,6 @@ use protocol::{
         metadata::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord},
     },
 };
-use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use super::{Initialized, ShareGroup};

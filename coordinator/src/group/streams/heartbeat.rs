@@ -7,6 +7,7 @@
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
+use cluster::NewTopic;
 use config::StreamsGroupConfig;
 use protocol::{
     records::group::{
@@ -14,7 +15,6 @@ use protocol::{
     },
     streams::{self, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskOffset},
 };
-use replication::controller::topics::NewTopic;
 
 use super::{
     MemberState, SOON_MS, StreamsGroup, Timer,

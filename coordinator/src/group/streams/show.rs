@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use cluster::ClusterImage;
 use protocol::{
     records::group::{StreamsGroupTopologyValue, TopicInfo},
     streams::{self, Assignment, DescribedGroup, TaskOffset},
 };
-use replication::cluster::ClusterImage;
 
 use super::{
     StreamsGroup,

@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use cluster::ClusterImage;
 use config::Config;
 use kafka_protocol::messages::{
     GroupId, JoinGroupRequest, join_group_request::JoinGroupRequestProtocol,
@@ -20,7 +21,6 @@ use protocol::{
     },
     streams::{StreamsGroupHeartbeatRequest, TaskIds},
 };
-use replication::cluster::ClusterImage;
 use security::acl::access::Access;
 use uuid::Uuid;
 

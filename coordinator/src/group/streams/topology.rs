@@ -16,8 +16,8 @@ use std::{
     sync::Arc,
 };
 
+use cluster::{ClusterImage, NewTopic};
 use protocol::records::group::{self, StreamsGroupTopologyValue, TopicInfo};
-use replication::{cluster::ClusterImage, controller::topics::NewTopic};
 use uuid::Uuid;
 
 use super::{super::consumer::hash, listed};

@@ -4,7 +4,7 @@ use protocol::records::metadata::AccessControlEntryRecord;
 use security::acl::{Acl, Parts};
 use uuid::Uuid;
 
-pub(super) fn entry(record: &AccessControlEntryRecord) -> Acl {
+pub(crate) fn entry(record: &AccessControlEntryRecord) -> Acl {
     Acl::new(&Parts {
         resource_type: record.resource_type,
         pattern_type: record.pattern_type,
@@ -16,7 +16,7 @@ pub(super) fn entry(record: &AccessControlEntryRecord) -> Acl {
     })
 }
 
-pub(crate) fn record(id: Uuid, acl: &Acl) -> AccessControlEntryRecord {
+pub fn record(id: Uuid, acl: &Acl) -> AccessControlEntryRecord {
     AccessControlEntryRecord {
         id,
         resource_type: acl.resource_type.0,

@@ -11,7 +11,7 @@ use std::{
 
 use protocol::records::metadata::{DelegationTokenRecord, UserScramCredentialRecord};
 
-use super::{ClusterImage, Map, QuotaEntity};
+use crate::{ClusterImage, Map, QuotaEntity};
 
 /// The fields of a [`ClusterImage`] that are copied, with all their entries, at their first use after a change.
 /// [`ClusterImage::quotas`], [`ClusterImage::credentials`] and [`ClusterImage::tokens`] copy nothing.
@@ -24,15 +24,15 @@ pub struct PlainTables {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct SharedTables {
-    pub(super) quotas: Map<QuotaEntity, BTreeMap<String, f64>>,
-    pub(super) credentials: Map<(String, i8), UserScramCredentialRecord>,
-    pub(super) tokens: Map<String, DelegationTokenRecord>,
+pub(crate) struct SharedTables {
+    pub(crate) quotas: Map<QuotaEntity, BTreeMap<String, f64>>,
+    pub(crate) credentials: Map<(String, i8), UserScramCredentialRecord>,
+    pub(crate) tokens: Map<String, DelegationTokenRecord>,
 }
 
 /// Empty if neither form is set.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Tables {
+pub(crate) struct Tables {
     shared: OnceLock<SharedTables>,
     /// Images with the same tables share one copy.
     plain: Arc<OnceLock<PlainTables>>,
@@ -73,7 +73,7 @@ impl DerefMut for ClusterImage {
 }
 
 impl Tables {
-    pub(super) fn shared_mut(&mut self) -> &mut SharedTables {
+    pub(crate) fn shared_mut(&mut self) -> &mut SharedTables {
         self.shared();
         self.plain = Arc::default();
         self.shared.get_mut().expect("it was built above")

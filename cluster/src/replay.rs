@@ -11,7 +11,7 @@ use protocol::records::{
 };
 use uuid::Uuid;
 
-use super::{
+use crate::{
     Broker, ClusterImage, METADATA_VERSION, PartitionInfo, QuotaEntity, Resource, ResourceKind,
     Topic, acls, metric_name,
 };
@@ -36,8 +36,8 @@ impl fmt::Display for ReplayError {
 impl std::error::Error for ReplayError {}
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Transaction {
-    pub(super) records: Vec<(i64, MetadataRecord)>,
+pub(crate) struct Transaction {
+    pub(crate) records: Vec<(i64, MetadataRecord)>,
 }
 
 impl ClusterImage {
@@ -78,7 +78,8 @@ impl ClusterImage {
     }
 
     /// Applies a control record. Only the two kinds that describe the quorum change the image.
-    pub(crate) fn replay_control(&mut self, record: &ControlRecord) {
+    #[doc(hidden)]
+    pub fn replay_control(&mut self, record: &ControlRecord) {
         match record {
             ControlRecord::KRaftVersion(version) => {
                 Arc::make_mut(self.quorum.get_or_insert_default()).version = version.clone();

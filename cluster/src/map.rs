@@ -86,7 +86,7 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         self.tree.get_or_default_cow(key)
     }
 
-    pub(super) fn to_btree_map(&self) -> BTreeMap<K, V> {
+    pub(crate) fn to_btree_map(&self) -> BTreeMap<K, V> {
         self.iter()
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect()
@@ -194,19 +194,23 @@ fn next_unshared<'a, K: Ord + Clone, V: Clone>(
 mod tests {
     use std::{cell::Cell, collections::BTreeSet};
 
+    use proptest::{
+        prelude::RngExt,
+        test_runner::{RngAlgorithm, TestRng},
+    };
+
     use super::*;
-    use crate::controller::dice::Dice;
 
     #[test]
     fn copies_and_their_changes_are_those_of_a_btree_map() {
-        let mut dice = Dice::new(1);
+        let mut rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
         let (mut map, mut model) = (Map::default(), BTreeMap::new());
         for round in 0..200 {
             let (before, model_before) = (map.clone(), model.clone());
-            for _ in 0..dice.below(100) {
-                let (key, value) = (dice.below(1000), dice.below(3));
+            for _ in 0..rng.random_range(0..100) {
+                let (key, value) = (rng.random_range(0..1000), rng.random_range(0..3));
                 // The map grows and shrinks in turn.
-                if dice.below(10) < 1 + 8 * (round / 50 % 2) {
+                if rng.random_range(0..10) < 1 + 8 * (round / 50 % 2) {
                     assert_eq!(map.remove(&key), model.remove(&key));
                 } else if value == 0 {
                     *map.or_default(key) += 1;
@@ -222,20 +226,20 @@ mod tests {
             let keys = keys.into_iter();
             let expected = keys.map(|key| (key, model_before.get(key), model.get(key)));
             let expected = expected.filter(|(_, old, new)| old != new);
-            assert!(map.changes_since(&before, usize::eq).eq(expected));
+            assert!(map.changes_since(&before, i32::eq).eq(expected));
         }
     }
 
     #[test]
     fn finding_one_change_compares_few_values() {
-        let mut dice = Dice::new(2);
+        let mut rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
         let mut map = Map::default();
         for key in 0..20_000 {
             map.insert(2 * key, 0);
         }
         for round in 1..1000 {
             let before = map.clone();
-            let key = dice.below(40_000);
+            let key = rng.random_range(0..40_000);
             if map.remove(&key).is_none() {
                 map.insert(key, round);
             }

@@ -71,7 +71,7 @@ impl Broker {
     }
 
     /// Applies a change record. In its flags, -1 means false, 1 means true, and 0 means unchanged.
-    pub(super) fn change(&mut self, record: &BrokerRegistrationChangeRecord) {
+    pub(crate) fn change(&mut self, record: &BrokerRegistrationChangeRecord) {
         let changed = |flag: &mut bool, to: i8| {
             if to != 0 {
                 *flag = 0 < to;

@@ -8,13 +8,19 @@
 //! - Applying an image costs what has changed. [`Map::changes_since`] skips the entries that two images share. Partitions, quota rules
 //!   and the group coordinator follow that difference. The unit is a topic: a change of one partition walks all partitions of its
 //!   topic.
+//!
+//! The crate has no IO and no runtime. It also has the types that `config` and `coordinator` pass to `replication`: [`NewTopic`],
+//! [`settings`] and [`throttle`].
 
-pub(crate) mod acls;
+#[doc(hidden)]
+pub mod acls;
 mod broker;
 mod map;
 mod replay;
 mod resource;
+pub mod settings;
 mod tables;
+pub mod throttle;
 mod topic;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -26,7 +32,8 @@ use protocol::records::{
 use security::acl::list::Acls;
 use uuid::Uuid;
 
-pub(crate) use self::topic::{LEADER_UNCHANGED, RECOVERED, RECOVERING};
+#[doc(hidden)]
+pub use self::topic::{LEADER_UNCHANGED, RECOVERED, RECOVERING};
 pub use self::{
     broker::{Broker, Endpoint},
     map::{Difference, Map},
@@ -34,8 +41,8 @@ pub use self::{
     resource::{Resource, ResourceKind},
     tables::PlainTables,
     topic::{
-        LOST_DIRECTORY, NO_LEADER, PartitionInfo, Topic, UNASSIGNED_DIRECTORY, is_assigned,
-        may_be_online,
+        LOST_DIRECTORY, NO_LEADER, NewTopic, PartitionInfo, Topic, UNASSIGNED_DIRECTORY,
+        is_assigned, may_be_online,
     },
 };
 use self::{replay::Transaction, tables::Tables};
@@ -68,15 +75,18 @@ pub struct ClusterImage {
     /// The open metadata transaction, whose records are not applied yet.
     transaction: Option<Arc<Transaction>>,
     /// The state of a dynamic quorum (`kraft.version` 1), from control records.
-    pub(crate) quorum: Option<Arc<Quorum>>,
+    #[doc(hidden)]
+    pub quorum: Option<Arc<Quorum>>,
     /// The end offset of the snapshot that this image was loaded from; 0 if it has seen every record.
-    pub(crate) snapshot_end: i64,
+    #[doc(hidden)]
+    pub snapshot_end: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(crate) struct Quorum {
-    pub(crate) version: KRaftVersionRecord,
-    pub(crate) voters: VotersRecord,
+#[doc(hidden)]
+pub struct Quorum {
+    pub version: KRaftVersionRecord,
+    pub voters: VotersRecord,
 }
 
 /// Config names and values.
@@ -132,7 +142,8 @@ impl ClusterImage {
     }
 
     /// Whether a snapshot was loaded between an earlier image and this one. If so, no record proves that a missing topic was deleted.
-    pub(crate) fn has_jumped_since(&self, before: &ClusterImage) -> bool {
+    #[doc(hidden)]
+    pub fn has_jumped_since(&self, before: &ClusterImage) -> bool {
         self.snapshot_end != before.snapshot_end
     }
 
@@ -151,7 +162,8 @@ impl ClusterImage {
     }
 
     /// The name of a topic whose metric name collides with that of `name`.
-    pub(crate) fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
+    #[doc(hidden)]
+    pub fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
         let name = metric_name(name);
         let dotted = || self.dotted_names.get(&name)?.first();
         self.topic(&name).map(|topic| &topic.name).or_else(dotted)
@@ -223,7 +235,8 @@ impl ClusterImage {
         self.voter_nodes().iter().map(|it| it.voter_id)
     }
 
-    pub(crate) fn voter_nodes(&self) -> &[VoterNode] {
+    #[doc(hidden)]
+    pub fn voter_nodes(&self) -> &[VoterNode] {
         self.quorum.as_ref().map_or(&[], |it| &it.voters.voters)
     }
 
@@ -246,7 +259,8 @@ impl ClusterImage {
     }
 
     /// Whether a metadata transaction is open, so that its records are not applied yet.
-    pub(crate) fn is_in_transaction(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_in_transaction(&self) -> bool {
         self.transaction.is_some()
     }
 }

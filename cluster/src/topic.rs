@@ -18,11 +18,14 @@ pub const LOST_DIRECTORY: Uuid = Uuid::from_u128(2);
 const MIGRATING_DIRECTORY: Uuid = Uuid::from_u128(0);
 
 /// In a change record: the leader does not change.
-pub(crate) const LEADER_UNCHANGED: i32 = -2;
+#[doc(hidden)]
+pub const LEADER_UNCHANGED: i32 = -2;
 
 /// The leader recovery states: after an unclean election, and once the leader has recovered.
-pub(crate) const RECOVERING: i8 = 1;
-pub(crate) const RECOVERED: i8 = 0;
+#[doc(hidden)]
+pub const RECOVERING: i8 = 1;
+#[doc(hidden)]
+pub const RECOVERED: i8 = 0;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topic {
@@ -78,7 +81,8 @@ impl PartitionInfo {
         stay.count()
     }
 
-    pub(crate) fn change(&mut self, record: &PartitionChangeRecord) {
+    #[doc(hidden)]
+    pub fn change(&mut self, record: &PartitionChangeRecord) {
         fn set<T: Clone>(field: &mut T, to: &Option<T>) {
             if let Some(to) = to {
                 *field = to.clone();
@@ -107,7 +111,7 @@ impl PartitionInfo {
         self.partition_epoch += 1;
     }
 
-    pub(super) fn record(&self, topic_id: Uuid, partition_id: i32) -> PartitionRecord {
+    pub(crate) fn record(&self, topic_id: Uuid, partition_id: i32) -> PartitionRecord {
         let unless_empty = |ids: &Vec<i32>| (!ids.is_empty()).then(|| ids.clone());
         PartitionRecord {
             partition_id,
@@ -154,4 +158,17 @@ pub fn is_assigned(directory: Uuid) -> bool {
 /// unknown.
 pub fn may_be_online(directory: Uuid, online: &[Uuid]) -> bool {
     !is_assigned(directory) || online.is_empty() || online.contains(&directory)
+}
+
+/// A topic that the controller is asked to create.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct NewTopic {
+    pub name: String,
+    /// -1 for the default, and with `assignments`.
+    pub partition_count: i32,
+    /// -1 for the default, and with `assignments`.
+    pub replication_factor: i16,
+    /// Partition index and replicas, as the client gave them.
+    pub assignments: Vec<(i32, Vec<i32>)>,
+    pub configs: Vec<(String, Option<String>)>,
 }
