@@ -40,8 +40,12 @@ fn after_a_power_cut_of_all_the_best_log_leads_although_another_returns_last() {
         lose_power(&nodes, id, kept);
     }
     (2..=3).for_each(|id| nodes.start(id));
-    nodes.until("two brokers serve", 2, |client| brokers(client) == [2, 3]);
-    assert_eq!(leader(&mut nodes.client(2), "t"), None);
+    // Each broker may still show the other's registration from before the power cut, but not its own.
+    for id in [2, 3, 2] {
+        nodes.until("two brokers serve, and none leads", id, |client| {
+            brokers(client) == [2, 3] && leader(client, "t").is_none()
+        });
+    }
 
     nodes.start(1);
     check_records(&nodes, 2);

@@ -59,7 +59,10 @@ pub fn offline(image: &ClusterImage) -> Option<String> {
             let what = match !without.is_empty() && (with.is_empty() || trusted.is_none()) {
                 true => format!("its log, which is missing or unusable on the brokers {without:?}"),
                 false if recovery::is_recovering(image, it) => {
-                    format!("the logs of all of the brokers {:?}", it.replicas)
+                    format!(
+                        "the logs of all of the brokers {:?}, which must not diverge",
+                        it.replicas
+                    )
                 }
                 false => format!("a broker of {with:?}"),
             };

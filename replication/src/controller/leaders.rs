@@ -112,7 +112,9 @@ fn elect_one(
     let alive = alive.filter(|id| change.is_alive(*id));
     Change {
         election,
-        best: reports.best_of(scene.image, (topic.id, index), partition, alive),
+        best: reports
+            .best_of(scene.image, (topic.id, index), partition, alive)
+            .map(|it| it.id),
         ..change
     }
     .record()

@@ -5,7 +5,8 @@
 //!
 //! 1. Each broker [`Report`]s where its logs of partitions without a leader end, in every heartbeat.
 //! 2. The controller waits for all replicas. One that was out of the ISR may have fetched a record that the others have lost.
-//! 3. The replica with the [best](best) log leads.
+//! 3. The replica with the [best](best) log leads. If another log may have committed records that the best one lacks, the operator
+//!    decides.
 //!
 //! The last known ELR names the replicas whose logs are prefixes of the committed log. Reports are only in the controller's memory.
 //!
@@ -74,18 +75,26 @@ pub struct LogEnd {
 #[derive(Debug, Clone, Default)]
 pub struct Reports(BTreeMap<i32, (i64, ByPartition)>);
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Best {
+    pub(super) id: i32,
+    /// No other log can have a committed record that this one lacks.
+    is_certain: bool,
+}
+
 type ByPartition = BTreeMap<(Uuid, i32), Report>;
 
 /// Elects the replica with the best log wherever all replicas have reported. Answers with the partitions and their leaders.
 pub fn elect(scene: &Scene<'_>, reports: &Reports) -> Decision<Vec<(String, i32)>> {
     let (mut records, mut answer) = (Vec::new(), Vec::new());
-    for (topic, index, partition, leader) in reports.due(scene.image) {
+    for (topic, index, partition, best) in reports.due(scene.image) {
+        let leader = best.id;
         let change = Change {
             election: Election::Unclean,
             best: Some(leader),
             ..Change::of(scene, topic, index, partition)
         };
-        if change.is_alive(leader) {
+        if best.is_certain && change.is_alive(leader) {
             records.extend(change.record().map(MetadataRecord::PartitionChange));
             answer.push((format!("{}-{index}", topic.name), leader));
         }
@@ -119,15 +128,21 @@ pub(super) fn is_recovering(image: &ClusterImage, partition: &PartitionInfo) -> 
 ///
 /// `last_known` replicas had all of them, and have lost at most a tail: the longest of these logs has the most. Another log beats it
 /// only by continuing it, because a later epoch alone may be that of a leader that has committed nothing. Between logs that both
-/// continue it, the later epoch wins.
-fn best(logs: &[(i32, &LogEnd)], last_known: &[i32]) -> Option<i32> {
+/// continue it, the later epoch wins. That is certain only if it is the last leader's epoch: a leader after it may have had the other log,
+/// and committed it without appending a record.
+fn best(logs: &[(i32, &LogEnd)], last_known: &[i32], last_leaders_epoch: i32) -> Option<Best> {
     let known = logs.iter().filter(|(id, _)| last_known.contains(id));
     let anchor = known.max_by_key(|(_, log)| log.offset);
     let continues = |log: &LogEnd| anchor.is_none_or(|(_, anchor)| anchor.is_prefix_of(log));
     // Among equal logs the first wins, which is the preferred leader if it is one of them.
-    let candidates = logs.iter().filter(|(_, log)| continues(log));
-    let best = candidates.reduce(|best, next| if next.1.beats(best.1) { next } else { best });
-    best.map(|(id, _)| *id)
+    let mut candidates = logs.iter().filter(|(_, log)| continues(log));
+    let (id, best) =
+        (candidates.clone()).reduce(|best, next| if next.1.beats(best.1) { next } else { best })?;
+    let is_of_last_leader = best.epoch_before(best.offset) == Some(last_leaders_epoch);
+    Some(Best {
+        id: *id,
+        is_certain: is_of_last_leader || candidates.all(|(_, log)| log.is_prefix_of(best)),
+    })
 }
 
 impl Reports {
@@ -149,7 +164,16 @@ impl Reports {
 
     /// Could [`elect`] find a leader now?
     pub fn are_decisive(&self, image: &ClusterImage) -> bool {
-        self.due(image).any(|(.., leader)| image.is_active(leader))
+        self.due(image)
+            .any(|(.., best)| best.is_certain && image.is_active(best.id))
+    }
+
+    /// The partitions, by topic and index, that only a forced election gives a leader, because their logs diverge.
+    pub fn diverged(&self, image: &ClusterImage) -> BTreeSet<(String, i32)> {
+        let uncertain = self.due(image).filter(|(.., best)| !best.is_certain);
+        uncertain
+            .map(|(topic, index, ..)| (topic.name.to_string(), index))
+            .collect()
     }
 
     /// The replica with the best log among `candidates`, as far as they have reported.
@@ -159,17 +183,23 @@ impl Reports {
         key: (Uuid, i32),
         partition: &PartitionInfo,
         candidates: impl Iterator<Item = i32>,
-    ) -> Option<i32> {
+    ) -> Option<Best> {
         let log = |id| Some((id, self.of(image, id, key, partition)?.log.as_ref()?));
         let logs: Vec<(i32, &LogEnd)> = candidates.filter_map(log).collect();
-        best(&logs, &partition.last_known_eligible_leader_replicas)
+        // The loss of the leader has begun a new epoch.
+        let last_leaders_epoch = partition.leader_epoch - 1;
+        best(
+            &logs,
+            &partition.last_known_eligible_leader_replicas,
+            last_leaders_epoch,
+        )
     }
 
     /// The partitions whose recovery waits for no more reports, each with its best replica.
     fn due<'a>(
         &self,
         image: &'a ClusterImage,
-    ) -> impl Iterator<Item = (&'a Topic, i32, &'a PartitionInfo, i32)> {
+    ) -> impl Iterator<Item = (&'a Topic, i32, &'a PartitionInfo, Best)> {
         let keys = self.0.values().flat_map(|(_, reports)| reports.keys());
         let keys: BTreeSet<(Uuid, i32)> = keys.copied().collect();
         keys.into_iter().filter_map(move |key| {
@@ -178,8 +208,8 @@ impl Reports {
             let replicas = partition.replicas.iter().copied();
             let is_due =
                 is_recovering(image, partition) && self.are_complete(image, key, partition);
-            let leader = is_due.then(|| self.best_of(image, key, partition, replicas))??;
-            Some((&**topic, key.1, &**partition, leader))
+            let best = is_due.then(|| self.best_of(image, key, partition, replicas))??;
+            Some((&**topic, key.1, &**partition, best))
         })
     }
 
@@ -417,10 +447,37 @@ mod tests {
              report 1 orders-0 5 0:0
              report 2 orders-0 8 0:0
              show orders-0 => leader -1 epoch 1 isr [] last [1]
-             offline => partitions without a leader: 1. orders-0 waits for the logs of all of the brokers [1, 2, 3]
+             offline => partitions without a leader: 1. orders-0 waits for the logs of all of the brokers [1, 2, 3], which must not diverge
              report 3 orders-0 9 0:0
              show orders-0 => leader 3 epoch 2 isr [3] recovering"
         ));
+    }
+
+    /// A leader of epoch 2 may have had the log of broker 2, and committed it. A log with a record of epoch 2 rules that out.
+    #[test]
+    fn logs_that_diverge_before_the_last_leaders_epoch_wait_for_the_operator() {
+        for (last_epoch, leader) in [(1, -1), (2, 3)] {
+            check(&format!(
+                "{CLUSTER}
+                 set topic:orders min.insync.replicas=1
+                 fence 1
+                 unfence 1
+                 isr 2 orders-0 1,2,3
+                 fence 2
+                 fence 3
+                 unfence 2
+                 unfence 3
+                 show orders-0 => leader 1 epoch 2 isr [1]
+                 register 1 tail
+                 unfence 1
+                 report 1 orders-0 0
+                 report 2 orders-0 42 0:0
+                 report 3 orders-0 38 0:0 {last_epoch}:37
+                 leader orders-0 => {leader}
+                 elect unclean orders-0
+                 leader orders-0 => 3"
+            ));
+        }
     }
 
     #[test]
@@ -479,9 +536,10 @@ mod tests {
             LogEnd::new(10, vec![(0, 0)]),
             LogEnd::new(12, vec![(0, 0), (1, 8)]),
         );
+        let cut = LogEnd::new(8, vec![(0, 0)]);
+        let best = |logs: &[_], last_known: &[_]| best(logs, last_known, 2).map(|it| it.id);
         assert_eq!(best(&[(1, &one), (2, &two)], &[1]), Some(1));
         assert_eq!(best(&[(1, &one), (2, &two)], &[]), Some(2));
-        let cut = LogEnd::new(8, vec![(0, 0)]);
         assert_eq!(best(&[(1, &cut), (2, &two)], &[1]), Some(2));
     }
 

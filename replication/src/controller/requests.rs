@@ -135,7 +135,14 @@ impl Controller {
     #[doc(hidden)]
     pub async fn report_logs(&self, id: i32, epoch: i64, news: Vec<Report>) -> Result<(), Error> {
         let (image, reports) = (self.image(), Arc::clone(&self.shared.reports));
+        let known = lock(&reports).diverged(&image);
         lock(&reports).note(&image, id, epoch, news);
+        for (topic, index) in lock(&reports).diverged(&image).difference(&known) {
+            tracing::error!(
+                partition = %format_args!("{topic}-{index}"),
+                "no leader is elected: the logs of two replicas diverge, and either may have acknowledged records. See docs/durability.md"
+            );
+        }
         if !lock(&reports).are_decisive(&image) {
             return Ok(());
         }

@@ -347,6 +347,12 @@ impl Controller {
         self.decide(|scene| balance::find_leaders(scene));
     }
 
+    /// The partitions that wait for an operator because their logs diverge.
+    pub(crate) fn diverged(&self) -> Vec<i32> {
+        let diverged = self.reports.diverged(self.image());
+        diverged.into_iter().map(|(_, index)| index).collect()
+    }
+
     /// An administrator elects a leader that may lack records. Refused where there is a leader.
     pub(crate) fn elect_unclean(&mut self, index: i32) {
         let targets = Some(vec![(TOPIC.to_owned(), vec![index])]);

@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use protocol::batch::Batch;
 use sordini_replication::{cluster::PartitionInfo, partition::Partition};
 
 use self::operator::Operator;
@@ -54,6 +55,8 @@ pub(crate) struct World {
     probed_at: i64,
     /// The replicas that each partition had when its leader was last in doubt. A replica that an operator has removed owes it nothing.
     holders: BTreeMap<i32, Vec<i32>>,
+    /// The brokers that have got an old copy of their disk, and have not registered since. The copy is still only a backup.
+    restored: BTreeSet<i32>,
     /// The partitions and leader epochs whose leaders were fenced for their silence.
     silenced: BTreeSet<(i32, i32)>,
     /// The topic has had `flush.messages=1` all along, and no disk was replaced.
@@ -99,6 +102,7 @@ impl World {
             has_witnesses: random.chance(70),
             probed_at: 0,
             holders: BTreeMap::new(),
+            restored: BTreeSet::new(),
             silenced: BTreeSet::new(),
             is_synced: random.chance(20),
             copies: random.chance(25).then(BTreeMap::new),
@@ -162,6 +166,9 @@ impl World {
             .for_each(|it| it.end_after(LAST_RECORDS));
         for at in 0..RECOVERY_MAX {
             self.step()?;
+            if at % 50 == 0 {
+                self.elect_among_diverged()?;
+            }
             if at % 50 == 0 && self.has_recovered() {
                 return self.check_all();
             }
@@ -177,6 +184,29 @@ impl World {
             true => "the cluster does not recover".to_owned(),
             false => "a partition has no leader after the last fault".to_owned(),
         })
+    }
+
+    /// The operator forces an election where the controller asks for one. Two disks must really have different batches at one offset.
+    fn elect_among_diverged(&mut self) -> Result<(), String> {
+        for index in self.controller.diverged() {
+            let mut first = BTreeMap::new();
+            let mut batches = self.machines.iter().flat_map(|it| it.stored(index));
+            let differs = |batch: Batch| {
+                let header = batch.header();
+                let epoch = header.leader_epoch;
+                *first.entry(header.base_offset).or_insert(epoch) != epoch
+            };
+            if !batches.any(differs) {
+                return Err(format!(
+                    "partition {index} waits for an operator, but its logs agree"
+                ));
+            }
+            self.note(format_args!(
+                "the operator elects among the logs of {index}"
+            ));
+            self.decide_with(Some(Doubt::Unclean), |it| it.elect_unclean(index));
+        }
+        Ok(())
     }
 
     fn show(&self) -> String {
@@ -362,6 +392,7 @@ impl World {
                         .as_ref()
                         .is_some_and(|it| it.process == process);
                     machine.has_lost = !is_same;
+                    self.restored.retain(|it| *it != id || !is_same);
                     self.doubt_last_member(id, &before);
                 }
                 Answer::Registered(epoch)
@@ -449,7 +480,8 @@ impl World {
         self.note(format_args!(
             "the next leader of {index} may lack records: {doubt:?}"
         ));
-        let replicas = self.controller.partitions()[&index].replicas.clone();
+        let mut replicas = self.controller.partitions()[&index].replicas.clone();
+        replicas.retain(|id| !self.restored.contains(id));
         self.holders.insert(index, replicas);
         if let Some(truth) = self.truths.get_mut(&index) {
             truth.doubt(leader_epoch, doubt);
@@ -672,6 +704,7 @@ impl World {
         match copies.remove(&id).filter(|_| self.random.chance(50)) {
             Some(copy) => {
                 (machine.disk, machine.has_lost, self.is_synced) = (copy, true, false);
+                self.restored.insert(id);
                 self.note(format_args!("broker {id} gets an old copy of its disk"));
             }
             None => drop(copies.insert(id, machine.disk.copy())),
