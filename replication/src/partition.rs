@@ -33,7 +33,7 @@ use uuid::Uuid;
 pub use self::deleting::checkpoint_start_offsets;
 use self::{
     marker::Marker,
-    readers::{Change, Readers},
+    readers::{Event, Readers},
 };
 use crate::{
     admission::{Admitted, Refusal, Rules},
@@ -640,7 +640,7 @@ impl Partition {
     pub fn wake(&self) {
         self.high_watermark.wake();
         self.log_end.wake();
-        self.readers.tell(Change::Led);
+        self.readers.notify(Event::LeaderChanged);
     }
 
     fn lock(&self) -> MutexGuard<'_, Role> {

@@ -48,7 +48,7 @@ use protocol::{
     fetch::{FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData},
 };
 use replication::{
-    partition::{Isolation, Partition, Source, readers::News},
+    partition::{Isolation, Partition, Source, readers::Changes},
     partitions::TopicPartitions,
     replica::sender::Follower,
     watermark::Waiter,
@@ -61,12 +61,12 @@ use storage::log::Slice;
 use tracing::error;
 use uuid::Uuid;
 
-use self::reading::{One, refused};
+use self::reading::{PartitionRead, error_response};
 use super::{leader_hints, producer_state};
 use crate::{
     broker::{
         Broker,
-        fetch_sessions::{self, Key, Look, Plan, Reader, Wanted},
+        fetch_sessions::{self, FetchPosition, Plan, Reader, SessionEntry, TopicIdPartition},
     },
     request::{
         Context, Error,
@@ -88,13 +88,13 @@ const PARTITION_OVERHEAD: usize = 50;
 
 /// A Fetch that has looked at every partition once.
 pub(crate) enum Fetched {
-    Ready(Answer),
+    Ready(Response),
     /// There is too little to tell yet, or it has to come from the disk.
     Waiting(Waiting),
 }
 
 /// A response, and the files its records are in.
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) response: FetchResponse,
     pub(crate) slices: Vec<Slice>,
     /// What the client pays for it.
@@ -105,7 +105,7 @@ pub(crate) struct Waiting {
     broker: Arc<Broker>,
     plan: Plan,
     /// In the order of their places.
-    reads: Vec<One>,
+    reads: Vec<PartitionRead>,
     progress: Progress,
     limits: Limits,
     deadline: Instant,
@@ -131,7 +131,7 @@ struct Limits {
     follower: Option<Follower>,
     source: Source,
     /// Brokers that the consumer should rather read from, where they follow.
-    nearer: Vec<i32>,
+    brokers_in_rack: Vec<i32>,
     readable: Readable,
     /// When the request came (ms since the epoch).
     now: i64,
@@ -158,7 +158,7 @@ impl Readable {
 
 /// Looks at every partition, and answers at once if there is enough to tell.
 pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> Fetched {
-    let mut waits = Duration::from_millis(u64::try_from(req.max_wait_ms).unwrap_or(0));
+    let mut max_wait = Duration::from_millis(u64::try_from(req.max_wait_ms).unwrap_or(0));
     let limits = limits(broker, ctx, &req);
     let reader = Reader {
         isolation: limits.isolation,
@@ -166,34 +166,34 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
     };
     let mut plan = match plan(broker, ctx, req, reader) {
         Ok(plan) => plan,
-        Err(refusal) => return Fetched::Ready(Answer::refused(refusal)),
+        Err(refusal) => return Fetched::Ready(Response::refused(refusal)),
     };
-    let looks = std::mem::take(&mut plan.looks);
+    let entries = std::mem::take(&mut plan.entries);
     let mut waiting = Waiting {
         broker: Arc::clone(broker),
         plan,
         reads: Vec::new(),
         progress: Progress::NotRead,
         limits,
-        deadline: ctx.received_at + waits,
+        deadline: ctx.received_at + max_wait,
         version: ctx.version,
         listener: Arc::clone(&ctx.listener),
         usage: ctx.usage.clone().filter(|_| reader.follower.is_none()),
     };
-    waiting.add(looks);
+    waiting.add(entries);
     if waiting.knows_producers() {
         let is_enough = waiting.read();
-        if let Some(wait) = waiting.reads.iter().find_map(One::remote_wait) {
-            waits = waits.max(wait);
-            waiting.deadline = ctx.received_at + waits;
+        if let Some(wait) = waiting.reads.iter().find_map(PartitionRead::remote_wait) {
+            max_wait = max_wait.max(wait);
+            waiting.deadline = ctx.received_at + max_wait;
         }
-        waiting.progress = match is_enough || waits.is_zero() {
+        waiting.progress = match is_enough || max_wait.is_zero() {
             true => Progress::Enough,
             false => Progress::TooLittle,
         };
     }
-    match waiting.progress == Progress::Enough && waiting.is_at_hand() {
-        true => Fetched::Ready(waiting.answer()),
+    match waiting.progress == Progress::Enough && waiting.is_in_memory() {
+        true => Fetched::Ready(waiting.respond()),
         false => Fetched::Waiting(waiting),
     }
 }
@@ -240,7 +240,7 @@ fn limits(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Limits {
             None if RACKS <= ctx.version => Source::AnyReplica,
             _ => Source::Leader,
         },
-        nearer: match follower {
+        brokers_in_rack: match follower {
             None => nearest::brokers_in_rack(broker, &ctx.listener, &req.rack_id),
             Some(_) => Vec::new(),
         },
@@ -261,26 +261,26 @@ fn plan(
     req: FetchRequest,
     reader: Reader,
 ) -> Result<Plan, fetch_sessions::Refusal> {
-    let key = |topic: &TopicName, topic_id, index| Key {
+    let key = |topic: &TopicName, topic_id, index| TopicIdPartition {
         topic: topic.clone(),
         topic_id,
         index,
     };
     let by_id = TOPIC_IDS <= ctx.version;
-    let wanted = req.topics.iter().flat_map(|topic| {
+    let positions = req.topics.iter().flat_map(|topic| {
         let name = match by_id {
             true => name_of(broker, topic.topic_id),
             false => topic.topic.clone(),
         };
         topic.partitions.iter().map(move |partition| {
-            let wanted = Wanted {
+            let position = FetchPosition {
                 offset: partition.fetch_offset,
                 max_bytes: partition.partition_max_bytes,
                 leader_epoch: partition.current_leader_epoch,
                 last_fetched_epoch: partition.last_fetched_epoch,
                 start_offset: partition.log_start_offset,
             };
-            (key(&name, topic.topic_id, partition.partition), wanted)
+            (key(&name, topic.topic_id, partition.partition), position)
         })
     });
     let forgotten = req.forgotten_topics_data.iter().flat_map(|topic| {
@@ -295,10 +295,10 @@ fn plan(
         session_id: req.session_id,
         epoch: req.session_epoch,
         by_id,
-        wanted: Vec::with_capacity(count),
+        positions: Vec::with_capacity(count),
         forgotten: forgotten.collect(),
     };
-    request.wanted.extend(wanted);
+    request.positions.extend(positions);
     let mut sessions = broker.lock_fetch_sessions();
     sessions.plan(request, ctx.now, random_session_id)
 }
@@ -319,7 +319,7 @@ fn find_topic(
     broker: &Broker,
     version: i16,
     readable: &Readable,
-    key: &Key,
+    key: &TopicIdPartition,
 ) -> Result<Arc<TopicPartitions>, Error> {
     let partitions = broker.partitions();
     if version < TOPIC_IDS {
@@ -342,74 +342,79 @@ fn find_topic(
 
 impl Waiting {
     /// Waits for enough to tell, for the deadline, and for cold data to be in memory.
-    pub(crate) async fn wait(mut self) -> Answer {
+    pub(crate) async fn wait(mut self) -> Response {
         if self.progress != Progress::Enough {
-            match self.plan.news.clone() {
-                Some(news) => self.hear(&news).await,
-                None => self.listen().await,
+            match self.plan.changes.clone() {
+                Some(changes) => self.wait_in_session(&changes).await,
+                None => self.wait_without_session().await,
             }
         }
-        if !self.is_at_hand() {
+        if !self.is_in_memory() {
             warm(&self.reads).await;
         }
-        self.answer()
+        self.respond()
     }
 
     /// Adds partitions to those that are read. Neighbours of one topic share its look-up and its authorization.
-    fn add(&mut self, looks: Vec<Look>) {
-        self.reads.reserve(looks.len());
+    fn add(&mut self, entries: Vec<SessionEntry>) {
+        self.reads.reserve(entries.len());
         let mut topic: Option<Arc<TopicPartitions>> = None;
-        for look in looks {
-            let previous = self.reads.last().map(|one| &one.look.key);
-            let is_same = previous.is_some_and(|key| key.has_topic_of(&look.key));
+        for entry in entries {
+            let previous = self.reads.last().map(|read| &read.entry.key);
+            let is_same = previous.is_some_and(|key| key.has_topic_of(&entry.key));
             let found = match topic.take().filter(|_| is_same) {
                 Some(topic) => Ok(topic),
-                None => find_topic(&self.broker, self.version, &self.limits.readable, &look.key),
+                None => find_topic(
+                    &self.broker,
+                    self.version,
+                    &self.limits.readable,
+                    &entry.key,
+                ),
             };
-            let found = found.and_then(|found| Ok(topic.insert(found).get(look.key.index)?));
-            self.reads.push(One::new(found, look));
+            let found = found.and_then(|found| Ok(topic.insert(found).get(entry.key.index)?));
+            self.reads.push(PartitionRead::new(found, entry));
         }
     }
 
     /// Waits in a session, which looks only at partitions that have changed.
-    async fn hear(&mut self, news: &Arc<News>) {
+    async fn wait_in_session(&mut self, changes: &Arc<Changes>) {
         let mut is_enough = self.progress == Progress::NotRead && self.load_and_read().await;
         while !is_enough {
-            let waited = tokio::time::timeout_at(self.deadline.into(), news.arrived()).await;
-            self.look_at_changed(news);
+            let waited = tokio::time::timeout_at(self.deadline.into(), changes.arrived()).await;
+            self.add_changed(changes);
             is_enough = self.load_and_read().await || waited.is_err();
         }
     }
 
     async fn load_and_read(&mut self) -> bool {
-        let unread = self.reads.iter().filter(|one| !one.is_listening);
-        let unread = unread.filter_map(|one| one.partition.as_ref());
+        let unread = self.reads.iter().filter(|read| !read.is_listening);
+        let unread = unread.filter_map(|read| read.partition.as_ref());
         producer_state::load(unread, self.limits.now).await;
         self.read()
     }
 
     /// Adds partitions that have changed meanwhile.
-    fn look_at_changed(&mut self, news: &News) {
-        if let [one] = &mut self.reads[..]
-            && news.take_of(one.look.number)
+    fn add_changed(&mut self, changes: &Changes) {
+        if let [read] = &mut self.reads[..]
+            && changes.take_of(read.entry.number)
         {
-            one.is_listening = false;
+            read.is_listening = false;
             return;
         }
         let mut changed = self.broker.lock_fetch_sessions().changed(&self.plan);
-        changed.retain(|look| {
+        changed.retain(|entry| {
             let known = self
                 .reads
-                .binary_search_by_key(&look.place, |one| one.look.place);
+                .binary_search_by_key(&entry.order, |read| read.entry.order);
             known.map(|at| self.reads[at].is_listening = false).is_err()
         });
         self.add(changed);
         // Cached keys move each of the large elements once at most.
-        self.reads.sort_by_cached_key(|one| one.look.place);
+        self.reads.sort_by_cached_key(|read| read.entry.order);
     }
 
     /// Waits without a session.
-    async fn listen(&mut self) {
+    async fn wait_without_session(&mut self) {
         producer_state::load(self.partitions(), self.limits.now).await;
         let waiter = Arc::new(Waiter::default());
         let listening: Vec<_> = self
@@ -432,31 +437,36 @@ impl Waiting {
     /// Reads every partition that may have changed since the last look. `true` when the answer need not wait: enough bytes, an error, or
     /// nothing to wait for.
     fn read(&mut self) -> bool {
-        let mut left = self.limits.max_bytes;
+        let mut remaining_bytes = self.limits.max_bytes;
         let mut size = 0;
-        let mut urgent = false;
+        let mut is_urgent = false;
         // There is more to read than goes into this answer: waiting adds nothing to it.
         let mut has_more = false;
-        for one in &mut self.reads {
-            match &self.plan.news {
+        for read in &mut self.reads {
+            match &self.plan.changes {
                 // Listen first, read then: a change in between is not missed.
-                Some(news) if !one.is_listening => one.listen(self.limits.isolation, news),
-                Some(_) if one.is_quiet(&self.limits) => continue,
+                Some(changes) if !read.is_listening => read.listen(self.limits.isolation, changes),
+                Some(_) if read.is_idle(&self.limits) => continue,
                 _ => (),
             }
-            let max_bytes = usize::try_from(one.look.wanted.max_bytes).unwrap_or(0);
-            let found = one.read(&self.broker, max_bytes.min(left), size == 0, &self.limits);
-            urgent |= one.is_urgent();
-            has_more |= one.has_more();
+            let max_bytes = usize::try_from(read.entry.position.max_bytes).unwrap_or(0);
+            let found = read.read_log(
+                &self.broker,
+                max_bytes.min(remaining_bytes),
+                size == 0,
+                &self.limits,
+            );
+            is_urgent |= read.is_urgent();
+            has_more |= read.has_more();
             size += found;
-            left = left.saturating_sub(found);
+            remaining_bytes = remaining_bytes.saturating_sub(found);
         }
-        let wants_nothing = self.reads.is_empty() && self.plan.news.is_none();
-        urgent || has_more || wants_nothing || self.limits.min_bytes <= size
+        let is_empty = self.reads.is_empty() && self.plan.changes.is_none();
+        is_urgent || has_more || is_empty || self.limits.min_bytes <= size
     }
 
     fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
-        self.reads.iter().filter_map(|one| one.partition.as_ref())
+        self.reads.iter().filter_map(|read| read.partition.as_ref())
     }
 
     /// Whether the last stable offsets are known without a look at the disk.
@@ -466,22 +476,25 @@ impl Waiting {
     }
 
     /// Whether answering now would not wait for the disk.
-    fn is_at_hand(&mut self) -> bool {
+    fn is_in_memory(&mut self) -> bool {
         let inline_max = self.broker.config().sendfile_min_bytes;
-        self.reads.iter_mut().all(|one| one.is_at_hand(inline_max))
+        self.reads
+            .iter_mut()
+            .all(|read| read.is_in_memory(inline_max))
     }
 
-    fn answer(mut self) -> Answer {
+    fn respond(mut self) -> Response {
         let verdict = self.usage.take().map(|usage| usage.fetched(self.size()));
         let throttling = match verdict {
             None => None,
             Some(Verdict::Sent(throttling)) => Some(throttling),
             Some(Verdict::Withheld(throttling)) => return self.throttled(throttling),
         };
-        self.keep_news();
+        self.update_session();
         let mut slices = Vec::new();
         let mut reads = std::mem::take(&mut self.reads);
-        let by_topic = reads.chunk_by_mut(|one, next| one.look.key.has_topic_of(&next.look.key));
+        let by_topic =
+            reads.chunk_by_mut(|read, next| read.entry.key.has_topic_of(&next.entry.key));
         let topics: Vec<_> = by_topic
             .map(|reads| self.topic_response(reads, &mut slices))
             .collect();
@@ -497,7 +510,7 @@ impl Waiting {
             responses: topics,
             ..FetchResponse::default()
         };
-        Answer {
+        Response {
             response,
             slices,
             throttling,
@@ -506,13 +519,17 @@ impl Waiting {
 
     /// Bytes of the answer, near enough: what is said beside the records is little.
     fn size(&self) -> usize {
-        let sizes = self.reads.iter().map(One::size).filter(|size| 0 < *size);
+        let sizes = self
+            .reads
+            .iter()
+            .map(PartitionRead::size)
+            .filter(|size| 0 < *size);
         sizes.map(|size| size + PARTITION_OVERHEAD).sum()
     }
 
     /// An answer without records to a client that has had too much. The session is as it was; a new one is not begun, because
     /// clients do not take it from such an answer.
-    fn throttled(&self, throttling: Throttling) -> Answer {
+    fn throttled(&self, throttling: Throttling) -> Response {
         let session_id = match self.plan.incremental {
             true => self.plan.session_id,
             false => {
@@ -526,7 +543,7 @@ impl Waiting {
             session_id,
             ..FetchResponse::default()
         };
-        Answer {
+        Response {
             response,
             slices: Vec::new(),
             throttling: Some(throttling),
@@ -534,30 +551,35 @@ impl Waiting {
     }
 
     /// Tells the session what was read, and keeps the partitions that belong in the response.
-    fn keep_news(&mut self) {
+    fn update_session(&mut self) {
         if self.plan.session_id != 0 {
             let mut sessions = self.broker.lock_fetch_sessions();
             let (plan, limits) = (&self.plan, &self.limits);
             self.reads
-                .retain(|one| sessions.tell(plan, &one.look, one.told(limits)));
+                .retain(|read| sessions.record_status(plan, &read.entry, read.status(limits)));
         }
     }
 
     /// The response for partitions of one topic. `reads` is not empty.
-    fn topic_response(&self, reads: &mut [One], slices: &mut Vec<Slice>) -> FetchableTopicResponse {
+    fn topic_response(
+        &self,
+        reads: &mut [PartitionRead],
+        slices: &mut Vec<Slice>,
+    ) -> FetchableTopicResponse {
         let inline_max = self.broker.config().sendfile_min_bytes;
-        let partitions = reads.iter_mut().map(|one| {
-            one.response(inline_max, slices).unwrap_or_else(|err| {
-                let (partition, Look { key, wanted, .. }) = (one.partition.as_deref(), &one.look);
+        let partitions = reads.iter_mut().map(|read| {
+            read.response(inline_max, slices).unwrap_or_else(|err| {
+                let (partition, SessionEntry { key, position, .. }) =
+                    (read.partition.as_deref(), &read.entry);
                 if err.is_ours() {
-                    report(&self.broker, partition, key, wanted.offset, &err);
+                    log_failure(&self.broker, partition, key, position.offset, &err);
                 }
-                refused(key.index, &err, self.version, partition)
+                error_response(key.index, &err, self.version, partition)
             })
         });
         let partitions: Vec<_> = partitions.collect();
         self.count(reads, &partitions);
-        let key = &reads[0].look.key;
+        let key = &reads[0].entry.key;
         FetchableTopicResponse {
             topic: key.topic.0.clone(),
             topic_id: key.topic_id,
@@ -566,10 +588,10 @@ impl Waiting {
     }
 
     /// Adds the responses for partitions of one topic to the metrics. Partitions that were not found do not count.
-    fn count(&self, reads: &[One], responses: &[PartitionData]) {
+    fn count(&self, reads: &[PartitionRead], responses: &[PartitionData]) {
         let (mut topic, mut requests, mut failures, mut size) = (None, 0, 0, 0);
-        for (one, data) in reads.iter().zip(responses) {
-            let Some(partition) = &one.partition else {
+        for (read, data) in reads.iter().zip(responses) {
+            let Some(partition) = &read.partition else {
                 continue;
             };
             topic = Some(&partition.name().topic);
@@ -595,11 +617,11 @@ impl Waiting {
 }
 
 /// Reads what is not in the page cache, on a thread that may wait for the disk.
-async fn warm(reads: &[One]) {
+async fn warm(reads: &[PartitionRead]) {
     let cold = reads
         .iter()
-        .filter(|one| one.inline.is_none())
-        .filter_map(One::slice)
+        .filter(|read| read.inline.is_none())
+        .filter_map(PartitionRead::slice)
         .filter(|slice| !slice.resident());
     let cold: Vec<Slice> = cold.cloned().collect();
     let warmed = task::spawn_blocking(move || {
@@ -613,7 +635,13 @@ async fn warm(reads: &[One]) {
 }
 
 /// Says what is wrong with a partition here. The client asks again at once, so the same is not said again for a while.
-fn report(broker: &Broker, partition: Option<&Partition>, key: &Key, offset: i64, err: &Error) {
+fn log_failure(
+    broker: &Broker,
+    partition: Option<&Partition>,
+    key: &TopicIdPartition,
+    offset: i64,
+    err: &Error,
+) {
     let name = format!("{}-{}", key.topic.0, key.index);
     if !broker.is_new_fault(&format!("{name}: {err}")) {
         return;
@@ -646,7 +674,7 @@ fn leader_endpoints(
     })
 }
 
-impl Answer {
+impl Response {
     fn refused(refusal: fetch_sessions::Refusal) -> Self {
         let code = match refusal {
             fetch_sessions::Refusal::NotFound => ErrorCode::FetchSessionIdNotFound,

@@ -47,16 +47,16 @@ pub(crate) async fn handle(
         controller.tell_of_stranger(req.replica_state.replica_id.0, id);
         return refused(ErrorCode::InconsistentClusterId);
     }
-    let asked = match &req.topics[..] {
+    let requested = match &req.topics[..] {
         [topic] if is_metadata(ctx, &topic.topic, topic.topic_id) => &topic.partitions[..],
         _ => &[],
     };
-    let [asked @ FetchPartition { partition: 0, .. }] = asked else {
+    let [requested @ FetchPartition { partition: 0, .. }] = requested else {
         return refused(ErrorCode::InvalidRequest);
     };
-    if asked.fetch_offset < 0
-        || asked.last_fetched_epoch < 0
-        || asked.current_leader_epoch < asked.last_fetched_epoch
+    if requested.fetch_offset < 0
+        || requested.last_fetched_epoch < 0
+        || requested.current_leader_epoch < requested.last_fetched_epoch
     {
         return refused(ErrorCode::InvalidRequest);
     }
@@ -65,30 +65,30 @@ pub(crate) async fn handle(
     let end = controller.decisions().quorum().high_watermark;
     controller.observers().fetched(
         id,
-        asked.replica_directory_id,
-        asked.fetch_offset,
+        requested.replica_directory_id,
+        requested.fetch_offset,
         end,
         ctx.now,
     );
-    let waited = Duration::from_millis(u64::try_from(req.max_wait_ms).unwrap_or(0));
-    let deadline = ctx.received_at + waited;
+    let max_wait = Duration::from_millis(u64::try_from(req.max_wait_ms).unwrap_or(0));
+    let deadline = ctx.received_at + max_wait;
     let size_max = usize::try_from(req.max_bytes).unwrap_or(0).min(SIZE_MAX);
     let mut images = controller.decisions().watch();
-    let answer = loop {
+    let data = loop {
         images.borrow_and_update();
-        let answer = answer(controller, asked, size_max);
-        let should_log = answer.error_code != 0
-            || answer.records.as_ref().is_some_and(|it| !it.is_empty())
-            || answer.snapshot_id != SnapshotId::default()
-            || answer.diverging_epoch != EpochEndOffset::default()
-            || asked.high_watermark < answer.high_watermark;
-        if should_log {
-            break answer;
+        let data = partition_response(controller, requested, size_max);
+        let is_ready = data.error_code != 0
+            || data.records.as_ref().is_some_and(|it| !it.is_empty())
+            || data.snapshot_id != SnapshotId::default()
+            || data.diverging_epoch != EpochEndOffset::default()
+            || requested.high_watermark < data.high_watermark;
+        if is_ready {
+            break data;
         }
         match tokio::time::timeout_at(deadline.into(), images.changed()).await {
             Ok(Ok(())) => (),
             // Nothing came in time, or the controller stops.
-            Err(_) | Ok(Err(_)) => break answer,
+            Err(_) | Ok(Err(_)) => break data,
         }
     };
     let topic = match ctx.version < TOPIC_IDS {
@@ -96,8 +96,7 @@ pub(crate) async fn handle(
             .with_topic(TopicName(controller::TOPIC.to_owned().into())),
         false => FetchableTopicResponse::default().with_topic_id(controller::TOPIC_ID),
     };
-    let response =
-        FetchResponse::default().with_responses(vec![topic.with_partitions(vec![answer])]);
+    let response = FetchResponse::default().with_responses(vec![topic.with_partitions(vec![data])]);
     if ctx.version < ENDPOINTS {
         return response;
     }
@@ -130,7 +129,11 @@ fn endpoint(image: &Arc<ClusterImage>, ctx: &Context, leader: i32) -> Vec<NodeEn
     endpoint.into_iter().collect()
 }
 
-fn answer(controller: &ActiveController, asked: &FetchPartition, size_max: usize) -> PartitionData {
+fn partition_response(
+    controller: &ActiveController,
+    requested: &FetchPartition,
+    size_max: usize,
+) -> PartitionData {
     let quorum = controller.decisions().quorum();
     let data = PartitionData::default()
         .with_current_leader(
@@ -142,7 +145,7 @@ fn answer(controller: &ActiveController, asked: &FetchPartition, size_max: usize
         .with_last_stable_offset(quorum.high_watermark)
         .with_log_start_offset(controller.decisions().log().start_offset())
         .with_records(Some(Default::default()));
-    match read(controller, asked, size_max, &quorum) {
+    match read(controller, requested, size_max, &quorum) {
         Ok(Found::Records(records)) => data.with_records(Some(records)),
         Ok(Found::Snapshot(id)) => data.with_snapshot_id(
             SnapshotId::default()
@@ -176,15 +179,15 @@ enum Found {
 
 fn read(
     controller: &ActiveController,
-    asked: &FetchPartition,
+    requested: &FetchPartition,
     size_max: usize,
     quorum: &Quorum,
 ) -> Result<Found, Error> {
     use replication::partition::Error as P;
-    if asked.current_leader_epoch < quorum.epoch {
+    if requested.current_leader_epoch < quorum.epoch {
         return Err(P::FencedLeaderEpoch.into());
     }
-    if quorum.epoch < asked.current_leader_epoch {
+    if quorum.epoch < requested.current_leader_epoch {
         return Err(P::UnknownLeaderEpoch.into());
     }
     let (decisions, log) = (controller.decisions(), controller.decisions().log());
@@ -192,19 +195,19 @@ fn read(
         let (leader, epoch) = (quorum.leader, quorum.epoch);
         return Err(P::NotLeader { leader, epoch }.into());
     }
-    let offset = asked.fetch_offset;
+    let offset = requested.fetch_offset;
     // The log cannot tell where an epoch before its start has ended, so the follower may have other records from there on.
     let start_epoch = decisions.log_start_epoch()?;
-    let is_before_start =
-        offset < log.start_offset() || start_epoch.is_some_and(|it| asked.last_fetched_epoch < it);
+    let is_before_start = offset < log.start_offset()
+        || start_epoch.is_some_and(|it| requested.last_fetched_epoch < it);
     if let Some(newest) = decisions.newest_snapshot()?
         && (offset == 0 || is_before_start)
     {
         return Ok(Found::Snapshot(newest));
     }
     if offset != 0 && log.start_offset() <= offset {
-        let (epoch, end_offset) = log.end_offset_for_epoch(asked.last_fetched_epoch);
-        if epoch != asked.last_fetched_epoch || end_offset < offset {
+        let (epoch, end_offset) = log.end_offset_for_epoch(requested.last_fetched_epoch);
+        if epoch != requested.last_fetched_epoch || end_offset < offset {
             return Ok(Found::Divergence { epoch, end_offset });
         }
     }

@@ -4,7 +4,7 @@
 
 use kafka_protocol::messages::{
     BrokerId, FetchSnapshotRequest, FetchSnapshotResponse,
-    fetch_snapshot_request::PartitionSnapshot as Asked,
+    fetch_snapshot_request::PartitionSnapshot as RequestedSnapshot,
     fetch_snapshot_response::{LeaderIdAndEpoch, PartitionSnapshot, SnapshotId, TopicSnapshot},
 };
 use protocol::error::ErrorCode;
@@ -25,21 +25,25 @@ pub(crate) fn handle(
     if req.cluster_id.as_ref().is_some_and(|id| **id != *cluster) {
         return refused(ErrorCode::InconsistentClusterId);
     }
-    let asked = match &req.topics[..] {
+    let requested = match &req.topics[..] {
         [topic] if *topic.name == *controller::TOPIC => &topic.partitions[..],
         _ => &[],
     };
-    let [asked @ Asked { partition: 0, .. }] = asked else {
+    let [requested @ RequestedSnapshot { partition: 0, .. }] = requested else {
         return refused(ErrorCode::InvalidRequest);
     };
     let size_max = usize::try_from(req.max_bytes).unwrap_or(0).min(SIZE_MAX);
     let topic = TopicSnapshot::default()
         .with_name(req.topics[0].name.clone())
-        .with_partitions(vec![answer(controller, asked, size_max)]);
+        .with_partitions(vec![partition_response(controller, requested, size_max)]);
     FetchSnapshotResponse::default().with_topics(vec![topic])
 }
 
-fn answer(controller: &ActiveController, asked: &Asked, size_max: usize) -> PartitionSnapshot {
+fn partition_response(
+    controller: &ActiveController,
+    requested: &RequestedSnapshot,
+    size_max: usize,
+) -> PartitionSnapshot {
     let quorum = controller.decisions().quorum();
     let data = PartitionSnapshot::default().with_current_leader(
         LeaderIdAndEpoch::default()
@@ -47,20 +51,20 @@ fn answer(controller: &ActiveController, asked: &Asked, size_max: usize) -> Part
             .with_leader_epoch(quorum.epoch),
     );
     let refused = |code: ErrorCode| data.clone().with_error_code(code.code());
-    if asked.current_leader_epoch < quorum.epoch {
+    if requested.current_leader_epoch < quorum.epoch {
         return refused(ErrorCode::FencedLeaderEpoch);
     }
-    if quorum.epoch < asked.current_leader_epoch {
+    if quorum.epoch < requested.current_leader_epoch {
         return refused(ErrorCode::UnknownLeaderEpoch);
     }
     if !controller.decisions().is_active() {
         return refused(ErrorCode::NotLeaderOrFollower);
     }
     let id = controller::SnapshotId {
-        end_offset: asked.snapshot_id.end_offset,
-        epoch: asked.snapshot_id.epoch,
+        end_offset: requested.snapshot_id.end_offset,
+        epoch: requested.snapshot_id.epoch,
     };
-    let Ok(position) = u64::try_from(asked.position) else {
+    let Ok(position) = u64::try_from(requested.position) else {
         return refused(ErrorCode::PositionOutOfRange);
     };
     match controller.decisions().read_snapshot(id, position, size_max) {
@@ -75,7 +79,7 @@ fn answer(controller: &ActiveController, asked: &Asked, size_max: usize) -> Part
                     .with_epoch(id.epoch),
             )
             .with_size(i64::try_from(size).unwrap_or(i64::MAX))
-            .with_position(asked.position)
+            .with_position(requested.position)
             .with_unaligned_records(bytes),
         Err(err) => {
             error!(%err, "a snapshot of the metadata cannot be read");

@@ -21,8 +21,8 @@
 //! Versions: v5 log start offset, v8 record errors and error message, v10 current leader, v12
 //! transactions add their partitions by producing, v13 topic ids instead of names (KIP-516).
 
-mod judging;
 mod response;
+mod validation;
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -50,7 +50,7 @@ use security::acl::{Operation, access::Forbidden};
 use storage::producers::{Origin, Standing};
 use uuid::Uuid;
 
-use self::judging::Schemas;
+use self::validation::Schemas;
 use super::merge::merged;
 use crate::{
     broker::Broker,
@@ -100,16 +100,16 @@ pub(crate) enum Produced {
 
 /// How a Produce ends on the connection.
 pub(crate) enum Outcome {
-    Answer(ProduceResponse),
+    Response(ProduceResponse),
     /// `acks=0`, and all went well.
-    Silence,
+    NoResponse,
     /// `acks=0`, and something did not.
     Close(String),
 }
 
 /// The second stage: what the answer waits for.
 pub(crate) struct Waiting {
-    topics: Vec<Topic>,
+    topics: Vec<TopicWrites>,
     /// Does the response wait for the high watermark?
     awaits_replicas: bool,
     deadline: Instant,
@@ -117,14 +117,14 @@ pub(crate) struct Waiting {
     listener: Arc<str>,
 }
 
-struct Topic {
+struct TopicWrites {
     name: TopicName,
     id: Uuid,
-    writes: Vec<Write>,
+    writes: Vec<PartitionWrite>,
 }
 
 /// One partition's share of the request, from append to answer.
-struct Write {
+struct PartitionWrite {
     index: i32,
     partition: Option<Arc<Partition>>,
     /// Bytes of the client's batch.
@@ -134,7 +134,7 @@ struct Write {
 
 /// What is to be appended, and how.
 struct Request {
-    topics: Vec<Asked>,
+    topics: Vec<TopicData>,
     acks: Acks,
     deadline: Instant,
     version: i16,
@@ -144,7 +144,7 @@ struct Request {
     schemas: Schemas,
 }
 
-struct Asked {
+struct TopicData {
     name: TopicName,
     id: Uuid,
     found: Result<Arc<TopicPartitions>, fn() -> Error>,
@@ -158,18 +158,18 @@ struct Batch {
     /// Where it goes and in which capacity the client writes it, or why it may not.
     target: Result<(Arc<Partition>, Origin), Error>,
     /// `None` before somebody has looked at the records.
-    judged: Option<Result<Admitted, Error>>,
+    validated: Option<Result<Admitted, Error>>,
 }
 
 /// Before the first stage: others must not wait for what is to be done here.
 pub(crate) struct Preparing {
     request: Request,
     /// `None` if there is nothing to ask, and a batch could not be judged quickly.
-    question: Option<Question>,
+    verification: Option<Verification>,
 }
 
 /// What a transaction's coordinator is to be asked.
-struct Question {
+struct Verification {
     client: Client,
     transactional_id: String,
     producer: Producer,
@@ -189,22 +189,20 @@ pub(crate) fn start(
         -1 => Acks::All,
         other => Acks::Other(other),
     };
-    let topic_data = once_each(req.topic_data);
+    let topic_data = deduplicate(req.topic_data);
     // Kafka asks this of the request before it looks at any partition.
-    let may_write = |id: &TransactionalId| {
-        let asked = ctx.access.transactional_id(Operation::WRITE, id);
-        asked.is_ok()
-    };
-    let has_id = req.transactional_id.as_ref().is_some_and(may_write);
-    let forbidden = !has_id && topic_data.iter().any(is_transactional);
+    let may_write =
+        |id: &TransactionalId| ctx.access.transactional_id(Operation::WRITE, id).is_ok();
+    let may_use_id = req.transactional_id.as_ref().is_some_and(may_write);
+    let forbidden = !may_use_id && topic_data.iter().any(is_transactional);
     let topics = topic_data.into_iter().map(|topic| {
         let found = match forbidden {
             true => Err((|| Error::NoTransactionalId) as fn() -> Error),
-            false => find(broker, ctx, &topic.name, topic.topic_id),
+            false => find_topic(broker, ctx, &topic.name, topic.topic_id),
         };
         let batches = topic.partition_data.into_iter();
         let batches = batches.map(|data| Batch::new(data, &found, acks));
-        Asked {
+        TopicData {
             batches: batches.collect(),
             found,
             id: topic.topic_id,
@@ -223,17 +221,24 @@ pub(crate) fn start(
         schemas: Schemas::Local,
     };
     let transactional_id = req.transactional_id.filter(|_| !forbidden);
-    let question = transactional_id.and_then(|id| request.question(broker, &id));
-    if question.is_none() && request.judge_quickly(broker) {
+    let verification = transactional_id.and_then(|id| request.prepare_verification(broker, &id));
+    if verification.is_none() && request.validate_quickly(broker) {
         return request.append(broker, activity);
     }
-    Produced::Preparing(Preparing { request, question })
+    Produced::Preparing(Preparing {
+        request,
+        verification,
+    })
 }
 
 impl Request {
     /// Looks which batches are of a transaction, and notes in which capacity they are written. Returns what the
     /// transaction's coordinator has to say about them.
-    fn question(&mut self, broker: &Broker, transactional_id: &str) -> Option<Question> {
+    fn prepare_verification(
+        &mut self,
+        broker: &Broker,
+        transactional_id: &str,
+    ) -> Option<Verification> {
         let (client, now) = (Client::of(self.version, ABORTABLE, ADDING), self.now);
         let bumps = client.bumps();
         let must_be_verified = bumps || broker.config().transactions.partition_verification_enable;
@@ -277,7 +282,7 @@ impl Request {
             return None;
         }
         let producer = producers.into_iter().next()?;
-        (!unverified.is_empty()).then(|| Question {
+        (!unverified.is_empty()).then(|| Verification {
             client,
             transactional_id: transactional_id.to_owned(),
             producer,
@@ -291,7 +296,7 @@ impl Request {
 
     /// Looks at the standing once more of the partitions that the coordinator is asked about. Returns whether one is another
     /// than before.
-    fn look_again(&mut self, producer: Producer, bumps: bool) -> bool {
+    fn refresh_guards(&mut self, producer: Producer, bumps: bool) -> bool {
         let now = self.now;
         let mut has_changed = false;
         for batch in self.batches() {
@@ -306,7 +311,7 @@ impl Request {
                 continue;
             };
             match partition.standing(producer.id, producer.epoch, bumps, now) {
-                Ok(looked) => has_changed |= std::mem::replace(standing, looked) != looked,
+                Ok(current) => has_changed |= std::mem::replace(standing, current) != current,
                 Err(err) => batch.target = Err(Error::Partition(err)),
             }
         }
@@ -320,8 +325,8 @@ impl Request {
         let mut refused = None;
         let topics = self.topics.into_iter().map(|topic| {
             let writes = topic.batches.into_iter();
-            let writes: Vec<Write> = writes
-                .map(|batch| Write::append(batch, acks, now, broker.metrics()))
+            let writes: Vec<PartitionWrite> = writes
+                .map(|batch| PartitionWrite::append(batch, acks, now, broker.metrics()))
                 .collect();
             let name = match &topic.found {
                 Ok(partitions) => {
@@ -348,17 +353,17 @@ impl Request {
                     }
                 }
             }
-            Topic {
+            TopicWrites {
                 writes,
                 id: topic.id,
                 name: topic.name,
             }
         });
-        let topics: Vec<Topic> = topics.collect();
+        let topics: Vec<TopicWrites> = topics.collect();
 
-        if let Some(why) = refused {
+        if let Some(reason) = refused {
             return Produced::Done(Outcome::Close(format!(
-                "a produce with acks=0 failed for {why}"
+                "a produce with acks=0 failed for {reason}"
             )));
         }
         let awaits_replicas = acks == Acks::All || acks == Acks::Leader && broker.may_be_replaced();
@@ -373,9 +378,9 @@ impl Request {
             .writes()
             .all(|write| write.is_committed(awaits_replicas));
         match (acks, is_committed) {
-            (Acks::None, true) => return Produced::Done(Outcome::Silence),
+            (Acks::None, true) => return Produced::Done(Outcome::NoResponse),
             (Acks::None, false) => return Produced::Flushing(waiting),
-            (_, true) => return Produced::Done(Outcome::Answer(waiting.response(broker))),
+            (_, true) => return Produced::Done(Outcome::Response(waiting.response(broker))),
             (_, false) => (),
         }
         // Names are parts of the request's frame, and would keep its records in memory.
@@ -388,20 +393,20 @@ impl Request {
 
 impl Preparing {
     /// Does what is to be done, appends, waits and answers.
-    pub(crate) async fn answer(self, broker: &Broker, activity: Option<&Activity>) -> Outcome {
+    pub(crate) async fn respond(self, broker: &Broker, activity: Option<&Activity>) -> Outcome {
         let mut request = self.request;
-        let is_judged = match self.question {
-            Some(question) => {
-                question.ask(broker, &mut request).await;
-                request.judge_quickly(broker)
+        let is_validated = match self.verification {
+            Some(verification) => {
+                verification.run(broker, &mut request).await;
+                request.validate_quickly(broker)
             }
             None => false,
         };
-        if !is_judged {
-            request.judge_slowly(broker).await;
+        if !is_validated {
+            request.validate_slowly(broker).await;
         }
         match request.append(broker, activity) {
-            Produced::Waiting(waiting) => Outcome::Answer(waiting.answer(broker).await),
+            Produced::Waiting(waiting) => Outcome::Response(waiting.respond(broker).await),
             Produced::Flushing(waiting) => waiting.flush().await,
             Produced::Done(outcome) => outcome,
             Produced::Preparing(_) => unreachable!("an append prepares nothing"),
@@ -409,23 +414,23 @@ impl Preparing {
     }
 }
 
-impl Question {
+impl Verification {
     /// Asks the coordinator, and turns away the batches that it does not allow.
-    async fn ask(self, broker: &Broker, request: &mut Request) {
+    async fn run(self, broker: &Broker, request: &mut Request) {
         let Self {
             client,
             transactional_id,
             producer,
             partitions,
         } = self;
-        let look = || request.look_again(producer, client.bumps());
+        let refresh = || request.refresh_guards(producer, client.bumps());
         let verified = verification::verify(
             broker.transactions(),
             client,
             &transactional_id,
             producer,
             &partitions,
-            look,
+            refresh,
         )
         .await;
         let (refused, code) = match verified {
@@ -439,7 +444,7 @@ impl Question {
             };
             for batch in &mut topic.batches {
                 if indexes.contains(&batch.index) {
-                    batch.target = Err(unverified(code));
+                    batch.target = Err(verification_error(code));
                 }
             }
         }
@@ -447,7 +452,7 @@ impl Question {
 }
 
 /// What a producer is told when its transaction's coordinator has answered with this code.
-fn unverified(code: ErrorCode) -> Error {
+fn verification_error(code: ErrorCode) -> Error {
     let name = match code {
         ErrorCode::InvalidTxnState => {
             let message = "Partition was not added to the transaction";
@@ -470,7 +475,7 @@ fn unverified(code: ErrorCode) -> Error {
 
 impl Waiting {
     /// Waits for every append and answers.
-    pub(crate) async fn answer(mut self, broker: &Broker) -> ProduceResponse {
+    pub(crate) async fn respond(mut self, broker: &Broker) -> ProduceResponse {
         self.wait().await;
         self.response(broker)
     }
@@ -480,7 +485,7 @@ impl Waiting {
         self.wait().await;
         match self.writes().find_map(|write| write.outcome.as_ref().err()) {
             Some(err) => Outcome::Close(format!("a produce with acks=0 failed: {err}")),
-            None => Outcome::Silence,
+            None => Outcome::NoResponse,
         }
     }
 
@@ -490,14 +495,14 @@ impl Waiting {
         }
     }
 
-    fn writes(&self) -> impl Iterator<Item = &Write> {
+    fn writes(&self) -> impl Iterator<Item = &PartitionWrite> {
         self.topics.iter().flat_map(|topic| &topic.writes)
     }
 }
 
 /// Every topic once, with every partition once, at the place where it first came. Of a partition's
 /// batches the last counts.
-fn once_each(mut topics: Vec<TopicProduceData>) -> Vec<TopicProduceData> {
+fn deduplicate(mut topics: Vec<TopicProduceData>) -> Vec<TopicProduceData> {
     topics.retain(|topic| !topic.partition_data.is_empty());
     if 1 < topics.len() {
         let key = |topic: &TopicProduceData| (topic.name.clone(), topic.topic_id);
@@ -508,7 +513,7 @@ fn once_each(mut topics: Vec<TopicProduceData>) -> Vec<TopicProduceData> {
     for topic in &mut topics {
         let data = &mut topic.partition_data;
         // As producers send it.
-        if !data.is_sorted_by(|one, next| one.index < next.index) {
+        if !data.is_sorted_by(|data, next| data.index < next.index) {
             let all = std::mem::take(data);
             *data = merged(all, |data| data.index, |first, later| *first = later);
         }
@@ -522,15 +527,15 @@ fn is_transactional(topic: &TopicProduceData) -> bool {
     records.any(|records| Header::parse(records).is_ok_and(|header| header.is_transactional()))
 }
 
-fn find(
+fn find_topic(
     broker: &Broker,
     ctx: &Context,
     name: &TopicName,
     id: Uuid,
 ) -> Result<Arc<TopicPartitions>, fn() -> Error> {
     let may_write = |name: &str| {
-        let asked = ctx.access.topic(Operation::WRITE, name);
-        asked.map_err(|_| (|| Error::Forbidden(TOPIC)) as fn() -> Error)
+        let authorized = ctx.access.topic(Operation::WRITE, name);
+        authorized.map_err(|_| (|| Error::Forbidden(TOPIC)) as fn() -> Error)
     };
     let topic = if TOPIC_IDS <= ctx.version {
         let topic = broker.partitions().topic_by_id(id);
@@ -569,18 +574,18 @@ impl Batch {
             index: data.index,
             records: data.records.unwrap_or_default(),
             target,
-            judged: None,
+            validated: None,
         }
     }
 }
 
-impl Write {
+impl PartitionWrite {
     fn append(batch: Batch, acks: Acks, now: i64, metrics: &Metrics) -> Self {
         let Batch {
             index,
             records,
             target,
-            judged,
+            validated,
         } = batch;
         let (partition, origin) = match target {
             Ok(target) => target,
@@ -594,13 +599,13 @@ impl Write {
             }
         };
         let size = records.len();
-        let judged = judged.unwrap_or(Err(Error::Nonsense("the batch has not been judged")));
-        if let Ok(admitted) = &judged
+        let validated = validated.unwrap_or(Err(Error::Nonsense("the batch has not been judged")));
+        if let Ok(admitted) = &validated
             && let Some(records) = admitted.recompressed_records()
         {
             metrics.recompressed(records);
         }
-        let appended = judged.and_then(|admitted| {
+        let appended = validated.and_then(|admitted| {
             Ok(partition.append(&admitted, origin, acks == Acks::All, now)?)
         });
         Self {
@@ -628,7 +633,7 @@ impl Write {
 }
 
 /// What the metrics of a topic are to know of the appends to its partitions.
-fn count(counts: &Counts, writes: &[Write]) {
+fn count(counts: &Counts, writes: &[PartitionWrite]) {
     for write in writes {
         counts.produce_requests.fetch_add(1, Relaxed);
         match &write.outcome {
@@ -653,18 +658,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn producers_try_again_while_the_coordinator_cannot_be_asked() {
+    fn producers_retry_while_the_coordinator_is_unavailable() {
         use ErrorCode as E;
-        let passing = [
+        let retriable = [
             E::ConcurrentTransactions,
             E::CoordinatorLoadInProgress,
             E::CoordinatorNotAvailable,
             E::NotCoordinator,
             E::NetworkException,
         ];
-        for code in passing {
-            assert_eq!(unverified(code).code(), E::NotEnoughReplicas, "{code:?}");
+        for code in retriable {
+            assert_eq!(
+                verification_error(code).code(),
+                E::NotEnoughReplicas,
+                "{code:?}"
+            );
         }
-        assert_eq!(unverified(E::InvalidTxnState).code(), E::InvalidTxnState);
+        assert_eq!(
+            verification_error(E::InvalidTxnState).code(),
+            E::InvalidTxnState
+        );
     }
 }

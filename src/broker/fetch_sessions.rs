@@ -25,7 +25,7 @@ use protocol::topic_name;
 use replication::{
     partition::{
         Isolation,
-        readers::{Interest, News},
+        readers::{Changes, Interest},
     },
     replica::sender::Follower,
 };
@@ -40,7 +40,7 @@ const EPOCH_NONE: i32 = -1;
 
 /// Which partition, as the request named it: by id since Fetch v13, else by name.
 #[derive(Debug, Clone)]
-pub(crate) struct Key {
+pub(crate) struct TopicIdPartition {
     /// With an id, the name that the topic had when it was requested, empty if there was none. It says nothing about which partition
     /// it is.
     pub(crate) topic: TopicName,
@@ -48,7 +48,7 @@ pub(crate) struct Key {
     pub(crate) index: i32,
 }
 
-impl Key {
+impl TopicIdPartition {
     pub(crate) fn has_topic_of(&self, other: &Self) -> bool {
         self.topic_id == other.topic_id && self.topic == other.topic
     }
@@ -59,15 +59,15 @@ impl Key {
     }
 }
 
-impl PartialEq for Key {
+impl PartialEq for TopicIdPartition {
     fn eq(&self, other: &Self) -> bool {
         self.identity() == other.identity()
     }
 }
 
-impl Eq for Key {}
+impl Eq for TopicIdPartition {}
 
-impl Hash for Key {
+impl Hash for TopicIdPartition {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.identity().hash(state);
     }
@@ -75,7 +75,7 @@ impl Hash for Key {
 
 /// The fetch parameters of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct FetchPosition {
     pub(crate) offset: i64,
     /// At most this many bytes, but always one batch if nothing else was found.
     pub(crate) max_bytes: i32,
@@ -97,7 +97,7 @@ pub(crate) struct Reader {
 
 /// A partition's state as last sent to a client. An incremental response includes the partition if it differs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct PartitionStatus {
     pub(crate) high_watermark: i64,
     pub(crate) log_start_offset: i64,
     pub(crate) has_records: bool,
@@ -115,8 +115,8 @@ pub(crate) struct Request {
     pub(crate) session_id: i32,
     pub(crate) epoch: i32,
     pub(crate) by_id: bool,
-    pub(crate) wanted: Vec<(Key, Wanted)>,
-    pub(crate) forgotten: Vec<Key>,
+    pub(crate) positions: Vec<(TopicIdPartition, FetchPosition)>,
+    pub(crate) forgotten: Vec<TopicIdPartition>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,19 +137,19 @@ pub(crate) struct Plan {
     /// Unchanged partitions are left out.
     pub(crate) incremental: bool,
     /// Collects the changes of the session's partitions; `None` without a session.
-    pub(crate) news: Option<Arc<News>>,
-    pub(crate) looks: Vec<Look>,
+    pub(crate) changes: Option<Arc<Changes>>,
+    pub(crate) entries: Vec<SessionEntry>,
 }
 
 /// A partition that is to be read.
 #[derive(Debug)]
-pub(crate) struct Look {
+pub(crate) struct SessionEntry {
     /// Responses name partitions in this order.
-    pub(crate) place: u64,
+    pub(crate) order: u64,
     /// Under which the session hears of changes.
     pub(crate) number: u64,
-    pub(crate) key: Key,
-    pub(crate) wanted: Wanted,
+    pub(crate) key: TopicIdPartition,
+    pub(crate) position: FetchPosition,
     /// `None` until the session has listened to the partition.
     pub(crate) interest: Option<Arc<Interest>>,
 }
@@ -161,21 +161,21 @@ struct Session {
     by_id: bool,
     used_at: i64,
     /// By number. The session chooses the numbers, so their hash need not resist a client.
-    partitions: HashMap<u64, Cached, foldhash::fast::FixedState>,
+    partitions: HashMap<u64, CachedPartition, foldhash::fast::FixedState>,
     /// The numbers of `partitions`.
-    numbers: HashMap<Key, u64>,
+    numbers: HashMap<TopicIdPartition, u64>,
     /// The numbers of the partitions that are [`Due::Yes`] or [`Due::Settled`], unordered. It may include forgotten ones.
     listed: Vec<u64>,
-    news: Arc<News>,
+    changes: Arc<Changes>,
     /// Greater than every number and place.
     next: u64,
 }
 
 #[derive(Debug)]
-struct Cached {
-    key: Key,
-    place: u64,
-    wanted: Wanted,
+struct CachedPartition {
+    key: TopicIdPartition,
+    order: u64,
+    position: FetchPosition,
     high_watermark: i64,
     log_start_offset: i64,
     interest: Option<Arc<Interest>>,
@@ -237,72 +237,77 @@ impl FetchSessions {
         random: impl FnMut() -> i32,
     ) -> Result<Plan, Refusal> {
         // An existing session knows each partition once anyway.
-        if 1 < request.wanted.len() && matches!(request.epoch, EPOCH_NEW | EPOCH_NONE) {
-            request.wanted = last_of_each(request.wanted);
+        if 1 < request.positions.len() && matches!(request.epoch, EPOCH_NEW | EPOCH_NONE) {
+            request.positions = deduplicate(request.positions);
         }
         // No topic has so long a name, and no session remembers one.
-        let mut names = request.wanted.iter().map(|(key, _)| &key.topic);
-        let may_remember = names.all(|name| name.len() <= topic_name::LENGTH_MAX);
+        let mut names = request.positions.iter().map(|(key, _)| &key.topic);
+        let is_cacheable = names.all(|name| name.len() <= topic_name::LENGTH_MAX);
         match request.epoch {
             EPOCH_NEW | EPOCH_NONE => {
                 self.remove(request.session_id);
                 let opened = match request.epoch {
-                    EPOCH_NEW if may_remember => self.open(&request, now, random),
+                    EPOCH_NEW if is_cacheable => self.open(&request, now, random),
                     _ => None,
                 };
-                Ok(opened.unwrap_or_else(|| Plan::without_session(request.wanted)))
+                Ok(opened.unwrap_or_else(|| Plan::without_session(request.positions)))
             }
-            _ if may_remember => self.resume(request, now),
+            _ if is_cacheable => self.resume(request, now),
             _ => Err(Refusal::NotFound),
         }
     }
 
     /// Partitions that have changed while the request waits.
-    pub(crate) fn changed(&mut self, plan: &Plan) -> Vec<Look> {
+    pub(crate) fn changed(&mut self, plan: &Plan) -> Vec<SessionEntry> {
         let Some(session) = self.sessions.get_mut(&plan.session_id) else {
             return Vec::new();
         };
-        let mut changed = session.news.take();
+        let mut changed = session.changes.take();
         changed.sort_unstable();
         changed.dedup();
-        let mut looks = Vec::with_capacity(changed.len());
+        let mut entries = Vec::with_capacity(changed.len());
         for number in changed {
-            looks.extend(session.make_due(number).map(|cached| cached.look(number)));
+            entries.extend(session.make_due(number).map(|cached| cached.entry(number)));
         }
-        looks
+        entries
     }
 
     /// Notes the state that is reported for a partition, and returns whether the partition belongs in the response.
-    pub(crate) fn tell(&mut self, plan: &Plan, look: &Look, told: Told) -> bool {
+    pub(crate) fn record_status(
+        &mut self,
+        plan: &Plan,
+        entry: &SessionEntry,
+        status: PartitionStatus,
+    ) -> bool {
         let Some(session) = self.sessions.get_mut(&plan.session_id) else {
             return true;
         };
-        let Some(cached) = session.partitions.get_mut(&look.number) else {
+        let Some(cached) = session.partitions.get_mut(&entry.number) else {
             return true;
         };
-        let news = told.has_records
-            || told.is_urgent
-            || cached.high_watermark != told.high_watermark
-            || cached.log_start_offset != told.log_start_offset;
+        let has_changed = status.has_records
+            || status.is_urgent
+            || cached.high_watermark != status.high_watermark
+            || cached.log_start_offset != status.log_start_offset;
         // After an error everything is news again.
-        cached.high_watermark = if told.is_error {
+        cached.high_watermark = if status.is_error {
             -1
         } else {
-            told.high_watermark
+            status.high_watermark
         };
-        cached.log_start_offset = told.log_start_offset;
-        if cached.interest.as_ref().map(Arc::as_ptr) != look.interest.as_ref().map(Arc::as_ptr) {
-            cached.interest.clone_from(&look.interest);
+        cached.log_start_offset = status.log_start_offset;
+        if cached.interest.as_ref().map(Arc::as_ptr) != entry.interest.as_ref().map(Arc::as_ptr) {
+            cached.interest.clone_from(&entry.interest);
         }
-        if told.has_records && plan.incremental {
-            cached.place = session.next;
+        if status.has_records && plan.incremental {
+            cached.order = session.next;
             session.next += 1;
-            cached.make_due(look.number, &mut session.listed);
-        } else if told.is_settled && session.epoch == plan.next_epoch && cached.due == Due::Yes {
+            cached.make_due(entry.number, &mut session.listed);
+        } else if status.is_settled && session.epoch == plan.next_epoch && cached.due == Due::Yes {
             // A later request may have seen more already.
             cached.due = Due::Settled;
         }
-        news || !plan.incremental
+        has_changed || !plan.incremental
     }
 
     /// Forgets the session of a plan.
@@ -314,17 +319,17 @@ impl FetchSessions {
         if self.sessions_max <= self.sessions.len() {
             // A follower takes the slot of a consumer that still uses it. Without a session the follower would name all its
             // partitions in each request.
-            let gives_way = |session: &Session| {
+            let is_evictable = |session: &Session| {
                 EVICTABLE_AFTER_MS <= now - session.used_at
                     || (request.reader.follower.is_some() && session.reader.follower.is_none())
             };
             let sessions = self.sessions.iter();
-            let evictable = sessions.filter(|(_, session)| gives_way(session));
+            let evictable = sessions.filter(|(_, session)| is_evictable(session));
             let (&oldest, _) = evictable.min_by_key(|(_, session)| session.used_at)?;
             self.remove(oldest);
             self.evictions += 1;
         }
-        if self.partitions_max < self.partitions + request.wanted.len() {
+        if self.partitions_max < self.partitions + request.positions.len() {
             return None;
         }
         let mut ids = std::iter::repeat_with(random);
@@ -335,13 +340,13 @@ impl FetchSessions {
             by_id: request.by_id,
             used_at: now,
             partitions: HashMap::default(),
-            numbers: HashMap::with_capacity(request.wanted.len()),
+            numbers: HashMap::with_capacity(request.positions.len()),
             listed: Vec::new(),
-            news: Arc::default(),
+            changes: Arc::default(),
             next: 0,
         };
-        for (key, wanted) in &request.wanted {
-            session.want(key.clone(), *wanted);
+        for (key, position) in &request.positions {
+            session.upsert(key.clone(), *position);
         }
         self.partitions += session.partitions.len();
         let plan = session.plan(id, false);
@@ -360,16 +365,16 @@ impl FetchSessions {
         }
         session.used_at = now;
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
-        for number in session.news.take() {
+        for number in session.changes.take() {
             session.make_due(number);
         }
         if session.reader != request.reader {
             session.reader = request.reader;
-            session.look_at_all();
+            session.make_all_due();
         }
         let before = session.partitions.len();
-        for (key, wanted) in request.wanted {
-            session.want(key, wanted);
+        for (key, position) in request.positions {
+            session.upsert(key, position);
         }
         for key in request.forgotten {
             session.forget(&key);
@@ -377,11 +382,11 @@ impl FetchSessions {
         self.partitions = self.partitions + session.partitions.len() - before;
         if session.partitions.is_empty() || self.partitions_max < self.partitions {
             // The session has no partitions left, or too many: this response tells the client to begin anew.
-            session.look_at_all();
-            let looks = session.looks();
+            session.make_all_due();
+            let entries = session.due_entries();
             self.remove(id);
-            let wanted = looks.into_iter().map(|look| (look.key, look.wanted));
-            return Ok(Plan::without_session(wanted));
+            let positions = entries.into_iter().map(|entry| (entry.key, entry.position));
+            return Ok(Plan::without_session(positions));
         }
         Ok(session.plan(id, true))
     }
@@ -394,37 +399,43 @@ impl FetchSessions {
 }
 
 impl Plan {
-    fn without_session(wanted: impl IntoIterator<Item = (Key, Wanted)>) -> Self {
-        let looks = (0..).zip(wanted).map(|(place, (key, wanted))| Look {
-            place,
-            number: place,
-            key,
-            wanted,
-            interest: None,
-        });
+    fn without_session(
+        positions: impl IntoIterator<Item = (TopicIdPartition, FetchPosition)>,
+    ) -> Self {
+        let entries = (0..)
+            .zip(positions)
+            .map(|(order, (key, position))| SessionEntry {
+                order,
+                number: order,
+                key,
+                position,
+                interest: None,
+            });
         Self {
             session_id: 0,
             next_epoch: 0,
             incremental: false,
-            news: None,
-            looks: looks.collect(),
+            changes: None,
+            entries: entries.collect(),
         }
     }
 }
 
 /// Each partition once, at the place where it first came and as it was wanted last.
-fn last_of_each(wanted: Vec<(Key, Wanted)>) -> Vec<(Key, Wanted)> {
-    let mut last: Vec<(Key, Wanted)> = Vec::with_capacity(wanted.len());
-    let mut places = HashMap::with_capacity(wanted.len());
-    for (key, wanted) in wanted {
-        match places.entry(key.clone()) {
-            Entry::Occupied(place) => {
-                let place: usize = *place.get();
-                last[place].1 = wanted;
+fn deduplicate(
+    positions: Vec<(TopicIdPartition, FetchPosition)>,
+) -> Vec<(TopicIdPartition, FetchPosition)> {
+    let mut last: Vec<(TopicIdPartition, FetchPosition)> = Vec::with_capacity(positions.len());
+    let mut indexes = HashMap::with_capacity(positions.len());
+    for (key, position) in positions {
+        match indexes.entry(key.clone()) {
+            Entry::Occupied(index) => {
+                let index: usize = *index.get();
+                last[index].1 = position;
             }
-            Entry::Vacant(place) => {
-                place.insert(last.len());
-                last.push((key, wanted));
+            Entry::Vacant(index) => {
+                index.insert(last.len());
+                last.push((key, position));
             }
         }
     }
@@ -432,11 +443,11 @@ fn last_of_each(wanted: Vec<(Key, Wanted)>) -> Vec<(Key, Wanted)> {
 }
 
 impl Session {
-    fn want(&mut self, mut key: Key, wanted: Wanted) {
+    fn upsert(&mut self, mut key: TopicIdPartition, position: FetchPosition) {
         if let Some(number) = self.numbers.get(&key)
             && let Some(cached) = self.partitions.get_mut(number)
         {
-            cached.wanted = wanted;
+            cached.position = position;
             return cached.make_due(*number, &mut self.listed);
         }
         // The name is a part of the request's frame, and would keep all of it in memory.
@@ -445,10 +456,10 @@ impl Session {
         self.next += 1;
         self.listed.push(number);
         self.numbers.insert(key.clone(), number);
-        let cached = Cached {
+        let cached = CachedPartition {
             key,
-            place: number,
-            wanted,
+            order: number,
+            position,
             high_watermark: -1,
             log_start_offset: -1,
             interest: None,
@@ -457,32 +468,32 @@ impl Session {
         self.partitions.insert(number, cached);
     }
 
-    fn forget(&mut self, key: &Key) {
+    fn forget(&mut self, key: &TopicIdPartition) {
         if let Some(number) = self.numbers.remove(key) {
             self.partitions.remove(&number);
         }
     }
 
     /// Has the next request read a partition. `None` if it is forgotten.
-    fn make_due(&mut self, number: u64) -> Option<&Cached> {
+    fn make_due(&mut self, number: u64) -> Option<&CachedPartition> {
         let cached = self.partitions.get_mut(&number)?;
         cached.make_due(number, &mut self.listed);
         Some(cached)
     }
 
-    fn look_at_all(&mut self) {
+    fn make_all_due(&mut self) {
         for (number, cached) in &mut self.partitions {
             cached.make_due(*number, &mut self.listed);
         }
     }
 
     /// The partitions that are due, in the order of their places. They stay due until a response has settled them.
-    fn looks(&mut self) -> Vec<Look> {
-        let mut looks = Vec::with_capacity(self.listed.len());
+    fn due_entries(&mut self) -> Vec<SessionEntry> {
+        let mut entries = Vec::with_capacity(self.listed.len());
         self.listed
             .retain(|number| match self.partitions.get_mut(number) {
                 Some(cached) if cached.due == Due::Yes => {
-                    looks.push(cached.look(*number));
+                    entries.push(cached.entry(*number));
                     true
                 }
                 Some(cached) => {
@@ -491,8 +502,8 @@ impl Session {
                 }
                 None => false,
             });
-        looks.sort_unstable_by_key(|look| look.place);
-        looks
+        entries.sort_unstable_by_key(|entry| entry.order);
+        entries
     }
 
     fn plan(&mut self, id: i32, incremental: bool) -> Plan {
@@ -500,25 +511,25 @@ impl Session {
             session_id: id,
             next_epoch: self.epoch,
             incremental,
-            news: Some(Arc::clone(&self.news)),
-            looks: self.looks(),
+            changes: Some(Arc::clone(&self.changes)),
+            entries: self.due_entries(),
         }
     }
 }
 
-impl Cached {
+impl CachedPartition {
     fn make_due(&mut self, number: u64, listed: &mut Vec<u64>) {
         if std::mem::replace(&mut self.due, Due::Yes) == Due::No {
             listed.push(number);
         }
     }
 
-    fn look(&self, number: u64) -> Look {
-        Look {
-            place: self.place,
+    fn entry(&self, number: u64) -> SessionEntry {
+        SessionEntry {
+            order: self.order,
             number,
             key: self.key.clone(),
-            wanted: self.wanted,
+            position: self.position,
             interest: self.interest.clone(),
         }
     }
@@ -530,25 +541,25 @@ mod tests {
 
     use super::*;
 
-    fn key(index: i32) -> Key {
+    fn key(index: i32) -> TopicIdPartition {
         let topic = TopicName(StrBytes::from_static_str("t"));
-        Key {
+        TopicIdPartition {
             topic,
             topic_id: Uuid::nil(),
             index,
         }
     }
 
-    fn request(session_id: i32, epoch: i32, wanted: &[(i32, i64)]) -> Request {
-        let want = |&(index, offset): &(i32, i64)| {
-            let wanted = Wanted {
+    fn request(session_id: i32, epoch: i32, positions: &[(i32, i64)]) -> Request {
+        let position_of = |&(index, offset): &(i32, i64)| {
+            let position = FetchPosition {
                 offset,
                 max_bytes: 1000,
                 leader_epoch: -1,
                 last_fetched_epoch: -1,
                 start_offset: -1,
             };
-            (key(index), wanted)
+            (key(index), position)
         };
         Request {
             reader: Reader {
@@ -558,26 +569,31 @@ mod tests {
             session_id,
             epoch,
             by_id: false,
-            wanted: wanted.iter().map(want).collect(),
+            positions: positions.iter().map(position_of).collect(),
             forgotten: Vec::new(),
         }
     }
 
     fn indexes(plan: &Plan) -> Vec<i32> {
-        plan.looks.iter().map(|look| look.key.index).collect()
+        plan.entries.iter().map(|entry| entry.key.index).collect()
     }
 
-    fn tell(sessions: &mut FetchSessions, plan: &Plan, index: i32, told: Told) -> bool {
-        let mut looks = plan.looks.iter();
-        let look = looks.find(|look| look.key.index == index);
-        sessions.tell(plan, look.expect("it is looked at"), told)
+    fn record_status(
+        sessions: &mut FetchSessions,
+        plan: &Plan,
+        index: i32,
+        status: PartitionStatus,
+    ) -> bool {
+        let mut entries = plan.entries.iter();
+        let entry = entries.find(|entry| entry.key.index == index);
+        sessions.record_status(plan, entry.expect("it is looked at"), status)
     }
 
     fn id(plan: Result<Plan, Refusal>) -> Result<i32, Refusal> {
         plan.map(|plan| plan.session_id)
     }
 
-    const QUIET: Told = Told {
+    const IDLE: PartitionStatus = PartitionStatus {
         high_watermark: 5,
         log_start_offset: 0,
         has_records: false,
@@ -592,7 +608,7 @@ mod tests {
         let mut sessions = FetchSessions::new(10, 100);
         let mut call = |session_id, epoch, length| {
             let mut request = request(session_id, epoch, &[(0, 5)]);
-            request.wanted[0].0.topic =
+            request.positions[0].0.topic =
                 TopicName(StrBytes::from_utf8(frame.slice(..length)).unwrap());
             id(sessions.plan(request, 0, || 7))
         };
@@ -611,67 +627,67 @@ mod tests {
             .expect("a new session");
         assert_eq!((plan.session_id, plan.incremental), (7, false));
         assert!(
-            tell(&mut sessions, &plan, 0, QUIET),
+            record_status(&mut sessions, &plan, 0, IDLE),
             "a full answer names every partition"
         );
-        assert!(tell(&mut sessions, &plan, 1, QUIET));
+        assert!(record_status(&mut sessions, &plan, 1, IDLE));
 
         let plan = sessions
             .plan(request(7, 1, &[]), 0, || 8)
             .expect("the next epoch");
         assert_eq!(indexes(&plan), [0, 1]);
-        assert!(!tell(&mut sessions, &plan, 0, QUIET));
-        assert!(tell(
+        assert!(!record_status(&mut sessions, &plan, 0, IDLE));
+        assert!(record_status(
             &mut sessions,
             &plan,
             1,
-            Told {
+            PartitionStatus {
                 high_watermark: 6,
-                ..QUIET
+                ..IDLE
             }
         ));
 
         let plan = sessions
             .plan(request(7, 2, &[]), 0, || 8)
             .expect("the next epoch");
-        let failed = Told {
+        let failed = PartitionStatus {
             is_error: true,
             is_urgent: true,
             high_watermark: -1,
             log_start_offset: -1,
-            ..QUIET
+            ..IDLE
         };
-        assert!(tell(&mut sessions, &plan, 0, failed));
+        assert!(record_status(&mut sessions, &plan, 0, failed));
         let plan = sessions
             .plan(request(7, 3, &[]), 0, || 8)
             .expect("the next epoch");
         assert!(
-            tell(&mut sessions, &plan, 0, failed),
+            record_status(&mut sessions, &plan, 0, failed),
             "an error is told each time"
         );
     }
 
     #[test]
-    fn a_partition_without_news_is_not_looked_at_again() {
-        let settled = Told {
+    fn an_unchanged_partition_is_not_read_again() {
+        let settled = PartitionStatus {
             is_settled: true,
-            ..QUIET
+            ..IDLE
         };
         let mut sessions = FetchSessions::new(10, 100);
         let first = sessions
             .plan(request(0, 0, &[(0, 5), (1, 5), (2, 5)]), 0, || 7)
             .expect("a new session");
-        tell(&mut sessions, &first, 0, settled);
-        tell(&mut sessions, &first, 1, settled);
-        let mut plan = |epoch, wanted: &[(i32, i64)]| {
-            let plan = sessions.plan(request(7, epoch, wanted), 0, || 8);
+        record_status(&mut sessions, &first, 0, settled);
+        record_status(&mut sessions, &first, 1, settled);
+        let mut plan = |epoch, positions: &[(i32, i64)]| {
+            let plan = sessions.plan(request(7, epoch, positions), 0, || 8);
             indexes(&plan.expect("the next epoch"))
         };
         // Nothing was reported for the last partition: the response may not have been sent.
         assert_eq!(plan(1, &[]), [2]);
         assert_eq!(plan(2, &[(1, 6)]), [1, 2]);
         // An earlier request does not know the state that a later one has seen.
-        tell(&mut sessions, &first, 1, settled);
+        record_status(&mut sessions, &first, 1, settled);
         let other = Request {
             reader: Reader {
                 isolation: Isolation::ReadCommitted,
@@ -694,29 +710,29 @@ mod tests {
         let plan = sessions
             .plan(request(7, 1, &[]), 0, || 8)
             .expect("the next epoch");
-        tell(
+        record_status(
             &mut sessions,
             &plan,
             0,
-            Told {
+            PartitionStatus {
                 has_records: true,
-                ..QUIET
+                ..IDLE
             },
         );
         let plan = sessions
             .plan(request(7, 2, &[(1, 9)]), 0, || 8)
             .expect("the next epoch");
         assert_eq!(indexes(&plan), [1, 2, 0]);
-        assert_eq!(plan.looks[0].wanted.offset, 9);
+        assert_eq!(plan.entries[0].position.offset, 9);
     }
 
     #[test]
-    fn a_partition_wanted_twice_is_wanted_as_the_last_time() {
+    fn the_last_position_of_a_repeated_partition_counts() {
         let mut sessions = FetchSessions::new(10, 100);
         let request = request(0, -1, &[(1, 5), (0, 6), (1, 7)]);
         let plan = sessions.plan(request, 0, || 7).expect("an answer");
         assert_eq!(indexes(&plan), [1, 0]);
-        assert_eq!(plan.looks[0].wanted.offset, 7);
+        assert_eq!(plan.entries[0].position.offset, 7);
     }
 
     #[test]
@@ -781,7 +797,7 @@ mod tests {
     }
 
     #[test]
-    fn with_all_slots_taken_only_a_silent_session_gives_way() {
+    fn with_all_slots_taken_only_an_idle_session_is_evicted() {
         let mut sessions = FetchSessions::new(1, 100);
         sessions
             .plan(request(0, 0, &[(0, 0)]), 0, || 7)

@@ -245,7 +245,7 @@ fn produce(
         Produced::Preparing(preparing) => {
             let (broker, activity) = (Arc::clone(broker), activity.cloned());
             Dispatched::InOrder(Box::pin(async move {
-                let outcome = preparing.answer(&broker, activity.as_deref()).await;
+                let outcome = preparing.respond(&broker, activity.as_deref()).await;
                 produced(&broker, &header, usage.as_ref(), outcome)
             }))
         }
@@ -263,7 +263,7 @@ fn produce(
                 .as_ref()
                 .map_or(0, |it| throttle_time::in_ms(it.throttle_time));
             let pending = Box::pin(async move {
-                let mut response = waiting.answer(&broker).await;
+                let mut response = waiting.respond(&broker).await;
                 response.throttle_time_ms = throttle_time_ms;
                 Reply::new(&broker, &header, None, response).charged(throttling)
             });
@@ -282,15 +282,15 @@ fn produced(
     outcome: Outcome,
 ) -> Reply {
     match outcome {
-        Outcome::Answer(response) => Reply::new(broker, header, usage, response),
-        Outcome::Silence => Reply::None.charged(usage.map(|usage| usage.produced(false))),
+        Outcome::Response(response) => Reply::new(broker, header, usage, response),
+        Outcome::NoResponse => Reply::None.charged(usage.map(|usage| usage.produced(false))),
         Outcome::Close(reason) => Reply::Close(reason),
     }
 }
 
 fn fetch(broker: &Arc<Broker>, ctx: &Context, header: Header, req: FetchRequest) -> Dispatched {
     let is_follower = fetch::is_from_follower(ctx.version, &req);
-    let reply = move |broker: &Broker, fetched: fetch::Answer| {
+    let reply = move |broker: &Broker, fetched: fetch::Response| {
         let response = &fetched.response;
         let api = match is_follower {
             true => Some(broker.metrics().follower_fetches()),

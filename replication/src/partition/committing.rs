@@ -12,7 +12,7 @@ use std::{
 use network::task;
 use storage::log::Log;
 
-use super::{Appended, Error, Isolation, Partition, Role, readers::Change};
+use super::{Appended, Error, Isolation, Partition, Role, readers::Event};
 use crate::watermark::Waiter;
 
 impl Partition {
@@ -68,7 +68,7 @@ impl Partition {
                 let log = &self.home.load().log;
                 let log_end = log.end_offset();
                 if self.log_end.advance(log_end) {
-                    self.readers.tell(Change::Appended);
+                    self.readers.notify(Event::Appended);
                 }
                 if let Some(committed) = leader.committed(self.committable(log, log_end))
                     && !self.leadership().is_under_min_isr()
@@ -92,7 +92,7 @@ impl Partition {
 
     fn commit(&self, upto: i64) {
         if self.high_watermark.advance(upto) {
-            self.readers.tell(Change::Committed);
+            self.readers.notify(Event::Committed);
         }
     }
 

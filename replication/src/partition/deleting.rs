@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use super::{Error, Partition, readers::Change};
+use super::{Error, Partition, readers::Event};
 
 /// Makes the log start offsets of these partitions durable, with one write for each log directory. Returns an outcome for each
 /// partition, in their order. Waits for the disk.
@@ -45,7 +45,7 @@ impl Partition {
             }));
         }
         log.delete_records(before)?;
-        self.readers.tell(Change::Other);
+        self.readers.notify(Event::Other);
         Ok(log.start_offset())
     }
 
@@ -60,7 +60,7 @@ impl Partition {
             .log()
             .retain_copied(self.high_watermark(), copied_end, now)?;
         if 0 < deleted {
-            self.readers.tell(Change::Other);
+            self.readers.notify(Event::Other);
         }
         Ok(deleted)
     }

@@ -12,7 +12,7 @@ use storage::{
 };
 use tracing::{error, info, warn};
 
-use super::{Error, Partition, readers::Change};
+use super::{Error, Partition, readers::Event};
 use crate::{
     cluster::NO_LEADER,
     controller::recovery::{LogEnd, Report},
@@ -123,7 +123,7 @@ impl Partition {
             let start = leader.log_start_offset.min(self.high_watermark());
             if log.start_offset() < start {
                 log.delete_records(start)?;
-                self.readers.tell(Change::Other);
+                self.readers.notify(Event::Other);
             }
             Ok(())
         })
@@ -191,7 +191,7 @@ impl Partition {
             );
             log.truncate_fully(start, now)?;
             self.high_watermark.reset(start);
-            self.readers.tell(Change::Committed);
+            self.readers.notify(Event::Committed);
             Ok(())
         })
     }
@@ -209,7 +209,7 @@ impl Partition {
             log.begin_at(start, state, now)?;
             info!(partition = %self.name, start, local_start = state.offset, "the replica begins after the remote segments");
             self.high_watermark.reset(state.offset);
-            self.readers.tell(Change::Committed);
+            self.readers.notify(Event::Committed);
             Ok(())
         })
     }
@@ -268,7 +268,7 @@ impl Partition {
         self.acknowledged_end.fetch_min(cut, Ordering::Relaxed);
         self.follow_watermark(log, high_watermark.min(cut));
         // Clients may have read what is gone.
-        self.readers.tell(Change::Committed);
+        self.readers.notify(Event::Committed);
         Ok(())
     }
 
@@ -277,7 +277,7 @@ impl Partition {
         let to = high_watermark.min(log.end_offset()).max(log.start_offset());
         if to != self.high_watermark() {
             self.high_watermark.reset(to);
-            self.readers.tell(Change::Committed);
+            self.readers.notify(Event::Committed);
             log.forget_ended_transactions(to);
         }
     }
@@ -314,7 +314,7 @@ mod tests {
     use super::{
         super::{
             Isolation,
-            readers::{Interest, News},
+            readers::{Changes, Interest},
             tests::{MARKER, NODE, leadership, partition},
         },
         *,
@@ -390,15 +390,15 @@ mod tests {
         let follower = Arc::new(partition(dirs.1.path()));
         follower.lead(leadership(2, 4), 0);
         assert_eq!(fetch(&follower, &leader, 4).offset, 1);
-        let news = Arc::<News>::default();
-        let interest = Interest::new(&follower, Isolation::ReadUncommitted, &news, 7);
+        let changes = Arc::<Changes>::default();
+        let interest = Interest::new(&follower, Isolation::ReadUncommitted, &changes, 7);
         interest.listen();
         let asked = Wanted {
             leader_epoch: 4,
             position: follower.position(),
         };
         follower.truncate_to(&asked, 0, 0).unwrap();
-        assert_eq!(news.take(), [7]);
+        assert_eq!(changes.take(), [7]);
     }
 
     /// Takes over what the leader has, as one that asks in `leader_epoch`.

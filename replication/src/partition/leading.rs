@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use super::{Error, Isolation, Leadership, Partition, Role, readers::Change};
+use super::{Error, Isolation, Leadership, Partition, Role, readers::Event};
 use crate::{
     controller::isr::Member,
     replica::leader::{News, NotAReplica, Position},
@@ -164,7 +164,7 @@ impl Partition {
             isr,
             ..Leadership::clone(&current)
         }));
-        self.readers.tell(Change::Other);
+        self.readers.notify(Event::Other);
         self.advance(&role);
     }
 

@@ -1,6 +1,6 @@
 //! Readers that have seen all of a partition, and hear when it changes.
 //!
-//! A fetch session reads thousands of partitions. It looks again only at those that have changed: [`News`] has their numbers.
+//! A fetch session reads thousands of partitions. It looks again only at those that have changed: [`Changes`] has their numbers.
 //! A reader stops listening when it can go on. A busy partition, and a reader that is gone, therefore cost an append nothing.
 
 use std::sync::{
@@ -14,7 +14,7 @@ use super::{Isolation, Partition};
 
 /// What has changed for a reader of many partitions. The reader gives each of them a number.
 #[derive(Debug, Default)]
-pub struct News {
+pub struct Changes {
     changed: Mutex<Vec<u64>>,
     /// There is a partition in which the reader can go on.
     arrived: Notify,
@@ -22,7 +22,7 @@ pub struct News {
     is_woken: AtomicBool,
 }
 
-impl News {
+impl Changes {
     /// Returns when the reader can go on in a partition, if that has happened since the last call.
     pub async fn arrived(&self) {
         self.arrived.notified().await;
@@ -38,13 +38,16 @@ impl News {
     /// Takes what has come if it is of this partition alone, or nothing. Returns whether it was.
     pub fn take_of(&self, number: u64) -> bool {
         let mut changed = lock(&self.changed);
-        let is_alone = changed.iter().all(|one| *one == number);
-        if is_alone {
+        let is_only = changed.iter().all(|it| *it == number);
+        if is_only {
             changed.clear();
         }
-        is_alone
+        is_only
     }
 }
+
+#[doc(hidden)]
+pub use self::Changes as News;
 
 /// A reader of a partition. It listens only after [`Interest::listen`], and until this is dropped.
 #[derive(Debug)]
@@ -57,14 +60,14 @@ impl Interest {
     pub fn new(
         partition: &Arc<Partition>,
         isolation: Isolation,
-        news: &Arc<News>,
+        changes: &Arc<Changes>,
         number: u64,
     ) -> Self {
         Self {
             partition: Arc::downgrade(partition),
             reader: Arc::new(Reader {
                 isolation,
-                news: Arc::clone(news),
+                changes: Arc::clone(changes),
                 number,
             }),
         }
@@ -95,19 +98,19 @@ impl Drop for Interest {
 #[derive(Debug)]
 struct Reader {
     isolation: Isolation,
-    news: Arc<News>,
+    changes: Arc<Changes>,
     number: u64,
 }
 
 /// What has happened to a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum Event {
     /// The log has grown, and followers may read more.
     Appended,
     /// The high watermark has moved, and clients may read more.
     Committed,
     /// There is another leader epoch, or the partition is gone.
-    Led,
+    LeaderChanged,
     /// Readers are told of it, but nobody waits for it.
     Other,
 }
@@ -124,65 +127,65 @@ pub(super) struct Readers {
 struct Listening {
     reader: Arc<Reader>,
     /// The reader knows of a change, and still waits for one that lets it go on.
-    is_told: bool,
+    is_reported: bool,
 }
 
 impl Readers {
-    pub(super) fn tell(&self, change: Change) {
+    pub(super) fn notify(&self, event: Event) {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
         }
         let mut listening = lock(&self.listening);
-        listening.retain_mut(|one| one.hear(change));
-        self.counted(&listening);
+        listening.retain_mut(|it| it.on_event(event));
+        self.update_count(&listening);
     }
 
     fn listen(&self, reader: &Arc<Reader>) {
         let mut listening = lock(&self.listening);
         let mut known = listening.iter_mut();
-        match known.find(|one| Arc::ptr_eq(&one.reader, reader)) {
-            Some(one) => one.is_told = false,
+        match known.find(|it| Arc::ptr_eq(&it.reader, reader)) {
+            Some(it) => it.is_reported = false,
             None => listening.push(Listening {
                 reader: Arc::clone(reader),
-                is_told: false,
+                is_reported: false,
             }),
         }
-        self.counted(&listening);
+        self.update_count(&listening);
     }
 
     fn forget(&self, reader: &Arc<Reader>) {
         let mut listening = lock(&self.listening);
-        listening.retain(|one| !Arc::ptr_eq(&one.reader, reader));
+        listening.retain(|it| !Arc::ptr_eq(&it.reader, reader));
         // 10,000 partitions that were once read must not keep their lists.
         listening.shrink_to_fit();
-        self.counted(&listening);
+        self.update_count(&listening);
     }
 
-    fn counted(&self, listening: &[Listening]) {
+    fn update_count(&self, listening: &[Listening]) {
         self.count.store(listening.len(), Ordering::SeqCst);
     }
 }
 
 impl Listening {
     /// Returns whether the reader goes on listening.
-    fn hear(&mut self, change: Change) -> bool {
+    fn on_event(&mut self, event: Event) -> bool {
         let is_follower = self.reader.isolation == Isolation::LogEnd;
-        let goes_on = match change {
+        let wakes = match event {
             // Clients wait until it is committed.
-            Change::Appended if !is_follower => return true,
+            Event::Appended if !is_follower => return true,
             // It would double the followers' fetches (KAFKA-9731).
-            Change::Committed => !is_follower,
-            Change::Appended | Change::Led => true,
-            Change::Other => false,
+            Event::Committed => !is_follower,
+            Event::Appended | Event::LeaderChanged => true,
+            Event::Other => false,
         };
-        let news = &self.reader.news;
-        if !std::mem::replace(&mut self.is_told, true) {
-            lock(&news.changed).push(self.reader.number);
+        let changes = &self.reader.changes;
+        if !std::mem::replace(&mut self.is_reported, true) {
+            lock(&changes.changed).push(self.reader.number);
         }
-        if goes_on && !news.is_woken.swap(true, Ordering::SeqCst) {
-            news.arrived.notify_one();
+        if wakes && !changes.is_woken.swap(true, Ordering::SeqCst) {
+            changes.arrived.notify_one();
         }
-        !goes_on
+        !wakes
     }
 }
 
@@ -199,26 +202,26 @@ mod tests {
     };
 
     #[test]
-    fn a_reader_hears_of_the_next_change_only() {
+    fn a_reader_is_notified_of_the_next_change_only() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
-        let news = Arc::<News>::default();
-        let interest = Interest::new(&partition, Isolation::ReadUncommitted, &news, 7);
+        let changes = Arc::<Changes>::default();
+        let interest = Interest::new(&partition, Isolation::ReadUncommitted, &changes, 7);
         partition.append_marker(&MARKER, 0).unwrap();
-        assert!(news.take().is_empty(), "it does not listen yet");
+        assert!(changes.take().is_empty(), "it does not listen yet");
         interest.listen();
         partition.append_marker(&MARKER, 0).unwrap();
         partition.append_marker(&MARKER, 0).unwrap();
-        assert_eq!(news.take(), [7]);
+        assert_eq!(changes.take(), [7]);
         interest.listen();
         interest.listen();
         partition.delete_records(1).unwrap();
         partition.append_marker(&MARKER, 0).unwrap();
-        assert_eq!(news.take(), [7]);
+        assert_eq!(changes.take(), [7]);
         interest.listen();
         drop(interest);
         partition.append_marker(&MARKER, 0).unwrap();
-        assert!(news.take().is_empty());
+        assert!(changes.take().is_empty());
         assert_eq!(partition.readers.count.load(Ordering::SeqCst), 0);
     }
 
@@ -226,42 +229,43 @@ mod tests {
     async fn a_reader_is_woken_once_for_all_partitions_of_a_produce() {
         let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let partitions = dirs.each_ref().map(|dir| Arc::new(partition(dir.path())));
-        let news = Arc::<News>::default();
+        let changes = Arc::<Changes>::default();
         let interests = partitions.each_ref();
-        let interests = interests.map(|it| Interest::new(it, Isolation::ReadUncommitted, &news, 7));
+        let interests =
+            interests.map(|it| Interest::new(it, Isolation::ReadUncommitted, &changes, 7));
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         for _ in 0..2 {
             interests.iter().for_each(Interest::listen);
-            let mut arrived = std::pin::pin!(news.arrived());
+            let mut arrived = std::pin::pin!(changes.arrived());
             assert!(arrived.as_mut().poll(&mut context).is_pending());
             for partition in &partitions {
                 partition.append_marker(&MARKER, 0).unwrap();
             }
             arrived.await;
-            assert_eq!(news.take().len(), 3);
+            assert_eq!(changes.take().len(), 3);
         }
     }
 
     #[tokio::test]
-    async fn a_reader_is_woken_when_it_can_go_on() {
+    async fn a_reader_is_woken_only_if_it_must_respond() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
         partition.append_marker(&MARKER, 0).unwrap();
-        let news = Arc::<News>::default();
-        let interest = Interest::new(&partition, Isolation::ReadCommitted, &news, 7);
+        let changes = Arc::<Changes>::default();
+        let interest = Interest::new(&partition, Isolation::ReadCommitted, &changes, 7);
         interest.listen();
         partition.delete_records(1).unwrap();
         tokio::select! {
             biased;
-            () = news.arrived() => panic!("nobody waits for deletions"),
+            () = changes.arrived() => panic!("nobody waits for deletions"),
             () = std::future::ready(()) => (),
         }
         // It still listens, although it has not looked.
         partition.lead(leadership(2, 4), 0);
-        news.arrived().await;
-        assert_eq!(news.take(), [7]);
+        changes.arrived().await;
+        assert_eq!(changes.take(), [7]);
         interest.listen();
         partition.lead(leadership(NODE, 5), 0);
-        news.arrived().await;
+        changes.arrived().await;
     }
 }

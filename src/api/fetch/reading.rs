@@ -9,7 +9,7 @@ use protocol::fetch::{
 use replication::{
     partition::{
         Error as PartitionError, Isolation, Partition, Read, Source,
-        readers::{Interest, News},
+        readers::{Changes, Interest},
     },
     replica::sender::Follower,
 };
@@ -19,19 +19,19 @@ use super::{CURRENT_LEADER, Limits, remote::Remote, throttled};
 use crate::{
     broker::{
         Broker,
-        fetch_sessions::{Look, Told, Wanted},
+        fetch_sessions::{FetchPosition, PartitionStatus, SessionEntry},
     },
     request::Error,
 };
 
 /// One partition of the request.
-pub(super) struct One {
-    pub(super) look: Look,
+pub(super) struct PartitionRead {
+    pub(super) entry: SessionEntry,
     pub(super) partition: Option<Arc<Partition>>,
     /// The session hears of what has changed since the last look.
     pub(super) is_listening: bool,
     /// What the follower has of it is noted.
-    is_followed: bool,
+    is_position_recorded: bool,
     outcome: Result<Read, Error>,
     /// The last epoch that the reader and this log have in common, and where it ends here: the reader
     /// has something else after that.
@@ -44,17 +44,17 @@ pub(super) struct One {
     remote: Option<Box<Remote>>,
 }
 
-impl One {
-    pub(super) fn new(found: Result<Arc<Partition>, Error>, look: Look) -> Self {
+impl PartitionRead {
+    pub(super) fn new(found: Result<Arc<Partition>, Error>, entry: SessionEntry) -> Self {
         let (partition, err) = match found {
             Ok(partition) => (Some(partition), Error::NotReadYet),
             Err(err) => (None, err),
         };
         Self {
-            look,
+            entry,
             partition,
             is_listening: false,
-            is_followed: false,
+            is_position_recorded: false,
             outcome: Err(err),
             divergence: None,
             preferred: None,
@@ -64,37 +64,43 @@ impl One {
     }
 
     /// From now on the session hears of changes. What has been read does not count any more.
-    pub(super) fn listen(&mut self, isolation: Isolation, news: &Arc<News>) {
+    pub(super) fn listen(&mut self, isolation: Isolation, changes: &Arc<Changes>) {
         let Some(partition) = &self.partition else {
             return;
         };
-        let known = self.look.interest.take();
+        let known = self.entry.interest.take();
         let interest = known
             .filter(|it| it.is_for(partition, isolation))
             .unwrap_or_else(|| {
-                Arc::new(Interest::new(partition, isolation, news, self.look.number))
+                Arc::new(Interest::new(
+                    partition,
+                    isolation,
+                    changes,
+                    self.entry.number,
+                ))
             });
         interest.listen();
-        self.look.interest = Some(interest);
+        self.entry.interest = Some(interest);
         self.outcome = Err(Error::NotReadYet);
         self.is_listening = true;
     }
 
     /// Is there nothing else to tell until the partition changes?
-    pub(super) fn is_quiet(&self, limits: &Limits) -> bool {
+    pub(super) fn is_idle(&self, limits: &Limits) -> bool {
         let (Some(partition), Ok(read), None) = (&self.partition, &self.outcome, &self.divergence)
         else {
             return false;
         };
-        let is_in_sync = |follower: Follower| self.is_followed && follower.is_in_sync(partition);
+        let is_in_sync =
+            |follower: Follower| self.is_position_recorded && follower.is_in_sync(partition);
         read.slice.is_none()
             && self.preferred.is_none()
-            && read.end_offset <= self.look.wanted.offset
+            && read.end_offset <= self.entry.position.offset
             && limits.follower.is_none_or(is_in_sync)
     }
 
     /// Reads again, and returns how many bytes there are.
-    pub(super) fn read(
+    pub(super) fn read_log(
         &mut self,
         broker: &Arc<Broker>,
         max_bytes: usize,
@@ -105,10 +111,10 @@ impl One {
             return 0;
         };
         (self.inline, self.remote) = (None, None);
-        let wanted = &self.look.wanted;
-        self.preferred = match limits.nearer[..] {
+        let position = &self.entry.position;
+        self.preferred = match limits.brokers_in_rack[..] {
             [] => None,
-            _ => partition.follower_to_read(&limits.nearer, wanted.offset, limits.now),
+            _ => partition.follower_to_read(&limits.brokers_in_rack, position.offset, limits.now),
         };
         let is_held_back = limits
             .follower
@@ -122,18 +128,18 @@ impl One {
             Source::AnyReplica if !leads(broker, partition) && broker.is_fenced() => Source::Leader,
             source => source,
         };
-        let mut outcome = read(partition, wanted, (max_bytes, min_one), source, limits);
+        let mut outcome = read_local(partition, position, (max_bytes, min_one), source, limits);
         if limits.follower.is_none() && outcome.as_ref().is_err_and(Error::is_not_local) {
             let remote = Remote::poll(
                 broker,
                 partition,
-                wanted,
+                position,
                 (max_bytes, min_one),
                 limits.isolation,
             );
             outcome = remote.and_then(|remote| {
                 self.remote = Some(Box::new(remote));
-                read(partition, wanted, (0, false), source, limits)
+                read_local(partition, position, (0, false), source, limits)
             });
         }
         (self.outcome, self.divergence) = match outcome {
@@ -141,9 +147,9 @@ impl One {
             Err(err) => (Err(err), None),
         };
         if let Some(follower) = &limits.follower
-            && !self.is_followed
+            && !self.is_position_recorded
         {
-            self.follow(broker, follower, limits.now);
+            self.record_follower_position(broker, follower, limits.now);
         }
         self.size()
     }
@@ -170,24 +176,24 @@ impl One {
     }
 
     /// Notes what a follower has, if its log is like this one up to there.
-    pub(super) fn follow(&mut self, broker: &Broker, follower: &Follower, now: i64) {
+    fn record_follower_position(&mut self, broker: &Broker, follower: &Follower, now: i64) {
         let (Some(partition), Ok(read), None) =
             (&self.partition, &mut self.outcome, &self.divergence)
         else {
             return;
         };
-        let Wanted {
+        let FetchPosition {
             offset,
             start_offset,
             ..
-        } = self.look.wanted;
+        } = self.entry.position;
         let position = follower.position(offset, start_offset);
         match partition.followed(&position, read.leader_epoch, now) {
-            Ok(has_wish) => {
-                if has_wish {
+            Ok(has_proposal) => {
+                if has_proposal {
                     broker.isr_updates().wanted_by(partition);
                 }
-                self.is_followed = true;
+                self.is_position_recorded = true;
                 read.high_watermark = partition.high_watermark();
             }
             Err(err) => self.outcome = Err(err.into()),
@@ -200,7 +206,7 @@ impl One {
     }
 
     /// Reads what goes into the answer itself. False where that, or sending the rest, would wait for the disk.
-    pub(super) fn is_at_hand(&mut self, inline_max: usize) -> bool {
+    pub(super) fn is_in_memory(&mut self, inline_max: usize) -> bool {
         let Some(slice) = self.slice() else {
             return true;
         };
@@ -218,20 +224,18 @@ impl One {
     pub(super) fn slice(&self) -> Option<&Slice> {
         self.outcome.as_ref().ok()?.slice.as_ref()
     }
-}
 
-impl One {
-    pub(super) fn told(&self, limits: &Limits) -> Told {
+    pub(super) fn status(&self, limits: &Limits) -> PartitionStatus {
         match &self.outcome {
-            Ok(read) => Told {
+            Ok(read) => PartitionStatus {
                 high_watermark: read.high_watermark,
                 log_start_offset: read.log_start_offset,
                 has_records: 0 < self.size(),
                 is_error: false,
                 is_urgent: self.is_urgent(),
-                is_settled: self.is_listening && self.is_quiet(limits),
+                is_settled: self.is_listening && self.is_idle(limits),
             },
-            Err(_) => Told {
+            Err(_) => PartitionStatus {
                 high_watermark: -1,
                 log_start_offset: -1,
                 has_records: false,
@@ -271,7 +275,7 @@ impl One {
             }
         };
         Ok(PartitionData {
-            partition_index: self.look.key.index,
+            partition_index: self.entry.key.index,
             high_watermark: read.high_watermark,
             last_stable_offset: read.last_stable_offset,
             log_start_offset: read.log_start_offset,
@@ -297,32 +301,32 @@ fn leads(broker: &Broker, partition: &Partition) -> bool {
     partition.leadership().leader == broker.node_id()
 }
 
-fn read(
+fn read_local(
     partition: &Partition,
-    wanted: &Wanted,
+    position: &FetchPosition,
     (max_bytes, min_one): (usize, bool),
     source: Source,
     limits: &Limits,
 ) -> Result<(Read, Option<EpochEndOffset>), Error> {
-    partition.check_epoch_at(wanted.leader_epoch, source)?;
+    partition.check_epoch_at(position.leader_epoch, source)?;
     if let Some(follower) = &limits.follower {
-        follower.check(partition, wanted.leader_epoch)?;
+        follower.check(partition, position.leader_epoch)?;
     }
     let (reader, now) = ((limits.isolation, source), limits.now);
-    let parted = match wanted.last_fetched_epoch {
+    let divergence = match position.last_fetched_epoch {
         ..0 => None,
-        last_fetched => partition.divergence(wanted.offset, last_fetched)?,
+        last_fetched => partition.divergence(position.offset, last_fetched)?,
     };
-    if let Some((epoch, end_offset)) = parted {
+    if let Some((epoch, end_offset)) = divergence {
         // Nothing is read, but the reader is told where the log stands.
         let read = partition.read(end_offset, 0, false, reader, now)?;
         return Ok((read, Some(EpochEndOffset { epoch, end_offset })));
     }
-    let read = partition.read(wanted.offset, max_bytes, min_one, reader, now)?;
+    let read = partition.read(position.offset, max_bytes, min_one, reader, now)?;
     Ok((read, None))
 }
 
-pub(super) fn refused(
+pub(super) fn error_response(
     index: i32,
     err: &Error,
     version: i16,

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use replication::partition::{Isolation, Partition};
 
 use crate::{
-    broker::{Broker, fetch_sessions},
+    broker::{Broker, fetch_sessions::FetchPosition},
     request::Error,
     services::tiering::{RemoteRecords, Tiering, Wanted},
 };
@@ -23,15 +23,15 @@ impl Remote {
     pub(super) fn poll(
         broker: &Arc<Broker>,
         partition: &Arc<Partition>,
-        requested: &fetch_sessions::Wanted,
+        position: &FetchPosition,
         (room_bytes, min_one): (usize, bool),
         isolation: Isolation,
     ) -> Result<Self, Error> {
         let tiering = broker.tiering().ok_or(Error::RemoteUnavailable)?;
         let wanted = Wanted {
-            offset: requested.offset,
+            offset: position.offset,
             // The next response may have more room than this one.
-            max_bytes: usize::try_from(requested.max_bytes).unwrap_or(0),
+            max_bytes: usize::try_from(position.max_bytes).unwrap_or(0),
             isolation,
         };
         let found = tiering

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 };
 use replication::partition::Error as PartitionError;
 
-use super::{Waiting, Write};
+use super::{PartitionWrite, Waiting};
 use crate::{api::leader_hints, broker::Broker, request::Error};
 
 /// First version that can tell who leads instead.
@@ -46,7 +46,7 @@ impl Waiting {
     }
 }
 
-impl Write {
+impl PartitionWrite {
     fn response(&self, version: i16) -> PartitionProduceResponse {
         let response = PartitionProduceResponse::default().with_index(self.index);
         match &self.outcome {
@@ -54,11 +54,11 @@ impl Write {
                 .with_base_offset(appended.base_offset)
                 .with_log_append_time_ms(appended.log_append_time.unwrap_or(-1))
                 .with_log_start_offset(appended.log_start_offset),
-            Err(err) => self.refusal(response, err, version),
+            Err(err) => self.error_response(response, err, version),
         }
     }
 
-    fn refusal(
+    fn error_response(
         &self,
         response: PartitionProduceResponse,
         err: &Error,

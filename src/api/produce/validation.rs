@@ -39,8 +39,8 @@ const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
 const RECORDS_PER_CLOCK_READ: i32 = 16;
 
 /// The permits for large batches, and those for costly schemas. They are apart, so that no topic waits for another's validation.
-static DECOMPRESSING: LazyLock<Semaphore> = LazyLock::new(half_of_the_processors);
-static VALIDATING: LazyLock<Semaphore> = LazyLock::new(half_of_the_processors);
+static DECOMPRESSING: LazyLock<Semaphore> = LazyLock::new(half_of_the_cpus);
+static VALIDATING: LazyLock<Semaphore> = LazyLock::new(half_of_the_cpus);
 
 /// A request's view of the schema registry.
 pub(super) enum Schemas {
@@ -71,47 +71,47 @@ struct Inspection<'a> {
     /// By the record's index.
     faults: Vec<(i32, Fault)>,
     /// Some records were left unchecked for lack of time.
-    is_cut_short: bool,
+    is_incomplete: bool,
 }
 
 impl Request {
     /// Judges the batches that hold up no other connection. Returns whether all batches have their verdict.
-    pub(super) fn judge_quickly(&mut self, broker: &Broker) -> bool {
-        self.judge(broker, Effort::Quick)
+    pub(super) fn validate_quickly(&mut self, broker: &Broker) -> bool {
+        self.validate(broker, Effort::Quick)
     }
 
-    /// Judges the batches that [`Self::judge_quickly`] has left.
-    pub(super) async fn judge_slowly(&mut self, broker: &Broker) {
+    /// Judges the batches that [`Self::validate_quickly`] has left.
+    pub(super) async fn validate_slowly(&mut self, broker: &Broker) {
         // A pass with unlimited effort leaves a batch only if the schemas are behind, which they are once at most.
         loop {
             if let Schemas::Behind = self.schemas {
                 let caught_up = broker.registry().catch_up().await;
                 self.schemas = caught_up.map_or_else(Schemas::Unavailable, Schemas::CaughtUp);
-                if self.judge_quickly(broker) {
+                if self.validate_quickly(broker) {
                     return;
                 }
             }
-            let permits = match self.awaits_validation() {
+            let permits = match self.needs_schema_validation() {
                 true => &VALIDATING,
                 false => &DECOMPRESSING,
             };
             // Fails only if somebody closes it, which nobody does.
-            let _turn = permits.acquire().await;
-            if block_in_place(|| self.judge(broker, Effort::Unlimited)) {
+            let _permit = permits.acquire().await;
+            if block_in_place(|| self.validate(broker, Effort::Unlimited)) {
                 return;
             }
         }
     }
 
-    fn awaits_validation(&mut self) -> bool {
+    fn needs_schema_validation(&mut self) -> bool {
         self.batches()
-            .any(|batch| match (&batch.target, &batch.judged) {
+            .any(|batch| match (&batch.target, &batch.validated) {
                 (Ok((partition, _)), None) => partition.rules().schema_validation.is_on(),
                 _ => false,
             })
     }
 
-    fn judge(&mut self, broker: &Broker, effort: Effort) -> bool {
+    fn validate(&mut self, broker: &Broker, effort: Effort) -> bool {
         let (mut quick, now) = (Quick::default(), self.now);
         let mut pass = Pass {
             broker,
@@ -121,7 +121,7 @@ impl Request {
         };
         let mut is_done = true;
         for batch in self.topics.iter_mut().flat_map(|topic| &mut topic.batches) {
-            let (Ok((partition, _)), None) = (&batch.target, &batch.judged) else {
+            let (Ok((partition, _)), None) = (&batch.target, &batch.validated) else {
                 continue;
             };
             let (records, rules) = (batch.records.clone(), partition.rules());
@@ -131,12 +131,12 @@ impl Request {
                     Some(admission::admit_inspecting(records, &rules, now, inspect))
                 }
             };
-            batch.judged = if rules.schema_validation.is_on() {
-                pass.validate(&partition.name().topic, rules.schema_validation, admit)
+            batch.validated = if rules.schema_validation.is_on() {
+                pass.validate_schemas(&partition.name().topic, rules.schema_validation, admit)
             } else {
-                admit(None).map(|judged| judged.map_err(refused))
+                admit(None).map(|validated| validated.map_err(admission_error))
             };
-            is_done &= batch.judged.is_some();
+            is_done &= batch.validated.is_some();
         }
         is_done
     }
@@ -144,7 +144,7 @@ impl Request {
 
 impl Pass<'_> {
     /// Judges a batch of a topic with schema validation. `None` leaves it to a later pass.
-    fn validate(
+    fn validate_schemas(
         &mut self,
         topic: &str,
         validation: Validation,
@@ -172,15 +172,15 @@ impl Pass<'_> {
             effort: self.effort,
             next_index: 0,
             faults: Vec::new(),
-            is_cut_short: false,
+            is_incomplete: false,
         };
         let admitted = match admit(Some(&mut |record| inspection.check(record)))? {
             Ok(admitted) => admitted,
-            Err(refusal) => return Some(Err(refused(refusal))),
+            Err(refusal) => return Some(Err(admission_error(refusal))),
         };
         let Inspection {
             faults,
-            is_cut_short,
+            is_incomplete,
             ..
         } = inspection;
 
@@ -197,7 +197,7 @@ impl Pass<'_> {
                 }
             }
         }
-        match (is_cut_short, faults.is_empty()) {
+        match (is_incomplete, faults.is_empty()) {
             (true, _) if self.effort == Effort::Quick => None,
             (_, false) => Some(Err(Error::SchemaViolations(faults))),
             (true, true) => Some(Err(Error::ValidationTimedOut)),
@@ -210,28 +210,28 @@ impl Inspection<'_> {
     fn check(&mut self, record: &View<'_>) {
         let index = self.next_index;
         self.next_index += 1;
-        if self.is_cut_short || self.faults.len() == INVALID_RECORDS_MAX {
+        if self.is_incomplete || self.faults.len() == INVALID_RECORDS_MAX {
             return;
         }
         let is_due =
             self.effort == Effort::Unlimited || self.next_index % RECORDS_PER_CLOCK_READ == 0;
         if is_due && self.deadline < Instant::now() {
-            self.is_cut_short = true;
+            self.is_incomplete = true;
             return;
         }
         match self.validator.check(record) {
             Ok(()) => (),
-            Err(Fault::Costly) => self.is_cut_short = true,
+            Err(Fault::Costly) => self.is_incomplete = true,
             Err(fault) => self.faults.push((index, fault)),
         }
     }
 }
 
-fn half_of_the_processors() -> Semaphore {
-    let processors = thread::available_parallelism().map_or(1, NonZero::get);
-    Semaphore::new(processors.div_ceil(2))
+fn half_of_the_cpus() -> Semaphore {
+    let cpus = thread::available_parallelism().map_or(1, NonZero::get);
+    Semaphore::new(cpus.div_ceil(2))
 }
 
-fn refused(refusal: Refusal) -> Error {
+fn admission_error(refusal: Refusal) -> Error {
     Error::Partition(PartitionError::Refused(refusal))
 }
