@@ -1,32 +1,31 @@
 //! Fetch (key 1), v4-v18: read record batches from partitions this broker leads.
 //!
-//! - Whole files' ranges are answered, not bytes: what is large leaves by `sendfile` from the page
-//!   cache, what is small is copied next to the header. A range that is not in the page cache is read
-//!   by another thread first, so that no connection waits for another's disk (Kafka stalls here,
-//!   KAFKA-7504).
+//! - A read yields a range of a segment file. A large range is sent with `sendfile`, and a small one is copied into the response. A
+//!   blocking thread first reads a range that is not in the page cache, so that no connection waits for the disk reads of another (Apache
+//!   Kafka stalls here, KAFKA-7504).
 //! - The response is encoded into one small buffer with holes for the ranges. `sordini.fetch.sendfile.min.bytes` says which ranges are
 //!   large. Small batches that were just written come from `storage`'s tail cache, without a system call.
 //! - The request bypasses the dispatch table, and allocates no future unless it has to wait.
-//! - With less than `min_bytes` to tell, the answer waits up to `max_wait_ms` for more. An error does not wait. Neither does an
-//!   answer that cannot grow, because `max_bytes` or a partition's limit is reached, or a segment's end.
-//! - An answer ends where a batch is damaged, and a fetch that begins there is told CORRUPT_MESSAGE: the client reports it. Of
-//!   KAFKA_STORAGE_ERROR it would say nothing and try again for ever.
-//! - The first batch of the first partition with data is returned whole whatever the limits say: a
-//!   consumer must be able to get past a batch that is larger than it expected. A last batch may be
-//!   cut off anywhere; consumers expect that.
-//! - A reader that says which epoch its last record is of is told where its log and this one part
-//!   (KIP-595), or that this log never had the epoch: OFFSET_OUT_OF_RANGE.
-//! - A partition that is named twice is read once, as it was named last.
-//! - A broker that names itself follows: it is served up to the log's end, and the offset it asks for says what it has. A new
-//!   record wakes its waiting fetch at once; a new high watermark does not, which would double its fetches (KAFKA-9731).
-//! - A consumer may also read from a follower, up to the high watermark that the follower knows. It waits there for more. The
-//!   leader sends consumers to a replica in their own rack if `replica.selector.class` says so (KIP-392).
-//! - Records in remote storage are read by other tasks (`remote`). A fetch waits for them only while it has nothing else to tell,
-//!   and then at least `remote.fetch.max.wait.ms`. Followers get OFFSET_MOVED_TO_TIERED_STORAGE.
-//! - Sessions: see `fetch_sessions`.
+//! - With less than `min_bytes`, the response waits up to `max_wait_ms` for more. An error does not wait. Neither does a response that
+//!   cannot grow, because it has reached `max_bytes`, a partition's limit or the end of a segment.
+//! - The records end before a corrupt batch. A fetch that begins at that batch gets CORRUPT_MESSAGE, which clients report. They would retry
+//!   KAFKA_STORAGE_ERROR silently and forever.
+//! - The first batch of the first partition with data is returned whole, whatever the limits are, so that a consumer can get past an
+//!   oversized batch. The last batch may be cut off anywhere, which consumers expect.
+//! - A request with a last fetched epoch gets the diverging epoch if the logs have diverged (KIP-595), or OFFSET_OUT_OF_RANGE if they have
+//!   no epoch in common.
+//! - If a request names a partition twice, the partition is read once, at the last position given.
+//! - A request with a replica id is a follower's. It reads up to the log end offset, and its fetch offset is the follower's own log end
+//!   offset. An append wakes a waiting follower at once. A new high watermark does not, because that would double the follower's fetches
+//!   (KAFKA-9731).
+//! - A consumer may also read from a follower, up to the high watermark that the follower knows, and waits there for more. The leader
+//!   redirects consumers to a replica in their own rack if `replica.selector.class` says so (KIP-392).
+//! - Other tasks read records in remote storage (`remote`). A fetch waits for them only while it has nothing else to return, and then for
+//!   at least `remote.fetch.max.wait.ms`. Followers get OFFSET_MOVED_TO_TIERED_STORAGE.
+//! - [`fetch_sessions`] decides which partitions an incremental fetch reads.
 //!
-//! Versions: v4 isolation level, v5 log start offset, v7 sessions, v9 leader epochs, v11 racks, v12
-//! flexible, v13 topic ids (KIP-516), v15 replica state, v16 who leads instead (KIP-951).
+//! Versions: v4 isolation level, v5 log start offset, v7 sessions, v9 leader epochs, v11 racks, v12 flexible, v13 topic ids (KIP-516), v15
+//! replica state, v16 current leader (KIP-951).
 
 mod nearest;
 mod reading;
@@ -74,44 +73,44 @@ use crate::{
     },
 };
 
-/// First version in which consumers name their rack, and know that a follower may answer.
+/// First version in which consumers name their rack, and may fetch from a follower.
 const RACKS: i16 = 11;
 /// First version that names topics by id.
 const TOPIC_IDS: i16 = 13;
-/// First version that says in a struct of its own who fetches.
+/// First version with the replica's id and epoch in `ReplicaState`.
 const REPLICA_STATE: i16 = 15;
-/// First version that can tell who leads instead.
+/// First version that names the current leader.
 const CURRENT_LEADER: i16 = 16;
 
-/// Bytes that an answer has for a partition beside its records.
+/// The approximate size of a partition in a response, without its records.
 const PARTITION_OVERHEAD: usize = 50;
 
-/// A Fetch that has looked at every partition once.
+/// The state of a Fetch after [`start`].
 pub(crate) enum Fetched {
     Ready(Response),
-    /// There is too little to tell yet, or it has to come from the disk.
+    /// The fetch waits for more records, or for the disk.
     Waiting(Waiting),
 }
 
-/// A response, and the files its records are in.
+/// A response with the file ranges that hold its records.
 pub(crate) struct Response {
     pub(crate) response: FetchResponse,
     pub(crate) slices: Vec<Slice>,
-    /// What the client pays for it.
+    /// The quota usage and the throttle time of this response.
     pub(crate) throttling: Option<Throttling>,
 }
 
 pub(crate) struct Waiting {
     broker: Arc<Broker>,
     plan: Plan,
-    /// In the order of their places.
+    /// Sorted by [`SessionEntry::order`].
     reads: Vec<PartitionRead>,
     progress: Progress,
     limits: Limits,
     deadline: Instant,
     version: i16,
     listener: Arc<str>,
-    /// `None` for followers: they have no quotas.
+    /// `None` for followers, which have no client quotas.
     usage: Option<Arc<QuotaUsage>>,
 }
 
@@ -130,18 +129,18 @@ struct Limits {
     isolation: Isolation,
     follower: Option<Follower>,
     source: Source,
-    /// Brokers that the consumer should rather read from, where they follow.
+    /// The brokers in the consumer's rack, which are candidates for the preferred read replica.
     brokers_in_rack: Vec<i32>,
     readable: Readable,
-    /// When the request came (ms since the epoch).
+    /// When the request arrived, in ms since the Unix epoch.
     now: i64,
 }
 
 /// Which topics the sender may read.
 enum Readable {
-    /// It is a broker.
+    /// The sender is a follower with the CLUSTER_ACTION permission.
     All,
-    /// It says that it is one.
+    /// The sender names a replica id, and lacks that permission.
     None,
     Some(Access),
 }
@@ -156,7 +155,7 @@ impl Readable {
     }
 }
 
-/// Looks at every partition, and answers at once if there is enough to tell.
+/// Reads the partitions once. The response is ready if it has enough bytes, and they are in memory.
 pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> Fetched {
     let mut max_wait = Duration::from_millis(u64::try_from(req.max_wait_ms).unwrap_or(0));
     let limits = limits(broker, ctx, &req);
@@ -198,7 +197,7 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
     }
 }
 
-/// Does the sender say that it is a broker?
+/// Does the request name a replica id? This says nothing about authorization.
 pub(crate) fn is_from_follower(version: i16, req: &FetchRequest) -> bool {
     replica(version, req).is_some()
 }
@@ -220,7 +219,7 @@ fn limits(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Limits {
     let follower =
         replica(ctx.version, req).map(|(id, epoch)| Follower::new(&broker.image(), id, epoch));
     let max_bytes = max_bytes.min(broker.config().fetch_max_bytes);
-    // More would be thrown away each time.
+    // A response larger than the quota allows would be withheld every time.
     let quota = ctx.usage.as_ref().filter(|_| follower.is_none());
     let max_bytes = max_bytes.min(
         quota
@@ -309,7 +308,7 @@ fn random_session_id() -> i32 {
     (random & i32::MAX).max(1)
 }
 
-/// What the topic with this id is called; nothing if there is none.
+/// The name of the topic with this id. It is empty if the id is unknown.
 fn name_of(broker: &Broker, id: Uuid) -> TopicName {
     let topic = broker.partitions().topic_by_id(id);
     TopicName(topic.map_or_else(StrBytes::default, |topic| topic.name().to_string().into()))
@@ -333,7 +332,7 @@ fn find_topic(
             readable.check(topic.name())?;
             Ok(topic)
         }
-        // A session outlives a topic, and remembers what the id was.
+        // A session outlives a topic and remembers its name, so an empty name means that the id was unknown from the start.
         None if key.topic.is_empty() => Err(Error::UnknownTopicId),
         None if partitions.topic(&key.topic).is_some() => Err(Error::InconsistentTopicId),
         None => Err(Error::UnknownTopicOrPartition),
@@ -341,7 +340,7 @@ fn find_topic(
 }
 
 impl Waiting {
-    /// Waits for enough to tell, for the deadline, and for cold data to be in memory.
+    /// Waits for enough bytes or for the deadline, and then until the records are in memory.
     pub(crate) async fn wait(mut self) -> Response {
         if self.progress != Progress::Enough {
             match self.plan.changes.clone() {
@@ -355,7 +354,7 @@ impl Waiting {
         self.respond()
     }
 
-    /// Adds partitions to those that are read. Neighbours of one topic share its look-up and its authorization.
+    /// Adds partitions to the fetch. Adjacent partitions of one topic share its lookup and its authorization.
     fn add(&mut self, entries: Vec<SessionEntry>) {
         self.reads.reserve(entries.len());
         let mut topic: Option<Arc<TopicPartitions>> = None;
@@ -376,7 +375,7 @@ impl Waiting {
         }
     }
 
-    /// Waits in a session, which looks only at partitions that have changed.
+    /// After each wake-up, adds only the partitions that have changed.
     async fn wait_in_session(&mut self, changes: &Arc<Changes>) {
         let mut is_enough = self.progress == Progress::NotRead && self.load_and_read().await;
         while !is_enough {
@@ -393,7 +392,7 @@ impl Waiting {
         self.read()
     }
 
-    /// Adds partitions that have changed meanwhile.
+    /// Adds the partitions that have changed during the wait, and marks those that are in `reads` already for another read.
     fn add_changed(&mut self, changes: &Changes) {
         if let [read] = &mut self.reads[..]
             && changes.take_of(read.entry.number)
@@ -413,7 +412,7 @@ impl Waiting {
         self.reads.sort_by_cached_key(|read| read.entry.order);
     }
 
-    /// Waits without a session.
+    /// After each wake-up, reads all partitions again.
     async fn wait_without_session(&mut self) {
         producer_state::load(self.partitions(), self.limits.now).await;
         let waiter = Arc::new(Waiter::default());
@@ -421,7 +420,7 @@ impl Waiting {
             .partitions()
             .map(|partition| partition.listen(self.limits.isolation, &waiter))
             .collect();
-        // Listen first, look then: what comes in between wakes us.
+        // The waiter is registered before the read, so that an append in between wakes it.
         while !self.read() {
             if tokio::time::timeout_at(self.deadline.into(), waiter.woken())
                 .await
@@ -434,17 +433,17 @@ impl Waiting {
         drop(listening);
     }
 
-    /// Reads every partition that may have changed since the last look. `true` when the answer need not wait: enough bytes, an error, or
-    /// nothing to wait for.
+    /// Reads every partition that may have changed since the last read. Returns whether the response is due: it has enough bytes or an
+    /// error, or waiting cannot add to it.
     fn read(&mut self) -> bool {
         let mut remaining_bytes = self.limits.max_bytes;
         let mut size = 0;
         let mut is_urgent = false;
-        // There is more to read than goes into this answer: waiting adds nothing to it.
+        // A partition has more records than fit into this response, so waiting adds nothing.
         let mut has_more = false;
         for read in &mut self.reads {
             match &self.plan.changes {
-                // Listen first, read then: a change in between is not missed.
+                // Listening begins before the read, so that a change in between is not missed.
                 Some(changes) if !read.is_listening => read.listen(self.limits.isolation, changes),
                 Some(_) if read.is_idle(&self.limits) => continue,
                 _ => (),
@@ -469,13 +468,13 @@ impl Waiting {
         self.reads.iter().filter_map(|read| read.partition.as_ref())
     }
 
-    /// Whether the last stable offsets are known without a look at the disk.
+    /// Whether the last stable offsets are known without a disk read.
     fn knows_producers(&self) -> bool {
         self.partitions()
             .all(|partition| partition.home().log.knows_producers())
     }
 
-    /// Whether answering now would not wait for the disk.
+    /// Whether the response can be sent without a disk read.
     fn is_in_memory(&mut self) -> bool {
         let inline_max = self.broker.config().sendfile_min_bytes;
         self.reads
@@ -517,7 +516,7 @@ impl Waiting {
         }
     }
 
-    /// Bytes of the answer, near enough: what is said beside the records is little.
+    /// The approximate size of the response, for the quota.
     fn size(&self) -> usize {
         let sizes = self
             .reads
@@ -527,8 +526,8 @@ impl Waiting {
         sizes.map(|size| size + PARTITION_OVERHEAD).sum()
     }
 
-    /// An answer without records to a client that has had too much. The session is as it was; a new one is not begun, because
-    /// clients do not take it from such an answer.
+    /// An empty response for a client that is over its quota. An existing session stays as it was. A new session is dropped, because
+    /// clients ignore its id in such a response.
     fn throttled(&self, throttling: Throttling) -> Response {
         let session_id = match self.plan.incremental {
             true => self.plan.session_id,
@@ -550,7 +549,7 @@ impl Waiting {
         }
     }
 
-    /// Tells the session what was read, and keeps the partitions that belong in the response.
+    /// Records each partition's status in the session, and drops the partitions that an incremental response leaves out.
     fn update_session(&mut self) {
         if self.plan.session_id != 0 {
             let mut sessions = self.broker.lock_fetch_sessions();
@@ -616,7 +615,7 @@ impl Waiting {
     }
 }
 
-/// Reads what is not in the page cache, on a thread that may wait for the disk.
+/// Reads the ranges that are not in the page cache, on a blocking thread.
 async fn warm(reads: &[PartitionRead]) {
     let cold = reads
         .iter()
@@ -626,15 +625,15 @@ async fn warm(reads: &[PartitionRead]) {
     let cold: Vec<Slice> = cold.cloned().collect();
     let warmed = task::spawn_blocking(move || {
         for slice in cold {
-            // A read that failed will fail again where it can be answered.
+            // A failed read fails again when the response is built or sent, and is reported then.
             let _ = slice.warm();
         }
     });
-    // It only fails when the broker stops; the answer then waits for the disk here.
+    // The task fails only during shutdown. This thread then waits for the disk itself.
     let _ = warmed.await;
 }
 
-/// Says what is wrong with a partition here. The client asks again at once, so the same is not said again for a while.
+/// Logs a failure on the broker's side. The log is throttled, because the client retries at once.
 fn log_failure(
     broker: &Broker,
     partition: Option<&Partition>,

@@ -1,10 +1,10 @@
 //! Fetch (key 1) on a controllers' listener: brokers follow the metadata log.
 //!
-//! - The checks come in the order of Apache Kafka's `KafkaRaftClient.handleFetchRequest`. A broker that comes up asks with
-//!   epoch 0, and learns from FENCED_LEADER_EPOCH who leads.
-//! - What an answer may not say: INVALID_REQUEST in a partition, or a divergence below what was committed, ends the
-//!   process of an Apache Kafka broker.
-//! - All of this log is committed: its end is its high watermark.
+//! - The checks have the order of Apache Kafka's `KafkaRaftClient.handleFetchRequest`. A starting broker fetches with epoch 0, and learns
+//!   the leader from FENCED_LEADER_EPOCH.
+//! - A response must not have INVALID_REQUEST in a partition, or a divergence below a committed offset. An Apache Kafka broker exits on
+//!   either.
+//! - The log holds only committed records, so its end offset is its high watermark.
 
 use std::{sync::Arc, time::Duration};
 
@@ -34,7 +34,7 @@ const TOPIC_IDS: i16 = 13;
 /// First version with the leader's address (KIP-853).
 const ENDPOINTS: i16 = 17;
 
-/// The most that one answer carries, whatever is asked for (`controller.quorum.fetch.max.bytes`).
+/// The limit on the records of one response, whatever the request allows (`controller.quorum.fetch.max.bytes`).
 const SIZE_MAX: usize = 1 << 20;
 
 pub(crate) async fn handle(
@@ -60,7 +60,7 @@ pub(crate) async fn handle(
     {
         return refused(ErrorCode::InvalidRequest);
     }
-    // The version says which of the two has the id. The other one is -1.
+    // Only one of the two fields has the id, depending on the version. The other is -1.
     let id = req.replica_id.0.max(req.replica_state.replica_id.0);
     let end = controller.decisions().quorum().high_watermark;
     controller.observers().fetched(
@@ -87,7 +87,7 @@ pub(crate) async fn handle(
         }
         match tokio::time::timeout_at(deadline.into(), images.changed()).await {
             Ok(Ok(())) => (),
-            // Nothing came in time, or the controller stops.
+            // The wait has timed out, or the controller is stopping.
             Err(_) | Ok(Err(_)) => break data,
         }
     };
@@ -115,7 +115,7 @@ fn refused(code: ErrorCode) -> FetchResponse {
     FetchResponse::default().with_error_code(code.code())
 }
 
-/// Where the leader is, for who came in by this listener.
+/// The leader's endpoint for the listener on which the request arrived.
 fn endpoint(image: &Arc<ClusterImage>, ctx: &Context, leader: i32) -> Vec<NodeEndpoint> {
     let known = image.controllers.get(&leader);
     let mut endpoints = known.into_iter().flat_map(|it| &it.end_points);
@@ -168,9 +168,9 @@ fn partition_response(
 
 enum Found {
     Records(bytes::Bytes),
-    /// The log does not go that far back: the follower is to load this and go on behind it.
+    /// The follower must load this snapshot, and then fetch from its end offset.
     Snapshot(controller::SnapshotId),
-    /// The follower's last epoch ends here, or is not known.
+    /// The follower's log has diverged, and it must truncate to the end of this epoch.
     Divergence {
         epoch: i32,
         end_offset: i64,
@@ -196,7 +196,7 @@ fn read(
         return Err(P::NotLeader { leader, epoch }.into());
     }
     let offset = requested.fetch_offset;
-    // The log cannot tell where an epoch before its start has ended, so the follower may have other records from there on.
+    // The log does not know the end offset of an epoch before its start, so it cannot rule out a divergence there.
     let start_epoch = decisions.log_start_epoch()?;
     let is_before_start = offset < log.start_offset()
         || start_epoch.is_some_and(|it| requested.last_fetched_epoch < it);

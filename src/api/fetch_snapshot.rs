@@ -1,6 +1,6 @@
 //! FetchSnapshot (key 59), v0-v1: a snapshot of the metadata, piece by piece (KIP-630).
 //!
-//! Versions: v1 has the leader's address (KIP-853), which who asks here has reached already.
+//! Versions: v1 may name the leader's endpoint (KIP-853). The responses leave it out.
 
 use kafka_protocol::messages::{
     BrokerId, FetchSnapshotRequest, FetchSnapshotResponse,
@@ -13,7 +13,7 @@ use tracing::error;
 
 use crate::controller::ActiveController;
 
-/// The most that one answer carries, whatever is asked for.
+/// The limit on the snapshot bytes of one response, whatever the request allows.
 const SIZE_MAX: usize = 1 << 20;
 
 pub(crate) fn handle(
@@ -68,7 +68,7 @@ fn partition_response(
         return refused(ErrorCode::PositionOutOfRange);
     };
     match controller.decisions().read_snapshot(id, position, size_max) {
-        // The one at offset 0 says how a cluster begins, and is never served.
+        // The snapshot at offset 0 is the bootstrap checkpoint, which is never served.
         Ok(Some(_)) if id.end_offset == 0 => refused(ErrorCode::SnapshotNotFound),
         Ok(None) => refused(ErrorCode::SnapshotNotFound),
         Ok(Some((_, size))) if size <= position => refused(ErrorCode::PositionOutOfRange),

@@ -1,22 +1,21 @@
 //! Produce (key 0), v3-v13: append record batches to partitions this broker leads.
 //!
-//! - Every partition is answered on its own; one refusal never fails its neighbours.
-//! - `acks=all` is answered when the high watermark has passed the batch, `acks=1` when the leader has
-//!   appended it, `acks=0` never: the connection writes nothing and reads on. A topic with
-//!   `flush.messages=1` is answered when the batch is on disk, whatever `acks` says. With `acks=0` the next request waits for that.
-//! - A broker that may have been replaced answers `acks=1` only when the high watermark has passed the batch.
-//! - `acks=0` has one way to say that something went wrong: Kafka closes the connection, so that the
-//!   client asks for metadata anew. So do we.
-//! - A partition that is named twice gets one batch, the last one, and is answered once.
-//! - A batch of a transaction is written if the partition is part of it; its coordinator is asked where the
-//!   transaction has not begun in the partition yet. Until it has answered, no later request is served.
-//! - A batch that takes long to check, or whose check waits for the schema registry, holds up only its own connection.
+//! - Each partition has its own result. An error in one does not fail the others.
+//! - With `acks=all` the response waits until the high watermark has passed the batch. With `acks=1` it follows the leader's append. With
+//!   `acks=0` there is no response.
+//! - With `flush.messages=1` the response also waits until the batch is on disk. With `acks=0` the next request waits for that.
+//! - A broker that may have lost its leadership without knowing it waits for the high watermark with `acks=1` too.
+//! - An error with `acks=0` closes the connection, as in Apache Kafka, so that the client refreshes its metadata.
+//! - If a request names a partition twice, only the last batch is appended, and the response has the partition once.
+//! - The first batch of a transaction in a partition is verified with the transaction coordinator. The connection serves no later request
+//!   until the coordinator has responded.
+//! - A batch whose validation is slow, or waits for the schema registry, delays only its own connection.
 //! - The client's batch is validated (CRC, structure and each record) and stored unchanged, except for its base offset and leader
 //!   epoch. The CRC covers neither. The records are copied twice: from the socket into the connection's buffer, and from there into the
 //!   page cache.
 //! - The request bypasses the dispatch table, and allocates no future unless it has to wait.
 //!
-//! Appending and waiting are two stages: the connection appends the next request while this one waits.
+//! A request has two stages, append and wait. The connection appends the next request while this one waits.
 //!
 //! Versions: v5 log start offset, v8 record errors and error message, v10 current leader, v12
 //! transactions add their partitions by producing, v13 topic ids instead of names (KIP-516).
@@ -68,7 +67,7 @@ const TOPIC_IDS: i16 = 13;
 /// First version whose clients know TRANSACTION_ABORTABLE.
 const ABORTABLE: i16 = 11;
 
-/// First version that makes a partition part of a transaction by writing to it (KIP-890).
+/// First version in which a write adds the partition to the transaction (KIP-890).
 const ADDING: i16 = 12;
 
 const TOPIC: Forbidden = Forbidden(ErrorCode::TopicAuthorizationFailed);
@@ -76,38 +75,37 @@ const TOPIC: Forbidden = Forbidden(ErrorCode::TopicAuthorizationFailed);
 /// The client id that Kafka's administration tools use.
 const ADMIN_CLIENT: &str = "__admin_client";
 
-/// `acks`: how much must have happened before the client is answered.
+/// The request's `acks`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Acks {
     None,
     Leader,
     All,
-    /// No such thing; every partition is refused.
+    /// An invalid value. Every partition gets INVALID_REQUIRED_ACKS.
     Other(i16),
 }
 
-/// How far a Produce has come.
+/// The state of a Produce after [`start`].
 pub(crate) enum Produced {
-    /// Nothing to wait for.
     Done(Outcome),
-    /// Something is to be done before anything is appended.
+    /// Nothing is appended yet: a verification or a slow validation comes first.
     Preparing(Preparing),
     /// Some appends still wait for replicas or for the disk.
     Waiting(Waiting),
-    /// `acks=0`, and some appends wait for the disk.
+    /// The request has `acks=0`, and some appends wait for the disk.
     Flushing(Waiting),
 }
 
 /// How a Produce ends on the connection.
 pub(crate) enum Outcome {
     Response(ProduceResponse),
-    /// `acks=0`, and all went well.
+    /// A request with `acks=0` has succeeded.
     NoResponse,
-    /// `acks=0`, and something did not.
+    /// A request with `acks=0` has failed, and the connection is closed for this reason.
     Close(String),
 }
 
-/// The second stage: what the answer waits for.
+/// The second stage: the appends that the response waits for.
 pub(crate) struct Waiting {
     topics: Vec<TopicWrites>,
     /// Does the response wait for the high watermark?
@@ -123,16 +121,16 @@ struct TopicWrites {
     writes: Vec<PartitionWrite>,
 }
 
-/// One partition's share of the request, from append to answer.
+/// One partition of the request, after its append.
 struct PartitionWrite {
     index: i32,
     partition: Option<Arc<Partition>>,
-    /// Bytes of the client's batch.
+    /// The size of the batch as the client sent it.
     size: usize,
     outcome: Result<Appended, Error>,
 }
 
-/// What is to be appended, and how.
+/// A request before its append, with its topics resolved and authorized.
 struct Request {
     topics: Vec<TopicData>,
     acks: Acks,
@@ -151,24 +149,24 @@ struct TopicData {
     batches: Vec<Batch>,
 }
 
-/// One partition's share of the request, before it is appended.
+/// One partition of the request, before its append.
 struct Batch {
     index: i32,
     records: Bytes,
-    /// Where it goes and in which capacity the client writes it, or why it may not.
+    /// The partition and the origin of the append, or the error that prevents it.
     target: Result<(Arc<Partition>, Origin), Error>,
-    /// `None` before somebody has looked at the records.
+    /// `None` until the records are validated.
     validated: Option<Result<Admitted, Error>>,
 }
 
-/// Before the first stage: others must not wait for what is to be done here.
+/// A request that needs slow work before its append. Other connections must not wait for that work.
 pub(crate) struct Preparing {
     request: Request,
-    /// `None` if there is nothing to ask, and a batch could not be judged quickly.
+    /// `None` if only a slow validation remains.
     verification: Option<Verification>,
 }
 
-/// What a transaction's coordinator is to be asked.
+/// The partitions that the transaction coordinator must verify, or add to the transaction.
 struct Verification {
     client: Client,
     transactional_id: String,
@@ -176,7 +174,7 @@ struct Verification {
     partitions: Partitions,
 }
 
-/// The first stage: everything that must happen in the order of the requests.
+/// The first stage: authorizes, validates and appends, which must happen in the order of the requests.
 pub(crate) fn start(
     broker: &Broker,
     ctx: &Context,
@@ -190,7 +188,7 @@ pub(crate) fn start(
         other => Acks::Other(other),
     };
     let topic_data = deduplicate(req.topic_data);
-    // Kafka asks this of the request before it looks at any partition.
+    // Apache Kafka authorizes the transactional id before any topic.
     let may_write =
         |id: &TransactionalId| ctx.access.transactional_id(Operation::WRITE, id).is_ok();
     let may_use_id = req.transactional_id.as_ref().is_some_and(may_write);
@@ -232,8 +230,7 @@ pub(crate) fn start(
 }
 
 impl Request {
-    /// Looks which batches are of a transaction, and notes in which capacity they are written. Returns what the
-    /// transaction's coordinator has to say about them.
+    /// Gives each transactional batch its verification guard. Returns the partitions in which the transaction has not begun yet, if any.
     fn prepare_verification(
         &mut self,
         broker: &Broker,
@@ -246,7 +243,7 @@ impl Request {
         let mut unverified: Partitions = BTreeMap::new();
         for topic in self.topics.iter_mut().filter(|topic| topic.found.is_ok()) {
             for batch in &mut topic.batches {
-                // Without a producer there is no transaction either, whatever the batch says.
+                // A batch without a producer id is not transactional, whatever its attributes say.
                 let header = Header::parse(&batch.records).ok();
                 let Some(header) =
                     header.filter(|header| header.is_transactional() && header.has_producer())
@@ -294,8 +291,7 @@ impl Request {
         self.topics.iter_mut().flat_map(|topic| &mut topic.batches)
     }
 
-    /// Looks at the standing once more of the partitions that the coordinator is asked about. Returns whether one is another
-    /// than before.
+    /// Takes new guards for the partitions under verification. Returns whether a guard has changed.
     fn refresh_guards(&mut self, producer: Producer, bumps: bool) -> bool {
         let now = self.now;
         let mut has_changed = false;
@@ -318,8 +314,7 @@ impl Request {
         has_changed
     }
 
-    /// Appends everywhere first and waits afterwards: the waits then overlap, and the slowest
-    /// partition sets the latency instead of the sum.
+    /// Appends to all partitions before it waits for any, so that the waits overlap.
     fn append(self, broker: &Broker, activity: Option<&Activity>) -> Produced {
         let (acks, now) = (self.acks, self.now);
         let mut refused = None;
@@ -383,7 +378,7 @@ impl Request {
             (_, true) => return Produced::Done(Outcome::Response(waiting.response(broker))),
             (_, false) => (),
         }
-        // Names are parts of the request's frame, and would keep its records in memory.
+        // A name is a slice of the request's frame, and would keep the records in memory during the wait.
         for topic in &mut waiting.topics {
             topic.name = TopicName(topic.name.to_string().into());
         }
@@ -392,7 +387,7 @@ impl Request {
 }
 
 impl Preparing {
-    /// Does what is to be done, appends, waits and answers.
+    /// Verifies and validates the batches, appends them, and waits as `acks` requires.
     pub(crate) async fn respond(self, broker: &Broker, activity: Option<&Activity>) -> Outcome {
         let mut request = self.request;
         let is_validated = match self.verification {
@@ -415,7 +410,7 @@ impl Preparing {
 }
 
 impl Verification {
-    /// Asks the coordinator, and turns away the batches that it does not allow.
+    /// Calls the coordinator, and fails the batches that it rejects.
     async fn run(self, broker: &Broker, request: &mut Request) {
         let Self {
             client,
@@ -451,7 +446,7 @@ impl Verification {
     }
 }
 
-/// What a producer is told when its transaction's coordinator has answered with this code.
+/// Maps the coordinator's error code to the error that the producer gets.
 fn verification_error(code: ErrorCode) -> Error {
     let name = match code {
         ErrorCode::InvalidTxnState => {
@@ -462,11 +457,11 @@ fn verification_error(code: ErrorCode) -> Error {
         ErrorCode::CoordinatorLoadInProgress => "COORDINATOR_LOAD_IN_PROGRESS",
         ErrorCode::CoordinatorNotAvailable => "COORDINATOR_NOT_AVAILABLE",
         ErrorCode::NotCoordinator => "NOT_COORDINATOR",
-        // The coordinator is on another broker, which has not answered.
+        // The coordinator is on another broker, which has not responded.
         ErrorCode::NetworkException => "NETWORK_EXCEPTION",
         code => return Error::Transaction(code, None),
     };
-    // Producers do not expect these here. This one has them try again without looking for another leader first.
+    // Producers do not expect coordinator errors from Produce. On NOT_ENOUGH_REPLICAS they retry without a metadata refresh.
     let message = format!(
         "Unable to verify the partition has been added to the transaction. Underlying error: {name}"
     );
@@ -474,7 +469,7 @@ fn verification_error(code: ErrorCode) -> Error {
 }
 
 impl Waiting {
-    /// Waits for every append and answers.
+    /// Waits for every append, and builds the response.
     pub(crate) async fn respond(mut self, broker: &Broker) -> ProduceResponse {
         self.wait().await;
         self.response(broker)
@@ -500,8 +495,7 @@ impl Waiting {
     }
 }
 
-/// Every topic once, with every partition once, at the place where it first came. Of a partition's
-/// batches the last counts.
+/// Merges repeated topics and partitions. Each keeps its first position in the request, and a partition keeps its last batch.
 fn deduplicate(mut topics: Vec<TopicProduceData>) -> Vec<TopicProduceData> {
     topics.retain(|topic| !topic.partition_data.is_empty());
     if 1 < topics.len() {
@@ -512,7 +506,7 @@ fn deduplicate(mut topics: Vec<TopicProduceData>) -> Vec<TopicProduceData> {
     }
     for topic in &mut topics {
         let data = &mut topic.partition_data;
-        // As producers send it.
+        // The usual request has ascending indexes, and so no duplicates.
         if !data.is_sorted_by(|data, next| data.index < next.index) {
             let all = std::mem::take(data);
             *data = merged(all, |data| data.index, |first, later| *first = later);
@@ -543,7 +537,7 @@ fn find_topic(
         may_write(topic.name())?;
         topic
     } else {
-        // Nobody learns whether a topic exists that is not for them.
+        // Authorization comes first, so that an unauthorized client does not learn whether the topic exists.
         may_write(name)?;
         let topic = broker.partitions().topic(name);
         topic.ok_or((|| Error::UnknownTopicOrPartition) as fn() -> Error)?
@@ -632,7 +626,7 @@ impl PartitionWrite {
     }
 }
 
-/// What the metrics of a topic are to know of the appends to its partitions.
+/// Adds the appends of one topic to its metrics.
 fn count(counts: &Counts, writes: &[PartitionWrite]) {
     for write in writes {
         counts.produce_requests.fetch_add(1, Relaxed);

@@ -1,14 +1,14 @@
-//! What logs know of their producers, read before a request asks for it.
+//! Loading of producer state, before a request needs it.
 //!
-//! The first question after a start reads the log since its last snapshot of producers, from a disk that may be cold: not on
-//! a thread that serves everybody else too.
+//! The first use after a start reads the log from its last producer snapshot on. The disk may be cold, so the read must not run on a thread
+//! that serves connections.
 
 use std::sync::Arc;
 
 use network::task;
 use replication::partition::Partition;
 
-/// Loads what is not known yet, on a thread that may wait for the disk. `now` is in ms.
+/// Loads the state of the partitions that lack it, on a blocking thread. `now` is in ms.
 pub(super) async fn load<'a>(partitions: impl Iterator<Item = &'a Arc<Partition>>, now: i64) {
     let unknown: Vec<Arc<Partition>> = partitions
         .filter(|partition| !partition.home().log.knows_producers())
@@ -19,10 +19,10 @@ pub(super) async fn load<'a>(partitions: impl Iterator<Item = &'a Arc<Partition>
     }
     let loading = task::spawn_blocking(move || {
         for partition in unknown {
-            // What cannot be read is said where it is asked for.
+            // The request repeats a failed load, and reports the error then.
             let _ = partition.log().load_producers(now);
         }
     });
-    // It only fails when the broker stops; the request then reads it here.
+    // The task fails only during shutdown. The request then loads the state on its own thread.
     let _ = loading.await;
 }

@@ -1,18 +1,17 @@
-//! Incremental fetch sessions (KIP-227): a consumer names its partitions once, and from then on only the changes. Time is an
-//! argument.
+//! Incremental fetch sessions (KIP-227): a client names its partitions once, and afterwards only the changes. Time is an argument.
 //!
 //! ```text
 //! request (id, epoch)
-//!   (any, 0)    full fetch; a session is made of it, an older one of this id is dropped
-//!   (any, -1)   full fetch without a session; an older one of this id is dropped
+//!   (any, 0)    full fetch; creates a session, and drops an older one with this id
+//!   (any, -1)   full fetch without a session; drops an older one with this id
 //!   (id, n)     incremental: the session's partitions, changed as the request says; n counts up from 1
 //! ```
 //!
 //! An incremental response leaves out unchanged partitions. A partition that had data goes to the end of the session's order, so that
 //! a busy partition cannot starve the others when `max_bytes` is small.
 //!
-//! Cost follows traffic, not partitions. A partition is read if the request names it, if it has changed since the last read, or if
-//! there was something to report then. All others would be left out of the response anyway.
+//! The cost of a fetch depends on the traffic, not on the number of partitions. A partition is read only if it is due: the request names
+//! it, it has changed since its last read, or that read left something to report. The response would omit all others anyway.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -31,18 +30,17 @@ use replication::{
 };
 use uuid::Uuid;
 
-/// How long a session must have been silent before a new one may take its slot when all are taken
-/// (Kafka's `min.incremental.fetch.session.eviction.ms`, which is not settable there).
+/// How long a session must be idle before a new one may evict it from a full cache. It is Kafka's
+/// `min.incremental.fetch.session.eviction.ms`, which cannot be configured there either.
 const EVICTABLE_AFTER_MS: i64 = 120_000;
 
 const EPOCH_NEW: i32 = 0;
 const EPOCH_NONE: i32 = -1;
 
-/// Which partition, as the request named it: by id since Fetch v13, else by name.
+/// A partition as the request names it: by topic id from Fetch v13 on, and by topic name before.
 #[derive(Debug, Clone)]
 pub(crate) struct TopicIdPartition {
-    /// With an id, the name that the topic had when it was requested, empty if there was none. It says nothing about which partition
-    /// it is.
+    /// With an id, this is the topic's name at the time of the request, or empty if the id was unknown. It is then no part of the identity.
     pub(crate) topic: TopicName,
     pub(crate) topic_id: Uuid,
     pub(crate) index: i32,
@@ -77,13 +75,13 @@ impl Hash for TopicIdPartition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FetchPosition {
     pub(crate) offset: i64,
-    /// At most this many bytes, but always one batch if nothing else was found.
+    /// The partition's limit. The first batch of a response may exceed it.
     pub(crate) max_bytes: i32,
     /// The leader epoch the client knows, or -1.
     pub(crate) leader_epoch: i32,
-    /// The epoch of the last record it has, or -1.
+    /// The leader epoch of the client's last record, or -1.
     pub(crate) last_fetched_epoch: i32,
-    /// Where a follower's log begins, or -1.
+    /// The follower's log start offset, or -1.
     pub(crate) start_offset: i64,
 }
 
@@ -91,11 +89,11 @@ pub(crate) struct FetchPosition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Reader {
     pub(crate) isolation: Isolation,
-    /// `None` for clients.
+    /// `None` for consumers.
     pub(crate) follower: Option<Follower>,
 }
 
-/// A partition's state as last sent to a client. An incremental response includes the partition if it differs.
+/// The result of reading a partition, which decides whether an incremental response includes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PartitionStatus {
     pub(crate) high_watermark: i64,
@@ -104,11 +102,11 @@ pub(crate) struct PartitionStatus {
     pub(crate) is_error: bool,
     /// The client must act on the response: it has an error, a diverging epoch or another replica to fetch from.
     pub(crate) is_urgent: bool,
-    /// There is nothing else to tell until the partition changes, which the session will hear of.
+    /// The partition needs no further read until it changes, and the session will be notified of that.
     pub(crate) is_settled: bool,
 }
 
-/// The request, as far as sessions go.
+/// The parts of a Fetch request that concern sessions.
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) reader: Reader,
@@ -132,7 +130,7 @@ pub(crate) enum Refusal {
 pub(crate) struct Plan {
     /// 0 for a response without a session.
     pub(crate) session_id: i32,
-    /// Of the request after this one.
+    /// The session epoch of the next request.
     next_epoch: i32,
     /// Unchanged partitions are left out.
     pub(crate) incremental: bool,
@@ -141,12 +139,12 @@ pub(crate) struct Plan {
     pub(crate) entries: Vec<SessionEntry>,
 }
 
-/// A partition that is to be read.
+/// A partition that a request reads. A fetch without a session has entries too.
 #[derive(Debug)]
 pub(crate) struct SessionEntry {
-    /// Responses name partitions in this order.
+    /// The sort key of the partition in responses.
     pub(crate) order: u64,
-    /// Under which the session hears of changes.
+    /// Identifies the partition in its session and in [`Changes`].
     pub(crate) number: u64,
     pub(crate) key: TopicIdPartition,
     pub(crate) position: FetchPosition,
@@ -167,7 +165,7 @@ struct Session {
     /// The numbers of the partitions that are [`Due::Yes`] or [`Due::Settled`], unordered. It may include forgotten ones.
     listed: Vec<u64>,
     changes: Arc<Changes>,
-    /// Greater than every number and place.
+    /// Greater than every `number` and `order` in use.
     next: u64,
 }
 
@@ -187,7 +185,7 @@ struct CachedPartition {
 enum Due {
     No,
     Yes,
-    /// No, but it is still in the session's list.
+    /// The partition is not due, but its number is still in [`Session::listed`].
     Settled,
 }
 
@@ -236,11 +234,11 @@ impl FetchSessions {
         now: i64,
         random: impl FnMut() -> i32,
     ) -> Result<Plan, Refusal> {
-        // An existing session knows each partition once anyway.
+        // An incremental request needs none of this, because its session has each partition once.
         if 1 < request.positions.len() && matches!(request.epoch, EPOCH_NEW | EPOCH_NONE) {
             request.positions = deduplicate(request.positions);
         }
-        // No topic has so long a name, and no session remembers one.
+        // No topic has a longer name, and a session must not spend memory on one.
         let mut names = request.positions.iter().map(|(key, _)| &key.topic);
         let is_cacheable = names.all(|name| name.len() <= topic_name::LENGTH_MAX);
         match request.epoch {
@@ -257,7 +255,7 @@ impl FetchSessions {
         }
     }
 
-    /// Partitions that have changed while the request waits.
+    /// The partitions that have changed while the request has waited.
     pub(crate) fn changed(&mut self, plan: &Plan) -> Vec<SessionEntry> {
         let Some(session) = self.sessions.get_mut(&plan.session_id) else {
             return Vec::new();
@@ -272,7 +270,7 @@ impl FetchSessions {
         entries
     }
 
-    /// Notes the state that is reported for a partition, and returns whether the partition belongs in the response.
+    /// Records a partition's status, and returns whether the partition belongs in the response.
     pub(crate) fn record_status(
         &mut self,
         plan: &Plan,
@@ -289,7 +287,7 @@ impl FetchSessions {
             || status.is_urgent
             || cached.high_watermark != status.high_watermark
             || cached.log_start_offset != status.log_start_offset;
-        // After an error everything is news again.
+        // After an error, -1 makes the next response include the partition.
         cached.high_watermark = if status.is_error {
             -1
         } else {
@@ -304,21 +302,20 @@ impl FetchSessions {
             session.next += 1;
             cached.make_due(entry.number, &mut session.listed);
         } else if status.is_settled && session.epoch == plan.next_epoch && cached.due == Due::Yes {
-            // A later request may have seen more already.
+            // The epoch is compared because a later request may have made the partition due again.
             cached.due = Due::Settled;
         }
         has_changed || !plan.incremental
     }
 
-    /// Forgets the session of a plan.
+    /// Removes the session of a plan.
     pub(crate) fn end(&mut self, plan: &Plan) {
         self.remove(plan.session_id);
     }
 
     fn open(&mut self, request: &Request, now: i64, random: impl FnMut() -> i32) -> Option<Plan> {
         if self.sessions_max <= self.sessions.len() {
-            // A follower takes the slot of a consumer that still uses it. Without a session the follower would name all its
-            // partitions in each request.
+            // A follower may evict an active consumer. Without a session the follower would name all its partitions in each request.
             let is_evictable = |session: &Session| {
                 EVICTABLE_AFTER_MS <= now - session.used_at
                     || (request.reader.follower.is_some() && session.reader.follower.is_none())
@@ -381,7 +378,7 @@ impl FetchSessions {
         }
         self.partitions = self.partitions + session.partitions.len() - before;
         if session.partitions.is_empty() || self.partitions_max < self.partitions {
-            // The session has no partitions left, or too many: this response tells the client to begin anew.
+            // The session has no partitions left, or too many. A response with session id 0 makes the client send a full fetch.
             session.make_all_due();
             let entries = session.due_entries();
             self.remove(id);
@@ -421,7 +418,7 @@ impl Plan {
     }
 }
 
-/// Each partition once, at the place where it first came and as it was wanted last.
+/// Merges repeated partitions. Each keeps its first place in the list, and its last fetch position.
 fn deduplicate(
     positions: Vec<(TopicIdPartition, FetchPosition)>,
 ) -> Vec<(TopicIdPartition, FetchPosition)> {
@@ -450,7 +447,7 @@ impl Session {
             cached.position = position;
             return cached.make_due(*number, &mut self.listed);
         }
-        // The name is a part of the request's frame, and would keep all of it in memory.
+        // The name is a slice of the request's frame, and would keep all of it in memory.
         key.topic = TopicName(key.topic.to_string().into());
         let number = self.next;
         self.next += 1;
@@ -474,7 +471,7 @@ impl Session {
         }
     }
 
-    /// Has the next request read a partition. `None` if it is forgotten.
+    /// Makes the next request read a partition. `None` if the session no longer has it.
     fn make_due(&mut self, number: u64) -> Option<&CachedPartition> {
         let cached = self.partitions.get_mut(&number)?;
         cached.make_due(number, &mut self.listed);
@@ -487,7 +484,7 @@ impl Session {
         }
     }
 
-    /// The partitions that are due, in the order of their places. They stay due until a response has settled them.
+    /// The partitions that are due, in response order. They stay due until a response has settled them.
     fn due_entries(&mut self) -> Vec<SessionEntry> {
         let mut entries = Vec::with_capacity(self.listed.len());
         self.listed
@@ -586,7 +583,7 @@ mod tests {
     ) -> bool {
         let mut entries = plan.entries.iter();
         let entry = entries.find(|entry| entry.key.index == index);
-        sessions.record_status(plan, entry.expect("it is looked at"), status)
+        sessions.record_status(plan, entry.expect("the partition is read"), status)
     }
 
     fn id(plan: Result<Plan, Refusal>) -> Result<i32, Refusal> {
@@ -628,7 +625,7 @@ mod tests {
         assert_eq!((plan.session_id, plan.incremental), (7, false));
         assert!(
             record_status(&mut sessions, &plan, 0, IDLE),
-            "a full answer names every partition"
+            "a full response names every partition"
         );
         assert!(record_status(&mut sessions, &plan, 1, IDLE));
 
@@ -663,7 +660,7 @@ mod tests {
             .expect("the next epoch");
         assert!(
             record_status(&mut sessions, &plan, 0, failed),
-            "an error is told each time"
+            "an error is reported each time"
         );
     }
 
@@ -730,7 +727,7 @@ mod tests {
     fn the_last_position_of_a_repeated_partition_counts() {
         let mut sessions = FetchSessions::new(10, 100);
         let request = request(0, -1, &[(1, 5), (0, 6), (1, 7)]);
-        let plan = sessions.plan(request, 0, || 7).expect("an answer");
+        let plan = sessions.plan(request, 0, || 7).expect("a plan");
         assert_eq!(indexes(&plan), [1, 0]);
         assert_eq!(plan.entries[0].position.offset, 7);
     }
@@ -777,7 +774,7 @@ mod tests {
         );
         let plan = sessions
             .plan(request(8, -1, &[(0, 0)]), 0, || 9)
-            .expect("a last answer");
+            .expect("a last response");
         assert_eq!(plan.session_id, 0);
         assert_eq!((sessions.len(), sessions.partitions()), (0, 0));
     }
@@ -804,11 +801,11 @@ mod tests {
             .expect("a new session");
         let busy = sessions
             .plan(request(0, 0, &[(1, 0)]), 119_999, || 8)
-            .expect("an answer");
-        assert_eq!(busy.session_id, 0, "answered without a session");
+            .expect("a plan");
+        assert_eq!(busy.session_id, 0, "served without a session");
         let late = sessions
             .plan(request(0, 0, &[(1, 0)]), 120_000, || 8)
-            .expect("an answer");
+            .expect("a plan");
         assert_eq!((late.session_id, sessions.len()), (8, 1));
     }
 
@@ -823,7 +820,7 @@ mod tests {
             ..request(0, 0, &[(0, 0)])
         };
         let mut open = |request, id| {
-            let plan = sessions.plan(request, 0, || id).expect("an answer");
+            let plan = sessions.plan(request, 0, || id).expect("a plan");
             plan.session_id
         };
         assert_eq!(open(request(0, 0, &[(0, 0)]), 7), 7);
@@ -841,11 +838,11 @@ mod tests {
         assert_eq!(plan.session_id, 7);
         let plan = sessions
             .plan(request(0, 0, &[(2, 0)]), 0, || 8)
-            .expect("an answer");
+            .expect("a plan");
         assert_eq!(plan.session_id, 0);
         let plan = sessions
             .plan(request(7, 1, &[(2, 0)]), 0, || 8)
-            .expect("an answer");
+            .expect("a plan");
         assert_eq!((plan.session_id, indexes(&plan)), (0, vec![0, 1, 2]));
         assert_eq!(sessions.partitions(), 0);
     }

@@ -1,7 +1,7 @@
-//! Readers that have seen all of a partition, and hear when it changes.
+//! Change notifications from partitions to fetch sessions.
 //!
-//! A fetch session reads thousands of partitions. It looks again only at those that have changed: [`Changes`] has their numbers.
-//! A reader stops listening when it can go on. A busy partition, and a reader that is gone, therefore cost an append nothing.
+//! A session may have thousands of partitions, and reads again only those whose numbers are in its [`Changes`]. A reader stops listening to
+//! a partition once that has woken it. Appends to a busy partition therefore do not pay for its readers, or for readers that are gone.
 
 use std::sync::{
     Arc, Mutex, MutexGuard, PoisonError, Weak,
@@ -12,30 +12,30 @@ use tokio::sync::Notify;
 
 use super::{Isolation, Partition};
 
-/// What has changed for a reader of many partitions. The reader gives each of them a number.
+/// The partitions of a reader that have changed. The reader gives each partition a number.
 #[derive(Debug, Default)]
 pub struct Changes {
     changed: Mutex<Vec<u64>>,
-    /// There is a partition in which the reader can go on.
+    /// Signalled when a partition has new records for the reader, or a new leader.
     arrived: Notify,
     /// Set while a wake-up is pending, so that one Produce wakes the reader once.
     is_woken: AtomicBool,
 }
 
 impl Changes {
-    /// Returns when the reader can go on in a partition, if that has happened since the last call.
+    /// Waits until a partition has new records for the reader, or a new leader. A wake-up since the last call counts.
     pub async fn arrived(&self) {
         self.arrived.notified().await;
         self.is_woken.store(false, Ordering::SeqCst);
     }
 
-    /// The numbers of partitions that have changed since the last call, in no order. One may be there twice.
+    /// Takes the numbers of the partitions that have changed since the last call. They are unordered, and may repeat.
     pub fn take(&self) -> Vec<u64> {
         // The list keeps its memory, so that appends do not allocate.
         lock(&self.changed).split_off(0)
     }
 
-    /// Takes what has come if it is of this partition alone, or nothing. Returns whether it was.
+    /// Clears the changes unless another partition than `number` has changed. Returns whether it has cleared them.
     pub fn take_of(&self, number: u64) -> bool {
         let mut changed = lock(&self.changed);
         let is_only = changed.iter().all(|it| *it == number);
@@ -49,7 +49,7 @@ impl Changes {
 #[doc(hidden)]
 pub use self::Changes as News;
 
-/// A reader of a partition. It listens only after [`Interest::listen`], and until this is dropped.
+/// A reader's subscription to one partition. [`Interest::listen`] arms it, and dropping it cancels it.
 #[derive(Debug)]
 pub struct Interest {
     partition: Weak<Partition>,
@@ -73,13 +73,13 @@ impl Interest {
         }
     }
 
-    /// Is it for this partition, and not for one that was there before under the same name?
+    /// Is the subscription for this isolation and this very partition, and not for an earlier one of the same name?
     pub fn is_for(&self, partition: &Arc<Partition>, isolation: Isolation) -> bool {
         std::ptr::eq(self.partition.as_ptr(), Arc::as_ptr(partition))
             && self.reader.isolation == isolation
     }
 
-    /// From now on the reader hears of the next change. It must look at the partition after this, not before.
+    /// Subscribes to the next change. The caller must read the partition after this call, or it may miss a change.
     pub fn listen(&self) {
         if let Some(partition) = self.partition.upgrade() {
             partition.readers.listen(&self.reader);
@@ -102,7 +102,6 @@ struct Reader {
     number: u64,
 }
 
-/// What has happened to a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Event {
     /// The log has grown, and followers may read more.
@@ -111,14 +110,14 @@ pub(super) enum Event {
     Committed,
     /// There is another leader epoch, or the partition is gone.
     LeaderChanged,
-    /// Readers are told of it, but nobody waits for it.
+    /// A change that the next response reports, such as a new log start offset. It wakes no reader.
     Other,
 }
 
 /// The readers that listen to a partition.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
-    /// How many there are: an append without readers must not take the lock.
+    /// The length of `listening`, so that an append without readers takes no lock.
     count: AtomicUsize,
     listening: Mutex<Vec<Listening>>,
 }
@@ -126,7 +125,7 @@ pub(super) struct Readers {
 #[derive(Debug)]
 struct Listening {
     reader: Arc<Reader>,
-    /// The reader knows of a change, and still waits for one that lets it go on.
+    /// The partition's number has been added to the reader's [`Changes`], by an event that did not wake the reader.
     is_reported: bool,
 }
 
@@ -167,13 +166,13 @@ impl Readers {
 }
 
 impl Listening {
-    /// Returns whether the reader goes on listening.
+    /// Returns whether the reader keeps listening.
     fn on_event(&mut self, event: Event) -> bool {
         let is_follower = self.reader.isolation == Isolation::LogEnd;
         let wakes = match event {
-            // Clients wait until it is committed.
+            // Consumers see records only once they are committed.
             Event::Appended if !is_follower => return true,
-            // It would double the followers' fetches (KAFKA-9731).
+            // Waking followers here would double their fetches (KAFKA-9731).
             Event::Committed => !is_follower,
             Event::Appended | Event::LeaderChanged => true,
             Event::Other => false,
@@ -260,7 +259,7 @@ mod tests {
             () = changes.arrived() => panic!("nobody waits for deletions"),
             () = std::future::ready(()) => (),
         }
-        // It still listens, although it has not looked.
+        // The reader still listens, although it has not read the partition again.
         partition.lead(leadership(2, 4), 0);
         changes.arrived().await;
         assert_eq!(changes.take(), [7]);

@@ -1,4 +1,4 @@
-//! One partition of a Fetch: what is read of it, and what the answer says.
+//! One partition of a Fetch: its read, and its part of the response.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,21 +24,19 @@ use crate::{
     request::Error,
 };
 
-/// One partition of the request.
 pub(super) struct PartitionRead {
     pub(super) entry: SessionEntry,
     pub(super) partition: Option<Arc<Partition>>,
-    /// The session hears of what has changed since the last look.
+    /// The session is notified of changes since the last read. If this is false, the partition must be read again.
     pub(super) is_listening: bool,
-    /// What the follower has of it is noted.
+    /// The leader has recorded the follower's fetch offset, which happens once for a request.
     is_position_recorded: bool,
     outcome: Result<Read, Error>,
-    /// The last epoch that the reader and this log have in common, and where it ends here: the reader
-    /// has something else after that.
+    /// Set if the fetcher's log has diverged: the last epoch that both logs have, and its end offset in this one.
     divergence: Option<EpochEndOffset>,
-    /// The broker that the consumer should read from instead.
+    /// The preferred read replica, to which the consumer is redirected.
     pub(super) preferred: Option<i32>,
-    /// What was read, if it is so little that it goes into the answer itself.
+    /// The records, if they are small enough to be copied into the response.
     pub(super) inline: Option<Bytes>,
     /// The offset is in remote storage. `outcome` then has no records.
     remote: Option<Box<Remote>>,
@@ -63,7 +61,7 @@ impl PartitionRead {
         }
     }
 
-    /// From now on the session hears of changes. What has been read does not count any more.
+    /// Subscribes the session to the partition's next change, and discards the last read.
     pub(super) fn listen(&mut self, isolation: Isolation, changes: &Arc<Changes>) {
         let Some(partition) = &self.partition else {
             return;
@@ -85,7 +83,7 @@ impl PartitionRead {
         self.is_listening = true;
     }
 
-    /// Is there nothing else to tell until the partition changes?
+    /// Would another read return nothing new until the partition changes?
     pub(super) fn is_idle(&self, limits: &Limits) -> bool {
         let (Some(partition), Ok(read), None) = (&self.partition, &self.outcome, &self.divergence)
         else {
@@ -99,7 +97,7 @@ impl PartitionRead {
             && limits.follower.is_none_or(is_in_sync)
     }
 
-    /// Reads again, and returns how many bytes there are.
+    /// Replaces the last read, and returns the size of the records. With `min_one` the first batch may exceed `max_bytes`.
     pub(super) fn read_log(
         &mut self,
         broker: &Arc<Broker>,
@@ -124,7 +122,7 @@ impl PartitionRead {
             false => (max_bytes, min_one),
         };
         let source = match limits.source {
-            // What a fenced broker has may be old.
+            // A fenced follower may be stale, so it serves no consumers.
             Source::AnyReplica if !leads(broker, partition) && broker.is_fenced() => Source::Leader,
             source => source,
         };
@@ -154,7 +152,7 @@ impl PartitionRead {
         self.size()
     }
 
-    /// Bytes of records that were read.
+    /// The size of the records that were read.
     pub(super) fn size(&self) -> usize {
         match &self.remote {
             Some(remote) => remote.size(),
@@ -175,7 +173,7 @@ impl PartitionRead {
         self.remote.as_deref().map(Remote::max_wait)
     }
 
-    /// Notes what a follower has, if its log is like this one up to there.
+    /// Records the fetch offset as the follower's log end offset, unless the read has failed or the logs have diverged.
     fn record_follower_position(&mut self, broker: &Broker, follower: &Follower, now: i64) {
         let (Some(partition), Ok(read), None) =
             (&self.partition, &mut self.outcome, &self.divergence)
@@ -200,12 +198,12 @@ impl PartitionRead {
         }
     }
 
-    /// Is there something to tell that does not wait for records?
+    /// Must the response be sent without waiting for records?
     pub(super) fn is_urgent(&self) -> bool {
         self.outcome.is_err() || self.divergence.is_some() || self.preferred.is_some()
     }
 
-    /// Reads what goes into the answer itself. False where that, or sending the rest, would wait for the disk.
+    /// Whether the records can be sent without a disk read. Copies them into `inline` if they are smaller than `inline_max`.
     pub(super) fn is_in_memory(&mut self, inline_max: usize) -> bool {
         let Some(slice) = self.slice() else {
             return true;
@@ -216,7 +214,7 @@ impl PartitionRead {
         if self.inline.is_some() {
             return true;
         }
-        // What cannot be read is said where the answer is made.
+        // `response` repeats a failed read, and reports the error.
         self.inline = slice.read_now().unwrap_or_default();
         self.inline.is_some()
     }
@@ -246,7 +244,7 @@ impl PartitionRead {
         }
     }
 
-    /// The partition's part of the answer. Records that are sent from their file are added to `slices`.
+    /// The partition's part of the response. Records that are sent from their file are added to `slices`.
     pub(super) fn response(
         &mut self,
         inline_max: usize,
@@ -281,7 +279,7 @@ impl PartitionRead {
             log_start_offset: read.log_start_offset,
             diverging_epoch: self.divergence.take().unwrap_or_default(),
             preferred_read_replica: self.preferred.unwrap_or(-1),
-            // A consumer that is sent elsewhere gets no list.
+            // A consumer that is redirected gets no list.
             aborted_transactions: read.aborted.filter(|_| self.preferred.is_none()).map(
                 |aborted| {
                     let transaction = |aborted: Aborted| AbortedTransaction {
@@ -318,7 +316,7 @@ fn read_local(
         last_fetched => partition.divergence(position.offset, last_fetched)?,
     };
     if let Some((epoch, end_offset)) = divergence {
-        // Nothing is read, but the reader is told where the log stands.
+        // The response has no records, but it needs the high watermark and the other offsets.
         let read = partition.read(end_offset, 0, false, reader, now)?;
         return Ok((read, Some(EpochEndOffset { epoch, end_offset })));
     }
@@ -341,7 +339,7 @@ pub(super) fn error_response(
         ..PartitionData::default()
     };
     if !matches!(err, Error::UnknownTopicOrPartition | Error::UnknownTopicId) {
-        // A real broker leaves the empty list only where it never came to look at a partition.
+        // Apache Kafka sends an empty list for an unknown topic or partition, and null with other errors.
         data.aborted_transactions = None;
     }
     let current_leader = match (err, partition) {

@@ -19,7 +19,8 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    /// Looks for the records, and begins to read them if that is not under way. The partition's readers are woken when they are there.
+    /// Takes the records if they have arrived, and otherwise starts their read unless it is running. Their arrival wakes the partition's
+    /// readers.
     pub(super) fn poll(
         broker: &Arc<Broker>,
         partition: &Arc<Partition>,

@@ -1,8 +1,7 @@
-//! How fast this broker sends partitions that are being reassigned: `leader.replication.throttled.rate`, for the partitions that
-//! the topics' `leader.replication.throttled.replicas` name.
+//! The leader's replication throttle: `leader.replication.throttled.rate`, for the partitions in `leader.replication.throttled.replicas`.
 //!
-//! A partition above the rate is answered without records. A follower in sync is never held back, because producers wait for
-//! it. What it takes counts all the same.
+//! Above the rate, a throttled partition returns no records. A follower in the ISR is never throttled, because producers wait for it, but
+//! its bytes count toward the rate.
 
 use network::clock;
 use replication::{cluster::ResourceKind, partition::Partition, replica::sender::Follower};

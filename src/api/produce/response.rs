@@ -1,4 +1,4 @@
-//! What a producer is told of its batches.
+//! The response to a Produce.
 
 use kafka_protocol::messages::{
     ProduceResponse,
@@ -12,7 +12,7 @@ use replication::partition::Error as PartitionError;
 use super::{PartitionWrite, Waiting};
 use crate::{api::leader_hints, broker::Broker, request::Error};
 
-/// First version that can tell who leads instead.
+/// First version that names the current leader (KIP-951).
 const CURRENT_LEADER: i16 = 10;
 
 impl Waiting {
@@ -79,7 +79,7 @@ impl PartitionWrite {
         }
         if let Some(partition) = &self.partition {
             if err.is_from_within_the_log() {
-                // A real broker tells the start of the log only if it came as far as the log.
+                // Apache Kafka sends the log start offset only with errors that the log itself has raised.
                 response = response.with_log_start_offset(partition.log().start_offset());
             }
             let records = err.records(&partition.name().to_string());

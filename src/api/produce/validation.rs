@@ -1,8 +1,7 @@
-//! The checks of a request's batches before they are appended: the format, the topic's rules, and the records' schemas.
+//! The validation of a request's batches before the append: the format, the topic's rules, and the records' schemas.
 //!
-//! - A first pass runs on the connection's task, and leaves out every batch that would hold up other connections: a few kilobytes
-//!   may decompress to gigabytes, and a schema or a payload may be costly. Those are judged on a blocking thread, a few requests
-//!   at a time.
+//! - A first pass runs on the connection's task, and skips every batch that would delay other connections: a few kilobytes may decompress
+//!   to gigabytes, and a schema or a payload may be costly. Those batches are validated on a blocking thread, a few requests at a time.
 //! - A producer may have registered its schema on another node a moment ago. A record is therefore refused for an unregistered
 //!   schema only after the broker has caught up with the registry's log, once for the request.
 
@@ -26,7 +25,7 @@ use crate::{
     broker::Broker, process::workers::block_in_place, request::Error, services::registry::Snapshot,
 };
 
-/// The checks of a batch end after so many invalid records. Each reason may take a kilobyte of the response.
+/// The validation of a batch stops after this many invalid records. Each reason may take a kilobyte of the response.
 const INVALID_RECORDS_MAX: usize = 100;
 
 /// The time for the schema validation of a request in the first pass. Its cost depends on the schemas, so no count of bytes bounds it.
@@ -35,10 +34,11 @@ const QUICK_TIMEOUT: Duration = Duration::from_millis(5);
 /// The time for the schema validation of a request on a blocking thread, for which other requests may be waiting.
 const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reading the clock costs more than checking an id, so the first pass does it once for so many records.
+/// Reading the clock costs more than checking a schema id, so the first pass reads it once for this many records.
 const RECORDS_PER_CLOCK_READ: i32 = 16;
 
-/// The permits for large batches, and those for costly schemas. They are apart, so that no topic waits for another's validation.
+/// The permits for large batches, and those for costly schemas. They are separate, so that a topic without schema validation does not wait
+/// for one with it.
 static DECOMPRESSING: LazyLock<Semaphore> = LazyLock::new(half_of_the_cpus);
 static VALIDATING: LazyLock<Semaphore> = LazyLock::new(half_of_the_cpus);
 
@@ -53,12 +53,12 @@ pub(super) enum Schemas {
     Unavailable(ErrorCode),
 }
 
-/// One pass over the batches that have no verdict yet.
+/// One pass over the batches that are not validated yet.
 struct Pass<'a> {
     broker: &'a Broker,
     schemas: &'a mut Schemas,
     effort: Effort,
-    /// For schema validation. The first batch that has any sets it, so other requests never read the clock.
+    /// The deadline of schema validation. The first batch that needs it sets it, so other requests never read the clock.
     deadline: Option<Instant>,
 }
 
@@ -68,21 +68,21 @@ struct Inspection<'a> {
     deadline: Instant,
     effort: Effort,
     next_index: i32,
-    /// By the record's index.
+    /// The invalid records, each with its index in the batch.
     faults: Vec<(i32, Fault)>,
     /// Some records were left unchecked for lack of time.
     is_incomplete: bool,
 }
 
 impl Request {
-    /// Judges the batches that hold up no other connection. Returns whether all batches have their verdict.
+    /// Validates the batches that are cheap enough for the connection's task. Returns whether all batches are done.
     pub(super) fn validate_quickly(&mut self, broker: &Broker) -> bool {
         self.validate(broker, Effort::Quick)
     }
 
-    /// Judges the batches that [`Self::validate_quickly`] has left.
+    /// Validates the batches that [`Self::validate_quickly`] has skipped.
     pub(super) async fn validate_slowly(&mut self, broker: &Broker) {
-        // A pass with unlimited effort leaves a batch only if the schemas are behind, which they are once at most.
+        // The loop ends: an unlimited pass skips a batch only if the schemas are behind, which happens at most once.
         loop {
             if let Schemas::Behind = self.schemas {
                 let caught_up = broker.registry().catch_up().await;
@@ -95,7 +95,7 @@ impl Request {
                 true => &VALIDATING,
                 false => &DECOMPRESSING,
             };
-            // Fails only if somebody closes it, which nobody does.
+            // `acquire` fails only on a closed semaphore, and these are never closed.
             let _permit = permits.acquire().await;
             if block_in_place(|| self.validate(broker, Effort::Unlimited)) {
                 return;
@@ -143,7 +143,7 @@ impl Request {
 }
 
 impl Pass<'_> {
-    /// Judges a batch of a topic with schema validation. `None` leaves it to a later pass.
+    /// Validates a batch of a topic with schema validation. `None` leaves the batch to a later pass.
     fn validate_schemas(
         &mut self,
         topic: &str,
