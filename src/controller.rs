@@ -77,7 +77,7 @@ pub(crate) struct ActiveController {
 
 /// What a broker is told about itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct BrokerStatus {
     pub(crate) is_caught_up: bool,
     pub(crate) is_fenced: bool,
     pub(crate) should_shut_down: bool,
@@ -202,7 +202,7 @@ impl ActiveController {
         &self,
         heartbeat: Heartbeat,
         epoch: i64,
-    ) -> Result<Standing, Error> {
+    ) -> Result<BrokerStatus, Error> {
         let id = heartbeat.broker_id;
         let stale = || Error::from(Refusal::bare(Reason::StaleBrokerEpoch));
         // One that is not active may not have heard of the broker yet.
@@ -241,7 +241,7 @@ impl ActiveController {
         }
         let image = self.image();
         let broker = image.brokers.get(&id).ok_or_else(stale)?;
-        Ok(Standing {
+        Ok(BrokerStatus {
             is_caught_up: self.sessions()?.has_caught_up(id),
             is_fenced: broker.fenced,
             should_shut_down: step == Step::Stop,

@@ -131,8 +131,8 @@ impl Quick {
         now: i64,
         inspect: Option<Inspect<'_>>,
     ) -> Option<Result<Admitted, Refusal>> {
-        let judged = admit_within(self.0, bytes, rules, now, inspect);
-        match &judged {
+        let result = admit_within(self.0, bytes, rules, now, inspect);
+        match &result {
             Ok(admitted) => self.0 = self.0.saturating_sub(admitted.decompressed_size),
             Err(Refusal::Records(validate::Refusal::Malformed(
                 BatchError::DecompressedTooLarge { .. },
@@ -140,7 +140,7 @@ impl Quick {
             // How much of it was decompressed is not known.
             Err(_) => self.0 = 0,
         }
-        Some(judged)
+        Some(result)
     }
 }
 
@@ -214,17 +214,12 @@ fn admit_within(
         }
         None => batch,
     };
-    if append_time {
-        return Ok(Admitted {
-            batch: batch.with_log_append_time(now),
-            log_append_time: Some(now),
-            decompressed_size,
-            is_recompressed: other_codec.is_some(),
-        });
-    }
     Ok(Admitted {
-        batch: batch.with_create_time(summary.max_timestamp),
-        log_append_time: None,
+        batch: match append_time {
+            true => batch.with_log_append_time(now),
+            false => batch.with_create_time(summary.max_timestamp),
+        },
+        log_append_time: append_time.then_some(now),
         decompressed_size,
         is_recompressed: other_codec.is_some(),
     })
@@ -333,16 +328,16 @@ mod tests {
             ..rules()
         };
         let quickly = |quick: &mut Quick, batch: &Bytes| {
-            let judged = quick.admit(batch.clone(), &rules, NOW);
-            judged.map(|judged| judged.is_ok())
+            let result = quick.admit(batch.clone(), &rules, NOW);
+            result.map(|result| result.is_ok())
         };
         let (small, large) = (zeros(1, 3 << 20), zeros(4, 3 << 20));
         assert_eq!(quickly(&mut Quick::default(), &large), None);
         assert!(admit(large, &rules, NOW).is_ok());
         // All batches of a request count together.
         let quick = &mut Quick::default();
-        let judged = [(); 4].map(|()| quickly(quick, &small));
-        assert_eq!(judged, [Some(true), Some(true), None, None]);
+        let result = [(); 4].map(|()| quickly(quick, &small));
+        assert_eq!(result, [Some(true), Some(true), None, None]);
         assert_eq!(quickly(quick, &batch(NOW, b"not compressed")), Some(true));
     }
 

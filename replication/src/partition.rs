@@ -26,7 +26,7 @@ use storage::{
     config::Config as LogConfig,
     directory::Directory,
     log::{Log, Slice},
-    producers::{Origin, Standing},
+    producers::{Origin, VerificationGuard},
 };
 use uuid::Uuid;
 
@@ -264,7 +264,7 @@ pub struct Partition {
     leadership: ArcSwap<Leadership>,
     /// Held by an append and by whoever changes who leads or which log it is: an append must not
     /// land in a log that is being left, nor under an epoch that has ended.
-    changing: Mutex<Role>,
+    role: Mutex<Role>,
     /// The first of the epochs in which this broker has led without a break, or [`NEVER`].
     led_since: AtomicI32,
     rules: ArcSwap<Rules>,
@@ -300,13 +300,13 @@ impl Partition {
             acknowledged_end: AtomicI64::new(0),
             home: ArcSwap::from_pointee(home),
             leadership: ArcSwap::from_pointee(leadership),
-            changing: Mutex::new(Role::Follower),
+            role: Mutex::new(Role::Follower),
             led_since: AtomicI32::new(NEVER),
             rules: ArcSwap::from_pointee(rules),
             readers: Readers::default(),
         };
         let mut role = partition.lock();
-        partition.take_role(&mut role, &partition.leadership(), true, now);
+        partition.apply_role(&mut role, &partition.leadership(), true, now);
         partition.advance(&role);
         drop(role);
         partition.flush_if_held();
@@ -357,7 +357,7 @@ impl Partition {
         }
         let is_new_epoch = current.leader_epoch < leadership.leader_epoch;
         // First, so that whoever asks about the epoch in force is told where it begins.
-        self.take_role(&mut role, &leadership, is_new_epoch, now);
+        self.apply_role(&mut role, &leadership, is_new_epoch, now);
         self.leadership.store(Arc::new(leadership));
         self.advance(&role);
         drop(role);
@@ -393,8 +393,11 @@ impl Partition {
         if leadership.leader_epoch == CLOSED {
             return Ok(None);
         }
-        let is_led = leadership.leader == self.node_id;
-        let home = change(&self.home.load(), is_led.then_some(leadership.leader_epoch))?;
+        let is_leader = leadership.leader == self.node_id;
+        let home = change(
+            &self.home.load(),
+            is_leader.then_some(leadership.leader_epoch),
+        )?;
         Ok(Some(self.home.swap(Arc::new(home))))
     }
 
@@ -417,20 +420,38 @@ impl Partition {
         self.append_admitted(&mut self.lock(), batch, origin, acks_all, time, now)
     }
 
-    /// Has the producer's transaction begun in this partition? See [`Log::standing`].
+    /// Has the producer's transaction begun in this partition? See [`Log::verification_guard`].
+    pub fn verification_guard(
+        &self,
+        producer_id: i64,
+        epoch: i16,
+        bumps: bool,
+        now: i64,
+    ) -> Result<VerificationGuard, Error> {
+        self.check_leader()?;
+        Ok(self
+            .log()
+            .verification_guard(producer_id, epoch, bumps, now)?)
+    }
+
+    /// The released name of [`Self::verification_guard`].
     pub fn standing(
         &self,
         producer_id: i64,
         epoch: i16,
         bumps: bool,
         now: i64,
-    ) -> Result<Standing, Error> {
-        self.check_leader()?;
-        Ok(self.log().standing(producer_id, epoch, bumps, now)?)
+    ) -> Result<VerificationGuard, Error> {
+        self.verification_guard(producer_id, epoch, bumps, now)
     }
 
     /// The same of the producer of a batch, which nothing later that it sends may overtake. See [`Log::announce`].
-    pub fn announce(&self, header: &Header, bumps: bool, now: i64) -> Result<Standing, Error> {
+    pub fn announce(
+        &self,
+        header: &Header,
+        bumps: bool,
+        now: i64,
+    ) -> Result<VerificationGuard, Error> {
         self.check_leader()?;
         Ok(self.log().announce(header, bumps, now)?)
     }
@@ -511,7 +532,7 @@ impl Partition {
         (isolation, source): (Isolation, Source),
         now: i64,
     ) -> Result<Read, Error> {
-        let leader_epoch = self.served(self.leadership(), source)?.leader_epoch;
+        let leader_epoch = self.check_source(self.leadership(), source)?.leader_epoch;
         let home = self.home.load();
         let log = &home.log;
         let high_watermark = self.high_watermark.get();
@@ -557,7 +578,7 @@ impl Partition {
         match epoch {
             _ if 0 <= epoch && epoch < current => Err(Error::FencedLeaderEpoch),
             _ if current < epoch => Err(Error::UnknownLeaderEpoch),
-            _ => self.served(leadership, source).map(|_| current),
+            _ => self.check_source(leadership, source).map(|_| current),
         }
     }
 
@@ -568,27 +589,22 @@ impl Partition {
             isolation,
             waiter: Arc::clone(waiter),
         };
-        listening.mark().register(waiter);
+        listening.watermark().register(waiter);
         listening
     }
 
     fn check_leader(&self) -> Result<Guard<Arc<Leadership>>, Error> {
-        self.led(self.leadership())
-    }
-
-    /// Is it this broker that leads?
-    fn led(&self, leadership: Guard<Arc<Leadership>>) -> Result<Guard<Arc<Leadership>>, Error> {
-        self.served(leadership, Source::Leader)
+        self.check_source(self.leadership(), Source::Leader)
     }
 
     /// May this broker answer?
-    fn served(
+    fn check_source(
         &self,
         leadership: Guard<Arc<Leadership>>,
         source: Source,
     ) -> Result<Guard<Arc<Leadership>>, Error> {
-        let is_here = source == Source::AnyReplica && leadership.leader_epoch != CLOSED;
-        if leadership.leader == self.node_id || is_here {
+        let may_follower_serve = source == Source::AnyReplica && leadership.leader_epoch != CLOSED;
+        if leadership.leader == self.node_id || may_follower_serve {
             return Ok(leadership);
         }
         Err(Error::NotLeader {
@@ -598,7 +614,7 @@ impl Partition {
     }
 
     /// Becomes what `leadership` makes of this broker. An epoch in which it leads begins at the end of its log.
-    fn take_role(&self, role: &mut Role, leadership: &Leadership, is_new_epoch: bool, now: i64) {
+    fn apply_role(&self, role: &mut Role, leadership: &Leadership, is_new_epoch: bool, now: i64) {
         if leadership.leader != self.node_id {
             return self.stop_leading(role);
         }
@@ -615,10 +631,10 @@ impl Partition {
         let epoch_start = log.end_offset();
         // Another broker may have led in an epoch between, and followers may have cut off what they had.
         let epoch_before = self.leadership().leader_epoch;
-        let has_missed = 1 < leadership.leader_epoch.saturating_sub(epoch_before);
+        let has_missed_epoch = 1 < leadership.leader_epoch.saturating_sub(epoch_before);
         match role {
             _ if replicas[..] == [self.node_id] => *role = Role::Alone,
-            Role::Leader(leader) if !has_missed => {
+            Role::Leader(leader) if !has_missed_epoch => {
                 if is_new_epoch {
                     leader.begin_epoch(epoch_start, now);
                 }
@@ -645,7 +661,7 @@ impl Partition {
 
     fn lock(&self) -> MutexGuard<'_, Role> {
         // What it guards is valid after every statement, so a panic while it was held has not broken it.
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.role.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -658,7 +674,7 @@ pub struct Listening {
 }
 
 impl Listening {
-    fn mark(&self) -> &Watermark {
+    fn watermark(&self) -> &Watermark {
         match self.isolation {
             Isolation::ReadUncommitted | Isolation::ReadCommitted => &self.partition.high_watermark,
             Isolation::LogEnd => &self.partition.log_end,
@@ -668,7 +684,7 @@ impl Listening {
 
 impl Drop for Listening {
     fn drop(&mut self) {
-        self.mark().forget(&self.waiter);
+        self.watermark().forget(&self.waiter);
     }
 }
 
@@ -805,11 +821,11 @@ pub(crate) mod tests {
                 0,
             );
             let position = partition.position();
-            let asked = crate::replica::follower::Wanted {
+            let request = crate::replica::follower::Wanted {
                 leader_epoch,
                 position,
             };
-            assert_eq!(partition.truncate_to(&asked, 0, 0).is_ok(), end == 0);
+            assert_eq!(partition.truncate_to(&request, 0, 0).is_ok(), end == 0);
             assert_eq!(partition.log().end_offset(), end);
         }
     }

@@ -18,7 +18,7 @@ use replication::{
 use uuid::Uuid;
 
 use crate::{
-    controller::{ActiveController, Standing},
+    controller::{ActiveController, BrokerStatus},
     request::Error,
 };
 
@@ -32,15 +32,15 @@ pub(crate) async fn handle(
     {
         response = response.with_unknown_tagged_field(witnesses::TAG, Bytes::new());
     }
-    let standing = answer(controller, &req).await;
+    let status = answer(controller, &req).await;
     if req.unknown_tagged_fields.contains_key(&lease::TAG) {
         response = response.with_unknown_tagged_field(lease::TAG, grant(controller).encode());
     }
-    match standing {
-        Ok(standing) => response
-            .with_is_caught_up(standing.is_caught_up)
-            .with_is_fenced(standing.is_fenced)
-            .with_should_shut_down(standing.should_shut_down),
+    match status {
+        Ok(status) => response
+            .with_is_caught_up(status.is_caught_up)
+            .with_is_fenced(status.is_fenced)
+            .with_should_shut_down(status.should_shut_down),
         Err(err) => response.with_error_code(err.code().code()),
     }
 }
@@ -48,7 +48,7 @@ pub(crate) async fn handle(
 async fn answer(
     controller: &ActiveController,
     req: &BrokerHeartbeatRequest,
-) -> Result<Standing, Error> {
+) -> Result<BrokerStatus, Error> {
     let (id, epoch) = (req.broker_id.0, req.broker_epoch);
     let decisions = controller.decisions();
     let image = controller.image();
@@ -71,12 +71,12 @@ async fn answer(
         wants_fence: req.want_fence,
         wants_shutdown: req.want_shut_down,
     };
-    let standing = controller.heartbeat(heartbeat, epoch).await?;
+    let status = controller.heartbeat(heartbeat, epoch).await?;
     if let Some(field) = req.unknown_tagged_fields.get(&recovery::TAG) {
         let reports = recovery::Report::decode(field);
         decisions.report_logs(id, epoch, reports).await?;
     }
-    Ok(standing)
+    Ok(status)
 }
 
 fn grant(controller: &ActiveController) -> Grant {

@@ -46,7 +46,7 @@ use replication::{
     partitions::TopicPartitions,
 };
 use security::acl::{Operation, access::Forbidden};
-use storage::producers::{Origin, Standing};
+use storage::producers::{Origin, VerificationGuard};
 use uuid::Uuid;
 
 use self::validation::Schemas;
@@ -261,9 +261,12 @@ impl Request {
                     continue;
                 }
                 match partition.announce(&header, bumps, now) {
-                    Ok(standing) => {
-                        *origin = Origin::Transaction { standing, bumps };
-                        if let Standing::Verified { .. } = standing {
+                    Ok(guard) => {
+                        *origin = Origin::Transaction {
+                            standing: guard,
+                            bumps,
+                        };
+                        if let VerificationGuard::Verified { .. } = guard {
                             let name = Arc::clone(&partition.name().topic);
                             unverified.entry(name).or_default().insert(batch.index);
                         }
@@ -299,15 +302,15 @@ impl Request {
             let Ok((
                 partition,
                 Origin::Transaction {
-                    standing: standing @ Standing::Verified { .. },
+                    standing: guard @ VerificationGuard::Verified { .. },
                     ..
                 },
             )) = &mut batch.target
             else {
                 continue;
             };
-            match partition.standing(producer.id, producer.epoch, bumps, now) {
-                Ok(current) => has_changed |= std::mem::replace(standing, current) != current,
+            match partition.verification_guard(producer.id, producer.epoch, bumps, now) {
+                Ok(current) => has_changed |= std::mem::replace(guard, current) != current,
                 Err(err) => batch.target = Err(Error::Partition(err)),
             }
         }

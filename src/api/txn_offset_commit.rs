@@ -24,7 +24,7 @@ use protocol::{
     topic_name,
 };
 use security::acl::Operation;
-use storage::producers::Standing;
+use storage::producers::VerificationGuard;
 
 use super::committed_topics::{By, Named, both, refuse, sort};
 use crate::{
@@ -93,7 +93,7 @@ async fn commit(
     let must_be_verified = broker.config().transactions.partition_verification_enable;
     let standing = match must_be_verified || client == Client::Adding {
         true => verified(broker, ctx, client, index, &req).await?,
-        false => Standing::Unverified,
+        false => VerificationGuard::Unverified,
     };
     let request = ctx.sent(req).request();
     let groups = broker.groups();
@@ -109,7 +109,7 @@ async fn verified(
     client: Client,
     index: i32,
     req: &TxnOffsetCommitRequest,
-) -> Result<Standing, ErrorCode> {
+) -> Result<VerificationGuard, ErrorCode> {
     let producer = Producer {
         id: req.producer_id,
         epoch: req.producer_epoch,
@@ -117,14 +117,15 @@ async fn verified(
     let partition = broker.partition(topic_name::OFFSETS, index);
     let partition = partition.map_err(|_| ErrorCode::NotCoordinator)?;
     let look = || {
-        let standing = partition.standing(producer.id, producer.epoch, client.bumps(), ctx.now);
+        let standing =
+            partition.verification_guard(producer.id, producer.epoch, client.bumps(), ctx.now);
         standing.map_err(|err| match Error::from(err).code() {
             code @ ErrorCode::InvalidProducerEpoch => code,
             _ => ErrorCode::NotCoordinator,
         })
     };
     let mut standing = look();
-    if matches!(standing, Err(_) | Ok(Standing::Open)) {
+    if matches!(standing, Err(_) | Ok(VerificationGuard::Open)) {
         return standing;
     }
     let partitions = BTreeMap::from([(Arc::from(topic_name::OFFSETS), BTreeSet::from([index]))]);

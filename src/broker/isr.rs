@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 };
 use network::clock;
 use protocol::error::ErrorCode;
-use replication::partition::{Partition, leading::InSyncWish};
+use replication::partition::{Partition, leading::IsrProposal};
 use tokio::{sync::Notify, time::MissedTickBehavior};
 use tracing::{debug, error, info, warn};
 use uuid::Uuid;
@@ -39,8 +39,8 @@ const PARTITIONS_MAX: usize = 10_000;
 #[derive(Default)]
 pub(crate) struct IsrUpdates {
     /// Partitions that propose a new ISR.
-    wanting: Mutex<Wanting>,
-    news: Notify,
+    queued: Mutex<Queued>,
+    has_queued: Notify,
     broker_changes: Notify,
     pub(crate) shrinks: AtomicU64,
     pub(crate) expands: AtomicU64,
@@ -48,16 +48,16 @@ pub(crate) struct IsrUpdates {
 }
 
 /// By topic id and index.
-type Wanting = BTreeMap<(Uuid, i32), Arc<Partition>>;
+type Queued = BTreeMap<(Uuid, i32), Arc<Partition>>;
 
 impl IsrUpdates {
     /// Queues the partition's new proposal.
-    pub(crate) fn wanted_by(&self, partition: &Arc<Partition>) {
+    pub(crate) fn enqueue(&self, partition: &Arc<Partition>) {
         let name = partition.name();
-        let mut wanting = lock(&self.wanting);
-        wanting.insert((name.topic_id, name.index), Arc::clone(partition));
-        drop(wanting);
-        self.news.notify_one();
+        let mut queued = lock(&self.queued);
+        queued.insert((name.topic_id, name.index), Arc::clone(partition));
+        drop(queued);
+        self.has_queued.notify_one();
     }
 
     /// A follower may have restarted. Its leaders do not wait for the next periodic check.
@@ -65,12 +65,12 @@ impl IsrUpdates {
         self.broker_changes.notify_one();
     }
 
-    fn take(&self) -> Wanting {
-        let mut wanting = lock(&self.wanting);
-        let first = std::iter::from_fn(|| wanting.pop_first());
+    fn take(&self) -> Queued {
+        let mut queued = lock(&self.queued);
+        let first = std::iter::from_fn(|| queued.pop_first());
         let taken = first.take(PARTITIONS_MAX).collect();
-        if !wanting.is_empty() {
-            self.news.notify_one();
+        if !queued.is_empty() {
+            self.has_queued.notify_one();
         }
         taken
     }
@@ -84,7 +84,7 @@ pub(crate) async fn keep(broker: &Broker) {
     let mut has_failed = false;
     loop {
         tokio::select! {
-            () = broker.isr_updates().news.notified(), if !has_failed => (),
+            () = broker.isr_updates().has_queued.notified(), if !has_failed => (),
             () = tokio::time::sleep(PAUSE), if has_failed => (),
             () = broker.isr_updates().broker_changes.notified() => look_for_laggards(broker, lag_max),
             _ = looks.tick() => look_for_laggards(broker, lag_max),
@@ -106,25 +106,25 @@ fn look_for_laggards(broker: &Broker, lag_max: Duration) {
     let now = clock::now();
     for partition in broker.partitions().all() {
         if partition.look_for_laggards(lag_max_ms, now) {
-            broker.isr_updates().wanted_by(&partition);
+            broker.isr_updates().enqueue(&partition);
         }
     }
 }
 
 /// Sends the pending proposals. An error says why some must be sent again.
 async fn call(broker: &Broker) -> Result<(), String> {
-    let wanting = broker.isr_updates().take().into_iter();
-    let wanting: BTreeMap<(Uuid, i32), (Arc<Partition>, InSyncWish)> = wanting
+    let queued = broker.isr_updates().take().into_iter();
+    let queued: BTreeMap<(Uuid, i32), (Arc<Partition>, IsrProposal)> = queued
         .filter_map(|(key, partition)| {
-            let proposal = partition.in_sync_wish()?;
+            let proposal = partition.proposed_isr()?;
             Some((key, (partition, proposal)))
         })
         .collect();
-    if wanting.is_empty() {
+    if queued.is_empty() {
         return Ok(());
     }
     let mut topics: Vec<TopicData> = Vec::new();
-    for ((topic_id, index), (_, proposal)) in &wanting {
+    for ((topic_id, index), (_, proposal)) in &queued {
         let partition = request(*index, proposal);
         match topics.last_mut() {
             Some(topic) if topic.topic_id == *topic_id => topic.partitions.push(partition),
@@ -144,13 +144,13 @@ async fn call(broker: &Broker) -> Result<(), String> {
     let mut responses = match response {
         Ok(responses) => responses,
         Err(reason) => {
-            let partitions = wanting.values().map(|(partition, _)| partition);
-            partitions.for_each(|partition| broker.isr_updates().wanted_by(partition));
+            let partitions = queued.values().map(|(partition, _)| partition);
+            partitions.for_each(|partition| broker.isr_updates().enqueue(partition));
             return Err(reason);
         }
     };
     let mut outcome = Ok(());
-    for (key, (partition, proposal)) in wanting {
+    for (key, (partition, proposal)) in queued {
         let code = match responses.remove(&key) {
             None => Err(None),
             Some(response) if response.error_code == 0 => Ok(response),
@@ -160,7 +160,7 @@ async fn call(broker: &Broker) -> Result<(), String> {
             Ok(granted) => take_over(broker, &partition, &proposal, granted),
             Err(code) if is_settled(broker, &partition, &proposal, code) => (),
             Err(code) => {
-                broker.isr_updates().wanted_by(&partition);
+                broker.isr_updates().enqueue(&partition);
                 outcome = Err(format!("{} is answered {code:?}", partition.name()));
             }
         }
@@ -183,7 +183,7 @@ fn check(response: AlterPartitionResponse) -> Result<Responses, String> {
     Ok(topics.collect())
 }
 
-fn request(index: i32, proposal: &InSyncWish) -> alter_partition_request::PartitionData {
+fn request(index: i32, proposal: &IsrProposal) -> alter_partition_request::PartitionData {
     let members = proposal.isr.iter().map(|member| {
         BrokerState::default()
             .with_broker_id(BrokerId(member.broker_id))
@@ -200,7 +200,7 @@ fn request(index: i32, proposal: &InSyncWish) -> alter_partition_request::Partit
 fn take_over(
     broker: &Broker,
     partition: &Partition,
-    proposal: &InSyncWish,
+    proposal: &IsrProposal,
     granted: alter_partition_response::PartitionData,
 ) {
     let isr: Vec<i32> = granted.isr.iter().map(|id| id.0).collect();
@@ -219,7 +219,7 @@ fn take_over(
     }
     // If another broker leads by now, this one hears of it from the metadata.
     if granted.leader_epoch == proposal.leader_epoch {
-        partition.wish_granted(proposal, granted.partition_epoch, isr, clock::now());
+        partition.accept_isr(proposal, granted.partition_epoch, isr, clock::now());
     }
 }
 
@@ -242,13 +242,13 @@ fn tell_of_laggard(broker: &Broker, id: i32) {
 fn is_settled(
     broker: &Broker,
     partition: &Partition,
-    proposal: &InSyncWish,
+    proposal: &IsrProposal,
     code: Option<ErrorCode>,
 ) -> bool {
     broker.isr_updates().failed_updates.fetch_add(1, Relaxed);
     match code {
         // A follower is fenced or was restarted. It may join when it fetches again.
-        Some(ErrorCode::IneligibleReplica) => partition.wish_refused(proposal),
+        Some(ErrorCode::IneligibleReplica) => partition.reject_isr(proposal),
         // The partition has changed. The metadata will say how, and that ends the proposal.
         Some(
             ErrorCode::UnknownTopicId

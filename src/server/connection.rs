@@ -66,21 +66,21 @@ use crate::{
 const WAITING_MAX: usize = 64;
 
 /// How long an empty buffer outlives the request it was made for.
-const BUFFER_KEPT: Duration = Duration::from_secs(2);
+const BUFFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The longest time between two looks at a connection, however long it may be silent.
-const RING_MAX: Duration = Duration::from_secs(24 * 3600);
+const IDLE_CHECK_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Stands for no timeout, where a deadline is needed.
 const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
 /// How long a request waits for what it waits for when its client has closed its end. One that only reads from then on
 /// looks the same.
-const HALF_CLOSED_MAX: Duration = Duration::from_secs(2);
+const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a connection ended before its client ended it.
 #[derive(Debug)]
-enum Fault {
+enum CloseReason {
     /// The client sent what is not a request.
     Protocol(String),
     /// Nothing came or went for `connections.max.idle.ms`.
@@ -90,7 +90,7 @@ enum Fault {
     Io(io::Error),
 }
 
-impl From<io::Error> for Fault {
+impl From<io::Error> for CloseReason {
     fn from(err: io::Error) -> Self {
         Self::Io(err)
     }
@@ -118,9 +118,9 @@ pub(super) struct Connection {
     idle_max: Duration,
     frame_max: usize,
     /// The broker that sends its heartbeats here, with its epoch.
-    heartbeats_of: Option<(i32, i64)>,
+    heartbeat_sender: Option<(i32, i64)>,
     /// Another broker probes this one here.
-    is_of_witness: bool,
+    is_witness: bool,
     /// Members of share groups have fetched here.
     has_share_sessions: bool,
     /// By the client's quotas nothing is read before this.
@@ -153,15 +153,15 @@ impl Connection {
             read_at: Instant::now(),
             inbox: Inbox::default(),
             outbox: Outbox::default(),
-            heartbeats_of: None,
-            is_of_witness: false,
+            heartbeat_sender: None,
+            is_witness: false,
             has_share_sessions: false,
             muted_until: None,
         }
     }
 
     /// Is it another controller? Then the connection is not served here, but by [`Self::serve_voter`].
-    pub(super) async fn is_of_voter(&mut self) -> bool {
+    pub(super) async fn is_voter(&mut self) -> bool {
         voters::is_voter(&mut self.stream, &mut self.inbox).await
     }
 
@@ -180,16 +180,16 @@ impl Connection {
     }
 
     /// Has the client log in. Returns whether the connection may be served.
-    pub(super) async fn has_logged_in(&mut self, sasl: Arc<Sasl>) -> bool {
+    pub(super) async fn authenticate(&mut self, sasl: Arc<Sasl>) -> bool {
         let (broker, peer) = (Arc::clone(&self.broker), self.peer);
         let context = self.context(ApiKey::ApiVersions, 0, None);
         let entrance = Entrance {
             sasl: &sasl,
             patience: self.idle_max,
-            versions: &|header, asked| {
+            versions: &|header, body| {
                 self.activity.set_client_id(header.client_id.as_deref());
-                count_software(&broker, &self.activity, &asked, &self.software_token);
-                dispatch::versions(&broker, &context, header, asked)
+                count_software(&broker, &self.activity, &body, &self.software_token);
+                dispatch::versions(&broker, &context, header, body)
             },
             take: &|exchange, message| {
                 let (image, config) = (broker.image(), broker.config());
@@ -216,13 +216,13 @@ impl Connection {
                     }
                     Ended::Protocol(reason) => {
                         self.activity.record_failed_login("SASL", &reason);
-                        self.tell(&reason);
+                        self.log_close(&reason);
                     }
                     Ended::Refused(mechanism, reason) => {
                         counts.refused_login(mechanism);
                         let mechanism = mechanism.map_or("SASL", |it| it.name());
                         self.activity.record_failed_login(mechanism, &reason);
-                        self.tell(&format!(
+                        self.log_close(&format!(
                             "the login at {} is refused: {reason}",
                             self.listener
                         ));
@@ -235,7 +235,7 @@ impl Connection {
     }
 
     /// Looks at a request where a login may end. `None`: it is to be served.
-    fn meet(&mut self, request: &Request) -> Option<Met> {
+    fn check_session(&mut self, request: &Request) -> Option<Met> {
         let session = self.session.as_mut()?;
         let (image, config) = (self.broker.image(), self.broker.config());
         let tokens = config.delegation_tokens.as_ref().map(|it| &it.key);
@@ -247,34 +247,38 @@ impl Connection {
     }
 
     /// Answers a part of a new login, after all that was asked before.
-    async fn log_in_again(&mut self, header: &Header, met: Met) -> Result<(), Fault> {
-        self.answer().await?;
-        let (answer, refused) = match met {
+    async fn reauthenticate(&mut self, header: &Header, met: Met) -> Result<(), CloseReason> {
+        self.drain_outbox().await?;
+        let (response, refused) = match met {
             Met::Request => return Ok(()),
-            Met::Login(answer) => (answer, None),
-            Met::Refused(answer, reason) => (answer, Some(reason)),
+            Met::Login(response) => (response, None),
+            Met::Refused(response, reason) => (response, Some(reason)),
             Met::Closed(reason) => {
                 self.activity.record_failed_login("SASL", &reason);
-                return Err(Fault::Protocol(format!("a new login fails: {reason}")));
+                return Err(CloseReason::Protocol(format!(
+                    "a new login fails: {reason}"
+                )));
             }
             Met::Ended => {
                 let listener = self.broker.metrics().listener(&self.listener);
                 listener.expired.fetch_add(1, Relaxed);
-                let why = "its login has ended, and it has not logged in again";
-                return Err(Fault::Protocol(why.to_owned()));
+                let reason = "its login has ended, and it has not logged in again";
+                return Err(CloseReason::Protocol(reason.to_owned()));
             }
         };
         if let (Some(reason), Some(session)) = (&refused, &self.session) {
             self.activity.record_failed_login("SASL", reason);
             tokio::time::sleep(session.refusal_delay()).await;
         }
-        let encoded = response::encode(header, &answer);
-        let encoded = encoded.map_err(|err| Fault::Protocol(err.to_string()))?;
+        let encoded = response::encode(header, &response);
+        let encoded = encoded.map_err(|err| CloseReason::Protocol(err.to_string()))?;
         let sent = tokio::time::timeout(self.idle_max, self.stream.send(&encoded));
-        sent.await.map_err(|_| Fault::Idle)??;
+        sent.await.map_err(|_| CloseReason::Idle)??;
         match refused {
             None => Ok(()),
-            Some(reason) => Err(Fault::Protocol(format!("a new login is refused: {reason}"))),
+            Some(reason) => Err(CloseReason::Protocol(format!(
+                "a new login is refused: {reason}"
+            ))),
         }
     }
 
@@ -283,7 +287,7 @@ impl Connection {
     pub(super) async fn serve(mut self) {
         let ended = self.run().await;
         match ended {
-            Ok(()) if self.is_of_witness => probes::serve(Box::pin(self.serve_witness())).await,
+            Ok(()) if self.is_witness => probes::serve(Box::pin(self.serve_witness())).await,
             _ => self.close(ended).await,
         }
     }
@@ -296,27 +300,27 @@ impl Connection {
         self.close(ended).await;
     }
 
-    async fn close(mut self, ended: Result<(), Fault>) {
+    async fn close(mut self, ended: Result<(), CloseReason>) {
         match ended {
-            Ok(()) | Err(Fault::Gone) => {
+            Ok(()) | Err(CloseReason::Gone) => {
                 debug!(peer = %self.peer, "the client closed the connection")
             }
-            Err(Fault::Io(err)) => debug!(peer = %self.peer, %err, "the connection broke"),
-            Err(Fault::Idle) => {
+            Err(CloseReason::Io(err)) => debug!(peer = %self.peer, %err, "the connection broke"),
+            Err(CloseReason::Idle) => {
                 let listener = self.broker.metrics().listener(&self.listener);
                 listener.expired.fetch_add(1, Relaxed);
                 let silent_ms = self.idle_max.as_millis();
-                self.tell(&format!(
+                self.log_close(&format!(
                     "silent for {silent_ms} ms (connections.max.idle.ms)"
                 ));
             }
-            Err(Fault::Protocol(reason)) => self.tell(&reason),
+            Err(CloseReason::Protocol(reason)) => self.log_close(&reason),
         }
         self.stream.close();
         if self.has_share_sessions {
             self.broker.shares().disconnected(self.peer);
         }
-        if let Some((id, epoch)) = self.heartbeats_of
+        if let Some((id, epoch)) = self.heartbeat_sender
             && let Some(controller) = self.broker.link().active()
         {
             drop(self.stream);
@@ -325,7 +329,7 @@ impl Connection {
     }
 
     /// Says why the connection is closed, unless the same was said of this client a short while ago.
-    fn tell(&self, reason: &str) {
+    fn log_close(&self, reason: &str) {
         let (peer, client_id) = (self.peer, self.client_id.as_deref());
         if self.broker.should_log(peer.ip(), reason) {
             info!(%peer, client_id, "closing the connection: {reason}");
@@ -334,18 +338,18 @@ impl Connection {
         }
     }
 
-    async fn run(&mut self) -> Result<(), Fault> {
-        let idle = tokio::time::sleep(self.idle_max.min(BUFFER_KEPT));
+    async fn run(&mut self) -> Result<(), CloseReason> {
+        let idle = tokio::time::sleep(self.idle_max.min(BUFFER_TIMEOUT));
         let stopping = self.broker.stopping();
         tokio::pin!(idle, stopping);
         let mut active_at = Instant::now();
         self.read_at = active_at;
         let mut is_stopping = false;
-        let was_of_witness = self.is_of_witness;
+        let was_witness = self.is_witness;
         loop {
             self.serve_buffered().await?;
             // The connection of a witness goes on in another thread.
-            if (is_stopping || self.is_of_witness != was_of_witness) && self.outbox.is_empty() {
+            if (is_stopping || self.is_witness != was_witness) && self.outbox.is_empty() {
                 return Ok(());
             }
             if let Some(until) = self.muted_until.filter(|_| !is_stopping) {
@@ -354,7 +358,7 @@ impl Connection {
                     (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,
                     () = &mut stopping => is_stopping = true,
                     () = tokio::time::sleep_until(until.into()) => self.muted_until = None,
-                    () = hung_up(self.stream.socket()) => return Err(Fault::Gone),
+                    () = hung_up(self.stream.socket()) => return Err(CloseReason::Gone),
                 }
                 active_at = Instant::now();
                 continue;
@@ -383,26 +387,26 @@ impl Connection {
                 // The timer is not moved on every request: when it rings it looks how long it has
                 // really been and sets itself anew.
                 () = &mut idle => {
-                    let silent = active_at.elapsed();
-                    if self.idle_max <= silent {
-                        return Err(Fault::Idle);
+                    let idle_for = active_at.elapsed();
+                    if self.idle_max <= idle_for {
+                        return Err(CloseReason::Idle);
                     }
-                    if BUFFER_KEPT <= silent && self.inbox.is_empty() {
+                    if BUFFER_TIMEOUT <= idle_for && self.inbox.is_empty() {
                         self.inbox = Inbox::default();
                     }
-                    idle.as_mut().reset(next_ring(active_at, silent, self.idle_max).into());
+                    idle.as_mut().reset(next_idle_check(active_at, idle_for, self.idle_max).into());
                     continue;
                 }
             };
-            if BUFFER_KEPT < idle.deadline().duration_since(active_at.into()) {
-                let next = next_ring(active_at, Duration::ZERO, self.idle_max);
+            if BUFFER_TIMEOUT < idle.deadline().duration_since(active_at.into()) {
+                let next = next_idle_check(active_at, Duration::ZERO, self.idle_max);
                 idle.as_mut().reset(next.into());
             }
         }
     }
 
     /// Reads what has arrived, up to the buffer's room. `false` when the client has closed.
-    async fn read(&mut self) -> Result<bool, Fault> {
+    async fn read(&mut self) -> Result<bool, CloseReason> {
         let mut room = self.inbox.room();
         // Once: who waits here answers nobody. And not by `try_read_buf`, which does not know by a short read that nothing is
         // left, as this does: each request would cost a call more that only says so.
@@ -415,11 +419,11 @@ impl Connection {
     }
 
     /// Serves every whole request in the buffer.
-    async fn serve_buffered(&mut self) -> Result<(), Fault> {
+    async fn serve_buffered(&mut self) -> Result<(), CloseReason> {
         while self.outbox.len() < WAITING_MAX && self.muted_until.is_none() {
             let next = self.inbox.next(self.frame_max).map_err(|err| {
                 self.activity.record_oversized(err, self.inbox.arrived());
-                Fault::Protocol(err.to_string())
+                CloseReason::Protocol(err.to_string())
             })?;
             let Some(frame) = next else { break };
             self.serve_frame(frame).await?;
@@ -456,25 +460,25 @@ impl Connection {
         header.client_id.clone_from(&self.client_id);
     }
 
-    async fn serve_frame(&mut self, frame: bytes::Bytes) -> Result<(), Fault> {
+    async fn serve_frame(&mut self, frame: bytes::Bytes) -> Result<(), CloseReason> {
         let size = frame.len();
         // Controllers of other processes may get it, as it came.
-        let passed_on = (!self.broker.link().is_alone()).then(|| frame.clone());
+        let forwardable = (!self.broker.link().is_alone()).then(|| frame.clone());
         let mut request = request::decode(frame).map_err(|err| {
             self.activity.record_invalid_request(&err);
-            Fault::Protocol(err.to_string())
+            CloseReason::Protocol(err.to_string())
         })?;
-        if let Some(met) = self.meet(&request) {
-            return self.log_in_again(&request.header, met).await;
+        if let Some(met) = self.check_session(&request) {
+            return self.reauthenticate(&request.header, met).await;
         }
         let api_key = request.header.api_key;
         self.note_client_id(&mut request.header);
-        if let Body::ApiVersions(said) = &request.body {
-            self.software = Software::of(said);
-            count_software(&self.broker, &self.activity, said, &self.software_token);
+        if let Body::ApiVersions(body) = &request.body {
+            self.software = Software::of(body);
+            count_software(&self.broker, &self.activity, body, &self.software_token);
         }
         if !self.role.serves(api_key) {
-            return Err(Fault::Protocol(format!(
+            return Err(CloseReason::Protocol(format!(
                 "{api_key:?} is not served on a listener of controllers"
             )));
         }
@@ -507,17 +511,19 @@ impl Connection {
         if let Body::Codec(RequestKind::BrokerHeartbeat(beat)) = &request.body
             && ctx.access.has_cluster(Operation::CLUSTER_ACTION)
         {
-            self.heartbeats_of = Some((beat.broker_id.0, beat.broker_epoch));
+            self.heartbeat_sender = Some((beat.broker_id.0, beat.broker_epoch));
         }
         if api_key == ApiKey::ApiVersions {
             let client_id = self.client_id.as_deref().unwrap_or_default();
-            self.is_of_witness |= client_id.starts_with(witness::CLIENT_ID_PREFIX)
+            self.is_witness |= client_id.starts_with(witness::CLIENT_ID_PREFIX)
                 && ctx.access.has_cluster(Operation::CLUSTER_ACTION);
-        } else if self.is_of_witness {
-            return Err(Fault::Protocol(format!("a witness has sent {api_key:?}")));
+        } else if self.is_witness {
+            return Err(CloseReason::Protocol(format!(
+                "a witness has sent {api_key:?}"
+            )));
         }
         self.has_share_sessions |= api_key == ApiKey::ShareFetch;
-        let dispatched = match passed_on {
+        let dispatched = match forwardable {
             Some(frame) if forwarding::applies_to(&self.broker, &ctx, &request) => {
                 forwarding::forward(&self.broker, ctx, request, frame)
             }
@@ -538,10 +544,10 @@ impl Connection {
                 self.outbox.push_pending(meter, pending);
                 match meter.api_key {
                     ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::ShareFetch | ApiKey::SyncGroup => {
-                        self.answer_unless_gone().await?;
+                        self.drain_outbox_unless_closed().await?;
                     }
                     // What has begun to change something is not left halfway.
-                    _ => self.answer().await?,
+                    _ => self.drain_outbox().await?,
                 }
             }
             Dispatched::Later(pending) => {
@@ -552,7 +558,7 @@ impl Connection {
         Ok(())
     }
 
-    async fn answer(&mut self) -> Result<(), Fault> {
+    async fn drain_outbox(&mut self) -> Result<(), CloseReason> {
         while !self.outbox.is_empty() {
             let (meter, reply) = self.outbox.next().await;
             self.write(meter, reply).await?;
@@ -562,26 +568,26 @@ impl Connection {
 
     /// For what waits until something happens, which may be for as long as the client likes: it may go before, and a
     /// connection on which nothing moves may be as silent as any other.
-    async fn answer_unless_gone(&mut self) -> Result<(), Fault> {
+    async fn drain_outbox_unless_closed(&mut self) -> Result<(), CloseReason> {
         while !self.outbox.is_empty() {
             tokio::select! {
                 biased;
                 (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,
-                () = hung_up(self.stream.socket()) => return Err(Fault::Gone),
-                () = tokio::time::sleep(self.idle_max) => return Err(Fault::Idle),
+                () = hung_up(self.stream.socket()) => return Err(CloseReason::Gone),
+                () = tokio::time::sleep(self.idle_max) => return Err(CloseReason::Idle),
             }
         }
         Ok(())
     }
 
-    async fn write(&mut self, meter: Meter, reply: Reply) -> Result<(), Fault> {
+    async fn write(&mut self, meter: Meter, reply: Reply) -> Result<(), CloseReason> {
         let response_size = reply.size();
         let mut began = None;
         // A client that does not read its answers is as silent as one that does not ask.
         let mut begin = || (*began.insert(Instant::now()) + self.idle_max.min(NEVER)).into();
         let written = match reply {
             Reply::None => Ok(Ok(())),
-            Reply::Close(reason) => return Err(Fault::Protocol(reason)),
+            Reply::Close(reason) => return Err(CloseReason::Protocol(reason)),
             Reply::Charged(reply, throttling) => {
                 return Box::pin(self.write_charged(meter, *reply, throttling)).await;
             }
@@ -591,7 +597,7 @@ impl Connection {
                 tokio::time::timeout_at(begin(), files).await
             }
         };
-        written.map_err(|_| Fault::Idle)??;
+        written.map_err(|_| CloseReason::Idle)??;
         let ended = Instant::now();
         let sending = began.unwrap_or(ended)..ended;
         self.activity.count_response(response_size);
@@ -607,7 +613,7 @@ impl Connection {
             usage,
             throttle_time,
         }: Throttling,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), CloseReason> {
         // Before the answer is sent: the client waits from when it has the answer, and must not find the connection muted for
         // longer than it was told.
         let until = Instant::now().checked_add(throttle_time);
@@ -625,10 +631,10 @@ impl Connection {
 fn count_software(
     broker: &Broker,
     activity: &Activity,
-    said: &ApiVersionsRequest,
+    body: &ApiVersionsRequest,
     token: &OnceLock<SoftwareToken>,
 ) {
-    let (name, version) = (&said.client_software_name, &said.client_software_version);
+    let (name, version) = (&body.client_software_name, &body.client_software_version);
     if token.get().is_none()
         && let Some(new) = broker
             .metrics()
@@ -642,11 +648,11 @@ fn count_software(
 
 /// When to look again at a connection on which nothing has moved for so long since `active_at`: first for the buffer's
 /// sake, then for its own.
-fn next_ring(active_at: Instant, silent: Duration, idle_max: Duration) -> Instant {
-    let next = if silent < BUFFER_KEPT {
-        BUFFER_KEPT
+fn next_idle_check(active_at: Instant, idle_for: Duration, idle_max: Duration) -> Instant {
+    let next = if idle_for < BUFFER_TIMEOUT {
+        BUFFER_TIMEOUT
     } else {
-        silent.saturating_add(RING_MAX)
+        idle_for.saturating_add(IDLE_CHECK_MAX)
     };
     active_at + next.min(idle_max)
 }
@@ -657,7 +663,7 @@ async fn hung_up(socket: &TcpStream) {
     // lie there unread: clients send the next request while one waits.
     match socket.ready(Interest::PRIORITY).await {
         Ok(ready) if !ready.is_read_closed() => std::future::pending().await,
-        _ => tokio::time::sleep(HALF_CLOSED_MAX).await,
+        _ => tokio::time::sleep(HALF_CLOSED_TIMEOUT).await,
     }
 }
 
@@ -666,31 +672,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_is_looked_at_for_its_buffer_and_then_for_itself() {
+    fn the_buffer_timeout_is_checked_before_the_idle_timeout() {
         let now = Instant::now();
         let minute = Duration::from_secs(60);
-        let rings = [
-            (Duration::ZERO, minute, BUFFER_KEPT),
-            (BUFFER_KEPT, minute, minute),
-            (Duration::ZERO, BUFFER_KEPT / 2, BUFFER_KEPT / 2),
+        let checks = [
+            (Duration::ZERO, minute, BUFFER_TIMEOUT),
+            (BUFFER_TIMEOUT, minute, minute),
+            (Duration::ZERO, BUFFER_TIMEOUT / 2, BUFFER_TIMEOUT / 2),
         ];
-        for (silent, idle_max, after) in rings {
-            assert_eq!(next_ring(now, silent, idle_max), now + after);
+        for (idle_for, idle_max, after) in checks {
+            assert_eq!(next_idle_check(now, idle_for, idle_max), now + after);
         }
     }
 
     /// `connections.max.idle.ms=-1`: there is no such moment.
     #[test]
-    fn who_may_be_silent_for_ever_is_looked_at_once_in_a_long_while() {
+    fn a_connection_without_an_idle_timeout_is_checked_daily() {
         let now = Instant::now();
         assert_eq!(
-            next_ring(now, Duration::ZERO, Duration::MAX),
-            now + BUFFER_KEPT
+            next_idle_check(now, Duration::ZERO, Duration::MAX),
+            now + BUFFER_TIMEOUT
         );
         let day = Duration::from_secs(24 * 3600);
-        for silent in [BUFFER_KEPT, day, 365 * day] {
-            let next = next_ring(now, silent, Duration::MAX);
-            assert!(now + silent + day <= next, "{silent:?}");
+        for idle_for in [BUFFER_TIMEOUT, day, 365 * day] {
+            let next = next_idle_check(now, idle_for, Duration::MAX);
+            assert!(now + idle_for + day <= next, "{idle_for:?}");
         }
     }
 }

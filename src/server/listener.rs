@@ -233,12 +233,12 @@ impl Listener {
             let mut connection = Connection::new(server, guest, activity, role);
             // On the heap, because it is over soon and the task stays.
             if let Some(sasl) = sasl
-                && !Box::pin(connection.has_logged_in(sasl)).await
+                && !Box::pin(connection.authenticate(sasl)).await
             {
                 return;
             }
             match voters {
-                Some(voters) if connection.is_of_voter().await => {
+                Some(voters) if connection.is_voter().await => {
                     connection.serve_voter(&voters).await;
                 }
                 _ => connection.serve().await,

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_ready_answer_does_not_overtake_a_waiting_one() {
+    async fn a_ready_response_does_not_overtake_a_waiting_one() {
         let (send, receive) = tokio::sync::oneshot::channel();
         let mut outbox = Outbox::default();
         outbox.push_pending(

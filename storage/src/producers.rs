@@ -30,13 +30,13 @@ pub enum Origin {
     Client,
     /// A producer in a transaction, in which this log must have part.
     Transaction {
-        standing: Standing,
+        standing: VerificationGuard,
         /// The producer's epoch is another one in every transaction (KIP-890), so that what it writes first in
         /// one has sequence 0.
         bumps: bool,
     },
     /// A group coordinator that writes down what a producer commits in a transaction, without sequences.
-    Offsets { standing: Standing },
+    Offsets { standing: VerificationGuard },
     /// A transaction coordinator writing a marker. From transaction version 2 (KIP-890) on, each
     /// marker bumps the epoch, so a marker with the current epoch is from the past.
     Coordinator { transaction_version: i16 },
@@ -50,7 +50,7 @@ pub enum Origin {
 /// readers for good, for no marker will come. So the coordinator is asked first, and its answer is good for as long
 /// as no marker of the producer comes between.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum VerificationGuard {
     /// Nobody was asked.
     Unverified,
     /// It had begun here already.
@@ -59,6 +59,9 @@ pub enum Standing {
     /// been written here before it was asked.
     Verified { marker_count: u32 },
 }
+
+#[doc(hidden)]
+pub use self::VerificationGuard as Standing;
 
 /// A batch that was appended, as it is remembered to recognise its retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -212,7 +215,7 @@ pub struct Producers {
     announced: HashMap<i64, Announced>,
     /// Open transactions: first offset to producer id.
     ongoing: BTreeMap<i64, i64>,
-    /// How many markers of a producer were applied since this was loaded: see [`Standing`]. Nothing of it is kept.
+    /// How many markers of a producer were applied since this was loaded: see [`VerificationGuard`]. Nothing of it is kept.
     marker_counts: HashMap<i64, u32>,
 }
 
@@ -245,13 +248,18 @@ impl Producers {
 
     /// Has the producer's transaction begun here? If it has not, this holds if the transaction's coordinator says that
     /// this log is part of it.
-    pub fn standing(&self, producer_id: i64, epoch: i16) -> Standing {
+    pub fn verification_guard(&self, producer_id: i64, epoch: i16) -> VerificationGuard {
         match self.known.get(&producer_id) {
-            Some(known) if is_open(known, epoch) => Standing::Open,
-            _ => Standing::Verified {
+            Some(known) if is_open(known, epoch) => VerificationGuard::Open,
+            _ => VerificationGuard::Verified {
                 marker_count: self.marker_count(producer_id),
             },
         }
+    }
+
+    /// The released name of [`Self::verification_guard`].
+    pub fn standing(&self, producer_id: i64, epoch: i16) -> VerificationGuard {
+        self.verification_guard(producer_id, epoch)
     }
 
     /// Notes that a producer wants to write this batch in a transaction, before the transaction's coordinator is asked.
@@ -299,12 +307,17 @@ impl Producers {
     }
 
     /// Is what was known of the transaction still so?
-    fn holds(&self, standing: Standing, header: &Header, producer: &Producer) -> bool {
-        match standing {
-            Standing::Unverified => true,
+    fn is_guard_valid(
+        &self,
+        guard: VerificationGuard,
+        header: &Header,
+        producer: &Producer,
+    ) -> bool {
+        match guard {
+            VerificationGuard::Unverified => true,
             _ if is_open(producer, header.producer_epoch) => true,
-            Standing::Open => false,
-            Standing::Verified { marker_count } => {
+            VerificationGuard::Open => false,
+            VerificationGuard::Verified { marker_count } => {
                 marker_count == self.marker_count(header.producer_id)
             }
         }
@@ -328,15 +341,15 @@ impl Producers {
                 None => Ok(Verdict::Append),
             };
         }
-        let (standing, is_client) = match origin {
+        let (guard, is_client) = match origin {
             Origin::Transaction { standing, .. } => (standing, true),
             Origin::Offsets { standing } => (standing, false),
-            _ => (Standing::Unverified, true),
+            _ => (VerificationGuard::Unverified, true),
         };
         if is_client && let Some(duplicate) = duplicate(producer, header) {
             return Ok(Verdict::Duplicate(duplicate));
         }
-        if header.is_transactional() && !self.holds(standing, header, producer) {
+        if header.is_transactional() && !self.is_guard_valid(guard, header, producer) {
             return Err(Error::InvalidTxnState {
                 producer_id: header.producer_id,
             });
@@ -690,7 +703,7 @@ mod tests {
     /// As a client of the first generation, whose coordinator has just said that the partition is in the transaction.
     fn may_write(producers: &Producers, header: &Header) -> bool {
         let origin = Origin::Transaction {
-            standing: producers.standing(header.producer_id, header.producer_epoch),
+            standing: producers.verification_guard(header.producer_id, header.producer_epoch),
             bumps: false,
         };
         match producers.check(header, None, origin) {

@@ -19,7 +19,7 @@ use protocol::batch::{Batch, Builder};
 use replication::partition::marker::Marker;
 use storage::{
     error::Error as StorageError,
-    producers::{self, Producers, Standing, Verdict},
+    producers::{self, Producers, Verdict, VerificationGuard},
 };
 use uuid::Uuid;
 
@@ -195,8 +195,8 @@ struct Writing {
 
 enum Stage {
     Looks,
-    Verifies(Standing),
-    Appends(Standing),
+    Verifies(VerificationGuard),
+    Appends(VerificationGuard),
 }
 
 /// Markers on their way.
@@ -766,12 +766,14 @@ impl World<'_> {
         let log = &self.logs[writing.index];
         match writing.stage {
             Stage::Looks if self.is(Broken::NobodyIsVerified) => {
-                Ok(Some(Stage::Appends(Standing::Unverified)))
+                Ok(Some(Stage::Appends(VerificationGuard::Unverified)))
             }
-            Stage::Looks => Ok(Some(match log.standing(producer, client.bumps)? {
-                Standing::Open => Stage::Appends(Standing::Open),
-                standing => Stage::Verifies(standing),
-            })),
+            Stage::Looks => Ok(Some(
+                match log.verification_guard(producer, client.bumps)? {
+                    VerificationGuard::Open => Stage::Appends(VerificationGuard::Open),
+                    standing => Stage::Verifies(standing),
+                },
+            )),
             Stage::Verifies(looked) => {
                 match client.bumps {
                     true => {
@@ -796,8 +798,8 @@ impl World<'_> {
             }
             Stage::Appends(standing) => {
                 let standing = match standing {
-                    Standing::Verified { .. } if self.is(Broken::LooksTooLate) => {
-                        log.standing(producer, client.bumps)?
+                    VerificationGuard::Verified { .. } if self.is(Broken::LooksTooLate) => {
+                        log.verification_guard(producer, client.bumps)?
                     }
                     standing => standing,
                 };
@@ -944,12 +946,18 @@ fn partitions_of(index: usize) -> Partitions {
 }
 
 impl Log {
-    fn standing(&self, producer: Producer, bumps: bool) -> Result<Standing, ErrorCode> {
+    fn verification_guard(
+        &self,
+        producer: Producer,
+        bumps: bool,
+    ) -> Result<VerificationGuard, ErrorCode> {
         match self.producers.get(producer.id) {
             Some(known) if bumps && producer.epoch < known.epoch => {
                 Err(ErrorCode::InvalidProducerEpoch)
             }
-            _ => Ok(self.producers.standing(producer.id, producer.epoch)),
+            _ => Ok(self
+                .producers
+                .verification_guard(producer.id, producer.epoch)),
         }
     }
 
@@ -957,7 +965,7 @@ impl Log {
         &mut self,
         producer: Producer,
         bumps: bool,
-        standing: Standing,
+        standing: VerificationGuard,
         sequence: i32,
         label: Label,
     ) -> Result<(), ErrorCode> {

@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Instant};
 use super::{Error, Isolation, Leadership, Partition, Role, readers::Event};
 use crate::{
     controller::isr::Member,
-    replica::leader::{News, NotAReplica, Position},
+    replica::leader::{FollowerChanges, NotAReplica, Position},
     watermark::Waiter,
 };
 
@@ -22,9 +22,12 @@ pub struct InSyncWish {
     pub isr_before: Vec<i32>,
 }
 
+// The struct keeps its released name, which a log line prints.
+pub use self::InSyncWish as IsrProposal;
+
 impl Partition {
     /// A follower has fetched: what it has may move the high watermark. `leader_epoch` is the one in which it was
-    /// found that its log is like this one up to there. Returns whether there is a new [`Partition::in_sync_wish`].
+    /// found that its log is like this one up to there. Returns whether there is a new [`Partition::proposed_isr`].
     pub fn followed(
         &self,
         position: &Position,
@@ -41,7 +44,7 @@ impl Partition {
             Role::Leader(leader) => leader.fetched(position, log_end, high_watermark, now),
             Role::Alone | Role::Follower => Err(NotAReplica),
         };
-        let News {
+        let FollowerChanges {
             wants_in,
             has_deleted,
         } = followed.map_err(|NotAReplica| Error::NotAReplica {
@@ -56,7 +59,7 @@ impl Partition {
     }
 
     /// Looks for followers that lag for longer than `replica.lag.time.max.ms`. Returns whether there is a new
-    /// [`Partition::in_sync_wish`].
+    /// [`Partition::proposed_isr`].
     pub fn look_for_laggards(&self, lag_max_ms: i64, now: i64) -> bool {
         if self.leadership().replicas.len() <= 1 {
             return false;
@@ -65,9 +68,9 @@ impl Partition {
         let Role::Leader(leader) = &mut *role else {
             return false;
         };
-        let has_wish = leader.look_for_laggards(self.log_end.get(), lag_max_ms, now);
+        let has_proposal = leader.look_for_laggards(self.log_end.get(), lag_max_ms, now);
         self.advance(&role);
-        has_wish
+        has_proposal
     }
 
     /// A broker is fenced, stops or is gone: the high watermark does not wait for it to join the in-sync set.
@@ -131,16 +134,16 @@ impl Partition {
     }
 
     /// The in-sync set to ask the controller for, if it is to be another one.
-    pub fn in_sync_wish(&self) -> Option<InSyncWish> {
+    pub fn proposed_isr(&self) -> Option<IsrProposal> {
         let role = self.lock();
         let Role::Leader(leader) = &*role else {
             return None;
         };
         let leadership = self.leadership();
-        Some(InSyncWish {
+        Some(IsrProposal {
             leader_epoch: leadership.leader_epoch,
             partition_epoch: leadership.partition_epoch,
-            isr: leader.wish()?,
+            isr: leader.proposed_isr()?,
             isr_before: leadership.isr.clone(),
         })
     }
@@ -149,13 +152,19 @@ impl Partition {
     ///
     /// A smaller set counts when the metadata tells of it. By then this broker knows the `min.insync.replicas` that the
     /// controller went by. With an older value it could commit what a replica does not have that is eligible to lead.
-    pub fn wish_granted(&self, wish: &InSyncWish, partition_epoch: i32, isr: Vec<i32>, now: i64) {
+    pub fn accept_isr(
+        &self,
+        proposal: &IsrProposal,
+        partition_epoch: i32,
+        isr: Vec<i32>,
+        now: i64,
+    ) {
         let mut role = self.lock();
         let current = self.leadership();
         let Role::Leader(leader) = &mut *role else {
             return;
         };
-        if !wish.is_current(&current) || isr.len() < current.isr.len() {
+        if !proposal.is_current(&current) || isr.len() < current.isr.len() {
             return;
         }
         leader.assign(&current.replicas, &isr, now);
@@ -169,18 +178,33 @@ impl Partition {
     }
 
     /// The controller does not grant `wish`, and nothing it will say later changes that.
-    pub fn wish_refused(&self, wish: &InSyncWish) {
+    pub fn reject_isr(&self, proposal: &IsrProposal) {
         let mut role = self.lock();
         if let Role::Leader(leader) = &mut *role
-            && wish.is_current(&self.leadership())
+            && proposal.is_current(&self.leadership())
         {
             leader.refused();
         }
         self.advance(&role);
     }
+
+    /// The released name of [`Self::proposed_isr`].
+    pub fn in_sync_wish(&self) -> Option<IsrProposal> {
+        self.proposed_isr()
+    }
+
+    /// The released name of [`Self::accept_isr`].
+    pub fn wish_granted(&self, wish: &IsrProposal, partition_epoch: i32, isr: Vec<i32>, now: i64) {
+        self.accept_isr(wish, partition_epoch, isr, now);
+    }
+
+    /// The released name of [`Self::reject_isr`].
+    pub fn wish_refused(&self, wish: &IsrProposal) {
+        self.reject_isr(wish);
+    }
 }
 
-impl InSyncWish {
+impl IsrProposal {
     /// False if the metadata has said something else since the wish: that has ended it.
     fn is_current(&self, leadership: &Leadership) -> bool {
         (self.leader_epoch, self.partition_epoch)
@@ -201,7 +225,7 @@ mod tests {
     };
 
     #[tokio::test]
-    async fn clients_see_what_all_in_sync_replicas_have_and_producers_wait_for_it() {
+    async fn consumers_and_producers_wait_for_the_whole_isr() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
         partition.lead(with_follower(4, &[NODE, 2]), 0);
@@ -262,7 +286,7 @@ mod tests {
             partition.append_admitted(&mut partition.lock(), &batch, origin, false, None, 0);
         assert_eq!(leader_only.unwrap().end_offset, 2);
         assert_eq!(partition.high_watermark(), 1);
-        partition.wish_granted(&wished(5), 6, vec![NODE, 2], 0);
+        partition.accept_isr(&proposed(5), 6, vec![NODE, 2], 0);
         partition.followed(&has(2), 4, 0).unwrap();
         assert_eq!(partition.high_watermark(), 2);
     }
@@ -278,7 +302,7 @@ mod tests {
         };
         partition.lead(before, 0);
         partition.append_marker(&MARKER, 0).unwrap();
-        partition.wish_granted(&wished(4), 5, vec![NODE], 0);
+        partition.accept_isr(&proposed(4), 5, vec![NODE], 0);
         assert_eq!(partition.high_watermark(), 0);
         let granted = Leadership {
             partition_epoch: 5,
@@ -308,7 +332,7 @@ mod tests {
 
     /// The records are of this length and may be others by now.
     #[tokio::test]
-    async fn what_another_leader_may_have_cut_off_is_not_acknowledged() {
+    async fn records_that_another_leader_may_have_truncated_are_not_acknowledged() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
         partition.lead(with_follower(4, &[NODE, 2]), 0);
@@ -351,13 +375,13 @@ mod tests {
     }
 
     #[test]
-    fn a_wish_is_over_when_the_cluster_has_changed_the_partition() {
+    fn a_proposal_ends_when_the_metadata_changes_the_partition() {
         let dir = tempfile::tempdir().unwrap();
         let partition = partition(dir.path());
         partition.lead(with_follower(4, &[NODE]), 0);
         assert!(partition.followed(&has(0), 4, 0).unwrap());
-        let wish = partition.in_sync_wish().expect("the follower wants in");
-        assert_eq!((wish.partition_epoch, wish.isr.len()), (4, 2));
+        let proposal = partition.proposed_isr().expect("the follower wants in");
+        assert_eq!((proposal.partition_epoch, proposal.isr.len()), (4, 2));
         partition.lead(
             Leadership {
                 partition_epoch: 5,
@@ -365,13 +389,16 @@ mod tests {
             },
             0,
         );
-        assert_eq!(partition.in_sync_wish(), None);
+        assert_eq!(partition.proposed_isr(), None);
         // The answer comes late.
-        partition.wish_granted(&wish, 5, vec![NODE, 2], 0);
+        partition.accept_isr(&proposal, 5, vec![NODE, 2], 0);
         assert_eq!(partition.leadership().isr, [NODE]);
         assert!(partition.followed(&has(0), 4, 0).unwrap());
-        partition.wish_refused(&wish);
-        assert!(partition.in_sync_wish().is_some(), "it was another wish");
+        partition.reject_isr(&proposal);
+        assert!(
+            partition.proposed_isr().is_some(),
+            "it was another proposal"
+        );
         assert!(matches!(
             partition.followed(&has(0), 3, 0),
             Err(Error::FencedLeaderEpoch)
@@ -398,8 +425,8 @@ mod tests {
     }
 
     /// What was asked for while this was the partition's epoch.
-    fn wished(partition_epoch: i32) -> InSyncWish {
-        InSyncWish {
+    fn proposed(partition_epoch: i32) -> IsrProposal {
+        IsrProposal {
             leader_epoch: 4,
             partition_epoch,
             isr: Vec::new(),

@@ -14,8 +14,8 @@ impl Partition {
             let err = storage::error::Error::OffsetOutOfRange { offset, start, end };
             return Err(Error::Storage(err));
         }
-        let parted = epoch < last_fetched || end_of_epoch < offset;
-        Ok(parted.then_some((epoch, end_of_epoch)))
+        let has_diverged = epoch < last_fetched || end_of_epoch < offset;
+        Ok(has_diverged.then_some((epoch, end_of_epoch)))
     }
 
     /// Up to where a reader with this isolation may go.

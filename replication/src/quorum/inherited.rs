@@ -31,12 +31,12 @@ pub(crate) struct Inherited {
     /// The voters, as this log or the configuration names them.
     membership: Membership,
     /// `None` once there is a journal.
-    standing: Mutex<Option<Standing>>,
+    vote_state: Mutex<Option<VoteState>>,
     committed: Committed,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Standing {
+struct VoteState {
     /// This node votes in no epoch up to this one any more, and takes no log of an earlier one.
     term: u64,
     position: Position,
@@ -65,7 +65,7 @@ impl Inherited {
             cluster_id: image.cluster_id.clone(),
             log,
             membership,
-            standing: Mutex::new(Some(Standing { term, position })),
+            vote_state: Mutex::new(Some(VoteState { term, position })),
             committed,
         }
     }
@@ -76,7 +76,7 @@ impl Inherited {
     }
 
     /// The term and the end of the log. `None` once there is a journal.
-    pub(crate) fn standing(&self) -> Option<(u64, Position)> {
+    pub(crate) fn vote_state(&self) -> Option<(u64, Position)> {
         self.lock().map(|it| (it.term, it.position))
     }
 
@@ -87,8 +87,8 @@ impl Inherited {
         candidate: NodeId,
         position: Position,
     ) -> Result<bool, Error> {
-        let mut standing = self.lock();
-        let Some(own) = standing
+        let mut vote_state = self.lock();
+        let Some(own) = vote_state
             .as_mut()
             .filter(|it| it.term < term && it.position <= position)
             .filter(|_| covers(position, self.committed.position()))
@@ -101,9 +101,9 @@ impl Inherited {
 
     /// Begins `term` in the log, as its elected leader. Returns the whole log as a checkpoint.
     pub(super) fn lead(&self, term: u64) -> Result<Option<Offer>, Error> {
-        let mut standing = self.lock();
+        let mut vote_state = self.lock();
         let (Some(own), Ok(epoch)) = (
-            standing.as_mut().filter(|it| it.term == term),
+            vote_state.as_mut().filter(|it| it.term == term),
             i32::try_from(term),
         ) else {
             return Ok(None);
@@ -143,9 +143,9 @@ impl Inherited {
         leader: NodeId,
         checkpoint: &Checkpoint,
     ) -> Result<bool, Error> {
-        let mut standing = self.lock();
+        let mut vote_state = self.lock();
         let offered = position(checkpoint.epoch, checkpoint.end_offset);
-        let Some(own) = standing
+        let Some(own) = vote_state
             .as_mut()
             .filter(|it| it.term <= term && offered.epoch == term)
             .filter(|_| covers(offered, self.committed.position()))
@@ -171,8 +171,8 @@ impl Inherited {
         base: &Base,
         checkpoint: Option<&Checkpoint>,
     ) -> Result<Option<Opened>, Error> {
-        let mut standing = self.lock();
-        let Some(own) = standing.filter(|it| Some(it.position) == position_of(base)) else {
+        let mut vote_state = self.lock();
+        let Some(own) = vote_state.filter(|it| Some(it.position) == position_of(base)) else {
             return Ok(None);
         };
         if let Some(checkpoint) = checkpoint {
@@ -187,28 +187,28 @@ impl Inherited {
             base,
             &vote,
         )?;
-        *standing = None;
+        *vote_state = None;
         Ok(Some(journal))
     }
 
     /// Gives up the log for that of the other voters. One of them has a journal that ends with `last`, at `position`.
     pub(super) fn replace(&self, last: LogId, position: Position) -> Result<Option<Opened>, Error> {
-        let mut standing = self.lock();
-        let own = standing.take_if(|it| it.position <= position);
+        let mut vote_state = self.lock();
+        let own = vote_state.take_if(|it| it.position <= position);
         let start = Start::Return(last, self.membership.clone());
         own.map(|own| self.begin_empty(own, start)).transpose()
     }
 
     /// Gives up a log that has had no vote, because the leader is adding this node.
     pub(super) fn replace_as_learner(&self, committed: LogId) -> Result<Option<Opened>, Error> {
-        let mut standing = self.lock();
-        standing
+        let mut vote_state = self.lock();
+        vote_state
             .take()
             .map(|own| self.begin_empty(own, Start::Learner(committed)))
             .transpose()
     }
 
-    fn begin_empty(&self, own: Standing, start: Start) -> Result<Opened, Error> {
+    fn begin_empty(&self, own: VoteState, start: Start) -> Result<Opened, Error> {
         self.keep_copy()?;
         let vote = Some(Vote::new(own.term, self.node_id));
         // The journal first: without it, an empty log would look like a node that has promised nothing.
@@ -224,7 +224,7 @@ impl Inherited {
         Ok(journal)
     }
 
-    fn promise(&self, own: &mut Standing, term: u64, candidate: NodeId) -> Result<(), Error> {
+    fn promise(&self, own: &mut VoteState, term: u64, candidate: NodeId) -> Result<(), Error> {
         let state = QuorumState {
             epoch: term,
             voters: self.membership.voter_ids().collect(),
@@ -249,8 +249,10 @@ impl Inherited {
         owner(self.node_id, &self.cluster_id)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Standing>> {
-        self.standing.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Option<VoteState>> {
+        self.vote_state
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -77,7 +77,7 @@ pub(super) async fn run(
     // This node's own standing, and when another candidate has last changed it.
     let (mut known, mut followed_at) = (None, None::<Instant>);
     loop {
-        let (term, position) = step(&inherited, |it| it.standing().ok_or(Error::Stopped)).await?;
+        let (term, position) = step(&inherited, |it| it.vote_state().ok_or(Error::Stopped)).await?;
         if known
             .replace((term, position))
             .is_some_and(|it| it != (term, position))

@@ -55,7 +55,7 @@ pub(crate) use self::message::MemberLog;
 use self::{
     credentials::Credentials,
     lanes::Lane,
-    message::{Letter, Request, Standing},
+    message::{Letter, Request, VoterStatus},
     reception::Reception,
 };
 pub(crate) use self::{
@@ -171,7 +171,7 @@ enum Place {
     /// It has no log, and no vote.
     Observer,
     /// It was the only voter, and waits for the others.
-    Alone(Standing),
+    Alone(VoterStatus),
     Waiting(Waiting),
     Member(Member),
     Left,

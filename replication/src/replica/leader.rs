@@ -39,12 +39,15 @@ pub struct Position {
 
 /// What a follower's fetch has changed, besides the high watermark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct News {
+pub struct FollowerChanges {
     /// It wants into the in-sync set: there is a wish to send.
     pub wants_in: bool,
     /// Its log begins later than before.
     pub has_deleted: bool,
 }
+
+#[doc(hidden)]
+pub use self::FollowerChanges as News;
 
 /// The broker that fetches is none of the partition's replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,7 +65,7 @@ pub struct Leader {
 struct Follower {
     id: i32,
     broker_epoch: i64,
-    standing: Standing,
+    state: IsrState,
     /// `None` until it has fetched from this leader.
     end_offset: Option<i64>,
     /// Where its log begins; -1 if that is not known.
@@ -74,7 +77,7 @@ struct Follower {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum IsrState {
     /// In the set that the controller knows.
     InSync,
     /// In that set, and the leader wants it out.
@@ -119,13 +122,13 @@ impl Leader {
                 Some(at) => known.swap_remove(at),
                 None => Follower::new(id),
             };
-            let was_in_sync = matches!(follower.standing, Standing::InSync | Standing::Leaving);
-            follower.standing = match (isr.contains(&id), follower.standing) {
-                (true, _) => Standing::InSync,
-                (false, Standing::Close) => Standing::Close,
-                (false, _) => Standing::Out,
+            let was_in_sync = matches!(follower.state, IsrState::InSync | IsrState::Leaving);
+            follower.state = match (isr.contains(&id), follower.state) {
+                (true, _) => IsrState::InSync,
+                (false, IsrState::Close) => IsrState::Close,
+                (false, _) => IsrState::Out,
             };
-            if follower.standing == Standing::InSync && !was_in_sync {
+            if follower.state == IsrState::InSync && !was_in_sync {
                 follower.caught_up_at = Some(now);
             }
             follower
@@ -140,16 +143,16 @@ impl Leader {
         log_end: i64,
         high_watermark: i64,
         now: i64,
-    ) -> Result<News, NotAReplica> {
+    ) -> Result<FollowerChanges, NotAReplica> {
         let mut followers = self.followers.iter();
         let at = followers.position(|follower| follower.id == position.broker_id);
         let at = at.ok_or(NotAReplica)?;
         let known = &mut self.followers[at];
         // The process is another one, and may not have what its former self was to join for (KIP-903).
-        if known.broker_epoch != position.broker_epoch && known.standing == Standing::Joining {
-            known.standing = Standing::Out;
+        if known.broker_epoch != position.broker_epoch && known.state == IsrState::Joining {
+            known.state = IsrState::Out;
         }
-        let is_waiting = self.has_wish();
+        let is_proposing = self.has_proposal();
         let follower = &mut self.followers[at];
         let end_offset = position.end_offset;
         let caught_up_at = match follower.fetched {
@@ -163,21 +166,21 @@ impl Leader {
         follower.broker_epoch = position.broker_epoch;
         let has_deleted = follower.start_offset < position.start_offset;
         follower.start_offset = position.start_offset;
-        if !matches!(follower.standing, Standing::Out | Standing::Close) {
-            return Ok(News {
+        if !matches!(follower.state, IsrState::Out | IsrState::Close) {
+            return Ok(FollowerChanges {
                 wants_in: false,
                 has_deleted,
             });
         }
         let has_all = high_watermark.max(self.epoch_start) <= end_offset;
-        follower.standing = match () {
-            () if !position.may_join => Standing::Out,
-            () if has_all && !is_waiting => Standing::Joining,
-            () if has_all || caught_up_at.is_some() => Standing::Close,
-            () => Standing::Out,
+        follower.state = match () {
+            () if !position.may_join => IsrState::Out,
+            () if has_all && !is_proposing => IsrState::Joining,
+            () if has_all || caught_up_at.is_some() => IsrState::Close,
+            () => IsrState::Out,
         };
-        Ok(News {
-            wants_in: follower.standing == Standing::Joining,
+        Ok(FollowerChanges {
+            wants_in: follower.state == IsrState::Joining,
             has_deleted,
         })
     }
@@ -194,19 +197,19 @@ impl Leader {
     /// Looks for followers that have not had everything for longer than `lag_max_ms`. Returns whether there is a new
     /// wish.
     pub fn look_for_laggards(&mut self, log_end: i64, lag_max_ms: i64, now: i64) -> bool {
-        let is_waiting = self.has_wish();
+        let is_proposing = self.has_proposal();
         let mut found = false;
         for follower in &mut self.followers {
             let lags = follower.end_offset != Some(log_end)
                 && follower
                     .caught_up_at
                     .is_none_or(|at| lag_max_ms < now.saturating_sub(at));
-            match follower.standing {
-                Standing::InSync if lags && !is_waiting => {
-                    follower.standing = Standing::Leaving;
+            match follower.state {
+                IsrState::InSync if lags && !is_proposing => {
+                    follower.state = IsrState::Leaving;
                     found = true;
                 }
-                Standing::Close if lags => follower.standing = Standing::Out,
+                IsrState::Close if lags => follower.state = IsrState::Out,
                 _ => (),
             }
         }
@@ -217,13 +220,13 @@ impl Leader {
     /// because a kill has taken no record from it, it lags until it fetches again. It may need minutes to open its logs.
     pub fn lose(&mut self, broker_id: i32) {
         for follower in self.followers.iter_mut().filter(|it| it.id == broker_id) {
-            match follower.standing {
-                Standing::Close => follower.standing = Standing::Out,
-                Standing::InSync => {
+            match follower.state {
+                IsrState::Close => follower.state = IsrState::Out,
+                IsrState::InSync => {
                     (follower.end_offset, follower.fetched) = (None, None);
                     follower.caught_up_at = None;
                 }
-                Standing::Leaving | Standing::Out | Standing::Joining => (),
+                IsrState::Leaving | IsrState::Out | IsrState::Joining => (),
             }
         }
     }
@@ -231,7 +234,7 @@ impl Leader {
     /// Up to where all replicas that count have the log; `None` if one has not fetched yet.
     pub fn committed(&self, log_end: i64) -> Option<i64> {
         let counting = self.followers.iter();
-        let mut counting = counting.filter(|follower| follower.standing != Standing::Out);
+        let mut counting = counting.filter(|follower| follower.state != IsrState::Out);
         counting.try_fold(log_end, |lowest, follower| {
             Some(lowest.min(follower.end_offset?))
         })
@@ -270,42 +273,47 @@ impl Leader {
     /// How many are in sync, with those that the leader wants in.
     pub fn in_sync_max(&self) -> usize {
         let members = self.followers.iter();
-        let counts = |it: &&Follower| !matches!(it.standing, Standing::Out | Standing::Close);
+        let counts = |it: &&Follower| !matches!(it.state, IsrState::Out | IsrState::Close);
         1 + members.filter(counts).count()
     }
 
     /// The in-sync set that the leader wants, if it wants another one.
-    pub fn wish(&self) -> Option<Vec<Member>> {
-        self.has_wish().then(|| {
+    pub fn proposed_isr(&self) -> Option<Vec<Member>> {
+        self.has_proposal().then(|| {
             let own = Member {
                 broker_id: self.node_id,
                 broker_epoch: -1,
             };
-            let wanted = self.followers.iter();
-            let wanted =
-                wanted.filter(|it| matches!(it.standing, Standing::InSync | Standing::Joining));
-            let wanted = wanted.map(|follower| Member {
+            let members = self.followers.iter();
+            let members =
+                members.filter(|it| matches!(it.state, IsrState::InSync | IsrState::Joining));
+            let members = members.map(|follower| Member {
                 broker_id: follower.id,
                 broker_epoch: follower.broker_epoch,
             });
-            std::iter::once(own).chain(wanted).collect()
+            std::iter::once(own).chain(members).collect()
         })
+    }
+
+    /// The released name of [`Self::proposed_isr`].
+    pub fn wish(&self) -> Option<Vec<Member>> {
+        self.proposed_isr()
     }
 
     /// The controller has refused the wish for good. What is still true is wished for again.
     pub fn refused(&mut self) {
         for follower in &mut self.followers {
-            follower.standing = match follower.standing {
-                Standing::Joining => Standing::Out,
-                Standing::Leaving => Standing::InSync,
+            follower.state = match follower.state {
+                IsrState::Joining => IsrState::Out,
+                IsrState::Leaving => IsrState::InSync,
                 other => other,
             };
         }
     }
 
-    fn has_wish(&self) -> bool {
-        let mut standings = self.followers.iter().map(|follower| follower.standing);
-        standings.any(|it| matches!(it, Standing::Joining | Standing::Leaving))
+    fn has_proposal(&self) -> bool {
+        let mut states = self.followers.iter().map(|follower| follower.state);
+        states.any(|it| matches!(it, IsrState::Joining | IsrState::Leaving))
     }
 }
 
@@ -314,7 +322,7 @@ impl Follower {
         Self {
             id,
             broker_epoch: -1,
-            standing: Standing::Out,
+            state: IsrState::Out,
             end_offset: None,
             start_offset: -1,
             caught_up_at: None,
@@ -328,7 +336,7 @@ impl fmt::Display for Leader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, follower) in self.followers.iter().enumerate() {
             let separator = if at == 0 { "" } else { ", " };
-            write!(f, "{separator}{} {:?}", follower.id, follower.standing)?;
+            write!(f, "{separator}{} {:?}", follower.id, follower.state)?;
             match follower.end_offset {
                 Some(end_offset) => write!(f, " {end_offset}")?,
                 None => f.write_str(" -")?,
@@ -442,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_fenced_does_not_join_and_who_is_no_replica_is_not_known() {
+    fn a_fenced_follower_does_not_join_and_another_broker_is_no_replica() {
         check(
             "lead 1,2 isr=1   = 0: 2 Out -
              fenced fetch 2 0 = 0: 2 Out 0
@@ -455,7 +463,7 @@ mod tests {
 
     /// Its log may have been lost with its former self, which had everything.
     #[test]
-    fn who_was_restarted_joins_by_what_it_has_now() {
+    fn a_restarted_follower_joins_by_its_current_log() {
         check(
             "lead 1,2 isr=1        = 0: 2 Out -
              append 5              = 5: 2 Out -
@@ -467,7 +475,7 @@ mod tests {
 
     /// What came before the leader's epoch may not be on all replicas, however low the watermark is.
     #[test]
-    fn nobody_joins_before_it_has_what_the_epoch_began_with() {
+    fn no_follower_joins_before_it_has_reached_the_start_of_the_epoch() {
         check(
             "append 5        = 0:
              lead 1,2,3 isr=1,3 = 0: 2 Out -, 3 InSync -
@@ -477,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn one_wish_is_under_way_at_a_time() {
+    fn one_proposal_is_in_flight_at_a_time() {
         check(
             "lead 1,2,3 isr=1 = 0: 2 Out -, 3 Out -
              fetch 2 0        = 0: 2 Joining 0, 3 Out - wants 1,2
@@ -538,10 +546,13 @@ mod tests {
                         start_offset: 0,
                         may_join: words[0] != "fenced",
                     };
-                    let had_wish = leader.wish().is_some();
+                    let had_proposal = leader.proposed_isr().is_some();
                     match leader.fetched(&position, log_end, watermark, now) {
-                        Ok(news) => {
-                            assert_eq!(news.wants_in, !had_wish && leader.wish().is_some());
+                        Ok(changes) => {
+                            assert_eq!(
+                                changes.wants_in,
+                                !had_proposal && leader.proposed_isr().is_some()
+                            );
                         }
                         Err(NotAReplica) => is_known = false,
                     }
@@ -557,12 +568,12 @@ mod tests {
             if !replicas.is_empty() {
                 watermark = watermark.max(leader.committed(log_end).unwrap_or(0));
             }
-            let wish = leader.wish().map(|wish| {
-                let ids: Vec<String> = wish.iter().map(|it| it.broker_id.to_string()).collect();
+            let isr = leader.proposed_isr().map(|isr| {
+                let ids: Vec<String> = isr.iter().map(|it| it.broker_id.to_string()).collect();
                 format!(" wants {}", ids.join(","))
             });
             let got = match is_known {
-                true => format!("{watermark}: {leader}{}", wish.unwrap_or_default()),
+                true => format!("{watermark}: {leader}{}", isr.unwrap_or_default()),
                 false => "no replica".to_owned(),
             };
             assert_eq!(got.trim(), want.trim(), "after `{}`", event.trim());

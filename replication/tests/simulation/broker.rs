@@ -33,7 +33,7 @@ use sordini_replication::{
     },
     error::Reason,
     lease::Lease,
-    partition::{self, Appended, Config, Error, Isolation, Partition, leading::InSyncWish},
+    partition::{self, Appended, Config, Error, Isolation, Partition, leading::IsrProposal},
     partitions::Partitions,
     replica::{
         answer,
@@ -145,7 +145,7 @@ pub(crate) struct Broker {
     runtime: Runtime,
 }
 
-type Wishes = Vec<(Arc<Partition>, InSyncWish)>;
+type Wishes = Vec<(Arc<Partition>, IsrProposal)>;
 
 /// A request without an answer, and when it was sent.
 #[derive(Clone, Copy)]
@@ -405,9 +405,9 @@ impl Machine {
         }
         let heartbeat = broker.heartbeat.take_if(|it| it.0 == id);
         match answer {
-            Answer::Heard(standing) => {
-                broker.may_stop |= standing.is_none_or(|it| it.should_shut_down);
-                match (heartbeat, standing.and_then(|it| it.grant)) {
+            Answer::Heard(status) => {
+                broker.may_stop |= status.is_none_or(|it| it.should_shut_down);
+                match (heartbeat, status.and_then(|it| it.grant)) {
                     (Some(Pending(_, sent)), Some(grant)) => {
                         broker
                             .lease
@@ -686,11 +686,11 @@ impl Broker {
             let (offset, start) = (position.offset, position.log_start_offset);
             let mut read = partition.read(offset, size_max, true, AS_FOLLOWER, wall)?;
             let position = follower.position(offset + more, start);
-            let has_wish = partition.followed(&position, read.leader_epoch, wall)?;
+            let has_proposal = partition.followed(&position, read.leader_epoch, wall)?;
             read.high_watermark = partition.high_watermark();
-            Ok((read, None, has_wish))
+            Ok((read, None, has_proposal))
         };
-        let (read, parted, has_wish) = match read() {
+        let (read, parted, has_proposal) = match read() {
             Ok(read) => read,
             Err(Error::Storage(StorageError::OffsetOutOfRange { .. })) => {
                 return refused(ErrorCode::OffsetOutOfRange);
@@ -698,7 +698,7 @@ impl Broker {
             Err(Error::FencedLeaderEpoch) => return refused(ErrorCode::FencedLeaderEpoch),
             Err(_) => return refused(ErrorCode::NotLeaderOrFollower),
         };
-        if has_wish {
+        if has_proposal {
             self.wanting.insert(index);
         }
         let records = read.slice.map(|slice| slice.read());
@@ -745,7 +745,7 @@ impl Broker {
         let wishes: Wishes = wanting
             .filter_map(|index| {
                 let partition = self.partitions.partition(TOPIC, index).ok()?;
-                let wish = partition.in_sync_wish()?;
+                let wish = partition.proposed_isr()?;
                 Some((partition, wish))
             })
             .collect();
@@ -778,10 +778,10 @@ impl Broker {
         for ((partition, wish), answer) in wishes.into_iter().zip(answers) {
             match answer.map_err(|refusal| refusal.reason) {
                 Ok(granted) if granted.leader_epoch == wish.leader_epoch => {
-                    partition.wish_granted(&wish, granted.partition_epoch, granted.isr, wall);
+                    partition.accept_isr(&wish, granted.partition_epoch, granted.isr, wall);
                 }
                 Ok(_) => (),
-                Err(Reason::IneligibleReplica) => partition.wish_refused(&wish),
+                Err(Reason::IneligibleReplica) => partition.reject_isr(&wish),
                 Err(Reason::InvalidRequest) => panic!("the controller calls {wish:?} invalid"),
                 Err(Reason::NotController) => {
                     self.wanting.insert(partition.name().index);

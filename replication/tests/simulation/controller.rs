@@ -74,7 +74,7 @@ pub(crate) enum Probe {
 
 /// What a broker is told about itself.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Standing {
+pub(crate) struct BrokerStatus {
     pub(crate) should_shut_down: bool,
     /// `None` while the broker is fenced.
     pub(crate) grant: Option<Grant>,
@@ -244,7 +244,7 @@ impl Controller {
         epoch: i64,
         attached: Attachments,
         now: i64,
-    ) -> Option<Standing> {
+    ) -> Option<BrokerStatus> {
         let id = heartbeat.broker_id;
         self.decide(|scene| directories::assign(scene, id, epoch, &attached.places))
             .ok()?;
@@ -285,7 +285,7 @@ impl Controller {
             offset: self.image().offset,
             age_ms: 0,
         };
-        Some(Standing {
+        Some(BrokerStatus {
             should_shut_down: step == Step::Stop,
             grant: Some(grant).filter(|_| !image.brokers[&id].fenced),
         })

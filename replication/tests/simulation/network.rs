@@ -18,7 +18,7 @@ use sordini_replication::{
     replica::follower::Wanted,
 };
 
-use crate::controller::Standing;
+use crate::controller::BrokerStatus;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Peer {
@@ -68,7 +68,7 @@ pub(crate) enum Answer {
     /// `None` while the session of an earlier process is alive.
     Registered(Option<i64>),
     /// `None` if the controller does not know the process.
-    Heard(Option<Standing>),
+    Heard(Option<BrokerStatus>),
     Altered(Result<Vec<Result<Granted, Refusal>>, Refusal>),
     Fetched(Vec<PartitionData>),
     /// Where the log begins and ends; `None` if the broker does not lead.

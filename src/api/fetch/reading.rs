@@ -189,7 +189,7 @@ impl PartitionRead {
         match partition.followed(&position, read.leader_epoch, now) {
             Ok(has_proposal) => {
                 if has_proposal {
-                    broker.isr_updates().wanted_by(partition);
+                    broker.isr_updates().enqueue(partition);
                 }
                 self.is_position_recorded = true;
                 read.high_watermark = partition.high_watermark();

@@ -35,7 +35,7 @@ use replication::{
     cluster::ClusterImage,
     partition::{Appended, Partition, marker::Marker},
 };
-use storage::producers::{self, Standing};
+use storage::producers::{self, VerificationGuard};
 use tokio::sync::{Notify, oneshot};
 use tracing::{error, warn};
 use uuid::Uuid;
@@ -191,7 +191,7 @@ impl<M: Machine> Runtime<M> {
         index: i32,
         request: M::Request,
     ) -> Outcome<M> {
-        self.call_in_transaction(index, request, Standing::Unverified)
+        self.call_in_transaction(index, request, VerificationGuard::Unverified)
             .await
     }
 
@@ -201,7 +201,7 @@ impl<M: Machine> Runtime<M> {
         self: &Arc<Self>,
         index: i32,
         request: M::Request,
-        standing: Standing,
+        standing: VerificationGuard,
     ) -> Outcome<M> {
         let shard = self.shards.load().get(&index).cloned();
         let shard = shard.ok_or(ErrorCode::NotCoordinator)?;
@@ -414,7 +414,7 @@ impl<M: Machine> Runtime<M> {
         self: &Arc<Self>,
         shard: &Arc<Shard<M>>,
         request: M::Request,
-        standing: Standing,
+        standing: VerificationGuard,
     ) -> Result<oneshot::Receiver<Given<M>>, ErrorCode> {
         self.turn(shard, |active| {
             let (sender, receiver) = oneshot::channel();
@@ -430,7 +430,7 @@ impl<M: Machine> Runtime<M> {
 
     /// Appends and replays the records, sends the responses, and starts the tasks.
     fn carry_out(self: &Arc<Self>, shard: &Shard<M>, active: &mut Active<M>, effects: Effects<M>) {
-        self.carry_out_in(shard, active, effects, Standing::Unverified);
+        self.carry_out_in(shard, active, effects, VerificationGuard::Unverified);
     }
 
     fn carry_out_in(
@@ -438,7 +438,7 @@ impl<M: Machine> Runtime<M> {
         shard: &Shard<M>,
         active: &mut Active<M>,
         effects: Effects<M>,
-        standing: Standing,
+        standing: VerificationGuard,
     ) {
         let Effects {
             append,
@@ -491,7 +491,7 @@ impl<M: Machine> Runtime<M> {
         shard: &Shard<M>,
         records: &[M::Record],
         producer: Option<Producer>,
-        standing: Standing,
+        standing: VerificationGuard,
     ) -> Result<Appended, ErrorCode> {
         let now = clock::now();
         let partition = &shard.partition;

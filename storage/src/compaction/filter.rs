@@ -18,7 +18,7 @@ pub(crate) struct Verdict {
 
 /// How a record stands to the others of its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum Recency {
     /// There is a newer one.
     Outdated,
     /// No newer one is known, of all that were looked at.
@@ -59,7 +59,7 @@ pub(crate) fn filter(
     verdict: Verdict,
     time: Time,
     decompressed_max: usize,
-    standing: impl Fn(&View<'_>) -> Standing,
+    recency: impl Fn(&View<'_>) -> Recency,
     counts: &mut Counts,
 ) -> Result<Left, BatchError> {
     let header = batch.header();
@@ -83,14 +83,14 @@ pub(crate) fn filter(
         let record = record?;
         counts.read += 1;
         if !header.is_control() {
-            let goes = match standing(&record) {
-                Standing::Undecided => false,
+            let goes = match recency(&record) {
+                Recency::Undecided => false,
                 _ if record.key.is_none() => {
                     counts.keyless += 1;
                     true
                 }
-                Standing::Outdated => true,
-                Standing::Newest => record.value.is_none() && past_horizon,
+                Recency::Outdated => true,
+                Recency::Newest => record.value.is_none() && past_horizon,
             };
             if goes {
                 continue;

@@ -16,7 +16,7 @@ use super::Log;
 use crate::{
     compaction::{
         Compacted, Dirty, Flow, Pace, Settings,
-        filter::{self, Counts, Left, Standing, Time, Verdict},
+        filter::{self, Counts, Left, Recency, Time, Verdict},
         offsets::{Newest, OffsetMap, Tag},
         plan::{self, Bounds, Facts, Portion, Room},
         source::Source,
@@ -463,13 +463,13 @@ impl Run<'_> {
                         || header.next_offset() == self.dirty.end,
                 };
                 let mut counts = Counts::default();
-                let standing = |record: &View<'_>| self.standing(record);
+                let recency = |record: &View<'_>| self.recency(record);
                 let left = filter::filter(
                     &batch,
                     verdict,
                     self.time,
                     self.settings.decompressed_max,
-                    standing,
+                    recency,
                     &mut counts,
                 );
                 let left =
@@ -501,9 +501,9 @@ impl Run<'_> {
         Ok(Ok(()))
     }
 
-    fn standing(&self, record: &View<'_>) -> Standing {
+    fn recency(&self, record: &View<'_>) -> Recency {
         if record.offset >= self.keys_end {
-            return Standing::Undecided;
+            return Recency::Undecided;
         }
         let is_outdated = match (record.key, &self.newest) {
             (None, _) => false,
@@ -516,9 +516,9 @@ impl Run<'_> {
             }
         };
         if is_outdated {
-            Standing::Outdated
+            Recency::Outdated
         } else {
-            Standing::Newest
+            Recency::Newest
         }
     }
 

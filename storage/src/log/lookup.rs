@@ -12,7 +12,7 @@ impl Log {
     /// The first record at or after the start offset with this time or a later one.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampOffset>, Error> {
         self.place.volume.check()?;
-        self.unless_gone(|| {
+        self.retry_if_gone(|| {
             let (start_offset, segments) = self.snapshot_of_segments();
             for (segment, size) in segments {
                 // Not every segment that is new enough has one: it may lie below the start offset.
@@ -29,7 +29,7 @@ impl Log {
     /// The first record that has the largest timestamp of all.
     pub fn offset_of_max_timestamp(&self) -> Result<Option<TimestampOffset>, Error> {
         self.place.volume.check()?;
-        self.unless_gone(|| {
+        self.retry_if_gone(|| {
             let (_, segments) = self.snapshot_of_segments();
             let mut newest: Option<(i64, Arc<Segment>, u64)> = None;
             for (segment, size) in segments {

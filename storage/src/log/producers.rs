@@ -13,7 +13,7 @@ use crate::{
     disk::{Mode, write_all},
     error::Error,
     files::{DELETED, file_name},
-    producers::{Ongoing, Producer, Producers, Standing},
+    producers::{Ongoing, Producer, Producers, VerificationGuard},
     recovery::{self, SNAPSHOT},
     segment::Segment,
 };
@@ -55,13 +55,13 @@ impl Log {
 
     /// Has the producer's transaction begun here? Fails if the producer has had a later epoch here and `bumps`: then its
     /// transaction is over, whatever its coordinator says.
-    pub fn standing(
+    pub fn verification_guard(
         &self,
         producer_id: i64,
         epoch: i16,
         bumps: bool,
         now: i64,
-    ) -> Result<Standing, Error> {
+    ) -> Result<VerificationGuard, Error> {
         let mut writer = self.writer()?;
         let producers = self.producers_of(&mut writer, now)?;
         match producers.get(producer_id) {
@@ -70,19 +70,36 @@ impl Log {
                 found: epoch,
                 current: known.epoch,
             }),
-            _ => Ok(producers.standing(producer_id, epoch)),
+            _ => Ok(producers.verification_guard(producer_id, epoch)),
         }
     }
 
-    /// As [`Self::standing`], of the producer of a batch that is to be appended if its transaction's coordinator allows it.
+    /// The released name of [`Self::verification_guard`].
+    pub fn standing(
+        &self,
+        producer_id: i64,
+        epoch: i16,
+        bumps: bool,
+        now: i64,
+    ) -> Result<VerificationGuard, Error> {
+        self.verification_guard(producer_id, epoch, bumps, now)
+    }
+
+    /// As [`Self::verification_guard`], of the producer of a batch that is to be appended if its transaction's coordinator allows it.
     /// No later batch of an unknown producer is appended before this one.
-    pub fn announce(&self, header: &Header, bumps: bool, now: i64) -> Result<Standing, Error> {
-        let standing = self.standing(header.producer_id, header.producer_epoch, bumps, now)?;
-        if !bumps && standing != Standing::Open {
+    pub fn announce(
+        &self,
+        header: &Header,
+        bumps: bool,
+        now: i64,
+    ) -> Result<VerificationGuard, Error> {
+        let guard =
+            self.verification_guard(header.producer_id, header.producer_epoch, bumps, now)?;
+        if !bumps && guard != VerificationGuard::Open {
             let mut writer = self.writer()?;
             self.producers_of(&mut writer, now)?.announce(header, now);
         }
-        Ok(standing)
+        Ok(guard)
     }
 
     /// Where the oldest transaction begins that is open, or whose end is not below the high
@@ -120,7 +137,7 @@ impl Log {
     pub fn aborted(&self, from: i64, to: i64, now: i64) -> Result<Vec<Aborted>, Error> {
         // Loading completes what a crash may have lost of the index.
         self.load_producers(now)?;
-        self.unless_gone(|| self.aborted_once(from, to))
+        self.retry_if_gone(|| self.aborted_once(from, to))
     }
 
     fn aborted_once(&self, from: i64, to: i64) -> Result<Vec<Aborted>, Error> {

@@ -34,7 +34,7 @@ impl Log {
         end: i64,
     ) -> Result<Slice, Error> {
         self.place.volume.check()?;
-        self.unless_gone(|| self.read_once(offset, max_bytes, min_one, end))
+        self.retry_if_gone(|| self.read_once(offset, max_bytes, min_one, end))
     }
 
     /// Fails as a read at `offset` would: if the offset is outside of the log, or the directory is offline. It looks at no segment.
@@ -61,7 +61,7 @@ impl Log {
         self.place.volume.check()?;
         // Loading completes what a crash may have lost of the index.
         self.load_producers(now)?;
-        self.unless_gone(|| {
+        self.retry_if_gone(|| {
             let slice = self.read_once(offset, max_bytes, min_one, end)?;
             if slice.is_empty() {
                 return Ok((slice, Vec::new()));
@@ -77,7 +77,7 @@ impl Log {
 
     /// Where the next batch begins after `offset`, or the log's end. A reader that has found damage at `offset` can go on there.
     pub fn next_batch(&self, offset: i64) -> Result<i64, Error> {
-        self.unless_gone(|| {
+        self.retry_if_gone(|| {
             let plan = self.plan(offset, offset, i64::MAX)?;
             let next = plan.segment.next_batch(offset, plan.size)?;
             Ok(next.or(plan.next_base).unwrap_or_else(|| self.end_offset()))
@@ -122,26 +122,29 @@ impl Log {
 
     /// Looks again if a segment that was found has been removed before it could be looked into: another is in
     /// its place, or the start offset has passed it.
-    pub(super) fn unless_gone<T>(&self, look: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
+    pub(super) fn retry_if_gone<T>(
+        &self,
+        attempt: impl Fn() -> Result<T, Error>,
+    ) -> Result<T, Error> {
         // Each time a compaction or retention has been quicker.
         const TRIES: usize = 16;
         for _ in 1..TRIES {
-            match look() {
+            match attempt() {
                 Err(Error::Gone { .. }) if !self.place.is_abandoned() => (),
                 done => return done,
             }
         }
-        look()
+        attempt()
     }
 
-    fn plan(&self, from: i64, asked: i64, end: i64) -> Result<Plan, Error> {
+    fn plan(&self, from: i64, requested: i64, end: i64) -> Result<Plan, Error> {
         let view = self.view();
         let (start_offset, end_offset) = (view.start_offset, view.end_offset);
-        if asked < start_offset || asked > end_offset {
-            return Err(view.out_of_range(asked));
+        if requested < start_offset || requested > end_offset {
+            return Err(view.out_of_range(requested));
         }
         let Some((_, segment)) = view.segments.range(..=from).next_back() else {
-            let (offset, local_start) = (asked, view.first_base_offset());
+            let (offset, local_start) = (requested, view.first_base_offset());
             return Err(Error::NotLocal {
                 offset,
                 local_start,
@@ -240,7 +243,7 @@ impl Plan {
         };
         slice.position = first.position;
         let readable = usize::try_from(end.saturating_sub(first.position)).unwrap_or(usize::MAX);
-        let goes_on = self.next_base.is_some_and(|next| next < end_offset);
+        let has_next_segment = self.next_base.is_some_and(|next| next < end_offset);
         slice.size = if readable == 0 {
             0
         } else if readable <= max_bytes {
@@ -262,7 +265,7 @@ impl Plan {
         } else {
             0
         };
-        slice.has_more = goes_on || slice.size < readable;
+        slice.has_more = has_next_segment || slice.size < readable;
         Ok(slice)
     }
 }
@@ -307,7 +310,7 @@ impl Slice {
     /// # Errors
     /// [`Error::Corrupt`] if the first batch is damaged.
     pub fn sound(self) -> Result<Slice, Error> {
-        let size = self.sound_size(&[])?;
+        let size = self.valid_size(&[])?;
         Ok(Slice { size, ..self })
     }
 
@@ -325,7 +328,7 @@ impl Slice {
         buffer.truncate(count);
         // Or the log was truncated since: what is left is still batches.
         if count == self.size {
-            buffer.truncate(self.sound_size(&buffer)?);
+            buffer.truncate(self.valid_size(&buffer)?);
         }
         Ok(buffer.freeze())
     }
@@ -343,12 +346,12 @@ impl Slice {
         if !self.done(file.read_now_at(&mut buffer, self.position))? {
             return Ok(None);
         }
-        buffer.truncate(self.sound_size(&buffer)?);
+        buffer.truncate(self.valid_size(&buffer)?);
         Ok(Some(buffer.freeze()))
     }
 
     /// How much of the slice is sound. `held` are its bytes if they have been read.
-    fn sound_size(&self, held: &[u8]) -> Result<usize, Error> {
+    fn valid_size(&self, held: &[u8]) -> Result<usize, Error> {
         /// Headers that are further apart than this are always looked at.
         const LARGE: u64 = 128 << 10;
         /// Small batches are read in passing.
@@ -361,14 +364,14 @@ impl Slice {
             held.len()
         };
         let range = self.position..self.position + size as u64;
-        let looks_at_all = !held.is_empty() || segment.unseen.touches(&range);
-        let chunk = if looks_at_all { CHUNK } else { 0 };
+        let checks_all = !held.is_empty() || segment.unseen.touches(&range);
+        let chunk = if checks_all { CHUNK } else { 0 };
         let file = log.get(place)?;
         let walk = Walk::new(place, log, &file, range.start, range.end, chunk);
         let mut walk = walk.holding(held);
         let before = |position: u64| usize::try_from(position - range.start).unwrap_or(size);
         let mut count = 0;
-        while looks_at_all || count * LARGE <= walk.position() - range.start {
+        while checks_all || count * LARGE <= walk.position() - range.start {
             count += 1;
             let damage = match walk.next() {
                 Ok(None) => {

@@ -31,7 +31,7 @@ impl Log {
     /// Copies what a cut at `to` takes from the segment in which the log will go on. Returns the copy, which lies beside the log
     /// until retention removes it. This can take seconds, and holds up nothing else.
     pub fn copy_before_cut(&self, to: i64, now: i64) -> Result<Option<PathBuf>, Error> {
-        self.unless_gone(|| {
+        self.retry_if_gone(|| {
             let floor = self
                 .view()
                 .segments

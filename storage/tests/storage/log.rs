@@ -17,7 +17,7 @@ use storage::{
     disk,
     error::Error,
     log::{Log, Shutdown},
-    producers::{Origin, Standing},
+    producers::{Origin, VerificationGuard},
     properties::Identity,
 };
 
@@ -591,25 +591,28 @@ fn what_was_let_through_before_a_marker_begins_no_transaction_after_it() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
-    let standing = |bumps| log.standing(1, 0, bumps, NOW);
+    let standing = |bumps| log.verification_guard(1, 0, bumps, NOW);
     let append = |standing, bumps, sequence| {
         let origin = Origin::Transaction { standing, bumps };
         log.append_from(&transactional(1, sequence, 2), 0, origin, NOW)
     };
     let refused = |outcome| matches!(outcome, Err(Error::InvalidTxnState { .. }));
     let late = standing(false).unwrap();
-    assert_eq!(late, Standing::Verified { marker_count: 0 });
-    assert!(refused(append(Standing::Open, false, 0)), "it is not open");
+    assert_eq!(late, VerificationGuard::Verified { marker_count: 0 });
+    assert!(
+        refused(append(VerificationGuard::Open, false, 0)),
+        "it is not open"
+    );
     append(late, false, 0).unwrap();
-    assert_eq!(standing(false).unwrap(), Standing::Open);
-    append(Standing::Open, false, 2).unwrap();
+    assert_eq!(standing(false).unwrap(), VerificationGuard::Open);
+    append(VerificationGuard::Open, false, 2).unwrap();
     let end = Origin::Coordinator {
         transaction_version: 0,
     };
     log.append_from(&marker(1, 0, 0, false), 0, end, NOW)
         .unwrap();
     assert!(refused(append(late, false, 4)));
-    assert!(refused(append(Standing::Open, false, 4)));
+    assert!(refused(append(VerificationGuard::Open, false, 4)));
     assert_eq!(log.last_stable_offset(5, NOW).unwrap(), 5);
     // A retry of what was in time is recognised all the same.
     assert!(append(late, false, 2).unwrap().duplicate.is_some());
@@ -625,7 +628,7 @@ fn what_was_let_through_before_a_marker_begins_no_transaction_after_it() {
     let fenced = |outcome| matches!(outcome, Err(Error::InvalidProducerEpoch { .. }));
     assert!(fenced(standing(true).map(|_| ())));
     let unknown = Origin::Transaction {
-        standing: Standing::Verified { marker_count: 0 },
+        standing: VerificationGuard::Verified { marker_count: 0 },
         bumps: true,
     };
     let gap = log.append_from(&transactional(9, 5, 2), 0, unknown, NOW);
@@ -638,7 +641,7 @@ fn offsets_in_a_transaction_have_no_sequence() {
     let directory = directory(dir.path());
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
     let origin = Origin::Offsets {
-        standing: Standing::Unverified,
+        standing: VerificationGuard::Unverified,
     };
     for at in 0..3 {
         let mut batch = Builder::new().producer(1, 0, -1).transactional();

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 
 use super::{
     Leader, Member, Refusals, Voters,
-    message::{Answer, Bid, Request, Standing},
+    message::{Answer, Bid, Request, VoterStatus},
     rules,
 };
 use crate::{
@@ -326,16 +326,16 @@ impl Voters {
             let Ok((id, reply)) = asked.join_next().await? else {
                 continue;
             };
-            let standing = match reply.map(|it| it.answer) {
-                Ok(Answer::Ask(standing)) => standing,
-                _ => Standing::default(),
+            let status = match reply.map(|it| it.answer) {
+                Ok(Answer::Ask(status)) => status,
+                _ => VoterStatus::default(),
             };
-            if self.is_kafka(id) || standing.leader.is_some() && TRIES_UNTIL_OBSERVING <= tries {
+            if self.is_kafka(id) || status.leader.is_some() && TRIES_UNTIL_OBSERVING <= tries {
                 self.observe(true);
             }
-            if standing.yields && rules::is_within_reach(self.term(member), standing.term) {
+            if status.yields && rules::is_within_reach(self.term(member), status.term) {
                 yielding.insert(id);
-                highest = highest.max(standing.term);
+                highest = highest.max(status.term);
             }
         }
         Some(highest)

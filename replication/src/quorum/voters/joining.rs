@@ -10,7 +10,7 @@ use tracing::{error, info, warn};
 
 use super::{
     Place, Voters,
-    message::{Answer, Request, Standing, State},
+    message::{Answer, Request, State, VoterStatus},
     rules::{self, Beginning},
 };
 use crate::{
@@ -45,7 +45,7 @@ struct Changed {
 /// What another voter has responded.
 struct Response {
     cluster_id: String,
-    standing: Standing,
+    status: VoterStatus,
     /// `None` if its release knows none.
     identities: Option<Arc<Identities>>,
 }
@@ -96,8 +96,8 @@ impl Voters {
             for id in self.others() {
                 let asked = self.ask(id, Request::Ask(None), self.timeouts().election);
                 match asked.await.map(|reply| reply.answer) {
-                    Ok(Answer::Ask(standing)) => {
-                        if rules::beginning(&[standing]).lost.is_some() {
+                    Ok(Answer::Ask(status)) => {
+                        if rules::beginning(&[status]).lost.is_some() {
                             return;
                         }
                     }
@@ -133,7 +133,7 @@ impl Voters {
                 self.renew_identity(true).await?;
             }
         };
-        let others: Vec<Standing> = others.into_iter().map(|it| it.standing).collect();
+        let others: Vec<VoterStatus> = others.into_iter().map(|it| it.status).collect();
         let Beginning { term, lost } = rules::beginning(&others);
         // As if it had been for itself, it is for nobody else.
         let vote = (0 < term).then(|| Vote::new(term, self.shared.node_id));
@@ -152,11 +152,11 @@ impl Voters {
     /// This node was the only controller, and others are to vote as well. Waits until all of them are there, with nothing that
     /// they could lose.
     pub(crate) async fn widen(&self, log: &RaftLog) -> Result<(), Error> {
-        let own = Standing {
+        let own = VoterStatus {
             knows_log: true,
             term: log.vote().unwrap_or_default().leader_id.term,
             last: log.last(),
-            ..Standing::default()
+            ..VoterStatus::default()
         };
         info!(
             target: LOG,
@@ -164,10 +164,10 @@ impl Voters {
         );
         *self.place() = Place::Alone(own.clone());
         for id in self.others() {
-            let (cluster_id, standing) = self.ask_one_that_joins(id).await;
+            let (cluster_id, status) = self.ask_one_that_joins(id).await;
             let ours = self.cluster_id();
             let is_foreign = !cluster_id.is_empty() && cluster_id != ours;
-            if is_foreign || !rules::can_join(&standing, &own) {
+            if is_foreign || !rules::can_join(&status, &own) {
                 return Err(Error::Setup(format!(
                     "node {id}, at {}, has metadata of the cluster {cluster_id}, and this node has its own, of the cluster {ours}. Two \
                      clusters cannot be merged. Keep the directories of both: a node that joins needs new ones in log.dirs, and \
@@ -181,19 +181,19 @@ impl Voters {
     }
 
     /// The cluster of a voter, and how it stands if that is the same one.
-    async fn ask_one_that_joins(&self, id: NodeId) -> (String, Standing) {
+    async fn ask_one_that_joins(&self, id: NodeId) -> (String, VoterStatus) {
         let mut told = Instant::now();
         loop {
             let patience = self.timeouts().election;
             let asked = self.ask(id, Request::Ask(None), patience).await;
             match asked.map(|reply| (reply.cluster_id, reply.answer)) {
-                Ok((cluster_id, Answer::Ask(standing))) if standing.knows_log => {
-                    return (cluster_id, standing);
+                Ok((cluster_id, Answer::Ask(status))) if status.knows_log => {
+                    return (cluster_id, status);
                 }
                 Ok((cluster_id, _))
                     if !cluster_id.is_empty() && cluster_id != self.cluster_id() =>
                 {
-                    return (cluster_id, Standing::default());
+                    return (cluster_id, VoterStatus::default());
                 }
                 _ => (),
             }
@@ -206,7 +206,7 @@ impl Voters {
     }
 
     /// The clusters of all other voters, and how they stand. Waits until each of them says enough.
-    async fn ask_all(&self, is_enough: fn(&Standing) -> bool) -> Result<Vec<Response>, Changed> {
+    async fn ask_all(&self, is_enough: fn(&VoterStatus) -> bool) -> Result<Vec<Response>, Changed> {
         let mut asked = JoinSet::new();
         let mut missing: BTreeSet<NodeId> = self.others().into_iter().collect();
         for id in &missing {
@@ -233,22 +233,22 @@ impl Voters {
     async fn ask_patiently(
         &self,
         id: NodeId,
-        is_enough: fn(&Standing) -> bool,
+        is_enough: fn(&VoterStatus) -> bool,
     ) -> Result<Response, Changed> {
         let mut answered = None;
         loop {
             let patience = self.timeouts().election;
             if let Ok(reply) = self.ask(id, Request::Ask(None), patience).await
-                && let Answer::Ask(standing) = reply.answer
-                && is_enough(&standing)
+                && let Answer::Ask(status) = reply.answer
+                && is_enough(&status)
             {
-                if standing.last.is_some() {
+                if status.last.is_some() {
                     self.check_unchanged(id, &reply.cluster_id).await?;
                 }
-                if self.is_known_to(id, &reply.cluster_id, &standing) {
+                if self.is_known_to(id, &reply.cluster_id, &status) {
                     return Ok(Response {
                         cluster_id: reply.cluster_id,
-                        standing,
+                        status,
                         identities: reply.identities,
                     });
                 }
@@ -261,7 +261,7 @@ impl Voters {
             if self.is_replaced() {
                 return Ok(Response {
                     cluster_id: self.cluster_id(),
-                    standing: Standing::default(),
+                    status: VoterStatus::default(),
                     identities: Some(self.identities()),
                 });
             }
@@ -290,8 +290,8 @@ impl Voters {
 
     /// Does the voter take this node for one of its quorum? Then it has asked this node something. One that follows a leader
     /// asks nobody else, so that its leader must have asked.
-    fn is_known_to(&self, id: NodeId, cluster_id: &str, standing: &Standing) -> bool {
-        self.has_heard(standing.leader.unwrap_or(id), cluster_id)
+    fn is_known_to(&self, id: NodeId, cluster_id: &str, status: &VoterStatus) -> bool {
+        self.has_heard(status.leader.unwrap_or(id), cluster_id)
     }
 
     fn tell_of_one_sided(&self, id: NodeId) {

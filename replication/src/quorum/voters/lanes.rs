@@ -420,7 +420,7 @@ impl Voters {
                 Ok::<_, io::Error>((line, reply.answer))
             };
             match tokio::time::timeout(patience, asking).await {
-                Ok(Ok((mut line, Answer::Ask(standing)))) if standing.leader == Some(leader) => {
+                Ok(Ok((mut line, Answer::Ask(status)))) if status.leader == Some(leader) => {
                     line.wire.ended().await;
                     continue;
                 }

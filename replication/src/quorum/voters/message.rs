@@ -142,7 +142,7 @@ pub(super) enum Echo {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Refused(String),
-    Ask(Standing),
+    Ask(VoterStatus),
     Describe(Description),
     /// The response to a claim that is granted, and to a resignation.
     Done,
@@ -154,7 +154,7 @@ pub(super) enum Answer {
 
 /// How a voter stands.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct VoterStatus {
     /// It has looked for its log. Else it says nothing here.
     pub(super) knows_log: bool,
     /// Its term. If it `yields`, the last term in which it cannot vote for the sender.
@@ -442,13 +442,13 @@ impl Reply {
             Answer::Refused(why) => put_text(&mut out, why),
             Answer::Done => (),
             Answer::Describe(description) => put_description(&mut out, description),
-            Answer::Ask(standing) => {
-                out.put_u8(standing.knows_log.into());
-                out.put_u64(standing.term);
-                put_log_id(&mut out, standing.last);
-                put_log_id(&mut out, standing.missing);
-                put_node(&mut out, standing.leader);
-                out.put_u8(standing.yields.into());
+            Answer::Ask(status) => {
+                out.put_u8(status.knows_log.into());
+                out.put_u64(status.term);
+                put_log_id(&mut out, status.last);
+                put_log_id(&mut out, status.missing);
+                put_node(&mut out, status.leader);
+                out.put_u8(status.yields.into());
             }
             Answer::Vote(response) => {
                 put_vote(&mut out, &response.vote);
@@ -503,7 +503,7 @@ impl Echo {
 impl Answer {
     fn decode(key: i16, body: &mut Bytes) -> Result<Answer, Malformed> {
         Ok(match key {
-            ASK => Answer::Ask(Standing {
+            ASK => Answer::Ask(VoterStatus {
                 knows_log: flag(body)?,
                 term: body.try_get_u64()?,
                 last: optional_log_id(body)?,

@@ -22,7 +22,7 @@ use openraft::{
 };
 use protocol::batch::Batch;
 
-use super::message::{Letter, Malformed, Request, Standing};
+use super::message::{Letter, Malformed, Request, VoterStatus};
 use crate::quorum::types::{Entry, LogId, NodeId, TypeConfig, Vote, is_dynamic};
 
 /// How many terms a voter can have missed: more than there are seconds in a week. Terms are leader epochs, and there is none
@@ -79,12 +79,12 @@ pub(super) struct Beginning {
 }
 
 /// Can this voter join one that was alone? It has no metadata, or waits for just that.
-pub(super) fn can_join(other: &Standing, alone: &Standing) -> bool {
+pub(super) fn can_join(other: &VoterStatus, alone: &VoterStatus) -> bool {
     other.last.is_none_or(|last| last.index == 0) && other.missing <= alone.last
 }
 
 /// What follows from the answers of all other voters.
-pub(super) fn beginning(others: &[Standing]) -> Beginning {
+pub(super) fn beginning(others: &[VoterStatus]) -> Beginning {
     // One that has lost its log as well still knows how far it went.
     let ends = others.iter().flat_map(|other| [other.last, other.missing]);
     let end = ends.flatten().max();

@@ -7,8 +7,8 @@ use tokio::time::Instant;
 use super::{
     Member, Place, Voters, Waiting,
     message::{
-        self, Answer, Bid, Description, Letter, Malformed, MemberLog, Reply, Request, Standing,
-        State,
+        self, Answer, Bid, Description, Letter, Malformed, MemberLog, Reply, Request, State,
+        VoterStatus,
     },
     rules,
 };
@@ -141,10 +141,10 @@ impl Voters {
             (Place::Member(member), request) => {
                 self.reply_as_member(member, letter.sender, request).await
             }
-            (Place::Alone(standing), Request::Ask(_)) => Answer::Ask(standing),
-            (place, Request::Ask(_)) => Answer::Ask(Standing {
+            (Place::Alone(status), Request::Ask(_)) => Answer::Ask(status),
+            (place, Request::Ask(_)) => Answer::Ask(VoterStatus {
                 knows_log: matches!(place, Place::Empty),
-                ..Standing::default()
+                ..VoterStatus::default()
             }),
             (Place::Waiting(waiting), request) => {
                 let response = waiting.reply(letter.sender, request).await;
@@ -166,7 +166,7 @@ impl Voters {
         Ok(match place {
             Place::Observer => State::Observer,
             Place::Waiting(waiting) => {
-                match blocking(move || Ok(waiting.inherited.standing())).await? {
+                match blocking(move || Ok(waiting.inherited.vote_state())).await? {
                     Some((term, position)) => State::Waiting { term, position },
                     None => State::Unavailable,
                 }
@@ -237,7 +237,7 @@ impl Voters {
         }
     }
 
-    pub(super) async fn stand(&self, member: &Member, bid: Option<Bid>) -> Standing {
+    pub(super) async fn stand(&self, member: &Member, bid: Option<Bid>) -> VoterStatus {
         let (last, missing) = (member.log.last(), member.log.missing());
         let yields = bid.is_some_and(|bid| self.is_free(member) && last.max(missing) <= bid.last);
         // A pre-vote changes nothing here. The vote itself will cost a term, if it has to end a leader's lease first.
@@ -246,7 +246,7 @@ impl Voters {
             // Whoever asks may have been away, and hears now that this node leads.
             let _ = member.raft.trigger().heartbeat().await;
         }
-        Standing {
+        VoterStatus {
             knows_log: true,
             term,
             last,

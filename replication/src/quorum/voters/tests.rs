@@ -17,7 +17,7 @@ use super::{
     Description, MemberLog, State, Timeouts, Voters,
     message::{
         APPEND, ASK, Answer, Bid, ENTRIES_MAX, Echo, Letter, Piece, Reply, Request, SNAPSHOT,
-        Standing, VERSIONS, VOTE, common_version, leader_that_sends,
+        VERSIONS, VOTE, VoterStatus, common_version, leader_that_sends,
     },
     rules::{Beginning, agreed, beginning, is_within_reach},
     waiting,
@@ -410,27 +410,27 @@ fn heartbeat() -> Request {
 /// See the head of `rules`.
 #[test]
 fn a_voter_without_a_log_promises_what_a_lost_one_may_have_promised() {
-    let standing = |term, last| Standing {
+    let status = |term, last| VoterStatus {
         term,
         last,
-        ..Standing::default()
+        ..VoterStatus::default()
     };
     let first = Some(LogId::default());
     for (others, term, lost) in [
         // A new cluster: nobody has anything, or an election of the first leader is under way.
-        (vec![standing(0, None), standing(0, None)], 0, None),
-        (vec![standing(0, first), standing(3, first)], 3, None),
+        (vec![status(0, None), status(0, None)], 0, None),
+        (vec![status(0, first), status(3, first)], 3, None),
         // One is as new as this one. The other knows.
         (
-            vec![standing(0, None), standing(4, Some(log_id(4, 17)))],
+            vec![status(0, None), status(4, Some(log_id(4, 17)))],
             4,
             Some(log_id(4, 17)),
         ),
         // The longest log is not the one with the newest end, and the highest term may be nobody's.
         (
             vec![
-                standing(9, Some(log_id(2, 99))),
-                standing(5, Some(log_id(5, 40))),
+                status(9, Some(log_id(2, 99))),
+                status(5, Some(log_id(5, 40))),
             ],
             9,
             Some(log_id(5, 40)),
@@ -442,15 +442,15 @@ fn a_voter_without_a_log_promises_what_a_lost_one_may_have_promised() {
 
 #[test]
 fn the_log_says_whom_an_election_waits_for() {
-    let full = |index| Standing {
+    let full = |index| VoterStatus {
         last: Some(log_id(4, index)),
-        ..Standing::default()
+        ..VoterStatus::default()
     };
-    let empty = Standing {
+    let empty = VoterStatus {
         missing: Some(log_id(4, 17)),
-        ..Standing::default()
+        ..VoterStatus::default()
     };
-    let why = |own: &Standing, others: [Option<&Standing>; 2]| {
+    let why = |own: &VoterStatus, others: [Option<&VoterStatus>; 2]| {
         let others = others.map(|it| it.cloned());
         waiting::reason(1, own.clone(), BTreeMap::from_iter((2..).zip(others)))
     };
@@ -608,10 +608,10 @@ fn answers() -> Vec<(i16, Answer)> {
             log: Some(Box::new(log)),
         }),
         (VOTE, Answer::Refused("node 1 belongs elsewhere".to_owned())),
-        (ASK, Answer::Ask(Standing::default())),
+        (ASK, Answer::Ask(VoterStatus::default())),
         (
             ASK,
-            Answer::Ask(Standing {
+            Answer::Ask(VoterStatus {
                 knows_log: true,
                 term: 7,
                 last: Some(log_id(6, 41)),

@@ -7,7 +7,7 @@ use tracing::warn;
 
 use super::{
     Member, Voters,
-    message::{Answer, Request, Standing},
+    message::{Answer, Request, VoterStatus},
 };
 use crate::quorum::types::NodeId;
 
@@ -44,7 +44,7 @@ pub(super) async fn run(voters: Voters, member: Member) {
 
 impl Voters {
     /// How the other voters stand. `None` is silence.
-    async fn ask_those_who_answer(&self) -> BTreeMap<NodeId, Option<Standing>> {
+    async fn ask_those_who_answer(&self) -> BTreeMap<NodeId, Option<VoterStatus>> {
         let mut asked = JoinSet::new();
         for id in self.ids().filter(|id| *id != self.node_id()) {
             let voters = self.clone();
@@ -52,7 +52,7 @@ impl Voters {
                 let patience = voters.timeouts().election;
                 let reply = voters.ask(id, Request::Ask(None), patience).await;
                 match reply.map(|it| it.answer) {
-                    Ok(Answer::Ask(standing)) => (id, Some(standing)),
+                    Ok(Answer::Ask(status)) => (id, Some(status)),
                     _ => (id, None),
                 }
             });
@@ -64,13 +64,13 @@ impl Voters {
 /// Why none of the voters can be elected. `None` if one can: it only has to happen.
 pub(super) fn reason(
     id: NodeId,
-    own: Standing,
-    others: BTreeMap<NodeId, Option<Standing>>,
+    own: VoterStatus,
+    others: BTreeMap<NodeId, Option<VoterStatus>>,
 ) -> Option<String> {
     let (mut silent, mut present) = (Vec::new(), vec![(id, own)]);
-    for (id, standing) in others {
-        match standing {
-            Some(standing) => present.push((id, standing)),
+    for (id, status) in others {
+        match status {
+            Some(status) => present.push((id, status)),
             None => silent.push(id),
         }
     }
