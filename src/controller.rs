@@ -75,7 +75,7 @@ pub(crate) struct ActiveController {
     log_throttle: LogThrottle,
 }
 
-/// What a broker is told about itself.
+/// A broker's status, as the response to its heartbeat reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BrokerStatus {
     pub(crate) is_caught_up: bool,

@@ -1,7 +1,7 @@
-//! What a client's batch must be before it enters a log, and what it becomes there (pure).
+//! The validation of a client's batch before its append, with the conversions that its topic requires (pure).
 //!
-//! The rules are Kafka's `LogValidator`. A batch that satisfies them is stored as it came; only
-//! LogAppendTime, a wrong max timestamp and a `compression.type` other than the client's make a new one.
+//! The rules are those of Kafka's `LogValidator`. A valid batch is stored unchanged. It is rewritten only for LogAppendTime, a wrong max
+//! timestamp, or a `compression.type` that differs from the client's.
 
 use std::fmt;
 
@@ -13,12 +13,12 @@ use protocol::{
     validate::{self, Inspect},
 };
 
-/// The part of a topic's configuration that judges batches.
+/// The part of a topic's configuration by which batches are validated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rules {
-    /// `max.message.bytes`: of a whole batch as it is stored, header included.
+    /// `max.message.bytes`: the limit on a whole batch as it is stored, header included.
     pub max_message_bytes: usize,
-    /// `max.decompressed.message.bytes`: of one record in a compressed batch.
+    /// `max.decompressed.message.bytes`: the limit on one record in a compressed batch.
     pub max_decompressed_bytes: usize,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
@@ -26,7 +26,7 @@ pub struct Rules {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`: how far ahead.
     pub timestamp_after_max_ms: i64,
-    /// `compression.type` and its level; `None` is `producer`: as the client chose.
+    /// `compression.type` and its level. `None` is `producer`, which keeps the client's compression.
     pub compression: Option<(Compression, Option<i32>)>,
     /// A compacted topic keeps the newest record of each key, so each must have one.
     pub keys_required: bool,
@@ -34,15 +34,14 @@ pub struct Rules {
     pub schema_validation: Validation,
 }
 
-/// Why a batch was turned away. Nothing of it was stored.
+/// Why a batch is rejected. No part of it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// The bytes are not one batch.
+    /// The bytes are not exactly one batch.
     Malformed(BatchError),
-    /// It is a batch, but its records break the format's or the topic's rules.
+    /// The records break the rules of the format or of the topic.
     Records(validate::Refusal),
-    /// A record's time is outside the topic's window, or the client claimed to know the time of the
-    /// append. `range` is what was allowed, in milliseconds.
+    /// A record's timestamp is outside the topic's window, or the client has set LogAppendTime. `range` is the window, in ms.
     Timestamp {
         errors: validate::RecordErrors,
         range: (i64, i64),
@@ -77,15 +76,15 @@ impl fmt::Display for Refusal {
 #[derive(Debug)]
 pub struct Admitted {
     pub batch: Batch,
-    /// The time it was stamped with, for a topic with LogAppendTime.
+    /// The time of the append, in a topic with LogAppendTime.
     pub log_append_time: Option<i64>,
-    /// What was decompressed to judge it, in bytes.
+    /// The bytes that its validation has decompressed.
     decompressed_size: usize,
     is_recompressed: bool,
 }
 
 impl Admitted {
-    /// The number of its records, if the batch has another compression than the producer gave it.
+    /// The number of records, if the batch has been recompressed.
     pub fn recompressed_records(&self) -> Option<u64> {
         let count = self.batch.header().record_count.unsigned_abs();
         self.is_recompressed.then_some(count.into())
@@ -94,15 +93,15 @@ impl Admitted {
 
 /// The most that the records of one batch may decompress to.
 ///
-/// Kafka limits single records only, and a megabyte may hold so many that reading them takes a minute. No producer sends
-/// such a batch to have it read: compaction and consumers decompress a batch as a whole.
+/// Kafka limits only single records, and a compressed megabyte may hold so many that reading them takes a minute. Such a batch is of no
+/// use, because compaction and consumers decompress a batch as a whole.
 const DECOMPRESSED_MAX: usize = 1 << 30;
 
 /// The largest record of a compressed batch that is inspected, in bytes, unless `max.message.bytes` is larger. Such a record is
 /// held in memory whole.
 const INSPECTED_RECORD_MAX: usize = 16 << 20;
 
-/// What may still be decompressed for a request without holding up others, in bytes.
+/// A request's remaining budget for decompression on a thread that serves other connections, in bytes.
 #[derive(Debug)]
 pub struct Quick(usize);
 
@@ -113,7 +112,7 @@ impl Default for Quick {
 }
 
 impl Quick {
-    /// Judges a batch as [`admit`] does, unless that may take long: then it is `None`.
+    /// As [`admit`], but returns `None` if the batch exceeds the budget.
     pub fn admit(
         &mut self,
         bytes: Bytes,
@@ -123,7 +122,7 @@ impl Quick {
         self.admit_inspecting(bytes, rules, now, None)
     }
 
-    /// Judges a batch as [`admit_inspecting`] does, unless that may take long: then it is `None`.
+    /// As [`admit_inspecting`], but returns `None` if the batch exceeds the budget.
     pub fn admit_inspecting(
         &mut self,
         bytes: Bytes,
@@ -137,14 +136,14 @@ impl Quick {
             Err(Refusal::Records(validate::Refusal::Malformed(
                 BatchError::DecompressedTooLarge { .. },
             ))) => return None,
-            // How much of it was decompressed is not known.
+            // The cost of a rejected batch is not known, so it uses up the budget.
             Err(_) => self.0 = 0,
         }
         Some(result)
     }
 }
 
-/// Judges a batch as it came from a client at `now` (ms).
+/// Validates a client's batch at `now` (ms), and converts it as the topic requires.
 pub fn admit(bytes: Bytes, rules: &Rules, now: i64) -> Result<Admitted, Refusal> {
     admit_inspecting(bytes, rules, now, None)
 }
@@ -167,7 +166,7 @@ fn admit_within(
     inspect: Option<Inspect<'_>>,
 ) -> Result<Admitted, Refusal> {
     let bytes = Batch::only(bytes).map_err(Refusal::Malformed)?;
-    // Kafka looks at the size before it reads the batch, and again if it has recompressed.
+    // Kafka checks the size before it reads the batch, and again after a recompression.
     check_size(bytes.len(), rules)?;
     let batch = Batch::parse(bytes).map_err(Refusal::Malformed)?;
 

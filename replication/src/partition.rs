@@ -1,8 +1,8 @@
-//! One partition on this broker: the one door to its log.
+//! One partition on this broker. Every append and every read of a client goes through it.
 //!
-//! Appending checks leadership and the topic's rules, writes, and moves the high watermark; clients read
-//! up to the watermark; [`Partition::committed`] waits for it. Followers read up to the log's end, and what
-//! they have moves the watermark ([`Partition::followed`]). Without followers it is the log's end.
+//! An append checks the leadership and the ISR, writes, and advances the high watermark. Consumers read up to the high watermark, and
+//! [`Partition::committed`] waits for it. Followers read up to the log end offset, and their fetches advance the high watermark
+//! ([`Partition::followed`]). Without followers it is the log end offset.
 //!
 //! Positions: `log_start_offset <= high_watermark <= log_end_offset`, and `flushed <= log_end_offset`.
 
@@ -50,24 +50,24 @@ pub enum Error {
         leader: i32,
         epoch: i32,
     },
-    /// The client knows an older epoch than the one in force.
+    /// The client's leader epoch is older than the current one.
     FencedLeaderEpoch,
-    /// The client knows a newer epoch than this broker.
+    /// The client's leader epoch is newer than the one that this broker knows.
     UnknownLeaderEpoch,
     NotEnoughReplicas {
         in_sync: usize,
         required: usize,
     },
-    /// The write is in the logs of all in-sync replicas, but there are fewer than required by now.
+    /// The whole ISR has the write, but the ISR has shrunk below `min.insync.replicas` meanwhile.
     NotEnoughReplicasAfterAppend,
     /// The write is in the leader's log but did not reach the replicas in time. It may yet commit.
     ReplicationTimedOut,
-    /// Who fetches as a follower is none of the partition's replicas.
+    /// The broker that fetches as a follower is not a replica of the partition.
     NotAReplica {
         leader: i32,
         epoch: i32,
     },
-    /// The batch may not be in this log.
+    /// The batch has failed validation.
     Refused(Refusal),
     Storage(storage::error::Error),
     ShuttingDown,
@@ -119,13 +119,13 @@ impl From<Refusal> for Error {
     }
 }
 
-/// An epoch later than any: the partition's topic is gone.
+/// The leader epoch of a closed partition. It is later than any real epoch.
 const CLOSED: i32 = i32::MAX;
 
-/// Also later than any: this broker does not lead.
+/// The value of `led_since` while this broker does not lead. It is later than any real epoch.
 const NEVER: i32 = i32::MAX;
 
-/// Which partition: a topic's name and id, and the partition's index in it.
+/// The identity of a partition: its topic's name and id, and its index.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Name {
     pub topic: Arc<str>,
@@ -139,13 +139,13 @@ impl std::fmt::Display for Name {
     }
 }
 
-/// What the cluster image says of a partition, as far as this broker must obey it.
+/// The part of the cluster image that governs one partition on this broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leadership {
     /// Node id of the leader; -1 when there is none.
     pub leader: i32,
     pub leader_epoch: i32,
-    /// Counts the changes of everything here.
+    /// Grows with every change of the leader, the replicas or the ISR.
     pub partition_epoch: i32,
     /// Nodes that have a replica, in sync or not.
     pub replicas: Vec<i32>,
@@ -155,7 +155,7 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// How many replicas must be in sync. No more than there are can be required.
+    /// The effective `min.insync.replicas`, which is at most the number of replicas.
     pub fn required(&self) -> usize {
         self.min_insync_replicas.min(self.replicas.len())
     }
@@ -172,7 +172,7 @@ impl Leadership {
             && self.isr == other.isr
     }
 
-    /// Was this decided before `other`?
+    /// Is this state older than `other`?
     fn is_older(&self, other: &Self) -> bool {
         (self.leader_epoch, self.partition_epoch) < (other.leader_epoch, other.partition_epoch)
     }
@@ -191,26 +191,26 @@ pub struct Config {
 pub enum Isolation {
     /// Up to the high watermark.
     ReadUncommitted,
-    /// Up to the last stable offset, with a list of aborted transactions on the way.
+    /// Up to the last stable offset, with a list of the aborted transactions in the range.
     ReadCommitted,
-    /// Up to the log's end, committed or not: for followers.
+    /// Up to the log end offset, committed or not. Followers read this way.
     LogEnd,
 }
 
-/// Which replicas may answer a reader.
+/// Which replicas may serve a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
     Leader,
-    /// A follower too (KIP-392). What it knows to be committed may be less.
+    /// A follower too (KIP-392). Its high watermark may be behind the leader's.
     AnyReplica,
 }
 
-/// What this broker is to a partition.
+/// This broker's role for a partition.
 #[derive(Debug)]
 enum Role {
-    /// It leads, and there is no other replica: the high watermark is the log's end.
+    /// The leader, with no other replica. The high watermark is the log end offset.
     Alone,
-    /// It leads others.
+    /// The leader, with followers.
     Leader(Leader),
     /// Another broker leads, or none does.
     Follower,
@@ -220,23 +220,22 @@ enum Role {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Appended {
     pub base_offset: i64,
-    /// The offset after the batch: done when the watermark reaches it.
+    /// The offset after the batch. The batch is committed when the high watermark reaches it.
     pub end_offset: i64,
     pub leader_epoch: i32,
-    /// When the broker stamped it, for a topic with `LogAppendTime`; the newest time in a batch that was
-    /// here already.
+    /// The time of the append in a topic with `LogAppendTime`. For a duplicate it is the max timestamp of the original batch.
     pub log_append_time: Option<i64>,
     pub log_start_offset: i64,
-    /// The topic asks that this append be on disk before it is acknowledged.
+    /// The topic requires this append to be on disk before it is acknowledged.
     pub flush: bool,
 }
 
-/// What a reader got, and where the log stands.
+/// The result of a read, with the partition's offsets at that time.
 #[derive(Debug)]
 pub struct Read {
-    /// In which this broker led when it was read.
+    /// The leader epoch at the time of the read.
     pub leader_epoch: i32,
-    /// Up to where this reader may read.
+    /// The offset up to which the reader's isolation lets it read.
     pub end_offset: i64,
     /// `None` when there is nothing to read at the offset yet.
     pub slice: Option<Slice>,
@@ -247,7 +246,7 @@ pub struct Read {
     pub aborted: Option<Vec<Aborted>>,
 }
 
-/// Where a partition's records are.
+/// A partition's log, and the log directory that holds it.
 #[derive(Debug, Clone)]
 pub struct Home {
     pub log: Arc<Log>,
@@ -260,22 +259,22 @@ pub struct Partition {
     node_id: i32,
     /// Swapped when the replica moves to another log directory.
     home: ArcSwap<Home>,
-    /// Replaced whole; read without waiting for anybody.
+    /// Replaced as a whole, so that reads take no lock.
     leadership: ArcSwap<Leadership>,
-    /// Held by an append and by whoever changes who leads or which log it is: an append must not
-    /// land in a log that is being left, nor under an epoch that has ended.
+    /// The partition's lock. Appends, changes of leadership and moves between directories hold it, so that no append lands in a log that is
+    /// being replaced, or in an epoch that has ended.
     role: Mutex<Role>,
     /// The first of the epochs in which this broker has led without a break, or [`NEVER`].
     led_since: AtomicI32,
     rules: ArcSwap<Rules>,
     high_watermark: Watermark,
-    /// Up to where followers may read. Only the leader of others moves it.
+    /// The offset up to which followers may read. Only a leader with followers advances it.
     log_end: Watermark,
-    /// The log starts at least here after a crash.
+    /// The lowest log start offset that a crash can bring back.
     durable_start: AtomicI64,
     /// The topic's `flush.messages`, where each append can read it without a lock.
     flush_messages: AtomicI64,
-    /// Records below it may have been acknowledged before they were replicated (`acks=1`), by this process as the leader.
+    /// As the leader, this process may have acknowledged records below this offset before they were replicated (`acks=1`).
     acknowledged_end: AtomicI64,
     readers: Readers,
 }
@@ -292,7 +291,7 @@ impl Partition {
         let partition = Self {
             name,
             node_id,
-            // Until it is known who leads, nothing more is known to be on all replicas.
+            // No record is known to be committed until the partition has its role.
             high_watermark: Watermark::new(home.log.start_offset()),
             log_end: Watermark::new(home.log.end_offset()),
             durable_start: AtomicI64::new(home.log.start_offset()),
@@ -317,7 +316,7 @@ impl Partition {
         &self.name
     }
 
-    /// The log and its directory, for what needs no leadership: sizes, look-ups, maintenance.
+    /// The log and its directory, for work that needs no leadership: sizes, lookups, maintenance.
     pub fn home(&self) -> Guard<Arc<Home>> {
         self.home.load()
     }
@@ -326,7 +325,7 @@ impl Partition {
         Arc::clone(&self.home.load().log)
     }
 
-    /// The topic is being deleted, or the broker stops: whoever appends or waits is refused.
+    /// Fails all later appends and all waiting requests, because the topic is being deleted or the broker is stopping.
     pub fn close(&self) {
         let mut role = self.lock();
         self.stop_leading(&mut role);
@@ -347,7 +346,7 @@ impl Partition {
         self.high_watermark.get()
     }
 
-    /// Follows the cluster image. What was decided before that which is in force changes nothing.
+    /// Applies the partition's state from the cluster image. A state older than the current one is ignored.
     pub fn lead(&self, leadership: Leadership, now: i64) {
         let mut role = self.lock();
         let current = self.leadership();
@@ -356,19 +355,19 @@ impl Partition {
             return;
         }
         let is_new_epoch = current.leader_epoch < leadership.leader_epoch;
-        // First, so that whoever asks about the epoch in force is told where it begins.
+        // The role comes first, so that the log has the start offset of the new epoch before any request sees that epoch.
         self.apply_role(&mut role, &leadership, is_new_epoch, now);
         self.leadership.store(Arc::new(leadership));
         self.advance(&role);
         drop(role);
         self.flush_if_held();
-        // Whoever waits for replicas of an epoch that has ended must hear of it.
+        // Requests that wait in an epoch that has ended must fail now.
         self.wake();
     }
 
     pub fn configure(&self, config: &Config) {
         self.rules.store(Arc::new(config.rules.clone()));
-        // Under the lock, so that a log that takes this one's place meanwhile does not miss it.
+        // The lock keeps a move between directories from replacing the log and losing the new configuration.
         let role = self.lock();
         self.log().set_config(config.log.clone());
         (self.flush_messages).store(config.log.flush_messages, Ordering::Relaxed);
@@ -381,9 +380,8 @@ impl Partition {
         self.flush_if_held();
     }
 
-    /// Puts the records somewhere else, as `change` says, which is told where they are and the leader
-    /// epoch, if this broker leads. While it works nothing is appended. Returns where they were, `None` if the topic has been
-    /// deleted.
+    /// Replaces the log and its directory by the result of `change`, which gets the current ones, and the leader epoch if this broker
+    /// leads. Appends wait meanwhile. Returns the previous home, or `None` if the partition is closed.
     pub(crate) fn rehome<E>(
         &self,
         change: impl FnOnce(&Home, Option<i32>) -> Result<Home, E>,
@@ -401,14 +399,14 @@ impl Partition {
         Ok(Some(self.home.swap(Arc::new(home))))
     }
 
-    /// By which a client's batch is judged before it is appended.
+    /// The rules that a client's batch must pass before it is appended.
     pub fn rules(&self) -> Arc<Rules> {
         self.rules.load_full()
     }
 
     /// Appends a client's batch as the leader.
     ///
-    /// `acks_all` asks for enough in-sync replicas before anything is written.
+    /// With `acks_all`, nothing is written unless the ISR has `min.insync.replicas` members.
     pub fn append(
         &self,
         admitted: &Admitted,
@@ -420,7 +418,7 @@ impl Partition {
         self.append_admitted(&mut self.lock(), batch, origin, acks_all, time, now)
     }
 
-    /// Has the producer's transaction begun in this partition? See [`Log::verification_guard`].
+    /// The guard for a transactional append to this leader. See [`Log::verification_guard`].
     pub fn verification_guard(
         &self,
         producer_id: i64,
@@ -445,7 +443,7 @@ impl Partition {
         self.verification_guard(producer_id, epoch, bumps, now)
     }
 
-    /// The same of the producer of a batch, which nothing later that it sends may overtake. See [`Log::announce`].
+    /// As [`Self::verification_guard`], and keeps the producer's later batches from overtaking this one. See [`Log::announce`].
     pub fn announce(
         &self,
         header: &Header,
@@ -456,14 +454,13 @@ impl Partition {
         Ok(self.log().announce(header, bumps, now)?)
     }
 
-    /// Ends a producer's transaction here, as the leader.
+    /// Appends a transaction marker as the leader.
     pub fn append_marker(&self, marker: &Marker, now: i64) -> Result<Appended, Error> {
         let (batch, origin) = marker.batch(now);
         self.append_admitted(&mut self.lock(), &batch, origin, true, None, now)
     }
 
-    /// Appends a batch that this broker made itself, as who leads in `leader_epoch`: a coordinator's records, or a
-    /// transaction's marker.
+    /// Appends a batch that this broker has built, such as a coordinator's records. Fails unless the broker leads in `leader_epoch`.
     pub fn append_own(
         &self,
         batch: &Batch,
@@ -478,7 +475,7 @@ impl Partition {
         self.append_admitted(&mut role, batch, origin, true, None, now)
     }
 
-    /// The largest batch the topic takes, in bytes.
+    /// The topic's `max.message.bytes`.
     pub fn max_message_bytes(&self) -> usize {
         self.rules.load().max_message_bytes
     }
@@ -514,7 +511,7 @@ impl Partition {
             base_offset: appended.base_offset,
             end_offset: appended.last_offset + 1,
             leader_epoch: leadership.leader_epoch,
-            // Of a batch that was here already Kafka tells the time, whoever's clock it is.
+            // For a duplicate, Apache Kafka returns the original batch's timestamp, also in a topic with `CreateTime`.
             log_append_time: appended.duplicate.or(log_append_time),
             log_start_offset: appended.log_start_offset,
             flush: log.flush_due(now),
@@ -566,12 +563,12 @@ impl Partition {
         })
     }
 
-    /// Is this broker the leader, and is `epoch` (-1: not known to the client) the one in force?
+    /// Checks that this broker leads, and that the client's `epoch` is current or -1. Returns the current epoch.
     pub fn check_epoch(&self, epoch: i32) -> Result<i32, Error> {
         self.check_epoch_at(epoch, Source::Leader)
     }
 
-    /// The same for a reader that other replicas may answer too.
+    /// As [`Self::check_epoch`], for a read that a follower may serve too.
     pub fn check_epoch_at(&self, epoch: i32, source: Source) -> Result<i32, Error> {
         let leadership = self.leadership();
         let current = leadership.leader_epoch;
@@ -597,7 +594,7 @@ impl Partition {
         self.check_source(self.leadership(), Source::Leader)
     }
 
-    /// May this broker answer?
+    /// Fails unless this broker is a replica that `source` allows to serve the request.
     fn check_source(
         &self,
         leadership: Guard<Arc<Leadership>>,
@@ -613,7 +610,7 @@ impl Partition {
         })
     }
 
-    /// Becomes what `leadership` makes of this broker. An epoch in which it leads begins at the end of its log.
+    /// Gives this broker the role that `leadership` assigns. A new epoch in which it leads begins at its log end offset.
     fn apply_role(&self, role: &mut Role, leadership: &Leadership, is_new_epoch: bool, now: i64) {
         if leadership.leader != self.node_id {
             return self.stop_leading(role);
@@ -629,7 +626,7 @@ impl Partition {
         }
         let Leadership { replicas, isr, .. } = leadership;
         let epoch_start = log.end_offset();
-        // Another broker may have led in an epoch between, and followers may have cut off what they had.
+        // Another broker may have led in a missed epoch, and the followers may have truncated their logs.
         let epoch_before = self.leadership().leader_epoch;
         let has_missed_epoch = 1 < leadership.leader_epoch.saturating_sub(epoch_before);
         match role {
@@ -652,7 +649,7 @@ impl Partition {
         self.led_since.store(NEVER, Ordering::SeqCst);
     }
 
-    /// Wakes all requests that read or wait here, so that they look again.
+    /// Wakes all requests that wait on this partition, so that they check their condition again.
     pub fn wake(&self) {
         self.high_watermark.wake();
         self.log_end.wake();
@@ -660,12 +657,12 @@ impl Partition {
     }
 
     fn lock(&self) -> MutexGuard<'_, Role> {
-        // What it guards is valid after every statement, so a panic while it was held has not broken it.
+        // The role is valid after every statement, so a panic under the lock leaves it usable.
         self.role.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A registration with one of a partition's positions; ends when dropped.
+/// A waiter's registration with the high watermark or the log end offset. Dropping it ends the registration.
 #[derive(Debug)]
 pub struct Listening {
     partition: Arc<Partition>,
@@ -706,7 +703,6 @@ pub(crate) mod tests {
         transaction_version: 1,
     };
 
-    /// Whoever read from a partition once waited for whoever wrote to it.
     #[test]
     fn reading_waits_neither_for_an_append_nor_for_a_move() {
         let dir = tempfile::tempdir().unwrap();
@@ -719,7 +715,7 @@ pub(crate) mod tests {
             let outcome = reading.read(0, 1 << 20, true, as_client, 0);
             let epochs = (reading.check_epoch(3), reading.check_epoch(2));
             let seen = reading.leadership().leader;
-            // Nobody listens if this came too late.
+            // The receiver is gone if it has timed out.
             let _ = done.send((outcome, epochs, seen));
         });
         let (outcome, epochs, seen) = read

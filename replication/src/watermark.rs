@@ -1,8 +1,7 @@
-//! A position in a log that only moves forward, and those who wait for it to move.
+//! An offset that only advances, with the requests that wait for it.
 //!
-//! The high watermark travels upward through this type: the partition advances it and does not know
-//! who listens. A waiter may listen to many positions at once (a Fetch asks for hundreds of
-//! partitions), so waiting is registering one [`Waiter`] with each of them.
+//! A partition advances its high watermark without knowing which requests wait. A Fetch may wait on hundreds of partitions at once, so it
+//! registers one [`Waiter`] with each of their watermarks.
 
 use std::sync::{
     Arc, Mutex, PoisonError,
@@ -11,19 +10,18 @@ use std::sync::{
 
 use tokio::sync::Notify;
 
-/// A position that starts somewhere and only grows.
+/// An offset that only advances, except by [`Watermark::reset`].
 #[derive(Debug)]
 pub struct Watermark {
     position: AtomicI64,
-    /// How many waiters are in the list: an append without listeners must not take the lock.
+    /// The length of `waiters`, so that an append without waiters takes no lock.
     count: AtomicUsize,
     waiters: Mutex<Vec<Arc<Waiter>>>,
 }
 
-/// Someone who waits for any of several watermarks to move.
+/// A request that waits for any of several watermarks to move.
 ///
-/// A wake-up that comes before [`Waiter::woken`] is awaited is kept, so the order is: register, look,
-/// then wait.
+/// A wake-up before [`Waiter::woken`] is awaited is not lost. Callers therefore register, check their condition, and then wait.
 #[derive(Debug, Default)]
 pub struct Waiter {
     notify: Notify,
@@ -66,7 +64,7 @@ impl Watermark {
         self.wake();
     }
 
-    /// Wakes everyone without moving: what they wait for may have become impossible.
+    /// Wakes all waiters without moving, because their condition may have become unreachable.
     pub fn wake(&self) {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;

@@ -1,4 +1,4 @@
-//! One connection: bytes in, requests in order, answers out in the same order.
+//! One client connection. It reads requests, and sends their responses in the same order.
 //!
 //! ```text
 //! socket -> inbox -> frame -> request -> dispatch -> outbox -> socket
@@ -6,9 +6,9 @@
 //!                                           +-- waits --+      (a Produce whose replicas or disk are not done)
 //! ```
 //!
-//! Everything happens in one task, so an answer that is ready at once costs no wake-up and no lock.
-//! Requests are served one at a time, as Kafka's own broker does, with one difference: a Produce that
-//! waits for its replicas leaves its place in the outbox and lets the next request be served.
+//! One task does all of this, so a response that is ready at once costs no wake-up and no lock. Requests are served one at a time, as in
+//! Apache Kafka, with one difference: a Produce that waits for its replicas reserves its place in the outbox, and the next request is
+//! served meanwhile.
 //!
 //! If the client disconnects, its waiting Fetch, ShareFetch, JoinGroup or SyncGroup is dropped. Every other request is finished, so
 //! that no change is left half done.
@@ -61,31 +61,31 @@ use crate::{
     services::activity::connection::Activity,
 };
 
-/// Requests of one connection that may wait for replicas at the same time. Clients keep five in
-/// flight by default; the rest of this number is for those that were configured otherwise.
+/// The limit on a connection's requests that wait for replicas at the same time. Clients keep five in flight by default, and may be
+/// configured for more.
 const WAITING_MAX: usize = 64;
 
-/// How long an empty buffer outlives the request it was made for.
+/// How long an idle connection keeps its empty buffer.
 const BUFFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The longest time between two looks at a connection, however long it may be silent.
+/// The longest time between two idle checks, whatever the idle timeout is.
 const IDLE_CHECK_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Stands for no timeout, where a deadline is needed.
 const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
-/// How long a request waits for what it waits for when its client has closed its end. One that only reads from then on
-/// looks the same.
+/// How long a request may still wait after the client has closed its side. The client may have shut down only its writes, and still expect
+/// the response.
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why a connection ended before its client ended it.
+/// Why a connection has ended, other than by an end of stream between requests.
 #[derive(Debug)]
 enum CloseReason {
-    /// The client sent what is not a request.
+    /// The broker closes the connection for this reason, such as an invalid request.
     Protocol(String),
-    /// Nothing came or went for `connections.max.idle.ms`.
+    /// No bytes were received or sent for `connections.max.idle.ms`.
     Idle,
-    /// The client has closed it, and there is something to wait for that nobody waits for any more.
+    /// The client has disconnected while a request was waiting, or while the connection was muted.
     Gone,
     Io(io::Error),
 }
@@ -104,26 +104,26 @@ pub(super) struct Connection {
     role: Role,
     principal: Principal,
     activity: Arc<Activity>,
-    /// What the client has logged in with, where it had to.
+    /// The SASL session, on a listener that requires authentication.
     session: Option<Box<Session>>,
-    /// As its last request said.
+    /// The client id of the last request.
     client_id: Option<StrBytes>,
     software: Software,
     /// Set when the client first names its software.
     software_token: OnceLock<SoftwareToken>,
-    /// When bytes were last read. Each whole request in the inbox was completed then, because all are served before the next read.
+    /// When bytes were last read. Each complete request in the inbox arrived then, because all are served before the next read.
     read_at: Instant,
     inbox: Inbox,
     outbox: Outbox,
     idle_max: Duration,
     frame_max: usize,
-    /// The broker that sends its heartbeats here, with its epoch.
+    /// The id and the epoch of the broker that sends its heartbeats on this connection.
     heartbeat_sender: Option<(i32, i64)>,
-    /// Another broker probes this one here.
+    /// The peer is a [`witness`]: another broker that probes whether this one is alive.
     is_witness: bool,
     /// Members of share groups have fetched here.
     has_share_sessions: bool,
-    /// By the client's quotas nothing is read before this.
+    /// The client is throttled, and no request is read before this time.
     muted_until: Option<Instant>,
 }
 
@@ -160,7 +160,7 @@ impl Connection {
         }
     }
 
-    /// Is it another controller? Then the connection is not served here, but by [`Self::serve_voter`].
+    /// Is the peer another controller? The caller then uses [`Self::serve_voter`] in place of [`Self::serve`].
     pub(super) async fn is_voter(&mut self) -> bool {
         voters::is_voter(&mut self.stream, &mut self.inbox).await
     }
@@ -179,7 +179,7 @@ impl Connection {
         voters::serve(self.stream, self.inbox, voters, admission).await;
     }
 
-    /// Has the client log in. Returns whether the connection may be served.
+    /// Runs the SASL exchange. Returns whether the client has authenticated.
     pub(super) async fn authenticate(&mut self, sasl: Arc<Sasl>) -> bool {
         let (broker, peer) = (Arc::clone(&self.broker), self.peer);
         let context = self.context(ApiKey::ApiVersions, 0, None);
@@ -234,7 +234,7 @@ impl Connection {
         }
     }
 
-    /// Looks at a request where a login may end. `None`: it is to be served.
+    /// Checks a request against the SASL session, which may have expired or be re-authenticating. `None` lets the request be served.
     fn check_session(&mut self, request: &Request) -> Option<Met> {
         let session = self.session.as_mut()?;
         let (image, config) = (self.broker.image(), self.broker.config());
@@ -246,7 +246,7 @@ impl Connection {
         }
     }
 
-    /// Answers a part of a new login, after all that was asked before.
+    /// Handles a step of a re-authentication, after the responses to all earlier requests.
     async fn reauthenticate(&mut self, header: &Header, met: Met) -> Result<(), CloseReason> {
         self.drain_outbox().await?;
         let (response, refused) = match met {
@@ -282,8 +282,7 @@ impl Connection {
         }
     }
 
-    /// Serves the client until it leaves, misbehaves or falls silent. What ends a connection is
-    /// logged here, once, with the peer's address; at a lower level if it was just now.
+    /// Serves the client until it disconnects, breaks the protocol or times out. The reason is logged once, with the peer's address.
     pub(super) async fn serve(mut self) {
         let ended = self.run().await;
         match ended {
@@ -328,7 +327,7 @@ impl Connection {
         }
     }
 
-    /// Says why the connection is closed, unless the same was said of this client a short while ago.
+    /// Logs why the connection is closed. A recent repetition for the same address is logged at debug level.
     fn log_close(&self, reason: &str) {
         let (peer, client_id) = (self.peer, self.client_id.as_deref());
         if self.broker.should_log(peer.ip(), reason) {
@@ -348,7 +347,7 @@ impl Connection {
         let was_witness = self.is_witness;
         loop {
             self.serve_buffered().await?;
-            // The connection of a witness goes on in another thread.
+            // A witness's connection returns here, and continues on another thread.
             if (is_stopping || self.is_witness != was_witness) && self.outbox.is_empty() {
                 return Ok(());
             }
@@ -370,8 +369,7 @@ impl Connection {
                     self.write(meter, reply).await?;
                     Instant::now()
                 }
-                // What has been asked is answered, nothing more is read: from a client that never pauses there
-                // is always more.
+                // On shutdown, the requests already read get their responses, and no more are read: a busy client always has another.
                 () = &mut stopping, if !is_stopping => {
                     is_stopping = true;
                     continue;
@@ -384,8 +382,7 @@ impl Connection {
                     self.read_at = Instant::now();
                     self.read_at
                 }
-                // The timer is not moved on every request: when it rings it looks how long it has
-                // really been and sets itself anew.
+                // The timer is not reset for each request. When it fires, this branch measures the real idle time and sets it again.
                 () = &mut idle => {
                     let idle_for = active_at.elapsed();
                     if self.idle_max <= idle_for {
@@ -405,11 +402,11 @@ impl Connection {
         }
     }
 
-    /// Reads what has arrived, up to the buffer's room. `false` when the client has closed.
+    /// Reads the available bytes, as far as the buffer has room. Returns `false` when the client has closed the connection.
     async fn read(&mut self) -> Result<bool, CloseReason> {
         let mut room = self.inbox.room();
-        // Once: who waits here answers nobody. And not by `try_read_buf`, which does not know by a short read that nothing is
-        // left, as this does: each request would cost a call more that only says so.
+        // The read is polled only once, because no response is sent while this waits. Unlike `try_read_buf`, it infers from a short read
+        // that the socket is drained, which saves a system call for each request.
         let mut read = pin!(self.stream.read_buf(&mut room));
         match poll_fn(|cx| Poll::Ready(read.as_mut().poll(cx))).await {
             Poll::Ready(Ok(size)) => Ok(size > 0),
@@ -431,7 +428,7 @@ impl Connection {
         Ok(())
     }
 
-    /// What handlers may know of a request that has come now.
+    /// The handler's context for a request that has just arrived.
     fn context(&self, api_key: ApiKey, version: i16, client_id: Option<StrBytes>) -> Context {
         let access = self.broker.access(&self.principal, self.peer.ip(), api_key);
         Context {
@@ -451,7 +448,7 @@ impl Connection {
         }
     }
 
-    /// Gives the header the connection's own copy of the client id. A part of the frame would keep all of it in memory.
+    /// Gives the header the connection's own copy of the client id. A slice of the frame would keep the whole frame in memory.
     fn note_client_id(&mut self, header: &mut Header) {
         if self.client_id != header.client_id {
             self.client_id = header.client_id.as_deref().map(|id| id.to_owned().into());
@@ -462,7 +459,7 @@ impl Connection {
 
     async fn serve_frame(&mut self, frame: bytes::Bytes) -> Result<(), CloseReason> {
         let size = frame.len();
-        // Controllers of other processes may get it, as it came.
+        // In a cluster the request may have to be forwarded to the controller unchanged.
         let forwardable = (!self.broker.link().is_alone()).then(|| frame.clone());
         let mut request = request::decode(frame).map_err(|err| {
             self.activity.record_invalid_request(&err);
@@ -536,8 +533,7 @@ impl Connection {
                 self.outbox.push(meter, reply);
             }
             Dispatched::InOrder(pending) => {
-                // The next request may not be looked at before this one is done, but answers that
-                // were waiting before it may leave meanwhile.
+                // The next request must wait until this one is done, but earlier responses may be sent meanwhile.
                 if meter.api_key == ApiKey::Fetch {
                     meter.parked_at = Some(Instant::now());
                 }
@@ -546,7 +542,7 @@ impl Connection {
                     ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::ShareFetch | ApiKey::SyncGroup => {
                         self.drain_outbox_unless_closed().await?;
                     }
-                    // What has begun to change something is not left halfway.
+                    // Other requests may change state, so they are finished even if the client disconnects.
                     _ => self.drain_outbox().await?,
                 }
             }
@@ -566,8 +562,8 @@ impl Connection {
         Ok(())
     }
 
-    /// For what waits until something happens, which may be for as long as the client likes: it may go before, and a
-    /// connection on which nothing moves may be as silent as any other.
+    /// As [`Self::drain_outbox`], for a request that may wait as long as the client chooses. The wait ends if the client disconnects, or at
+    /// the idle timeout.
     async fn drain_outbox_unless_closed(&mut self) -> Result<(), CloseReason> {
         while !self.outbox.is_empty() {
             tokio::select! {
@@ -583,7 +579,7 @@ impl Connection {
     async fn write(&mut self, meter: Meter, reply: Reply) -> Result<(), CloseReason> {
         let response_size = reply.size();
         let mut began = None;
-        // A client that does not read its answers is as silent as one that does not ask.
+        // The idle timeout also applies to a client that does not read its responses.
         let mut begin = || (*began.insert(Instant::now()) + self.idle_max.min(NEVER)).into();
         let written = match reply {
             Reply::None => Ok(Ok(())),
@@ -614,8 +610,7 @@ impl Connection {
             throttle_time,
         }: Throttling,
     ) -> Result<(), CloseReason> {
-        // Before the answer is sent: the client waits from when it has the answer, and must not find the connection muted for
-        // longer than it was told.
+        // The mute is timed from before the send. The client begins its own wait when it has the response, so the mute ends first.
         let until = Instant::now().checked_add(throttle_time);
         usage.work(self.write(meter, reply)).await?;
         usage.close();
@@ -646,8 +641,8 @@ fn count_software(
     }
 }
 
-/// When to look again at a connection on which nothing has moved for so long since `active_at`: first for the buffer's
-/// sake, then for its own.
+/// The time of the next idle check, for a connection that has been idle for `idle_for` since `active_at`. The first check frees the buffer,
+/// and later ones enforce `idle_max`.
 fn next_idle_check(active_at: Instant, idle_for: Duration, idle_max: Duration) -> Instant {
     let next = if idle_for < BUFFER_TIMEOUT {
         BUFFER_TIMEOUT
@@ -657,10 +652,10 @@ fn next_idle_check(active_at: Instant, idle_for: Duration, idle_max: Duration) -
     active_at + next.min(idle_max)
 }
 
-/// Completes when the client has closed its end of the connection and has had some time to read an answer all the same.
+/// Completes [`HALF_CLOSED_TIMEOUT`] after the client has closed its side of the connection.
 async fn hung_up(socket: &TcpStream) {
-    // Who is interested in what is urgent is told of the end of the stream, but not of what comes before it. That may
-    // lie there unread: clients send the next request while one waits.
+    // Interest in priority data reports the end of the stream, but not ordinary bytes. Those may lie unread, because clients send the next
+    // request while one waits.
     match socket.ready(Interest::PRIORITY).await {
         Ok(ready) if !ready.is_read_closed() => std::future::pending().await,
         _ => tokio::time::sleep(HALF_CLOSED_TIMEOUT).await,
@@ -685,7 +680,7 @@ mod tests {
         }
     }
 
-    /// `connections.max.idle.ms=-1`: there is no such moment.
+    /// With `connections.max.idle.ms=-1` there is no deadline to wake up for.
     #[test]
     fn a_connection_without_an_idle_timeout_is_checked_daily() {
         let now = Instant::now();

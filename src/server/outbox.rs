@@ -1,7 +1,6 @@
-//! The answers of one connection, in the order of their requests.
+//! The responses of one connection, in the order of their requests.
 //!
-//! An answer is ready, or it still waits for replicas or for the disk. Nothing overtakes: a ready
-//! answer behind a waiting one stays where it is.
+//! A response is ready, or still pending. A ready response stays queued behind a pending one.
 
 use std::{
     collections::VecDeque,
@@ -21,7 +20,7 @@ enum Slot {
     Waiting(Pending),
 }
 
-/// What is known of a request while its answer is on the way, for the metrics.
+/// The data of a request for the metrics, kept until its response is sent.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Meter {
     pub(super) api_key: ApiKey,
@@ -32,7 +31,7 @@ pub(super) struct Meter {
     pub(super) read_at: Instant,
     /// When its handler began.
     pub(super) handled_at: Instant,
-    /// Since when the answer waits for something to happen, if it does.
+    /// When the request began to wait for records, replicas or the disk, if it did.
     pub(super) parked_at: Option<Instant>,
     /// When the response was finished, if it had to wait behind others then.
     pub(super) queued_at: Option<Instant>,
@@ -86,7 +85,7 @@ impl Outbox {
         self.slots.is_empty()
     }
 
-    /// Takes the oldest answer once it is there. Cancel safe: an answer that is not returned stays.
+    /// Takes the oldest response once it is ready. It is cancel safe: a response that is not returned stays queued.
     ///
     /// Never completes while the outbox is empty.
     pub(super) async fn next(&mut self) -> (Meter, Reply) {

@@ -16,7 +16,7 @@ use crate::{
     services::activity::connection::Activity,
 };
 
-/// What goes to the socket.
+/// The outcome of a request on the socket.
 pub(super) enum Reply {
     /// Nothing: the request is a Produce with `acks=0`, or the response is [withheld](Call::withholds).
     None,
@@ -35,9 +35,9 @@ pub(super) type Pending = Pin<Box<dyn Future<Output = Reply> + Send>>;
 /// When the reply to a request is ready.
 pub(super) enum Dispatched {
     Ready(Reply),
-    /// Not ready, and the connection serves nothing else before it is.
+    /// The connection serves no other request until the reply is ready.
     InOrder(Pending),
-    /// Not ready, but what had to happen in order has happened: the next request may be served.
+    /// The ordered part of the request is done, so the connection may serve the next request meanwhile.
     Later(Pending),
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Call {
     pub(super) broker: Arc<Broker>,
     pub(super) ctx: Context,
     pub(super) header: Header,
-    /// Of the connection that carried the request, if one did.
+    /// The activity of the connection that carried the request, if one did.
     pub(super) activity: Option<Arc<Activity>>,
     /// If this holds for the response, it is neither counted nor charged, and the reply is [`Reply::None`].
     pub(super) withholds: fn(&Call, &dyn Response) -> bool,
@@ -85,7 +85,7 @@ impl Reply {
         }
     }
 
-    /// Bytes that go to the socket.
+    /// The number of bytes to send.
     pub(super) fn size(&self) -> usize {
         match self {
             Reply::None | Reply::Close(_) => 0,

@@ -1,18 +1,16 @@
-//! Producer id to its last five batches: duplicates, gaps, fencing, open transactions. Pure, with
-//! the format of the `.snapshot` file.
+//! The producer state of a log: duplicates, sequence gaps, fencing and open transactions. It does no IO, and includes the format of the
+//! `.snapshot` file.
 //!
 //! The rules are those of Kafka 4.4's ProducerAppendInfo:
 //!
-//! - a batch whose sequences are those of one of the last five is a duplicate, answered with the
-//!   offsets of the first time;
-//! - otherwise its first sequence must follow the last one (after `i32::MAX` comes 0); a producer
-//!   not known here may begin anywhere, for what it wrote before may have been deleted;
-//! - a producer not known here that writes in a transaction begins with the lowest sequence it has sent (see
-//!   [`Producers::announce`]);
-//! - a new epoch begins at sequence 0, an older epoch is fenced.
+//! - A batch with the sequences of one of the producer's last five is a duplicate, and gets the offsets of the original.
+//! - Any other batch must continue the last sequence (0 follows `i32::MAX`). An unknown producer may begin at any sequence, because its
+//!   earlier records may have been deleted.
+//! - In a transaction, an unknown producer must begin with the lowest sequence that it has sent (see [`Producers::announce`]).
+//! - A new epoch begins at sequence 0. An older epoch is fenced.
 //!
-//! [`Producers::check`] changes nothing, so that a refused or failed append leaves no trace;
-//! [`Producers::apply`] is the only mutator of what is written, for an append, a follower's copy and recovery alike.
+//! [`Producers::check`] changes nothing, so a rejected or failed append leaves no trace. Only [`Producers::apply`] records a batch, for
+//! leaders, followers and recovery alike.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -23,47 +21,45 @@ use protocol::{
 
 use crate::error::Error;
 
-/// Who asks for an append, which decides what is checked.
+/// The origin of an append, which decides what is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
-    /// A producer: epoch and sequence must fit.
+    /// A producer, whose epoch and sequence are checked.
     Client,
-    /// A producer in a transaction, in which this log must have part.
+    /// A producer in a transaction, which must include this partition.
     Transaction {
         standing: VerificationGuard,
-        /// The producer's epoch is another one in every transaction (KIP-890), so that what it writes first in
-        /// one has sequence 0.
+        /// Each transaction bumps the producer's epoch (KIP-890), so its first batch has sequence 0.
         bumps: bool,
     },
-    /// A group coordinator that writes down what a producer commits in a transaction, without sequences.
+    /// A group coordinator that appends a transaction's offset commits, which have no sequences.
     Offsets { standing: VerificationGuard },
     /// A transaction coordinator writing a marker. From transaction version 2 (KIP-890) on, each
     /// marker bumps the epoch, so a marker with the current epoch is from the past.
     Coordinator { transaction_version: i16 },
-    /// A leader whose log is copied, or our own log read again: what is written is true.
+    /// Replication or recovery. The batch has been accepted before, so nothing is checked.
     Replication,
 }
 
-/// What was known of a producer's transaction when a batch of it was let through.
+/// The state of a producer's transaction in a log before the verification, which the append checks again.
 ///
-/// Whoever begins a transaction in a log that its coordinator does not know to be part of it holds back the log's
-/// readers for good, for no marker will come. So the coordinator is asked first, and its answer is good for as long
-/// as no marker of the producer comes between.
+/// A transaction that begins in a partition unknown to its coordinator hangs: no marker ever comes, and the last stable offset stays there.
+/// The broker therefore verifies the partition with the coordinator first. The result holds until the producer's next marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VerificationGuard {
-    /// Nobody was asked.
+    /// The append is not verified.
     Unverified,
-    /// It had begun here already.
+    /// The transaction was already open in this log.
     Open,
-    /// It had not, but its coordinator says that this log is part of it. This many markers of the producer had
-    /// been written here before it was asked.
+    /// The transaction was not open, and needs the coordinator's confirmation. The log had applied this many markers of the producer before
+    /// the verification.
     Verified { marker_count: u32 },
 }
 
 #[doc(hidden)]
 pub use self::VerificationGuard as Standing;
 
-/// A batch that was appended, as it is remembered to recognise its retry.
+/// The metadata of an appended batch, by which its retry is recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Remembered {
     pub last_sequence: i32,
@@ -78,26 +74,26 @@ impl Remembered {
     }
 
     pub fn first_sequence(&self) -> i32 {
-        // Backwards over the wrap, as `sequence_after` goes forwards.
+        // Sequences wrap from `i32::MAX` to 0.
         self.last_sequence.wrapping_sub(self.offset_delta) & i32::MAX
     }
 }
 
 const BATCHES_KEPT: usize = 5;
 
-/// What is known about one producer in one partition.
+/// The state of one producer in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Producer {
     pub epoch: i16,
-    /// Of the coordinator that wrote its last marker; -1 before the first.
+    /// The coordinator epoch of the producer's last marker, or -1 before the first.
     pub coordinator_epoch: i32,
-    /// Of its last batch or marker.
+    /// The timestamp of the producer's last batch or marker.
     pub last_timestamp: i64,
-    /// When the batch or marker was appended or found in the log; -1 if that was before the snapshot. Records may be of
-    /// any time, so silence is measured from the later of the two.
+    /// When that batch or marker was appended or recovered, or -1 if it is from a snapshot. Clients choose timestamps freely, so expiry
+    /// counts from the later of the two times.
     pub last_seen: i64,
     pub current_txn_first_offset: Option<i64>,
-    /// Of the current epoch, oldest first, at most five.
+    /// The last five batches of the current epoch, oldest first.
     pub batches: VecDeque<Remembered>,
 }
 
@@ -142,7 +138,7 @@ impl Marker {
         const MALFORMED: Error = Error::InvalidRecord {
             reason: "a control record does not follow the format",
         };
-        // Markers are a few dozen bytes; nobody compresses them.
+        // A marker has a few dozen bytes, and is not compressed.
         const SIZE_MAX: usize = 1 << 16;
         let mut records = batch.records(SIZE_MAX).map_err(|_| MALFORMED)?;
         let Some(record) = records.next() else {
@@ -170,7 +166,7 @@ impl Marker {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     Append,
-    /// It is here already.
+    /// The log already has the batch.
     Duplicate(Remembered),
 }
 
@@ -179,10 +175,10 @@ pub enum Verdict {
 pub struct Completed {
     pub producer_id: i64,
     pub first_offset: i64,
-    /// Of the marker.
+    /// The offset of the marker.
     pub last_offset: i64,
     pub commit: bool,
-    /// Up to which everything was decided once this one was.
+    /// The last stable offset after the marker.
     pub last_stable_offset: i64,
 }
 
@@ -190,32 +186,31 @@ pub struct Completed {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ongoing {
     pub first_offset: i64,
-    /// Of what its producer has written last (ms).
+    /// The timestamp of the producer's last batch, in ms.
     pub last_timestamp: i64,
 }
 
-/// A batch with which a producer that is not known yet wants to begin.
+/// The first batch of an unknown producer, while its verification is pending.
 #[derive(Debug, Clone, Copy)]
 struct Announced {
     epoch: i16,
-    /// The lowest that the producer has sent in this epoch.
+    /// The lowest sequence that the producer has sent in this epoch.
     first_sequence: i32,
     since: i64,
 }
 
-/// Producers that have announced a first batch and not written it. There are never so many, unless somebody makes up
-/// producer ids.
+/// The limit on producers whose first batch is announced and not yet written. Only a client that invents producer ids reaches it.
 const ANNOUNCED_MAX: usize = 10_000;
 
 /// All producers of a partition.
 #[derive(Debug, Clone, Default)]
 pub struct Producers {
     known: HashMap<i64, Producer>,
-    /// Not in snapshots: a producer whose batch was refused sends it again.
+    /// Snapshots omit these, because a producer sends a rejected batch again.
     announced: HashMap<i64, Announced>,
     /// Open transactions: first offset to producer id.
     ongoing: BTreeMap<i64, i64>,
-    /// How many markers of a producer were applied since this was loaded: see [`VerificationGuard`]. Nothing of it is kept.
+    /// The number of each producer's markers since the state was loaded, for [`VerificationGuard`]. Snapshots omit it.
     marker_counts: HashMap<i64, u32>,
 }
 
@@ -246,8 +241,8 @@ impl Producers {
         })
     }
 
-    /// Has the producer's transaction begun here? If it has not, this holds if the transaction's coordinator says that
-    /// this log is part of it.
+    /// The guard for a transactional append. If it is [`VerificationGuard::Verified`], the caller must verify the partition with the
+    /// coordinator before it appends.
     pub fn verification_guard(&self, producer_id: i64, epoch: i16) -> VerificationGuard {
         match self.known.get(&producer_id) {
             Some(known) if is_open(known, epoch) => VerificationGuard::Open,
@@ -262,12 +257,11 @@ impl Producers {
         self.verification_guard(producer_id, epoch)
     }
 
-    /// Notes that a producer wants to write this batch in a transaction, before the transaction's coordinator is asked.
+    /// Notes a transactional batch before its verification.
     ///
-    /// The coordinator may refuse the batch for the moment and let the next one through, which the producer has sent
-    /// without waiting. If that one began the log, the first could never be written. Kafka keeps the lowest sequence
-    /// in its `VerificationStateEntry` for this. Clients that bump their epoch in every transaction need none of it:
-    /// they begin with sequence 0.
+    /// The verification may fail with a retriable error, and then succeed for the next batch in flight. If that batch were appended, the
+    /// first could never follow. Kafka keeps the lowest sequence in its `VerificationStateEntry` for the same reason. Producers that bump
+    /// their epoch in each transaction do not need this, because they begin with sequence 0.
     pub fn announce(&mut self, header: &Header, now: i64) {
         let id = header.producer_id;
         if self.known.contains_key(&id) {
@@ -306,7 +300,7 @@ impl Producers {
             .unwrap_or_default()
     }
 
-    /// Is what was known of the transaction still so?
+    /// Does the guard still allow the append? A marker since the verification invalidates it.
     fn is_guard_valid(
         &self,
         guard: VerificationGuard,
@@ -378,7 +372,7 @@ impl Producers {
         Ok(Verdict::Append)
     }
 
-    /// The batch is in the log at `base_offset`.
+    /// Records a batch that is in the log at `base_offset`. Returns the transaction that it completes, if any.
     pub fn apply(
         &mut self,
         header: &Header,
@@ -447,8 +441,8 @@ impl Producers {
         })
     }
 
-    /// Forgets who has been silent for `expiration_ms`. An open transaction is never forgotten:
-    /// only its marker may end it.
+    /// Removes the producers that have been idle for `expiration_ms`. A producer with an open transaction stays, because only a marker may
+    /// end that.
     pub fn expire(&mut self, expiration_ms: i64, now: i64) {
         self.known.retain(|_, producer| {
             let last = producer.last_timestamp.max(producer.last_seen);
@@ -460,12 +454,12 @@ impl Producers {
             .retain(|_, announced| now.saturating_sub(announced.since) < expiration_ms);
     }
 
-    /// The content of a `.snapshot` file.
+    /// Encodes the state as a `.snapshot` file.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(PREFIX_SIZE + self.known.len() * ENTRY_SIZE);
         bytes.extend_from_slice(&VERSION.to_be_bytes());
         bytes.extend_from_slice(&[0; 4]);
-        // Memory ends long before a producer count does.
+        // Memory runs out long before the count overflows.
         let count = i32::try_from(self.known.len()).unwrap_or(i32::MAX);
         bytes.extend_from_slice(&count.to_be_bytes());
         for (id, producer) in &self.known {
@@ -485,7 +479,7 @@ impl Producers {
         bytes
     }
 
-    /// From the content of a `.snapshot` file.
+    /// Decodes a `.snapshot` file.
     pub fn decode(bytes: &[u8]) -> Result<Producers, &'static str> {
         let mut producers = Producers::default();
         for (id, producer) in decode_snapshot(bytes)? {
@@ -498,7 +492,7 @@ impl Producers {
     }
 }
 
-/// The producers in a `.snapshot` file, by id, in its order. Of the last five batches only the last is kept there.
+/// The producers in a `.snapshot` file with their ids, in the file's order. A snapshot has only the last batch of each.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<(i64, Producer)>, &'static str> {
     let mut reader = Reader(bytes);
     if reader.i16()? != VERSION {
@@ -578,7 +572,7 @@ fn check_marker(
     );
     let current = producer.epoch;
     let stale = if bumps {
-        // The marker's epoch is the transaction's plus one; at the largest there is no room.
+        // A marker has the transaction's epoch plus one. One with the current epoch is valid only as a retry, or at the largest epoch.
         let retry = header.producer_epoch == current
             && (producer.current_txn_first_offset.is_none() || header.producer_epoch == i16::MAX);
         header.producer_epoch <= current && !retry
@@ -607,7 +601,7 @@ const CRC_END: usize = 6;
 const PREFIX_SIZE: usize = 10;
 const ENTRY_SIZE: usize = 46;
 
-/// Big-endian numbers off the front of a slice.
+/// Reads big-endian numbers from the front of a slice.
 struct Reader<'a>(&'a [u8]);
 
 impl Reader<'_> {
@@ -642,7 +636,7 @@ mod tests {
     const NOW: i64 = 1_700_000_000_000;
     const ID: i64 = 7;
 
-    /// A producer has sent two batches. Its coordinator was being loaded when it was asked about the first.
+    /// A producer has sent two batches. Its coordinator was still loading when the first was verified.
     #[test]
     fn a_batch_does_not_overtake_the_first_one_of_its_producer() {
         let mut producers = Producers::default();
@@ -700,7 +694,7 @@ mod tests {
         *batch.build().expect("a batch").header()
     }
 
-    /// As a client of the first generation, whose coordinator has just said that the partition is in the transaction.
+    /// Checks a batch of a producer that does not bump its epoch, just after a successful verification.
     fn may_write(producers: &Producers, header: &Header) -> bool {
         let origin = Origin::Transaction {
             standing: producers.verification_guard(header.producer_id, header.producer_epoch),

@@ -1,4 +1,4 @@
-//! When an append may be acknowledged: the in-sync replicas have it, and it is on disk where the topic asks for that.
+//! The conditions for acknowledging an append: the ISR has it, and it is on disk if the topic requires that.
 //!
 //! While `flush.messages` asks for a flush, the high watermark stays at the flushed offset. The flusher's thread takes no partition's
 //! lock, so the task that has waited for it moves the watermark.
@@ -16,14 +16,14 @@ use super::{Appended, Error, Isolation, Partition, Role, readers::Event};
 use crate::watermark::Waiter;
 
 impl Partition {
-    /// May `appended` be acknowledged at once? `replicated`: not before the high watermark passed it.
+    /// May `appended` be acknowledged at once? With `replicated`, the high watermark must have passed it.
     pub fn is_committed(&self, appended: &Appended, replicated: bool) -> bool {
         (!appended.flush || self.commit_if_flushed(appended))
             && (!replicated || matches!(self.is_replicated(appended), Ok(true)))
     }
 
-    /// Returns when `appended` may be acknowledged: it is on disk where the topic asks for that, and
-    /// if `replicated`, the high watermark has passed it.
+    /// Waits until `appended` may be acknowledged: it is on disk if the topic requires that, and with `replicated` the high watermark has
+    /// passed it.
     pub async fn committed(
         self: &Arc<Self>,
         appended: &Appended,
@@ -32,7 +32,7 @@ impl Partition {
     ) -> Result<(), Error> {
         if appended.flush && !self.commit_if_flushed(appended) {
             let (this, flushed) = (Arc::clone(self), self.flush(appended.end_offset));
-            // In a task of its own, because the caller may give up.
+            // A separate task advances the high watermark, because the caller may be cancelled.
             let committing =
                 task::spawn(async move { flushed.await.map(|()| this.commit_flushed()) });
             committing.await.map_err(|_| Error::ShuttingDown)??;
@@ -56,8 +56,8 @@ impl Partition {
         outcome
     }
 
-    /// The high watermark is the lowest log end of the replicas that count; without followers, ours. Too few in-sync
-    /// replicas commit nothing, and neither does a log that must be flushed first.
+    /// Advances the high watermark to [`Leader::committed`](crate::replica::leader::Leader::committed), or without followers to the log end
+    /// offset. It does not move while the ISR is below its minimum, or past records that must be flushed first.
     pub(super) fn advance(&self, role: &Role) {
         match role {
             Role::Alone => {
@@ -111,7 +111,7 @@ impl Partition {
         is_flushed
     }
 
-    /// Up to where this replica's own `log`, which ends at `end`, lets the high watermark go.
+    /// The highest high watermark that `flush.messages` allows for `log`, which ends at `end`.
     fn committable(&self, log: &Log, end: i64) -> i64 {
         let flush_messages = self.flush_messages.load(Ordering::Relaxed);
         if flush_messages == i64::MAX {
@@ -136,9 +136,9 @@ impl Partition {
         }
     }
 
-    /// Has the high watermark passed `appended`? Once another broker has led, other records may be in its place.
+    /// Has the high watermark passed `appended`? Fails if another broker has led since, because other records may have those offsets.
     fn is_replicated(&self, appended: &Appended) -> Result<bool, Error> {
-        // In this order: the watermark of a later leader moves only after `led_since` has.
+        // The order of the two loads matters: under a later leader, the high watermark moves only after `led_since` has changed.
         let passed = appended.end_offset <= self.high_watermark.get();
         if self.led_since.load(Ordering::SeqCst) <= appended.leader_epoch {
             return Ok(passed);
@@ -150,7 +150,7 @@ impl Partition {
         })
     }
 
-    /// Are there enough in-sync replicas, now that they have all records that were waited for?
+    /// Checks the size of the ISR again, after the append has been replicated.
     fn check_enough_in_sync(&self) -> Result<(), Error> {
         if self.leadership().required() <= 1 {
             return Ok(());
@@ -164,12 +164,12 @@ impl Partition {
         }
     }
 
-    /// Waits until everything below `upto` is on disk, together with whoever else waits for it.
+    /// Waits until all records below `upto` are on disk. Concurrent callers share a flush.
     pub fn flush(&self, upto: i64) -> impl Future<Output = Result<(), Error>> + use<> {
         let (done, waiting) = tokio::sync::oneshot::channel();
         let home = self.home.load();
         let flushed = Box::new(move |outcome| {
-            // Whoever waited may have gone: the flush is done all the same.
+            // The caller may have been cancelled, which does not affect the flush.
             let _ = done.send(outcome);
         });
         home.directory.flush_then(&home.log, upto, flushed);

@@ -1,7 +1,7 @@
-//! What a partition does for its followers while this broker leads it.
+//! The leader's side of replication.
 //!
-//! What they have moves the high watermark and the low watermark, and leads to wishes for other in-sync sets. The
-//! controller decides about these.
+//! The followers' positions move the high and the low watermark, and lead to proposals for a new ISR, which the controller accepts or
+//! rejects.
 
 use std::{sync::Arc, time::Instant};
 
@@ -12,13 +12,13 @@ use crate::{
     watermark::Waiter,
 };
 
-/// The in-sync set that this broker wants as a partition's leader, and the decisions that it knows of.
+/// The ISR that a leader proposes, with the epochs on which the proposal is based.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InSyncWish {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     pub isr: Vec<Member>,
-    /// The set in force.
+    /// The current ISR.
     pub isr_before: Vec<i32>,
 }
 
@@ -26,8 +26,8 @@ pub struct InSyncWish {
 pub use self::InSyncWish as IsrProposal;
 
 impl Partition {
-    /// A follower has fetched: what it has may move the high watermark. `leader_epoch` is the one in which it was
-    /// found that its log is like this one up to there. Returns whether there is a new [`Partition::proposed_isr`].
+    /// Records a follower's fetch, which may advance the high watermark. `leader_epoch` is the epoch in which the caller has found that the
+    /// logs have not diverged. Returns whether there is a new [`Partition::proposed_isr`].
     pub fn followed(
         &self,
         position: &Position,
@@ -73,7 +73,7 @@ impl Partition {
         has_proposal
     }
 
-    /// A broker is fenced, stops or is gone: the high watermark does not wait for it to join the in-sync set.
+    /// A broker is fenced, shutting down or unregistered, so the high watermark no longer waits for it to join the ISR.
     pub fn lose(&self, broker_id: i32) {
         if !self.leadership().replicas.contains(&broker_id) {
             return;
@@ -83,12 +83,12 @@ impl Partition {
             leader.lose(broker_id);
         }
         self.advance(&role);
-        // Deletions no longer wait for it either.
+        // DeleteRecords requests no longer wait for the broker either.
         self.high_watermark.wake();
     }
 
-    /// Returns when all replicas have deleted what is before `start`, which this one has. Those on brokers that are not
-    /// `alive` do it when they return. Returns the lowest start of the others.
+    /// Waits until all live replicas have deleted the records before `start`, as the leader already has. Returns the low watermark. The
+    /// other replicas delete the records when they return.
     pub async fn deleted(
         self: &Arc<Self>,
         start: i64,
@@ -112,8 +112,8 @@ impl Partition {
         outcome
     }
 
-    /// The follower among `brokers` that a consumer should read from `offset`: an in-sync one that has the offset, and the
-    /// one that has most. `None` if this broker does not lead, or none of them is fit.
+    /// The preferred read replica among `brokers`: the most caught-up member of the ISR that has `offset`. `None` if there is none, or if
+    /// this broker is not the leader.
     pub fn follower_to_read(&self, brokers: &[i32], offset: i64, now: i64) -> Option<i32> {
         let role = self.lock();
         let Role::Leader(leader) = &*role else {
@@ -133,7 +133,7 @@ impl Partition {
         }
     }
 
-    /// The in-sync set to ask the controller for, if it is to be another one.
+    /// The ISR to propose to the controller, or `None` if it needs no change.
     pub fn proposed_isr(&self) -> Option<IsrProposal> {
         let role = self.lock();
         let Role::Leader(leader) = &*role else {
@@ -148,10 +148,10 @@ impl Partition {
         })
     }
 
-    /// The controller has granted `wish`: `isr` is in force since `partition_epoch`.
+    /// Applies a proposal that the controller has accepted: `isr` is in force from `partition_epoch` on.
     ///
-    /// A smaller set counts when the metadata tells of it. By then this broker knows the `min.insync.replicas` that the
-    /// controller went by. With an older value it could commit what a replica does not have that is eligible to lead.
+    /// A smaller ISR takes effect only when it arrives in the metadata. By then this broker also knows the `min.insync.replicas` that the
+    /// controller has used. With an older value it could commit records that an eligible leader replica lacks.
     pub fn accept_isr(
         &self,
         proposal: &IsrProposal,
@@ -177,7 +177,7 @@ impl Partition {
         self.advance(&role);
     }
 
-    /// The controller does not grant `wish`, and nothing it will say later changes that.
+    /// Drops a proposal that the controller has rejected for certain.
     pub fn reject_isr(&self, proposal: &IsrProposal) {
         let mut role = self.lock();
         if let Role::Leader(leader) = &mut *role
@@ -205,7 +205,7 @@ impl Partition {
 }
 
 impl IsrProposal {
-    /// False if the metadata has said something else since the wish: that has ended it.
+    /// False if the partition has changed since the proposal, which ends the proposal.
     fn is_current(&self, leadership: &Leadership) -> bool {
         (self.leader_epoch, self.partition_epoch)
             == (leadership.leader_epoch, leadership.partition_epoch)
@@ -280,7 +280,7 @@ mod tests {
                 required: 2
             })
         ));
-        // Nor does what needs no other replica count as committed.
+        // A write with `acks=1` succeeds, but is not committed.
         let (batch, origin) = MARKER.batch(0);
         let leader_only =
             partition.append_admitted(&mut partition.lock(), &batch, origin, false, None, 0);
@@ -291,7 +291,7 @@ mod tests {
         assert_eq!(partition.high_watermark(), 2);
     }
 
-    /// Replicas that left below the minimum are eligible to lead. They must have all that is committed.
+    /// Replicas that leave an ISR below its minimum stay eligible to lead, so they must have every committed record.
     #[test]
     fn a_smaller_set_commits_nothing_before_its_minimum_is_known() {
         let dir = tempfile::tempdir().unwrap();
@@ -330,7 +330,7 @@ mod tests {
         assert!(has_not_ended(&mut Box::pin(follower.woken())).await);
     }
 
-    /// The records are of this length and may be others by now.
+    /// The high watermark passes the offsets, but other records may have them by now.
     #[tokio::test]
     async fn records_that_another_leader_may_have_truncated_are_not_acknowledged() {
         let dir = tempfile::tempdir().unwrap();
@@ -390,7 +390,7 @@ mod tests {
             0,
         );
         assert_eq!(partition.proposed_isr(), None);
-        // The answer comes late.
+        // The controller's response arrives late.
         partition.accept_isr(&proposal, 5, vec![NODE, 2], 0);
         assert_eq!(partition.leadership().isr, [NODE]);
         assert!(partition.followed(&has(0), 4, 0).unwrap());
@@ -405,7 +405,7 @@ mod tests {
         ));
     }
 
-    /// Another broker may have led in the epoch between, and the follower may have cut off what it had.
+    /// Another broker may have led in the missed epoch, and the follower may have truncated its log.
     #[test]
     fn after_an_epoch_that_it_has_missed_a_leader_waits_to_hear_what_followers_have() {
         let dir = tempfile::tempdir().unwrap();
@@ -424,7 +424,7 @@ mod tests {
         assert_eq!(partition.high_watermark(), 1);
     }
 
-    /// What was asked for while this was the partition's epoch.
+    /// A proposal that was made in this partition epoch.
     fn proposed(partition_epoch: i32) -> IsrProposal {
         IsrProposal {
             leader_epoch: 4,
@@ -434,7 +434,7 @@ mod tests {
         }
     }
 
-    /// The follower, which is node 2, has the log up to here.
+    /// The position of the follower, node 2, with this log end offset.
     fn has(end_offset: i64) -> Position {
         Position {
             broker_id: 2,

@@ -1,4 +1,4 @@
-//! The end of a transaction, as it is written into a partition.
+//! Transaction markers.
 
 use protocol::{
     batch::{Batch, Builder},
@@ -6,20 +6,20 @@ use protocol::{
 };
 use storage::producers::Origin;
 
-/// The end of a producer's transaction, as its coordinator has it written into every log that has part in it.
+/// The commit or abort of a transaction, which its coordinator has written to each of the transaction's partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marker {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub commit: bool,
-    /// The leader epoch in which the coordinator leads.
+    /// The leader epoch of the coordinator's partition.
     pub coordinator_epoch: i32,
-    /// 2 if the producer's epoch is another one after each transaction (KIP-890).
+    /// 2 if each transaction bumps the producer's epoch (KIP-890).
     pub transaction_version: i16,
 }
 
 impl Marker {
-    /// The control batch, and who appends it.
+    /// The control batch, and the origin with which it is appended.
     pub fn batch(&self, now: i64) -> (Batch, Origin) {
         let marker = EndTxnMarker {
             coordinator_epoch: self.coordinator_epoch,

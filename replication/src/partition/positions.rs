@@ -1,15 +1,15 @@
-//! Where a partition's log ends for a reader, and where it has parted from the reader's own.
+//! The offsets that bound a read: the end offset for an isolation level, and the point at which a fetcher's log diverges.
 
 use super::{Error, Isolation, Partition};
 
 impl Partition {
-    /// Where a reader's log has parted from this one, whose last record was of `last_fetched` and which
-    /// now asks for `offset`: the last epoch both have, and where it ends here. `None` if it has not.
+    /// Checks a fetch at `offset` whose last record has the epoch `last_fetched`. If the logs have diverged, returns the last epoch that
+    /// both have, and its end offset in this log.
     pub fn divergence(&self, offset: i64, last_fetched: i32) -> Result<Option<(i32, i64)>, Error> {
         let log = self.log();
         let (start, end) = (log.start_offset(), log.end_offset());
         let (epoch, end_of_epoch) = log.end_offset_for_epoch(last_fetched);
-        // Without an epoch in common there is nothing to go back to.
+        // Without a common epoch there is no offset to truncate to.
         if epoch < 0 || offset < start {
             let err = storage::error::Error::OffsetOutOfRange { offset, start, end };
             return Err(Error::Storage(err));
@@ -18,7 +18,7 @@ impl Partition {
         Ok(has_diverged.then_some((epoch, end_of_epoch)))
     }
 
-    /// Up to where a reader with this isolation may go.
+    /// The offset up to which a reader with this isolation may read.
     pub fn end_for(&self, isolation: Isolation, now: i64) -> Result<i64, Error> {
         let log = self.log();
         Ok(match isolation {
@@ -28,8 +28,8 @@ impl Partition {
         })
     }
 
-    /// A new leader that has not heard yet what its followers have does not know how far clients may read: they may have
-    /// read further before.
+    /// Has the high watermark reached the start of the leader's epoch? Until then, consumers may have seen a higher one under the previous
+    /// leader.
     pub fn knows_end(&self) -> bool {
         let epoch_before = self.leadership().leader_epoch - 1;
         let (_, epoch_start) = self.log().end_offset_for_epoch(epoch_before);

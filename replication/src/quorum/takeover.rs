@@ -74,7 +74,7 @@ pub(super) async fn run(
     };
     let _polls: JoinSet<()> = voters.others().into_iter().map(poll).collect();
     let (mut gap, mut next_warning) = (EPOCH_GAP, Instant::now() + WARNING_INTERVAL);
-    // This node's own standing, and when another candidate has last changed it.
+    // This node's own vote state, and when another candidate has last changed it.
     let (mut known, mut followed_at) = (None, None::<Instant>);
     loop {
         let (term, position) = step(&inherited, |it| it.vote_state().ok_or(Error::Stopped)).await?;

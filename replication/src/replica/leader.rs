@@ -1,62 +1,62 @@
-//! What the leader of a partition knows of its followers (pure: `now` is an argument).
+//! A partition leader's state of its followers (pure: `now` is an argument).
 //!
-//! A follower's Fetch says how far its log goes. Two things follow from these positions:
+//! A follower's fetch offset is its log end offset. These offsets decide two things:
 //!
-//! - The high watermark: the lowest log end of the replicas that count.
-//! - Wishes for another in-sync set. A follower that lags too long leaves it, and returns when it has caught up.
+//! - The high watermark: the lowest log end offset of the replicas that are not `Out`.
+//! - Proposals for a new ISR. A follower leaves the ISR when it lags for too long, and joins again when it has caught up.
 //!
-//! The controller decides about wishes. Until it has, the watermark counts the larger of the two sets.
+//! The controller accepts or rejects a proposal. Until then the high watermark waits for the larger of the two sets.
 //!
 //! ```text
-//!              close to the end         has all below the watermark
+//!              close to the log end     reached the high watermark
 //!      Out ----------------------> Close --------------------------> Joining
-//!       ^                                                               | granted
-//!       |            granted                    lags too long           v
+//!       ^                                                               | accepted
+//!       |            accepted                   lags too long           v
 //!       +------------------------- Leaving <-------------------------- InSync
 //! ```
 //!
-//! One wish is under way at a time. Rules are those of Apache Kafka's `Partition.scala`, with one difference: there an
-//! idle follower says again and again that it has everything. Here an append notes who had everything until then, so
-//! that an idle partition needs no attention.
+//! One proposal is in flight at a time. The rules are those of Apache Kafka's `Partition.scala`, with one difference. There, each fetch of
+//! an idle follower renews its last caught-up time. Here an append renews it for the followers that were at the log end, so an idle
+//! partition needs no work.
 
 use std::fmt;
 
 use crate::controller::isr::Member;
 
-/// A follower, by its own account, and what the cluster says of it.
+/// A follower's position from its fetch, with its state in the cluster image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
     pub broker_id: i32,
-    /// The epoch of its registration; -1 if it does not say.
+    /// The follower's broker epoch, or -1 if the request has none.
     pub broker_epoch: i64,
-    /// Where its log ends: the offset that it asks for.
+    /// The fetch offset, which is the follower's log end offset.
     pub end_offset: i64,
-    /// Where its log begins; -1 if it does not say.
+    /// The follower's log start offset, or -1 if the request has none.
     pub start_offset: i64,
-    /// It is alive in this epoch, so the controller would let it into the in-sync set.
+    /// The broker is active in this epoch, so the controller would accept it into the ISR.
     pub may_join: bool,
 }
 
-/// What a follower's fetch has changed, besides the high watermark.
+/// The effects of a follower's fetch, besides those on the high watermark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerChanges {
-    /// It wants into the in-sync set: there is a wish to send.
+    /// The follower has caught up, so there is a new proposal to send.
     pub wants_in: bool,
-    /// Its log begins later than before.
+    /// The follower's log start offset has advanced.
     pub has_deleted: bool,
 }
 
 #[doc(hidden)]
 pub use self::FollowerChanges as News;
 
-/// The broker that fetches is none of the partition's replicas.
+/// The fetching broker is not a replica of the partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NotAReplica;
 
 #[derive(Debug)]
 pub struct Leader {
     node_id: i32,
-    /// Where the leader's epoch begins in the log.
+    /// The start offset of the leader's epoch.
     epoch_start: i64,
     followers: Vec<Follower>,
 }
@@ -66,34 +66,33 @@ struct Follower {
     id: i32,
     broker_epoch: i64,
     state: IsrState,
-    /// `None` until it has fetched from this leader.
+    /// `None` until the follower has fetched from this leader.
     end_offset: Option<i64>,
-    /// Where its log begins; -1 if that is not known.
+    /// -1 if it is not known.
     start_offset: i64,
-    /// When it last had everything (ms); `None` if never.
+    /// The last caught-up time in ms, or `None` if the follower has never caught up.
     caught_up_at: Option<i64>,
-    /// Its latest fetch: when it came, and where the leader's log ended then.
+    /// The time of the last fetch, and the leader's log end offset at that time.
     fetched: Option<(i64, i64)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum IsrState {
-    /// In the set that the controller knows.
+    /// In the ISR that the controller has committed.
     InSync,
-    /// In that set, and the leader wants it out.
+    /// In the ISR, and the leader has proposed to remove it.
     Leaving,
-    /// Outside, and too far behind to count.
+    /// Not in the ISR. The high watermark does not wait for it.
     Out,
-    /// Outside, with all that the leader had at its fetch before. The watermark waits for it: under a constant load it
-    /// would never reach it otherwise.
+    /// Not in the ISR, but it has reached the log end offset of its previous fetch. The high watermark waits for it, because under constant
+    /// load the follower would never reach the high watermark otherwise.
     Close,
-    /// Outside, and the leader wants it in.
+    /// Not in the ISR, and the leader has proposed to add it.
     Joining,
 }
 
 impl Leader {
-    /// Begins to lead at `epoch_start`, the end of the log. Members of the in-sync set have the time until they count
-    /// as lagging still before them.
+    /// Begins to lead at `epoch_start`, the log end offset. The members of the ISR count as caught up at `now`.
     pub fn new(node_id: i32, replicas: &[i32], isr: &[i32], epoch_start: i64, now: i64) -> Self {
         let mut leader = Self {
             node_id,
@@ -104,7 +103,7 @@ impl Leader {
         leader
     }
 
-    /// The same broker leads in the next epoch: what it knows of its followers stays true.
+    /// The same broker leads in the next epoch, so the followers' positions stay valid.
     pub fn begin_epoch(&mut self, epoch_start: i64, now: i64) {
         self.epoch_start = epoch_start;
         for follower in &mut self.followers {
@@ -112,7 +111,7 @@ impl Leader {
         }
     }
 
-    /// Takes over the sets that the controller has decided on. This ends a wish that is under way.
+    /// Applies the replicas and the ISR that the controller has committed. This ends a proposal in flight.
     pub fn assign(&mut self, replicas: &[i32], isr: &[i32], now: i64) {
         let mut known = std::mem::take(&mut self.followers);
         let others = replicas.iter().filter(|id| **id != self.node_id);
@@ -136,7 +135,7 @@ impl Leader {
         self.followers = followers.collect();
     }
 
-    /// A follower has fetched.
+    /// Records a follower's fetch.
     pub fn fetched(
         &mut self,
         position: &Position,
@@ -148,7 +147,7 @@ impl Leader {
         let at = followers.position(|follower| follower.id == position.broker_id);
         let at = at.ok_or(NotAReplica)?;
         let known = &mut self.followers[at];
-        // The process is another one, and may not have what its former self was to join for (KIP-903).
+        // The follower has restarted, and may have lost the records that qualified it for the ISR (KIP-903).
         if known.broker_epoch != position.broker_epoch && known.state == IsrState::Joining {
             known.state = IsrState::Out;
         }
@@ -185,7 +184,7 @@ impl Leader {
         })
     }
 
-    /// The log has grown, and ended at `end_before`: whoever was there had everything until `now`.
+    /// Records an append at `end_before`. The followers at that offset were caught up until `now`.
     pub fn appended(&mut self, end_before: i64, now: i64) {
         for follower in &mut self.followers {
             if follower.end_offset == Some(end_before) {
@@ -194,8 +193,7 @@ impl Leader {
         }
     }
 
-    /// Looks for followers that have not had everything for longer than `lag_max_ms`. Returns whether there is a new
-    /// wish.
+    /// Proposes to remove the followers that have not caught up for longer than `lag_max_ms`. Returns whether there is a new proposal.
     pub fn look_for_laggards(&mut self, log_end: i64, lag_max_ms: i64, now: i64) -> bool {
         let is_proposing = self.has_proposal();
         let mut found = false;
@@ -216,8 +214,9 @@ impl Leader {
         found
     }
 
-    /// A broker is fenced, stops or is gone: the watermark no longer waits for it to join. If the controller has left it in the ISR,
-    /// because a kill has taken no record from it, it lags until it fetches again. It may need minutes to open its logs.
+    /// A broker is fenced, shutting down or unregistered, so the high watermark no longer waits for it to join. The controller may have
+    /// left it in the ISR, because a kill has cost it no records. It then counts as lagging until it fetches again, since it may need
+    /// minutes to open its logs.
     pub fn lose(&mut self, broker_id: i32) {
         for follower in self.followers.iter_mut().filter(|it| it.id == broker_id) {
             match follower.state {
@@ -231,7 +230,7 @@ impl Leader {
         }
     }
 
-    /// Up to where all replicas that count have the log; `None` if one has not fetched yet.
+    /// The lowest log end offset of the replicas that the high watermark waits for. `None` if one of them has not fetched yet.
     pub fn committed(&self, log_end: i64) -> Option<i64> {
         let counting = self.followers.iter();
         let mut counting = counting.filter(|follower| follower.state != IsrState::Out);
@@ -240,7 +239,7 @@ impl Leader {
         })
     }
 
-    /// From where on all replicas that are alive have the log, if this one begins at `own`.
+    /// The lowest log start offset of the live replicas. `own` is the leader's.
     pub fn low_watermark(&self, own: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
         let alive = self.followers.iter().filter(|it| is_alive(it.id));
         alive
@@ -248,8 +247,8 @@ impl Leader {
             .fold(own, i64::min)
     }
 
-    /// The one among `brokers` that has the most of the log, if its log has `offset`. Among equals it is the one that had
-    /// everything last, and then the one with the highest id, as in Apache Kafka.
+    /// Of the `brokers` whose logs contain `offset`, the one with the highest log end offset. Ties go to the latest caught-up time, and
+    /// then to the highest id, as in Apache Kafka.
     pub fn most_caught_up(
         &self,
         brokers: impl Iterator<Item = i32>,
@@ -270,14 +269,14 @@ impl Leader {
         followers.max().map(|(_, _, id)| id)
     }
 
-    /// How many are in sync, with those that the leader wants in.
+    /// The size of the ISR with the followers that are joining or leaving (Kafka's maximal ISR).
     pub fn in_sync_max(&self) -> usize {
         let members = self.followers.iter();
         let counts = |it: &&Follower| !matches!(it.state, IsrState::Out | IsrState::Close);
         1 + members.filter(counts).count()
     }
 
-    /// The in-sync set that the leader wants, if it wants another one.
+    /// The ISR that the leader proposes, or `None` if it proposes no change.
     pub fn proposed_isr(&self) -> Option<Vec<Member>> {
         self.has_proposal().then(|| {
             let own = Member {
@@ -300,7 +299,7 @@ impl Leader {
         self.proposed_isr()
     }
 
-    /// The controller has refused the wish for good. What is still true is wished for again.
+    /// Drops a proposal that the controller has rejected. Later fetches and lag checks may propose the same change again.
     pub fn refused(&mut self) {
         for follower in &mut self.followers {
             follower.state = match follower.state {
@@ -331,7 +330,7 @@ impl Follower {
     }
 }
 
-/// `2 InSync 5, 3 Out -`: each follower with its standing and where its log ends.
+/// `2 InSync 5, 3 Out -`: each follower with its state and its log end offset.
 impl fmt::Display for Leader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, follower) in self.followers.iter().enumerate() {
@@ -377,7 +376,7 @@ mod tests {
         );
     }
 
-    /// It has everything, so nothing is lost if it leads.
+    /// The follower has every record, so none is lost if it becomes the leader.
     #[test]
     fn a_silent_follower_that_has_everything_stays() {
         check(
@@ -412,7 +411,7 @@ mod tests {
         );
     }
 
-    /// Appends go on between any two fetches. The watermark waits for who is close, else it would run away.
+    /// There is an append between any two fetches. The high watermark must wait for a close follower, or it would stay ahead.
     #[test]
     fn a_follower_returns_under_constant_load() {
         check(
@@ -461,7 +460,7 @@ mod tests {
         );
     }
 
-    /// Its log may have been lost with its former self, which had everything.
+    /// The follower had caught up, but may have lost its log in the restart.
     #[test]
     fn a_restarted_follower_joins_by_its_current_log() {
         check(
@@ -473,7 +472,7 @@ mod tests {
         );
     }
 
-    /// What came before the leader's epoch may not be on all replicas, however low the watermark is.
+    /// Records of earlier epochs may be committed, however low the new leader's high watermark is.
     #[test]
     fn no_follower_joins_before_it_has_reached_the_start_of_the_epoch() {
         check(

@@ -16,7 +16,7 @@ pub(crate) struct Verdict {
     pub(crate) header_stays: bool,
 }
 
-/// How a record stands to the others of its key.
+/// Whether a record is the newest of its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Recency {
     /// There is a newer one.

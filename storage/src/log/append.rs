@@ -1,4 +1,4 @@
-//! Appending: a producer's batch as leader, a leader's batches as follower.
+//! Appends: a producer's batch on the leader, and the leader's batches on a follower.
 
 use std::{
     fmt,
@@ -18,24 +18,23 @@ use crate::{
     tail_cache::Cached,
 };
 
-/// Where a batch went.
+/// The offsets of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
     pub base_offset: i64,
     pub last_offset: i64,
     pub log_start_offset: i64,
-    /// The batch was here already: the offsets are those of the first time, and this is its max
-    /// timestamp (ms).
+    /// Set for a duplicate, to the original batch's max timestamp in ms. The offsets are then the original's too.
     pub duplicate: Option<i64>,
 }
 
 impl Log {
-    /// Appends a producer's batch as leader: it gets the next offset and this leader epoch.
+    /// Appends a producer's batch as the leader. The batch gets the next offset and this leader epoch.
     pub fn append(&self, batch: &Batch, leader_epoch: i32, now: i64) -> Result<Appended, Error> {
         self.append_from(batch, leader_epoch, Origin::Client, now)
     }
 
-    /// Appends as leader what a producer or a coordinator has sent.
+    /// As [`Self::append`], with the checks that `origin` requires.
     pub fn append_from(
         &self,
         batch: &Batch,
@@ -100,8 +99,8 @@ impl Log {
         })
     }
 
-    /// Appends batches that have their offsets and leader epochs, as a follower does. A batch that is larger than a
-    /// segment may be gets one of its own: the leader took it when segments were larger.
+    /// Appends batches that already have offsets and leader epochs, as a follower does. A batch larger than `segment.bytes` gets a segment
+    /// of its own, because the leader has accepted it under a larger limit.
     pub fn append_assigned(&self, batches: &[Batch], now: i64) -> Result<Appended, Error> {
         let append = || self.append_as_follower(batches, now);
         self.place.volume.timed(append)
@@ -134,7 +133,7 @@ impl Log {
         let mut bytes = batches;
         while let Some((first, _)) = rest.first() {
             self.make_room(&mut writer, first, &config, now)?;
-            // As many as go into this segment, in one call.
+            // One write takes all the batches that fit into the active segment.
             let mut size = first.size;
             let mut count = 1;
             while let Some((header, _)) = rest.get(count) {
@@ -162,10 +161,9 @@ impl Log {
         })
     }
 
-    /// This broker leads from now on: what is written from the log end on is of this epoch, and the epoch before has
-    /// ended here. To be called before the first append of the epoch.
+    /// Starts a leader epoch at the log end offset, which ends the previous epoch there. Call it before the first append of the epoch.
     ///
-    /// Writes nothing: a start of thousands of idle logs costs no file for each. See [`crate::epochs`].
+    /// It writes nothing, so a broker that starts with thousands of idle logs writes no file for each. See [`crate::epochs`].
     pub fn assign_epoch(&self, leader_epoch: i32) -> Result<(), Error> {
         let mut writer = self.writer()?;
         let start = writer.next_offset;
@@ -174,8 +172,8 @@ impl Log {
         Ok(())
     }
 
-    /// Takes the log's directory offline, because a write would corrupt the log. Only a fault of this program may lead here: what a
-    /// peer sends is refused earlier. Other replicas take over, and the next start checks the directory as after a power cut.
+    /// Takes the log's directory offline, because a write would corrupt the log. Only a bug may lead here: invalid input from a peer is
+    /// rejected earlier. Other replicas take over, and the next start checks the directory as after a power cut.
     #[doc(hidden)]
     #[cold]
     pub fn fail_invariant(&self, what: fmt::Arguments<'_>) -> Error {
@@ -184,7 +182,7 @@ impl Log {
         volume.fail("write", &path, io::Error::other(why))
     }
 
-    /// Rolls if the batch does not belong into the active segment.
+    /// Rolls the log if the batch does not fit into the active segment.
     fn make_room(
         &self,
         writer: &mut Writer,
@@ -224,7 +222,7 @@ impl Log {
             end = next;
         }
         let mut position = writer.active.size;
-        // Before the write, which consumes `parts`.
+        // The cache comes first, because the write consumes `parts`.
         let cached = self.cache(position, parts);
         let headers = batches.iter().map(|(header, _)| *header);
         writer.active.append(parts, headers, config)?;
@@ -236,8 +234,7 @@ impl Log {
             self.list_as_pending(writer);
         }
 
-        // Before readers can see the records: a transaction that has just begun holds back the
-        // last stable offset.
+        // The producer state is updated before readers can see the records, because a new transaction holds back the last stable offset.
         for (header, marker) in batches.iter().filter(|(header, _)| header.has_producer()) {
             let producers = self.producers_of(writer, now)?;
             let completed = producers.apply(header, header.base_offset, marker.as_ref(), now);
@@ -283,7 +280,7 @@ impl Log {
         self.place.volume.add_unflushed(appended);
         writer.since_snapshot.add(appended, batches.len());
         if writer.since_snapshot.is_due() {
-            // Of a log without producers too: what says so is the snapshot.
+            // A log without producers needs a snapshot too, or a load would scan the log to learn that.
             self.producers_of(writer, now)?;
             self.write_snapshot(writer)?;
         }
@@ -313,11 +310,11 @@ impl Log {
         now: i64,
     ) -> Result<(), Error> {
         if writer.active.segment.base_offset == base_offset {
-            // Nothing in it yet: there is nothing to roll away from.
+            // The active segment is still empty.
             return Ok(());
         }
         writer.active.seal()?;
-        // At each segment's start there is a snapshot: truncation and recovery begin at one.
+        // Each segment has a snapshot at its base offset, from which truncation and recovery rebuild the producer state.
         self.producers_of(writer, now)?;
         self.write_snapshot_at(writer, base_offset)?;
         let active = Active::create(&self.place, base_offset, config, now)?;

@@ -1,4 +1,4 @@
-//! What is known of producers and their transactions, and its snapshots.
+//! A log's producer state, with its transactions and snapshots.
 
 use std::{
     io::IoSlice,
@@ -18,11 +18,12 @@ use crate::{
     segment::Segment,
 };
 
-/// A snapshot is written after so many bytes, if they are so many batches too. Without it each batch costs one small read.
+/// A snapshot is written after this many bytes, if they are at least this many batches. Without a snapshot, loading costs one small read
+/// for each batch.
 const SNAPSHOT_BYTES: u64 = 4 << 20;
 const SNAPSHOT_BATCHES: usize = 32;
 
-/// What was appended since the last snapshot, and would be looked at after a crash.
+/// The appends since the last snapshot, which a load after a crash would have to read.
 #[derive(Debug, Default)]
 pub(super) struct SinceSnapshot {
     bytes: u64,
@@ -43,7 +44,7 @@ impl SinceSnapshot {
 }
 
 impl Log {
-    /// What is known of each producer, by id.
+    /// The state of each producer, with its id.
     pub fn producers(&self, now: i64) -> Result<Vec<(i64, Producer)>, Error> {
         let mut writer = self.writer()?;
         let producers = self.producers_of(&mut writer, now)?;
@@ -53,8 +54,8 @@ impl Log {
             .collect())
     }
 
-    /// Has the producer's transaction begun here? Fails if the producer has had a later epoch here and `bumps`: then its
-    /// transaction is over, whatever its coordinator says.
+    /// The guard for a transactional append. With `bumps`, fails if the log has a later epoch of the producer, because the transaction is
+    /// then over.
     pub fn verification_guard(
         &self,
         producer_id: i64,
@@ -85,8 +86,8 @@ impl Log {
         self.verification_guard(producer_id, epoch, bumps, now)
     }
 
-    /// As [`Self::verification_guard`], of the producer of a batch that is to be appended if its transaction's coordinator allows it.
-    /// No later batch of an unknown producer is appended before this one.
+    /// As [`Self::verification_guard`], for the producer of a batch that is about to be verified. No later batch of an unknown producer is
+    /// appended before this one.
     pub fn announce(
         &self,
         header: &Header,
@@ -102,9 +103,8 @@ impl Log {
         Ok(guard)
     }
 
-    /// Where the oldest transaction begins that is open, or whose end is not below the high
-    /// watermark; the high watermark if there is none before it. Not below the start offset, to which records may have
-    /// been deleted since: a consumer is sent there.
+    /// The first offset of the oldest transaction that is open, or whose marker is not below the high watermark. It is at most the high
+    /// watermark. It is not below the log start offset, because consumers may seek to it.
     pub fn last_stable_offset(&self, high_watermark: i64, now: i64) -> Result<i64, Error> {
         let mut transactions = self.transactions();
         if !transactions.known {
@@ -121,21 +121,20 @@ impl Log {
         }))
     }
 
-    /// Forgets transactions that do not hold back consumers any more, because they have ended below the high watermark.
-    /// [`Self::last_stable_offset`] does so too, but nobody asks a follower for that.
+    /// Forgets the transactions whose markers are below the high watermark. [`Self::last_stable_offset`] does so too, but it may never be
+    /// called on a follower.
     pub fn forget_ended_transactions(&self, high_watermark: i64) {
         self.transactions().forget_ended(high_watermark);
     }
 
-    /// The open transaction that began first, as far as it is known: nothing is read for this, and `None` stands for
-    /// "nobody has asked about producers or transactions since the log was opened" too.
+    /// The oldest open transaction. This reads nothing from disk, so it is also `None` while the producer state is not loaded.
     pub fn oldest_transaction(&self) -> Option<Ongoing> {
         self.transactions().oldest
     }
 
     /// Aborted transactions with records in `from..to`.
     pub fn aborted(&self, from: i64, to: i64, now: i64) -> Result<Vec<Aborted>, Error> {
-        // Loading completes what a crash may have lost of the index.
+        // Loading also restores the entries of the transaction index that a crash has lost.
         self.load_producers(now)?;
         self.retry_if_gone(|| self.aborted_once(from, to))
     }
@@ -153,14 +152,13 @@ impl Log {
         aborted_in(&segments, from, to)
     }
 
-    /// Whether questions about producers and transactions are answered from memory. If not, the next one waits for
-    /// [`Self::load_producers`].
+    /// Whether the producer state is in memory. If not, its next use waits for [`Self::load_producers`].
     pub fn knows_producers(&self) -> bool {
         self.transactions().known
     }
 
-    /// Reads, from a disk that may be slow, what is known of producers since the last snapshot: as a rule a few MiB of batch
-    /// headers. Nothing if it is known.
+    /// Loads the producer state unless it is in memory. That reads the batch headers since the last snapshot, usually of a few MiB of log,
+    /// and may block.
     pub fn load_producers(&self, now: i64) -> Result<(), Error> {
         if !self.knows_producers() {
             let mut writer = self.writer()?;
@@ -169,7 +167,7 @@ impl Log {
         Ok(())
     }
 
-    /// The producers, loaded from the last snapshot and the log after it if they are not.
+    /// The producer state, which the first call loads from the last snapshot and the log after it.
     pub(super) fn producers_of<'a>(
         &self,
         writer: &'a mut Writer,
@@ -193,11 +191,11 @@ impl Log {
             transactions.oldest = loaded.oldest_ongoing();
             writer.producers = Some(loaded);
         }
-        // Just filled.
+        // The state is loaded by now, so no default is inserted.
         Ok(writer.producers.get_or_insert_default())
     }
 
-    /// Writes producer state and index entries where a crash of the process finds them.
+    /// Writes the producer state and the buffered index entries to their files, where they survive a crash of the process.
     pub(super) fn write_snapshot(&self, writer: &mut Writer) -> Result<(), Error> {
         writer.active.spill()?;
         self.write_snapshot_at(writer, writer.next_offset)
@@ -210,13 +208,13 @@ impl Log {
         };
         let bytes = producers.encode();
         writer.since_snapshot.snapshot_size = bytes.len() as u64;
-        // Not synced: it has a CRC, and without it the batches are read.
+        // The file is not synced. It has a CRC, and a load falls back on the batches.
         self.place
             .at("write", &file_name(offset, SNAPSHOT), |path| {
                 let file = self.place.volume.open(path, Mode::Replace)?;
                 write_all(&*file, &mut [IoSlice::new(&bytes)], 0)
             })?;
-        // Between segment starts only the newest is of use.
+        // Of the snapshots inside the active segment, only the newest is needed.
         let active_base = writer.active.segment.base_offset;
         let stale: Vec<i64> = writer
             .snapshots
@@ -235,7 +233,7 @@ impl Log {
         Ok(())
     }
 
-    /// Lets go of the writer first: the whole partition waits for it.
+    /// Releases the writer first, because all appends to the partition wait for it.
     pub(super) fn remove_stale_snapshots(
         &self,
         mut writer: MutexGuard<'_, Writer>,
@@ -245,7 +243,7 @@ impl Log {
         stale.iter().try_for_each(|name| self.place.remove(name))
     }
 
-    /// What is known of producers goes back to before the truncation when next asked for.
+    /// Drops the producer state after a truncation to `end`. Its next use loads it again.
     pub(super) fn forget_producers(&self, writer: &mut Writer, end: i64) -> Result<(), Error> {
         writer.producers = None;
         *self.transactions() = Transactions::default();

@@ -1,4 +1,4 @@
-//! Reading: an offset to the range of a file that holds it.
+//! Reads: from an offset to the file range that holds its batches.
 
 use std::{
     os::fd::BorrowedFd,
@@ -20,12 +20,12 @@ use crate::{
 const WRITES_TO_CACHE: u8 = 64;
 
 impl Log {
-    /// The range of a file that holds the batches from the one with `offset` on, below the offset
-    /// `end`: the high watermark or last stable offset for consumers, the log end for followers.
+    /// The file range with the batches from the one that contains `offset` up to `end`. For consumers `end` is the high watermark or the
+    /// last stable offset, and for followers the log end offset.
     ///
-    /// At most `max_bytes`, so the last batch may be cut off, as Kafka's brokers do and clients
-    /// expect, though it is avoided; but never less than the first batch with `min_one`, and nothing at all if that does
-    /// not fit without. [`Error::NotLocal`] if the offset is only in remote storage.
+    /// The range has at most `max_bytes`, so its last batch may be cut off, which clients expect. If the first batch is larger, it is
+    /// returned whole with `min_one`, and the range is empty without. Fails with [`Error::NotLocal`] if the offset is only in remote
+    /// storage.
     pub fn read(
         &self,
         offset: i64,
@@ -37,7 +37,7 @@ impl Log {
         self.retry_if_gone(|| self.read_once(offset, max_bytes, min_one, end))
     }
 
-    /// Fails as a read at `offset` would: if the offset is outside of the log, or the directory is offline. It looks at no segment.
+    /// Fails as a read at `offset` would, if the offset is out of range or the directory is offline. It touches no segment.
     pub fn check_readable(&self, offset: i64) -> Result<(), Error> {
         self.place.volume.check()?;
         let view = self.view();
@@ -47,9 +47,8 @@ impl Log {
         }
     }
 
-    /// As [`Self::read`], up to the last stable offset `end`, with the transactions whose records in what is read are
-    /// to be skipped: they were aborted. One or another may be named that only comes after it, as an index does not know
-    /// every batch.
+    /// As [`Self::read`] up to the last stable offset `end`, with the aborted transactions whose records the consumer must skip. The list
+    /// may include transactions just after the range, because the offset index is sparse.
     pub fn read_committed(
         &self,
         offset: i64,
@@ -59,7 +58,7 @@ impl Log {
         now: i64,
     ) -> Result<(Slice, Vec<Aborted>), Error> {
         self.place.volume.check()?;
-        // Loading completes what a crash may have lost of the index.
+        // Loading also restores the entries of the transaction index that a crash has lost.
         self.load_producers(now)?;
         self.retry_if_gone(|| {
             let slice = self.read_once(offset, max_bytes, min_one, end)?;
@@ -67,7 +66,7 @@ impl Log {
                 return Ok((slice, Vec::new()));
             }
             let segments = self.segments_from(&slice.segment)?;
-            // Not up to the last stable offset: a million aborted transactions may lie before that.
+            // The list ends with the slice, because a million aborted transactions may lie before the last stable offset.
             let next_base = segments.get(1).map(|next| next.base_offset);
             let to = slice.bound()?.or(next_base).map_or(end, |to| to.min(end));
             let aborted = aborted_in(&segments, offset, to)?;
@@ -75,7 +74,8 @@ impl Log {
         })
     }
 
-    /// Where the next batch begins after `offset`, or the log's end. A reader that has found damage at `offset` can go on there.
+    /// The base offset of the next batch after `offset`, or the log end offset. A reader that has hit corruption at `offset` can continue
+    /// there.
     pub fn next_batch(&self, offset: i64) -> Result<i64, Error> {
         self.retry_if_gone(|| {
             let plan = self.plan(offset, offset, i64::MAX)?;
@@ -106,8 +106,8 @@ impl Log {
         }
     }
 
-    /// The segment and all after it, as long as it is still in its place: one that a compaction has put there may
-    /// have the aborted transactions of more segments, and know less of them.
+    /// The segment and all later ones. Fails if compaction has replaced the segment, because the replacement may have dropped aborted
+    /// transactions that the slice still contains.
     fn segments_from(&self, segment: &Arc<Segment>) -> Result<Vec<Arc<Segment>>, Error> {
         let view = self.view();
         let segments = view.segments.range(segment.base_offset..);
@@ -120,13 +120,12 @@ impl Log {
         }
     }
 
-    /// Looks again if a segment that was found has been removed before it could be looked into: another is in
-    /// its place, or the start offset has passed it.
+    /// Repeats `attempt` if a segment was removed between its lookup and its read, by compaction or by retention.
     pub(super) fn retry_if_gone<T>(
         &self,
         attempt: impl Fn() -> Result<T, Error>,
     ) -> Result<T, Error> {
-        // Each time a compaction or retention has been quicker.
+        // Each retry means that compaction or retention has won the race again.
         const TRIES: usize = 16;
         for _ in 1..TRIES {
             match attempt() {
@@ -157,7 +156,7 @@ impl Log {
             .map(|(base_offset, _)| *base_offset);
         let size = segment.size();
         let end = end.min(end_offset);
-        // Positions are the active segment's.
+        // The tail has positions in the active segment only.
         let tail = next_base.is_none().then_some(&view.tail);
         let first = tail.and_then(|tail| tail.locate(from, size));
         if first.is_some() {
@@ -191,16 +190,16 @@ impl View {
     }
 }
 
-/// What a reader takes from the view, to go on without its lock.
+/// The parts of the view that a read needs, copied so that it can release the view's lock.
 struct Plan {
     segment: Arc<Segment>,
     size: u64,
     next_base: Option<i64>,
-    /// There is nothing to read below the end asked for.
+    /// There is nothing to read below the requested end offset.
     empty: bool,
     first: Option<Located>,
     cached: Option<Cached>,
-    /// The position of the first batch not to be read, if known without a look at the file.
+    /// The position of the first batch not to be read, if it is known without reading the file.
     end: Option<u64>,
 }
 
@@ -236,7 +235,7 @@ impl Plan {
             Some(end) => end,
             None => match slice.segment.locate(end_offset, self.size) {
                 Ok(batch) => batch.map_or(self.size, |batch| batch.position),
-                // What comes before can be read.
+                // The batches before the corruption are readable.
                 Err(Error::Corrupt { position, .. }) => position,
                 Err(err) => return Err(err),
             },
@@ -249,9 +248,8 @@ impl Plan {
         } else if readable <= max_bytes {
             readable
         } else if first.size <= max_bytes {
-            // A batch that is cut off is thrown away by the client and sent again: with batches of
-            // nearly a megabyte and fetches of one, an eighth of all bytes. End between two where
-            // the index knows such a place.
+            // A client discards a partial batch and fetches it again. With batches of nearly a megabyte and fetches of one megabyte, that
+            // wastes an eighth of all bytes. The slice therefore ends at a batch boundary if the index knows one.
             let start = slice
                 .segment
                 .known_start(first.position + max_bytes as u64)?;
@@ -270,7 +268,7 @@ impl Plan {
     }
 }
 
-/// A range of a segment's file: batches in a row. Holds no file descriptor.
+/// A range of consecutive batches in a segment's file. It holds no file descriptor.
 #[derive(Debug, Clone)]
 pub struct Slice {
     segment: Arc<Segment>,
@@ -278,7 +276,7 @@ pub struct Slice {
     cached: Option<Cached>,
     position: u64,
     size: usize,
-    /// No batch in it goes on after this.
+    /// No valid batch of the slice extends beyond this offset.
     end_offset: i64,
     found: bool,
     has_more: bool,
@@ -289,8 +287,7 @@ impl Slice {
         self.size
     }
 
-    /// Whether the log had more to read than this when it was found: because of the limit that the reader has set, or because
-    /// the segment ends here.
+    /// Whether more records were readable when the slice was made. The slice then ends at the reader's limit, or at the end of its segment.
     pub fn has_more(&self) -> bool {
         self.has_more
     }
@@ -299,13 +296,13 @@ impl Slice {
         self.size == 0
     }
 
-    /// The slice up to where its batches are damaged, for who sends it as it is.
+    /// The slice up to its first corrupt batch header, for a caller that sends the bytes without reading them.
     ///
-    /// Clients check the records themselves, by their CRC, and Apache Kafka leaves that to them as well. But a damaged
-    /// header must not reach them: librdkafka takes zeros for a message of an old format and ends its process.
+    /// Clients check the records by their CRC, and Apache Kafka leaves that to them as well. But a corrupt header must not reach them:
+    /// librdkafka takes zeros for a message of an old format, and aborts.
     ///
-    /// A look at a header costs more than a microsecond, and sending a megabyte a hundred. So batches are looked at where
-    /// they are large, and where they have come from the disk since somebody looked: see [`crate::segment::Segment::unseen`].
+    /// Checking a header costs more than a microsecond, and sending a megabyte costs a hundred. Headers are therefore checked only if the
+    /// batches are large, or have come from the disk since their last check: see [`crate::segment::Segment::unseen`].
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the first batch is damaged.
@@ -314,7 +311,7 @@ impl Slice {
         Ok(Slice { size, ..self })
     }
 
-    /// The bytes, waiting for the disk if they are not in the page cache. They end where the batches are damaged.
+    /// Reads the bytes up to the first corrupt batch. Blocks if they are not in the page cache.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the first batch is damaged.
@@ -326,7 +323,7 @@ impl Slice {
         let mut buffer = BytesMut::zeroed(self.size);
         let count = self.done(file.read_at(&mut buffer, self.position))?;
         buffer.truncate(count);
-        // Or the log was truncated since: what is left is still batches.
+        // A short read means that the log has been truncated since. The remaining bytes are still whole batches.
         if count == self.size {
             buffer.truncate(self.valid_size(&buffer)?);
         }
@@ -350,11 +347,11 @@ impl Slice {
         Ok(Some(buffer.freeze()))
     }
 
-    /// How much of the slice is sound. `held` are its bytes if they have been read.
+    /// The size of the slice up to its first corrupt batch. `held` has the slice's bytes if they have been read, and is empty otherwise.
     fn valid_size(&self, held: &[u8]) -> Result<usize, Error> {
-        /// Headers that are further apart than this are always looked at.
+        /// Headers that are further apart than this are always checked.
         const LARGE: u64 = 128 << 10;
-        /// Small batches are read in passing.
+        /// One read of this size covers the headers of several small batches.
         const CHUNK: usize = 4096;
         let segment = &self.segment;
         let (place, log) = (&segment.place, &segment.log);
@@ -408,7 +405,7 @@ impl Slice {
         self.segment.log.done(&self.segment.place, "read", read)
     }
 
-    /// Whether reading now would not wait for the disk.
+    /// Whether the range is in the page cache.
     pub fn resident(&self) -> bool {
         self.size == 0
             || self
@@ -418,8 +415,7 @@ impl Slice {
                 .is_ok_and(|file| file.resident(self.position, self.size))
     }
 
-    /// Brings the range into the page cache. Waits for the disk: not for a thread that serves
-    /// others.
+    /// Brings the range into the page cache. It blocks, so it must not run on a thread that serves connections.
     pub fn warm(&self) -> Result<(), Error> {
         const CHUNK: usize = 256 << 10;
         if self.size == 0 {
@@ -440,8 +436,8 @@ impl Slice {
         Ok(())
     }
 
-    /// Sends the range from its byte `from` on to a socket, as much as it takes now: `sendfile`.
-    /// `WouldBlock` when it takes nothing.
+    /// Sends the range from its byte `from` on with `sendfile`, as far as the socket takes it now. Fails with `WouldBlock` if the socket
+    /// takes nothing.
     pub fn send(&self, socket: BorrowedFd<'_>, from: usize) -> std::io::Result<usize> {
         let file = self
             .segment
@@ -452,8 +448,8 @@ impl Slice {
         file.send(socket, self.position + from as u64, left)
     }
 
-    /// Copies from the range, from its byte `from` on, for connections that cannot take it from the file. Returns how much was
-    /// copied; 0 at the end of the range or of the file.
+    /// Copies the range from its byte `from` on, for connections that cannot use `sendfile`. Returns the size copied, which is 0 at the end
+    /// of the range or of the file.
     pub fn copy(&self, from: usize, room: &mut [u8]) -> std::io::Result<usize> {
         let file = self.segment.log.get(&self.segment.place);
         let file = file.map_err(std::io::Error::other)?;
@@ -461,8 +457,8 @@ impl Slice {
         file.read_at(&mut room[..size], self.position + from as u64)
     }
 
-    /// An offset at or after the end of the slice, by the index: the bound up to which aborted
-    /// transactions matter to its reader. `None`: the end of the segment.
+    /// An offset at or after the end of the slice, taken from the index. Aborted transactions beyond it do not concern the reader. `None`
+    /// stands for the end of the segment.
     fn bound(&self) -> Result<Option<i64>, Error> {
         self.segment.bound_after(self.position, self.size)
     }

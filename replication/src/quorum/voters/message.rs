@@ -152,7 +152,7 @@ pub(super) enum Answer {
     Snapshot(Vote),
 }
 
-/// How a voter stands.
+/// A voter's report of its term, its log and its leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct VoterStatus {
     /// It has looked for its log. Else it says nothing here.
