@@ -427,9 +427,8 @@ impl Partition {
         now: i64,
     ) -> Result<VerificationGuard, Error> {
         self.check_leader()?;
-        Ok(self
-            .log()
-            .verification_guard(producer_id, epoch, bumps, now)?)
+        let log = self.log();
+        Ok(log.verification_guard(producer_id, epoch, bumps, now)?)
     }
 
     /// The released name of [`Self::verification_guard`].

@@ -221,11 +221,8 @@ fn limits(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Limits {
     let max_bytes = max_bytes.min(broker.config().fetch_max_bytes);
     // A response larger than the quota allows would be withheld every time.
     let quota = ctx.usage.as_ref().filter(|_| follower.is_none());
-    let max_bytes = max_bytes.min(
-        quota
-            .and_then(|usage| usage.fetch_max())
-            .unwrap_or(max_bytes),
-    );
+    let quota_max = quota.and_then(|usage| usage.fetch_max());
+    let max_bytes = max_bytes.min(quota_max.unwrap_or(max_bytes));
     Limits {
         min_bytes: usize::try_from(req.min_bytes).map_or(0, |min| min.min(max_bytes)),
         max_bytes,
@@ -359,18 +356,14 @@ impl Waiting {
         self.reads.reserve(entries.len());
         let mut topic: Option<Arc<TopicPartitions>> = None;
         for entry in entries {
+            let key = &entry.key;
             let previous = self.reads.last().map(|read| &read.entry.key);
-            let is_same = previous.is_some_and(|key| key.has_topic_of(&entry.key));
+            let is_same = previous.is_some_and(|previous| previous.has_topic_of(key));
             let found = match topic.take().filter(|_| is_same) {
                 Some(topic) => Ok(topic),
-                None => find_topic(
-                    &self.broker,
-                    self.version,
-                    &self.limits.readable,
-                    &entry.key,
-                ),
+                None => find_topic(&self.broker, self.version, &self.limits.readable, key),
             };
-            let found = found.and_then(|found| Ok(topic.insert(found).get(entry.key.index)?));
+            let found = found.and_then(|found| Ok(topic.insert(found).get(key.index)?));
             self.reads.push(PartitionRead::new(found, entry));
         }
     }
@@ -422,10 +415,8 @@ impl Waiting {
             .collect();
         // The waiter is registered before the read, so that an append in between wakes it.
         while !self.read() {
-            if tokio::time::timeout_at(self.deadline.into(), waiter.woken())
-                .await
-                .is_err()
-            {
+            let waited = tokio::time::timeout_at(self.deadline.into(), waiter.woken()).await;
+            if waited.is_err() {
                 self.read();
                 break;
             }
@@ -449,12 +440,8 @@ impl Waiting {
                 _ => (),
             }
             let max_bytes = usize::try_from(read.entry.position.max_bytes).unwrap_or(0);
-            let found = read.read_log(
-                &self.broker,
-                max_bytes.min(remaining_bytes),
-                size == 0,
-                &self.limits,
-            );
+            let max_bytes = max_bytes.min(remaining_bytes);
+            let found = read.read_log(&self.broker, max_bytes, size == 0, &self.limits);
             is_urgent |= read.is_urgent();
             has_more |= read.has_more();
             size += found;
@@ -477,9 +464,7 @@ impl Waiting {
     /// Whether the response can be sent without a disk read.
     fn is_in_memory(&mut self) -> bool {
         let inline_max = self.broker.config().sendfile_min_bytes;
-        self.reads
-            .iter_mut()
-            .all(|read| read.is_in_memory(inline_max))
+        self.reads.iter_mut().all(|it| it.is_in_memory(inline_max))
     }
 
     fn respond(mut self) -> Response {
@@ -498,9 +483,9 @@ impl Waiting {
             .map(|reads| self.topic_response(reads, &mut slices))
             .collect();
         let response = FetchResponse {
-            throttle_time_ms: throttling.as_ref().map_or(0, |throttling| {
-                throttle_time::in_ms(throttling.throttle_time)
-            }),
+            throttle_time_ms: throttling
+                .as_ref()
+                .map_or(0, |it| throttle_time::in_ms(it.throttle_time)),
             session_id: self.plan.session_id,
             node_endpoints: match self.limits.follower {
                 Some(_) => Vec::new(),
@@ -518,11 +503,8 @@ impl Waiting {
 
     /// The approximate size of the response, for the quota.
     fn size(&self) -> usize {
-        let sizes = self
-            .reads
-            .iter()
-            .map(PartitionRead::size)
-            .filter(|size| 0 < *size);
+        let sizes = self.reads.iter().map(PartitionRead::size);
+        let sizes = sizes.filter(|size| 0 < *size);
         sizes.map(|size| size + PARTITION_OVERHEAD).sum()
     }
 
@@ -532,8 +514,7 @@ impl Waiting {
         let session_id = match self.plan.incremental {
             true => self.plan.session_id,
             false => {
-                let mut sessions = self.broker.lock_fetch_sessions();
-                sessions.end(&self.plan);
+                self.broker.lock_fetch_sessions().end(&self.plan);
                 0
             }
         };
@@ -617,12 +598,9 @@ impl Waiting {
 
 /// Reads the ranges that are not in the page cache, on a blocking thread.
 async fn warm(reads: &[PartitionRead]) {
-    let cold = reads
-        .iter()
-        .filter(|read| read.inline.is_none())
-        .filter_map(PartitionRead::slice)
-        .filter(|slice| !slice.resident());
-    let cold: Vec<Slice> = cold.cloned().collect();
+    let unread = reads.iter().filter(|read| read.inline.is_none());
+    let slices = unread.filter_map(PartitionRead::slice);
+    let cold: Vec<Slice> = slices.filter(|it| !it.resident()).cloned().collect();
     let warmed = task::spawn_blocking(move || {
         for slice in cold {
             // A failed read fails again when the response is built or sent, and is reported then.

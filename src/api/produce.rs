@@ -299,18 +299,14 @@ impl Request {
         let now = self.now;
         let mut has_changed = false;
         for batch in self.batches() {
-            let Ok((
-                partition,
-                Origin::Transaction {
-                    standing: guard @ VerificationGuard::Verified { .. },
-                    ..
-                },
-            )) = &mut batch.target
-            else {
+            let Ok((partition, Origin::Transaction { standing, .. })) = &mut batch.target else {
                 continue;
             };
+            if !matches!(standing, VerificationGuard::Verified { .. }) {
+                continue;
+            }
             match partition.verification_guard(producer.id, producer.epoch, bumps, now) {
-                Ok(current) => has_changed |= std::mem::replace(guard, current) != current,
+                Ok(current) => has_changed |= std::mem::replace(standing, current) != current,
                 Err(err) => batch.target = Err(Error::Partition(err)),
             }
         }
@@ -578,13 +574,8 @@ impl Batch {
 
 impl PartitionWrite {
     fn append(batch: Batch, acks: Acks, now: i64, metrics: &Metrics) -> Self {
-        let Batch {
-            index,
-            records,
-            target,
-            validated,
-        } = batch;
-        let (partition, origin) = match target {
+        let index = batch.index;
+        let (partition, origin) = match batch.target {
             Ok(target) => target,
             Err(error) => {
                 return Self {
@@ -595,8 +586,8 @@ impl PartitionWrite {
                 };
             }
         };
-        let size = records.len();
-        let validated = validated.unwrap_or(Err(Error::Nonsense("the batch has not been judged")));
+        let skipped = Err(Error::Nonsense("the batch has not been judged"));
+        let validated = batch.validated.unwrap_or(skipped);
         if let Ok(admitted) = &validated
             && let Some(records) = admitted.recompressed_records()
         {
@@ -608,7 +599,7 @@ impl PartitionWrite {
         Self {
             index,
             outcome: appended,
-            size,
+            size: batch.records.len(),
             partition: Some(partition),
         }
     }

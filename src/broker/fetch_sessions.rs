@@ -85,6 +85,9 @@ pub(crate) struct FetchPosition {
     pub(crate) start_offset: i64,
 }
 
+/// The partitions that a request names, in its order.
+pub(crate) type Positions = Vec<(TopicIdPartition, FetchPosition)>;
+
 /// The consumer or follower that fetches. A partition's response depends on this too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Reader {
@@ -113,7 +116,7 @@ pub(crate) struct Request {
     pub(crate) session_id: i32,
     pub(crate) epoch: i32,
     pub(crate) by_id: bool,
-    pub(crate) positions: Vec<(TopicIdPartition, FetchPosition)>,
+    pub(crate) positions: Positions,
     pub(crate) forgotten: Vec<TopicIdPartition>,
 }
 
@@ -419,17 +422,12 @@ impl Plan {
 }
 
 /// Merges repeated partitions. Each keeps its first place in the list, and its last fetch position.
-fn deduplicate(
-    positions: Vec<(TopicIdPartition, FetchPosition)>,
-) -> Vec<(TopicIdPartition, FetchPosition)> {
-    let mut last: Vec<(TopicIdPartition, FetchPosition)> = Vec::with_capacity(positions.len());
-    let mut indexes = HashMap::with_capacity(positions.len());
+fn deduplicate(positions: Positions) -> Positions {
+    let mut last: Positions = Vec::with_capacity(positions.len());
+    let mut indexes: HashMap<_, usize> = HashMap::with_capacity(positions.len());
     for (key, position) in positions {
         match indexes.entry(key.clone()) {
-            Entry::Occupied(index) => {
-                let index: usize = *index.get();
-                last[index].1 = position;
-            }
+            Entry::Occupied(index) => last[*index.get()].1 = position,
             Entry::Vacant(index) => {
                 index.insert(last.len());
                 last.push((key, position));

@@ -80,7 +80,7 @@ const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a connection has ended, other than by an end of stream between requests.
 #[derive(Debug)]
-enum CloseReason {
+enum Close {
     /// The broker closes the connection for this reason, such as an invalid request.
     Protocol(String),
     /// No bytes were received or sent for `connections.max.idle.ms`.
@@ -90,7 +90,7 @@ enum CloseReason {
     Io(io::Error),
 }
 
-impl From<io::Error> for CloseReason {
+impl From<io::Error> for Close {
     fn from(err: io::Error) -> Self {
         Self::Io(err)
     }
@@ -247,7 +247,7 @@ impl Connection {
     }
 
     /// Handles a step of a re-authentication, after the responses to all earlier requests.
-    async fn reauthenticate(&mut self, header: &Header, met: Met) -> Result<(), CloseReason> {
+    async fn reauthenticate(&mut self, header: &Header, met: Met) -> Result<(), Close> {
         self.drain_outbox().await?;
         let (response, refused) = match met {
             Met::Request => return Ok(()),
@@ -255,15 +255,13 @@ impl Connection {
             Met::Refused(response, reason) => (response, Some(reason)),
             Met::Closed(reason) => {
                 self.activity.record_failed_login("SASL", &reason);
-                return Err(CloseReason::Protocol(format!(
-                    "a new login fails: {reason}"
-                )));
+                return Err(Close::Protocol(format!("a new login fails: {reason}")));
             }
             Met::Ended => {
                 let listener = self.broker.metrics().listener(&self.listener);
                 listener.expired.fetch_add(1, Relaxed);
                 let reason = "its login has ended, and it has not logged in again";
-                return Err(CloseReason::Protocol(reason.to_owned()));
+                return Err(Close::Protocol(reason.to_owned()));
             }
         };
         if let (Some(reason), Some(session)) = (&refused, &self.session) {
@@ -271,14 +269,12 @@ impl Connection {
             tokio::time::sleep(session.refusal_delay()).await;
         }
         let encoded = response::encode(header, &response);
-        let encoded = encoded.map_err(|err| CloseReason::Protocol(err.to_string()))?;
+        let encoded = encoded.map_err(|err| Close::Protocol(err.to_string()))?;
         let sent = tokio::time::timeout(self.idle_max, self.stream.send(&encoded));
-        sent.await.map_err(|_| CloseReason::Idle)??;
+        sent.await.map_err(|_| Close::Idle)??;
         match refused {
             None => Ok(()),
-            Some(reason) => Err(CloseReason::Protocol(format!(
-                "a new login is refused: {reason}"
-            ))),
+            Some(reason) => Err(Close::Protocol(format!("a new login is refused: {reason}"))),
         }
     }
 
@@ -299,13 +295,13 @@ impl Connection {
         self.close(ended).await;
     }
 
-    async fn close(mut self, ended: Result<(), CloseReason>) {
+    async fn close(mut self, ended: Result<(), Close>) {
         match ended {
-            Ok(()) | Err(CloseReason::Gone) => {
+            Ok(()) | Err(Close::Gone) => {
                 debug!(peer = %self.peer, "the client closed the connection")
             }
-            Err(CloseReason::Io(err)) => debug!(peer = %self.peer, %err, "the connection broke"),
-            Err(CloseReason::Idle) => {
+            Err(Close::Io(err)) => debug!(peer = %self.peer, %err, "the connection broke"),
+            Err(Close::Idle) => {
                 let listener = self.broker.metrics().listener(&self.listener);
                 listener.expired.fetch_add(1, Relaxed);
                 let silent_ms = self.idle_max.as_millis();
@@ -313,7 +309,7 @@ impl Connection {
                     "silent for {silent_ms} ms (connections.max.idle.ms)"
                 ));
             }
-            Err(CloseReason::Protocol(reason)) => self.log_close(&reason),
+            Err(Close::Protocol(reason)) => self.log_close(&reason),
         }
         self.stream.close();
         if self.has_share_sessions {
@@ -337,7 +333,7 @@ impl Connection {
         }
     }
 
-    async fn run(&mut self) -> Result<(), CloseReason> {
+    async fn run(&mut self) -> Result<(), Close> {
         let idle = tokio::time::sleep(self.idle_max.min(BUFFER_TIMEOUT));
         let stopping = self.broker.stopping();
         tokio::pin!(idle, stopping);
@@ -357,7 +353,7 @@ impl Connection {
                     (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,
                     () = &mut stopping => is_stopping = true,
                     () = tokio::time::sleep_until(until.into()) => self.muted_until = None,
-                    () = hung_up(self.stream.socket()) => return Err(CloseReason::Gone),
+                    () = hung_up(self.stream.socket()) => return Err(Close::Gone),
                 }
                 active_at = Instant::now();
                 continue;
@@ -386,7 +382,7 @@ impl Connection {
                 () = &mut idle => {
                     let idle_for = active_at.elapsed();
                     if self.idle_max <= idle_for {
-                        return Err(CloseReason::Idle);
+                        return Err(Close::Idle);
                     }
                     if BUFFER_TIMEOUT <= idle_for && self.inbox.is_empty() {
                         self.inbox = Inbox::default();
@@ -403,7 +399,7 @@ impl Connection {
     }
 
     /// Reads the available bytes, as far as the buffer has room. Returns `false` when the client has closed the connection.
-    async fn read(&mut self) -> Result<bool, CloseReason> {
+    async fn read(&mut self) -> Result<bool, Close> {
         let mut room = self.inbox.room();
         // The read is polled only once, because no response is sent while this waits. Unlike `try_read_buf`, it infers from a short read
         // that the socket is drained, which saves a system call for each request.
@@ -416,11 +412,11 @@ impl Connection {
     }
 
     /// Serves every whole request in the buffer.
-    async fn serve_buffered(&mut self) -> Result<(), CloseReason> {
+    async fn serve_buffered(&mut self) -> Result<(), Close> {
         while self.outbox.len() < WAITING_MAX && self.muted_until.is_none() {
             let next = self.inbox.next(self.frame_max).map_err(|err| {
                 self.activity.record_oversized(err, self.inbox.arrived());
-                CloseReason::Protocol(err.to_string())
+                Close::Protocol(err.to_string())
             })?;
             let Some(frame) = next else { break };
             self.serve_frame(frame).await?;
@@ -457,13 +453,13 @@ impl Connection {
         header.client_id.clone_from(&self.client_id);
     }
 
-    async fn serve_frame(&mut self, frame: bytes::Bytes) -> Result<(), CloseReason> {
+    async fn serve_frame(&mut self, frame: bytes::Bytes) -> Result<(), Close> {
         let size = frame.len();
         // In a cluster the request may have to be forwarded to the controller unchanged.
         let forwardable = (!self.broker.link().is_alone()).then(|| frame.clone());
         let mut request = request::decode(frame).map_err(|err| {
             self.activity.record_invalid_request(&err);
-            CloseReason::Protocol(err.to_string())
+            Close::Protocol(err.to_string())
         })?;
         if let Some(met) = self.check_session(&request) {
             return self.reauthenticate(&request.header, met).await;
@@ -475,7 +471,7 @@ impl Connection {
             count_software(&self.broker, &self.activity, body, &self.software_token);
         }
         if !self.role.serves(api_key) {
-            return Err(CloseReason::Protocol(format!(
+            return Err(Close::Protocol(format!(
                 "{api_key:?} is not served on a listener of controllers"
             )));
         }
@@ -515,9 +511,7 @@ impl Connection {
             self.is_witness |= client_id.starts_with(witness::CLIENT_ID_PREFIX)
                 && ctx.access.has_cluster(Operation::CLUSTER_ACTION);
         } else if self.is_witness {
-            return Err(CloseReason::Protocol(format!(
-                "a witness has sent {api_key:?}"
-            )));
+            return Err(Close::Protocol(format!("a witness has sent {api_key:?}")));
         }
         self.has_share_sessions |= api_key == ApiKey::ShareFetch;
         let dispatched = match forwardable {
@@ -554,7 +548,7 @@ impl Connection {
         Ok(())
     }
 
-    async fn drain_outbox(&mut self) -> Result<(), CloseReason> {
+    async fn drain_outbox(&mut self) -> Result<(), Close> {
         while !self.outbox.is_empty() {
             let (meter, reply) = self.outbox.next().await;
             self.write(meter, reply).await?;
@@ -564,26 +558,26 @@ impl Connection {
 
     /// As [`Self::drain_outbox`], for a request that may wait as long as the client chooses. The wait ends if the client disconnects, or at
     /// the idle timeout.
-    async fn drain_outbox_unless_closed(&mut self) -> Result<(), CloseReason> {
+    async fn drain_outbox_unless_closed(&mut self) -> Result<(), Close> {
         while !self.outbox.is_empty() {
             tokio::select! {
                 biased;
                 (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,
-                () = hung_up(self.stream.socket()) => return Err(CloseReason::Gone),
-                () = tokio::time::sleep(self.idle_max) => return Err(CloseReason::Idle),
+                () = hung_up(self.stream.socket()) => return Err(Close::Gone),
+                () = tokio::time::sleep(self.idle_max) => return Err(Close::Idle),
             }
         }
         Ok(())
     }
 
-    async fn write(&mut self, meter: Meter, reply: Reply) -> Result<(), CloseReason> {
+    async fn write(&mut self, meter: Meter, reply: Reply) -> Result<(), Close> {
         let response_size = reply.size();
         let mut began = None;
         // The idle timeout also applies to a client that does not read its responses.
         let mut begin = || (*began.insert(Instant::now()) + self.idle_max.min(NEVER)).into();
         let written = match reply {
             Reply::None => Ok(Ok(())),
-            Reply::Close(reason) => return Err(CloseReason::Protocol(reason)),
+            Reply::Close(reason) => return Err(Close::Protocol(reason)),
             Reply::Charged(reply, throttling) => {
                 return Box::pin(self.write_charged(meter, *reply, throttling)).await;
             }
@@ -593,7 +587,7 @@ impl Connection {
                 tokio::time::timeout_at(begin(), files).await
             }
         };
-        written.map_err(|_| CloseReason::Idle)??;
+        written.map_err(|_| Close::Idle)??;
         let ended = Instant::now();
         let sending = began.unwrap_or(ended)..ended;
         self.activity.count_response(response_size);
@@ -609,7 +603,7 @@ impl Connection {
             usage,
             throttle_time,
         }: Throttling,
-    ) -> Result<(), CloseReason> {
+    ) -> Result<(), Close> {
         // The mute is timed from before the send. The client begins its own wait when it has the response, so the mute ends first.
         let until = Instant::now().checked_add(throttle_time);
         usage.work(self.write(meter, reply)).await?;

@@ -66,17 +66,10 @@ impl PartitionRead {
         let Some(partition) = &self.partition else {
             return;
         };
-        let known = self.entry.interest.take();
+        let (known, number) = (self.entry.interest.take(), self.entry.number);
         let interest = known
             .filter(|it| it.is_for(partition, isolation))
-            .unwrap_or_else(|| {
-                Arc::new(Interest::new(
-                    partition,
-                    isolation,
-                    changes,
-                    self.entry.number,
-                ))
-            });
+            .unwrap_or_else(|| Arc::new(Interest::new(partition, isolation, changes, number)));
         interest.listen();
         self.entry.interest = Some(interest);
         self.outcome = Err(Error::NotReadYet);
@@ -117,7 +110,7 @@ impl PartitionRead {
         let is_held_back = limits
             .follower
             .is_some_and(|it| throttled::holds_back(broker, partition, &it));
-        let (max_bytes, min_one) = match self.preferred.is_some() || is_held_back {
+        let room = match self.preferred.is_some() || is_held_back {
             true => (0, false),
             false => (max_bytes, min_one),
         };
@@ -126,15 +119,9 @@ impl PartitionRead {
             Source::AnyReplica if !leads(broker, partition) && broker.is_fenced() => Source::Leader,
             source => source,
         };
-        let mut outcome = read_local(partition, position, (max_bytes, min_one), source, limits);
+        let mut outcome = read_local(partition, position, room, source, limits);
         if limits.follower.is_none() && outcome.as_ref().is_err_and(Error::is_not_local) {
-            let remote = Remote::poll(
-                broker,
-                partition,
-                position,
-                (max_bytes, min_one),
-                limits.isolation,
-            );
+            let remote = Remote::poll(broker, partition, position, room, limits.isolation);
             outcome = remote.and_then(|remote| {
                 self.remote = Some(Box::new(remote));
                 read_local(partition, position, (0, false), source, limits)
@@ -180,12 +167,8 @@ impl PartitionRead {
         else {
             return;
         };
-        let FetchPosition {
-            offset,
-            start_offset,
-            ..
-        } = self.entry.position;
-        let position = follower.position(offset, start_offset);
+        let requested = &self.entry.position;
+        let position = follower.position(requested.offset, requested.start_offset);
         match partition.followed(&position, read.leader_epoch, now) {
             Ok(has_proposal) => {
                 if has_proposal {
@@ -272,6 +255,12 @@ impl PartitionRead {
                 }
             }
         };
+        let transaction = |aborted: Aborted| AbortedTransaction {
+            producer_id: aborted.producer_id,
+            first_offset: aborted.first_offset,
+        };
+        // A consumer that is redirected gets no list.
+        let aborted = read.aborted.filter(|_| self.preferred.is_none());
         Ok(PartitionData {
             partition_index: self.entry.key.index,
             high_watermark: read.high_watermark,
@@ -279,16 +268,7 @@ impl PartitionRead {
             log_start_offset: read.log_start_offset,
             diverging_epoch: self.divergence.take().unwrap_or_default(),
             preferred_read_replica: self.preferred.unwrap_or(-1),
-            // A consumer that is redirected gets no list.
-            aborted_transactions: read.aborted.filter(|_| self.preferred.is_none()).map(
-                |aborted| {
-                    let transaction = |aborted: Aborted| AbortedTransaction {
-                        producer_id: aborted.producer_id,
-                        first_offset: aborted.first_offset,
-                    };
-                    aborted.into_iter().map(transaction).collect()
-                },
-            ),
+            aborted_transactions: aborted.map(|it| it.into_iter().map(transaction).collect()),
             records,
             ..PartitionData::default()
         })

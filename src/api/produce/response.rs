@@ -18,15 +18,12 @@ const CURRENT_LEADER: i16 = 10;
 impl Waiting {
     pub(super) fn response(self, broker: &Broker) -> ProduceResponse {
         let topics = self.topics.into_iter().map(|topic| {
+            let writes = topic.writes.iter();
             TopicProduceResponse::default()
                 .with_name(topic.name)
                 .with_topic_id(topic.id)
                 .with_partition_responses(
-                    topic
-                        .writes
-                        .iter()
-                        .map(|write| write.response(self.version))
-                        .collect(),
+                    writes.map(|write| write.response(self.version)).collect(),
                 )
         });
         let topics: Vec<TopicProduceResponse> = topics.collect();
@@ -83,16 +80,12 @@ impl PartitionWrite {
                 response = response.with_log_start_offset(partition.log().start_offset());
             }
             let records = err.records(&partition.name().to_string());
-            response = response.with_record_errors(
-                records
-                    .into_iter()
-                    .map(|(index, message)| {
-                        BatchIndexAndErrorMessage::default()
-                            .with_batch_index(index)
-                            .with_batch_index_error_message(Some(message.into()))
-                    })
-                    .collect(),
-            );
+            let errors = records.into_iter().map(|(index, message)| {
+                BatchIndexAndErrorMessage::default()
+                    .with_batch_index(index)
+                    .with_batch_index_error_message(Some(message.into()))
+            });
+            response = response.with_record_errors(errors.collect());
         }
         let message = match &self.partition {
             Some(partition) => err.message_in(&partition.name().to_string()),
