@@ -199,7 +199,7 @@ struct Announced {
     since: i64,
 }
 
-/// The limit on producers whose first batch is announced and not yet written. Only a client that invents producer ids reaches it.
+/// The limit on producers whose first batch is announced and not yet written. It bounds the memory for invented producer ids.
 const ANNOUNCED_MAX: usize = 10_000;
 
 /// All producers of a partition.

@@ -1,4 +1,4 @@
-//! The follower that a Fetch comes from: whether it may follow, and what it has.
+//! The follower that has sent a Fetch, as the cluster image knows it.
 
 use super::leader::Position;
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 pub struct Follower {
     broker_id: i32,
     broker_epoch: i64,
-    /// The request is from a process before the one that is registered now.
+    /// The request has an older broker epoch than the current registration.
     is_stale: bool,
     is_active: bool,
 }
@@ -44,12 +44,12 @@ impl Follower {
         }
     }
 
-    /// Is it in sync? If not, each of its fetches may let it into the in-sync set.
+    /// Is the follower in the ISR? If not, any of its fetches may qualify it to join.
     pub fn is_in_sync(&self, partition: &Partition) -> bool {
         partition.leadership().isr.contains(&self.broker_id)
     }
 
-    /// Its log ends at `end_offset` and starts at `start_offset`.
+    /// The follower's position, with the log end offset and the log start offset of its fetch.
     pub fn position(&self, end_offset: i64, start_offset: i64) -> Position {
         Position {
             broker_id: self.broker_id,

@@ -299,7 +299,7 @@ impl Slice {
     /// The slice up to its first corrupt batch header, for a caller that sends the bytes without reading them.
     ///
     /// Clients check the records by their CRC, and Apache Kafka leaves that to them as well. But a corrupt header must not reach them:
-    /// librdkafka takes zeros for a message of an old format, and aborts.
+    /// librdkafka takes zeros for a message of an old format, and crashes.
     ///
     /// Checking a header costs more than a microsecond, and sending a megabyte costs a hundred. Headers are therefore checked only if the
     /// batches are large, or have come from the disk since their last check: see [`crate::segment::Segment::unseen`].
@@ -323,7 +323,7 @@ impl Slice {
         let mut buffer = BytesMut::zeroed(self.size);
         let count = self.done(file.read_at(&mut buffer, self.position))?;
         buffer.truncate(count);
-        // A short read means that the log has been truncated since. The remaining bytes are still whole batches.
+        // A short read means that the log has been truncated since. The bytes that remain are returned unchecked.
         if count == self.size {
             buffer.truncate(self.valid_size(&buffer)?);
         }
