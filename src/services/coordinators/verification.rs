@@ -55,7 +55,7 @@ impl Client {
 /// Are these partitions part of the producer's transaction, and the transaction still going on? Those that are not
 /// are returned with the code for them; `Err` is for all of them.
 ///
-/// `look` notes the [`storage::producers::Standing`] in the partitions, and returns whether it is another than before.
+/// `look` takes a new [`storage::producers::VerificationGuard`] for each partition, and returns whether one has changed.
 pub(crate) async fn verify(
     transactions: &Transactions,
     client: Client,
