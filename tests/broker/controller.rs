@@ -2,7 +2,7 @@
 //!
 //! Each test plays such a broker. `roles.rs` has a real one, of sordini.
 
-use std::{net::TcpListener, time::Instant};
+use std::net::TcpListener;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::{
@@ -30,6 +30,7 @@ use crate::common::{
     produce_request,
     roaming::leader,
     topic_name,
+    wait::until,
 };
 
 const METADATA: Uuid = Uuid::from_u128(1);
@@ -398,15 +399,6 @@ fn register_with_empty_disk(broker: &TestBroker) -> i16 {
     let directory = Uuid::from_u128(1 << 81);
     let request = registration(broker, 2, 2, closed_port()).with_log_dirs(vec![directory]);
     broker.controller_client().call(4, &request).error_code
-}
-
-#[track_caller]
-fn until(mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "it does not happen");
-        std::thread::yield_now();
-    }
 }
 
 /// The brokers that clients are told of.

@@ -5,7 +5,6 @@ use std::{
     process::Command,
     sync::mpsc::{self, TryRecvError},
     thread,
-    time::{Duration, Instant},
 };
 
 use storage::{directory, disk, properties::encode_uuid};
@@ -13,6 +12,7 @@ use storage::{directory, disk, properties::encode_uuid};
 use crate::common::{
     nodes::{Nodes, PATIENCE, brokers, quorum},
     roaming::{Producer, Reader, are_in_sync},
+    wait::poll,
 };
 
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
@@ -448,8 +448,7 @@ impl Cluster {
             voters.sort_unstable();
             voters == ids
         });
-        let deadline = Instant::now() + PATIENCE;
-        loop {
+        let listed = poll(PATIENCE, || {
             let status = self.quorum_tool(at, "describe --status");
             let status = status.unwrap_or_else(|err| err);
             let voters = status.lines().find(|it| it.starts_with("CurrentVoters:"));
@@ -460,15 +459,10 @@ impl Cluster {
                 );
                 voters.is_some_and(|it| it.contains(&voter))
             };
-            if ids.iter().all(is_listed) {
-                return;
-            }
-            assert!(
-                Instant::now() < deadline,
-                "{status}\n{}",
-                self.nodes.log(at)
-            );
-            thread::park_timeout(Duration::from_millis(50));
+            ids.iter().all(is_listed).then_some(()).ok_or(status)
+        });
+        if let Err(status) = listed {
+            panic!("{status}\n{}", self.nodes.log(at));
         }
     }
 }

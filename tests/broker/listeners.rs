@@ -2,10 +2,7 @@
 
 mod starting;
 
-use std::{
-    io,
-    time::{Duration, Instant},
-};
+use std::{io, time::Duration};
 
 use kafka_protocol::messages::{
     ApiVersionsRequest, IncrementalAlterConfigsRequest, MetadataRequest, SaslAuthenticateRequest,
@@ -13,7 +10,7 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
 
-use crate::common::{Client, TestBroker};
+use crate::common::{Client, TestBroker, wait::until_within};
 
 const BROKER: i8 = 4;
 const APPEND: i8 = 2;
@@ -81,12 +78,8 @@ fn ports(client: &mut Client) -> Vec<i32> {
 }
 
 #[track_caller]
-fn until(mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !is_so() {
-        assert!(Instant::now() < deadline, "it is not so");
-        std::thread::park_timeout(Duration::from_millis(10));
-    }
+fn until(is_so: impl FnMut() -> bool) {
+    until_within(Duration::from_secs(20), "the condition", is_so);
 }
 
 /// Apache Kafka 4.4.0 tells the clients of an added listener of no broker, so that they wait for ever. Here they are told of it.

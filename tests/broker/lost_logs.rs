@@ -3,13 +3,7 @@
 mod metadata;
 mod tiered;
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::PathBuf,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, fs, path::PathBuf, process::Command, time::Instant};
 
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, DeleteRecordsRequest, DeleteTopicsRequest,
@@ -27,6 +21,7 @@ use storage::{
 
 use crate::common::{
     CONTROLLER, TestBroker, batch, nodes::PATIENCE, roaming::leader, topic_name, values,
+    wait::until_ok,
 };
 
 const DISK: &str = "data";
@@ -410,14 +405,12 @@ impl Cluster {
 }
 
 fn until(broker: &TestBroker, mut is_so: impl FnMut(&MetadataResponsePartition) -> bool) {
-    let (mut client, deadline) = (broker.client(), Instant::now() + PATIENCE);
-    loop {
+    let mut client = broker.client();
+    until_ok(|| {
         let metadata = client.call(12, &MetadataRequest::default().with_topics(None));
         let partition = &metadata.topics[0].partitions[0];
-        if is_so(partition) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{partition:?}");
-        std::thread::park_timeout(Duration::from_millis(5));
-    }
+        is_so(partition)
+            .then_some(())
+            .ok_or_else(|| format!("{partition:?}"))
+    });
 }

@@ -3,11 +3,7 @@
 mod dashboards;
 pub(crate) mod prometheus;
 
-use std::{
-    collections::BTreeSet,
-    thread,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
 
 use kafka_protocol::messages::{
     ApiVersionsRequest, ElectLeadersRequest, FindCoordinatorRequest, GroupId,
@@ -19,10 +15,11 @@ use kafka_protocol::messages::{
 
 use crate::common::{
     self, Client, TestBroker, batch, fetch_request,
-    nodes::{PATIENCE, brokers},
+    nodes::brokers,
     produce_request,
     roaming::{Bootstrap, Link, Wanted},
     topic_name,
+    wait::until_equal,
 };
 
 const SETTINGS: [(&str, &str); 3] = [
@@ -414,17 +411,4 @@ fn series(broker: &TestBroker, prefix: &str) -> Vec<String> {
 fn sum(broker: &TestBroker, prefix: &str) -> f64 {
     let value = |line: &String| line.rsplit(' ').next()?.parse::<f64>().ok();
     series(broker, prefix).iter().filter_map(value).sum()
-}
-
-#[track_caller]
-fn until_equal<T: PartialEq + std::fmt::Debug>(mut look: impl FnMut() -> T, want: T) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let found = look();
-        if found == want {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{found:?} is not {want:?}");
-        thread::park_timeout(Duration::from_millis(20));
-    }
 }

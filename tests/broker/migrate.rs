@@ -1,13 +1,11 @@
 //! `sordini migrate` against nodes of sordini. The unit tests of its rules cover the nodes of Apache Kafka.
 
-use std::{
-    fs,
-    process::Command,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{fs, process::Command};
 
-use crate::common::nodes::{BROKER, Nodes, PATIENCE};
+use crate::common::{
+    nodes::{BROKER, Nodes},
+    wait::until_ok,
+};
 
 #[test]
 fn check_passes_only_with_a_good_file_for_every_node() {
@@ -174,15 +172,10 @@ fn file(cluster: &Nodes, id: i32, more: &str) -> String {
 /// Runs `sordini migrate` until it exits with `code` and prints all of `wanted`.
 #[track_caller]
 pub(crate) fn until(arguments: &str, code: i32, wanted: &[&str]) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let (found, said) = sordini(&format!("migrate {arguments}"));
-        if found == code && wanted.iter().all(|it| said.contains(it)) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "exit code {found}: {said}");
-        thread::park_timeout(Duration::from_millis(50));
-    }
+    until_ok(|| match sordini(&format!("migrate {arguments}")) {
+        (found, said) if found == code && wanted.iter().all(|it| said.contains(it)) => Ok(()),
+        (found, said) => Err(format!("exit code {found}: {said}")),
+    });
 }
 
 /// The exit code, and the output with single blanks between its words.

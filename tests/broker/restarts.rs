@@ -2,7 +2,10 @@
 //! doubled or in another order.
 
 use std::{
-    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    sync::{
+        Condvar, Mutex,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -125,6 +128,9 @@ struct Load {
     transactions: AtomicU64,
     /// Between two acknowledged writes, in microseconds.
     longest_gap: AtomicU64,
+    /// Is notified, under `lock`, when one of the three counts has grown.
+    progress: Condvar,
+    lock: Mutex<()>,
 }
 
 struct End<'a>(&'a Load);
@@ -154,7 +160,12 @@ impl Load {
     fn repeat(&self, count: &AtomicU64, mut step: impl FnMut() -> bool) {
         while !self.is_over.load(Relaxed) {
             match step() {
-                true => _ = count.fetch_add(1, Relaxed),
+                true => {
+                    let _lock = self.lock.lock().expect("no panic");
+                    count.fetch_add(1, Relaxed);
+                    self.progress.notify_all();
+                }
+                // Time must pass: the member's Fetch does not wait for records, so it would spin.
                 false => thread::park_timeout(Duration::from_millis(1)),
             }
         }
@@ -165,10 +176,15 @@ impl Load {
         let deadline = Instant::now() + PATIENCE;
         for count in [&self.writes, &self.reads, &self.transactions] {
             let wanted = count.load(Relaxed) + STEPS_BETWEEN_RESTARTS;
-            while count.load(Relaxed) < wanted {
-                assert!(Instant::now() < deadline, "a client does not go on");
-                thread::park_timeout(Duration::from_millis(1));
-            }
+            let (lock, timeout) = (
+                self.lock.lock().expect("no panic"),
+                deadline.saturating_duration_since(Instant::now()),
+            );
+            let waited = self
+                .progress
+                .wait_timeout_while(lock, timeout, |()| count.load(Relaxed) < wanted);
+            let timed_out = waited.expect("no panic").1.timed_out();
+            assert!(!timed_out, "a client does not go on");
         }
     }
 }

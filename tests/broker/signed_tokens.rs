@@ -21,7 +21,7 @@ use security::{sasl::oauthbearer::Message, tls};
 use serde_json::{Value, json};
 use tokio::{io::AsyncReadExt, net::TcpListener};
 
-use crate::common::{Client, TestBroker};
+use crate::common::{Client, TestBroker, wait::until_within};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -217,12 +217,8 @@ fn log_in(broker: &TestBroker, token: &str) -> Result<String, String> {
 }
 
 #[track_caller]
-fn until(mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "it is not so");
-        std::thread::park_timeout(Duration::from_millis(10));
-    }
+fn until(is_so: impl FnMut() -> bool) {
+    until_within(PATIENCE, "the condition", is_so);
 }
 
 #[test]

@@ -16,30 +16,4 @@ mod replicas;
 mod retention;
 mod s3;
 
-use std::{
-    fmt::Debug,
-    thread,
-    time::{Duration, Instant},
-};
-
-use crate::common::nodes::PATIENCE;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-#[track_caller]
-fn until(mut condition: impl FnMut() -> bool) {
-    until_equal(&mut condition, true);
-}
-
-#[track_caller]
-fn until_equal<T: PartialEq + Debug>(mut read: impl FnMut() -> T, expected: T) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let found = read();
-        if found == expected {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{found:?}, not {expected:?}");
-        thread::park_timeout(POLL_INTERVAL);
-    }
-}
+use crate::common::wait::{until, until_equal};

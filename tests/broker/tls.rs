@@ -5,7 +5,6 @@ use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpStream},
     sync::Arc,
-    time::{Duration, Instant},
 };
 
 use kafka_protocol::messages::{
@@ -25,6 +24,7 @@ use tempfile::TempDir;
 use crate::common::{
     self, TestBroker, batch, fetch_request,
     nodes::{Nodes, PATIENCE, brokers, store},
+    wait::until,
 };
 
 /// Kafka's number for a broker's configuration.
@@ -418,15 +418,6 @@ fn put(dir: &TempDir, name: &str) -> String {
     fs::copy(store(name), &new).expect("it is there");
     fs::rename(new, &file).expect("the same file system");
     file.display().to_string()
-}
-
-#[track_caller]
-fn until(mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "it is not so");
-        std::thread::park_timeout(Duration::from_millis(10));
-    }
 }
 
 #[test]

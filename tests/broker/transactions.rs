@@ -1,7 +1,7 @@
 //! Transactions over the wire. What is asserted here was answered by Apache Kafka 4.4.0 too, unless a comment says
 //! otherwise.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
@@ -18,15 +18,15 @@ use kafka_protocol::messages::{
 use protocol::{batch::Builder, error::ErrorCode, messages::TxnOffsetCommitResponse};
 use uuid::Uuid;
 
-use crate::common::{self, Client, TestBroker, fetch_request, produce_request, topic_name};
+use crate::common::{
+    self, Client, TestBroker, fetch_request, produce_request, topic_name, wait::until,
+};
 
 const SETTINGS: [(&str, &str); 3] = [
     ("offsets.topic.num.partitions", "2"),
     ("transaction.state.log.num.partitions", "2"),
     ("group.initial.rebalance.delay.ms", "0"),
 ];
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Versions of Produce, and what they can do.
 const KNOWS_ABORTABLE: i16 = 11;
@@ -67,14 +67,6 @@ fn find_coordinators(client: &mut Client) {
             ];
             !loading.contains(&describe(client, id).error_code)
         });
-    }
-}
-
-fn until(mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !done() {
-        assert!(Instant::now() < deadline, "it does not come to be");
-        std::thread::park_timeout(Duration::from_millis(1));
     }
 }
 

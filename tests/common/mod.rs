@@ -8,6 +8,7 @@ pub(crate) mod nodes;
 pub(crate) mod peers;
 pub(crate) mod requests;
 pub(crate) mod roaming;
+pub(crate) mod wait;
 
 use std::{
     io::{self, Read, Write},

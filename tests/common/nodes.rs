@@ -6,9 +6,12 @@ use std::{
     net::{Ipv4Addr, SocketAddr, TcpListener},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::atomic::{AtomicU8, Ordering::Relaxed},
+    sync::{
+        atomic::{AtomicU8, Ordering::Relaxed},
+        mpsc,
+    },
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use kafka_protocol::messages::{
@@ -18,12 +21,20 @@ use kafka_protocol::messages::{
 };
 use nix::{
     libc,
-    sys::signal::{Signal, kill},
+    sys::{
+        signal::{Signal, kill},
+        wait::{Id, WaitPidFlag, waitid},
+    },
     unistd::Pid,
 };
 use tempfile::TempDir;
 
-use super::{Client, roaming::Bootstrap, topic_name};
+use super::{
+    Client,
+    roaming::Bootstrap,
+    topic_name,
+    wait::{becomes_true, poll},
+};
 
 /// How long a test waits for what must happen.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -266,14 +277,22 @@ impl Nodes {
     /// Returns when a node has ended by itself, with its exit code.
     pub(crate) fn ended(&mut self, id: i32) -> i32 {
         let mut process = self.nodes.remove(&id).expect("it runs");
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            if let Some(status) = process.0.try_wait().expect("it can be asked") {
-                return status.code().expect("no signal");
-            }
-            assert!(Instant::now() < deadline, "it runs:\n{}", self.log(id));
-            thread::park_timeout(Duration::from_millis(10));
-        }
+        let pid = Pid::from_raw(i32::try_from(process.0.id()).expect("a process id"));
+        // `waitid` has no timeout, so another thread calls it. `WNOWAIT` leaves the exit status for `wait`.
+        let (exited, exit) = mpsc::channel();
+        thread::spawn(move || {
+            exited.send(waitid(
+                Id::Pid(pid),
+                WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT,
+            ))
+        });
+        assert!(
+            matches!(exit.recv_timeout(PATIENCE), Ok(Ok(_))),
+            "it runs:\n{}",
+            self.log(id)
+        );
+        let status = process.0.wait().expect("it has exited");
+        status.code().expect("no signal")
     }
 
     /// Asks a node to end, and returns when it has.
@@ -291,21 +310,11 @@ impl Nodes {
 
     /// Connects as soon as the node has opened this port.
     pub(crate) fn connect(&self, id: i32, address: SocketAddr) -> Client {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            match Client::try_connect(address) {
-                Ok(mut client) => {
-                    client.set_patience(PATIENCE);
-                    return client;
-                }
-                Err(err) => assert!(
-                    Instant::now() < deadline,
-                    "node {id}: {err}\n{}",
-                    self.log(id)
-                ),
-            }
-            thread::park_timeout(Duration::from_millis(10));
-        }
+        let connected = poll(PATIENCE, || Client::try_connect(address));
+        let mut client =
+            connected.unwrap_or_else(|err| panic!("node {id}: {err}\n{}", self.log(id)));
+        client.set_patience(PATIENCE);
+        client
     }
 
     /// Where clients find the nodes, whether they run or not.
@@ -340,15 +349,12 @@ impl Nodes {
     /// Returns when the log of one of these nodes has this, whether they still run or not.
     #[track_caller]
     pub(crate) fn until_told(&self, ids: &[i32], text: &str) {
-        let deadline = Instant::now() + PATIENCE;
-        while !ids.iter().any(|id| self.log(*id).contains(text)) {
-            assert!(
-                Instant::now() < deadline,
-                "none of {ids:?} says {text:?}:\n{}",
-                self.log(ids[0])
-            );
-            thread::park_timeout(Duration::from_millis(10));
-        }
+        let is_logged = || ids.iter().any(|id| self.log(*id).contains(text));
+        assert!(
+            becomes_true(PATIENCE, is_logged),
+            "none of {ids:?} says {text:?}:\n{}",
+            self.log(ids[0])
+        );
     }
 
     pub(crate) fn log(&self, id: i32) -> String {
@@ -367,15 +373,11 @@ impl Nodes {
     #[track_caller]
     pub(crate) fn until(&self, what: &str, id: i32, mut is_so: impl FnMut(&mut Client) -> bool) {
         let mut client = self.client(id);
-        let deadline = Instant::now() + PATIENCE;
-        while !is_so(&mut client) {
-            assert!(
-                Instant::now() < deadline,
-                "not so: {what}\n{}",
-                self.log(id)
-            );
-            thread::park_timeout(Duration::from_millis(10));
-        }
+        assert!(
+            becomes_true(PATIENCE, || is_so(&mut client)),
+            "not so: {what}\n{}",
+            self.log(id)
+        );
     }
 }
 

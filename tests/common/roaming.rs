@@ -72,6 +72,7 @@ impl Link {
                 "{:?} is not to be had for {request:?}",
                 self.wanted
             );
+            // Time must pass, as with `retry.backoff.ms` in a real client: no event announces the next leader to a client.
             thread::park_timeout(BACKOFF);
         }
     }

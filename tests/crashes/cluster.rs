@@ -390,6 +390,7 @@ impl Cluster<'_> {
         );
     }
 
+    /// Time must pass: the length of a fault is a random input of the test.
     fn pause(&mut self) {
         thread::park_timeout(Duration::from_millis(self.random.below(3000) as u64));
     }

@@ -450,6 +450,7 @@ fn ends_something(code: ErrorCode) -> bool {
     )
 }
 
+/// A client's backoff before its next request. Time must pass: no event tells a client that a broker or a group is ready again.
 pub(crate) fn rest() {
     thread::park_timeout(REST);
 }

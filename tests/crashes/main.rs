@@ -38,10 +38,7 @@ mod reading;
 mod replicas;
 mod workload;
 
-use std::{
-    env, fmt, thread,
-    time::{Duration, Instant},
-};
+use std::{env, fmt, time::Duration};
 
 /// How long anything may take that is waited for.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -100,10 +97,6 @@ fn number_of(name: &str) -> Option<u64> {
 }
 
 #[track_caller]
-fn wait(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        thread::park_timeout(Duration::from_millis(1));
-    }
+fn wait(what: &str, is_so: impl FnMut() -> bool) {
+    common::wait::until_within(PATIENCE, what, is_so);
 }

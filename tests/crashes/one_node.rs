@@ -44,7 +44,7 @@ fn exactly_once_whenever_it_is_killed() {
         workload.start(scope, &shared, generations, &mut random);
         for _ in 0..run.kills {
             match random.below(8) {
-                // While it starts.
+                // Time must pass: the kill is to hit the startup at a random moment.
                 0 => thread::park_timeout(Duration::from_millis(random.below(200) as u64)),
                 _ => {
                     broker.wait_until_it_listens();

@@ -1,10 +1,6 @@
 //! What is read when everything is over, for the checker.
 
-use std::{
-    collections::BTreeMap,
-    thread,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{
     ListOffsetsRequest,
@@ -16,14 +12,13 @@ use crate::{
     PATIENCE,
     check::{Chain, Place, Reading, World},
     clients::{self, INPUT_PARTITIONS, TRANSACTION_TIMEOUT},
-    common::{read_committed, topic_name},
+    common::{read_committed, topic_name, wait::poll},
     link::{Link, Wanted},
 };
 
 /// What is read when every transaction has had its time.
 pub(crate) fn settled(link: &mut Link<'_>, places: &[Place], chains: &[Chain]) -> World {
-    let deadline = Instant::now() + TRANSACTION_TIMEOUT + PATIENCE / 4;
-    loop {
+    let polled = poll(TRANSACTION_TIMEOUT + PATIENCE / 4, || {
         // A partition does not show a transaction that has added it and written nothing. It gets a marker all the same.
         let have_ended = link.shared.have_transactions_ended();
         let world = read(link, places, chains);
@@ -33,12 +28,10 @@ pub(crate) fn settled(link: &mut Link<'_>, places: &[Place], chains: &[Chain]) -
                 .partitions
                 .values()
                 .all(|it| it.last_stable_offset == it.high_watermark);
-        // What has not come by then is for the checker to tell.
-        if is_settled || deadline < Instant::now() {
-            return world;
-        }
-        thread::park_timeout(Duration::from_millis(20));
-    }
+        if is_settled { Ok(world) } else { Err(world) }
+    });
+    // The checker reports what has not settled by then.
+    polled.unwrap_or_else(|world| world)
 }
 
 fn read(link: &mut Link<'_>, places: &[Place], chains: &[Chain]) -> World {

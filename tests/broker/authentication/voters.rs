@@ -1,10 +1,5 @@
 //! Raft's messages between controllers need what other requests need: a session that has not ended, and CLUSTER_ACTION.
 
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
-
 use kafka_protocol::messages::{CreateAclsRequest, create_acls_request::AclCreation};
 use replication::controller::voters::KEYS;
 
@@ -12,6 +7,7 @@ use super::{log_in, login};
 use crate::common::{
     Client, framed,
     nodes::{Nodes, PATIENCE, brokers, quorum},
+    wait::until_within,
 };
 
 const SHORT_SESSIONS: &str = "connections.max.reauth.ms=2000";
@@ -90,9 +86,7 @@ fn is_served(client: &mut Client) -> bool {
 
 #[track_caller]
 fn until_closed(mut client: Client) {
-    let deadline = Instant::now() + PATIENCE;
-    while is_served(&mut client) {
-        assert!(Instant::now() < deadline, "the connection is still served");
-        thread::park_timeout(Duration::from_millis(20));
-    }
+    until_within(PATIENCE, "the connection is closed", || {
+        !is_served(&mut client)
+    });
 }

@@ -4,20 +4,14 @@
 
 mod cluster;
 
-use std::{
-    collections::BTreeSet,
-    fs,
-    path::Path,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use regex::Regex;
 use security::acl::{Operation, ResourceType};
 
 use self::cluster::Cluster;
 use crate::{
-    common::{http::Http, nodes::PATIENCE},
+    common::{http::Http, wait::until_equal},
     rights::rights,
 };
 
@@ -100,10 +94,8 @@ fn every_route_needs_its_acls_and_shows_only_what_they_allow() {
     let users: Vec<Vec<Acl>> = [rights(), Vec::new()].into_iter().chain(singles).collect();
     let cluster = Cluster::start(&users);
     // Some facts reach the pages a moment after their requests.
-    let (with_all, deadline) = (cluster.log_in(0), Instant::now() + PATIENCE);
-    while !faults(&with_all, &users[0]).is_empty() && Instant::now() < deadline {
-        thread::park_timeout(Duration::from_millis(50));
-    }
+    let with_all = cluster.log_in(0);
+    until_equal(|| faults(&with_all, &users[0]), Vec::new());
     let users = users.iter().enumerate();
     let faults = users.flat_map(|(number, acls)| faults(&cluster.log_in(number), acls));
     let faults: Vec<String> = faults.collect();

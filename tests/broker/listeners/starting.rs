@@ -5,13 +5,13 @@ use std::{
     io::{self, Write},
     net::{SocketAddr, TcpListener, TcpStream},
     process::Command,
-    thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use crate::common::{
     Client,
-    nodes::{BROKER, Nodes, PATIENCE, brokers},
+    nodes::{BROKER, Nodes, brokers},
+    wait::until_ok,
 };
 
 #[test]
@@ -169,16 +169,11 @@ fn until_not_ready(address: SocketAddr, why: &str) {
 
 #[track_caller]
 fn until_readiness(address: SocketAddr, status: u16, text: &str) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match get(address, "/health/ready") {
-            Ok((got, body)) if got == status && body.contains(text) => {
-                return assert_eq!(body.lines().count(), 1, "{body}");
-            }
-            other => assert!(Instant::now() < deadline, "{other:?}"),
-        }
-        thread::park_timeout(Duration::from_millis(10));
-    }
+    let body = until_ok(|| match get(address, "/health/ready") {
+        Ok((got, body)) if got == status && body.contains(text) => Ok(body),
+        other => Err(format!("{other:?}")),
+    });
+    assert_eq!(body.lines().count(), 1, "{body}");
 }
 
 /// The status and the body.

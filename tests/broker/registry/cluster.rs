@@ -9,7 +9,7 @@ use std::{
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use kafka_protocol::messages::{
@@ -26,6 +26,7 @@ use crate::common::{
     http::{Http, REGISTRY, Response},
     nodes::{Nodes, PATIENCE},
     topic_name,
+    wait::until_within,
 };
 
 /// Three processes with the registry on.
@@ -82,12 +83,8 @@ fn partition(client: &mut Client) -> (i32, usize) {
 }
 
 #[track_caller]
-pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not so: {what}");
-        thread::park_timeout(Duration::from_millis(10));
-    }
+pub(crate) fn until(what: &str, is_so: impl FnMut() -> bool) {
+    until_within(PATIENCE, what, is_so);
 }
 
 /// Sets its flag when it is dropped, so that a failed assertion ends the other threads.
@@ -116,6 +113,7 @@ fn no_id_is_given_twice_and_no_acknowledged_schema_is_lost_while_leaders_fail() 
                 Ok(it) => assert_eq!(it.status, 500, "{it:?}"),
                 Err(_) => (),
             }
+            // Time must pass to limit the load: a stopped node refuses at once, and the test keeps every acknowledged schema.
             thread::park_timeout(Duration::from_millis(2));
         }
     };
