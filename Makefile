@@ -9,8 +9,8 @@ export CARGO_TARGET_DIR
 CASES ?= 20000
 KILLS ?= 200
 
-# For `make upgrade`: the commit of the last release.
-RELEASED ?= 54c7dc0
+# For `make semver` and `make upgrade`: the commit of the last release.
+RELEASED ?= 2116a43
 
 # For `make run`: cargo features besides the default ones, `tiered` and `gssapi`.
 FEATURES =
@@ -26,7 +26,7 @@ cargo = scripts/with-rocksdb cargo
 PRODUCT = --locked --features tiered
 TESTS = $(PRODUCT) --workspace --exclude sordini-bench
 
-.PHONY: help run s3 test lint fmt soak upgrade compat bench image package kerberos
+.PHONY: help run s3 test lint fmt soak semver upgrade compat bench image package kerberos
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -67,7 +67,10 @@ soak: ## Run the tests for longer: CASES of each property (20000), KILLS of the 
 	@scripts/prerequisites tests
 	PROPTEST_CASES=$(CASES) KILLS=$(KILLS) $(cargo) test $(TESTS) --release
 
-upgrade: tiered-prerequisites ## Build the last release from git, and upgrade a cluster of it node by node under load
+semver: tiered-prerequisites ## Check that the library crates break no Rust program that was written for the last release
+	scripts/semver $(RELEASED)
+
+upgrade: semver ## Run make semver, build the last release from git, and upgrade a cluster of it node by node under load
 	mkdir -p $(CARGO_TARGET_DIR)/$(RELEASED)
 	git archive $(RELEASED) | tar -x -C $(CARGO_TARGET_DIR)/$(RELEASED)
 	cd $(CARGO_TARGET_DIR)/$(RELEASED) && cargo build --release --locked --target-dir target --bin sordini

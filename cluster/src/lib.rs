@@ -84,6 +84,7 @@ pub struct ClusterImage {
 
 #[derive(Debug, Clone, PartialEq, Default)]
 #[doc(hidden)]
+#[non_exhaustive]
 pub struct Quorum {
     pub version: KRaftVersionRecord,
     pub voters: VotersRecord,

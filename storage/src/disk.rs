@@ -85,6 +85,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// the page cache, even if the process that wrote it was killed.
     fn boot_id(&self) -> Option<String>;
     /// When the file was created, in nanoseconds since the epoch. `None` if the file system does not tell.
+    #[doc(hidden)]
     fn created(&self, _path: &Path) -> Option<u128> {
         None
     }

@@ -55,6 +55,7 @@ pub(super) enum Loss {
 
 /// The end of a replica's log, while its partition has no leader and the log cannot change.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Report {
     pub topic_id: Uuid,
     pub index: i32,

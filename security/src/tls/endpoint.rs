@@ -123,6 +123,7 @@ impl<C: Side> Endpoint<C> {
     }
 
     /// When the first of the revocation lists in use expires, in seconds since the epoch.
+    #[doc(hidden)]
     pub fn lists_expire_at(&self) -> Option<u64> {
         self.current.load().lists_expire_at
     }
