@@ -22,7 +22,7 @@ const NEVER: i64 = -1;
 pub(crate) struct Contact {
     session_ms: i64,
     /// When the last successful heartbeat was sent, in milliseconds of the steady clock.
-    heard: AtomicI64,
+    last_heartbeat: AtomicI64,
     lease: Mutex<Lease>,
     /// The end of `lease`, which Produce reads without a lock.
     lease_end: AtomicI64,
@@ -35,13 +35,13 @@ impl Contact {
             session_ms,
             lease: Mutex::new(Lease::new(session_ms)),
             lease_end: AtomicI64::new(i64::MIN),
-            heard: AtomicI64::new(NEVER),
+            last_heartbeat: AtomicI64::new(NEVER),
         }
     }
 
     /// Records the response to a heartbeat that was sent at `sent`.
     pub(crate) fn note(&self, sent: i64) {
-        self.heard.store(sent, Relaxed);
+        self.last_heartbeat.store(sent, Relaxed);
     }
 
     /// When the lease expires, in milliseconds of the steady clock.
@@ -57,8 +57,8 @@ impl Contact {
     }
 
     pub(crate) fn is_lost(&self, now: i64) -> bool {
-        let heard = self.heard.load(Relaxed);
-        heard != NEVER && self.session_ms < now.saturating_sub(heard)
+        let last_heartbeat = self.last_heartbeat.load(Relaxed);
+        last_heartbeat != NEVER && self.session_ms < now.saturating_sub(last_heartbeat)
     }
 }
 

@@ -55,7 +55,7 @@ impl Certificates {
             expired_lists: Mutex::default(),
         };
         for (listener, server) in &**certificates.servers.load() {
-            warn_of_end(listener, server.ends_at());
+            warn_of_expiry(listener, server.ends_at());
         }
         certificates.warn_of_expired_lists();
         Ok(certificates)
@@ -124,7 +124,7 @@ impl Certificates {
                     listener,
                     "the listener has a new certificate or new settings for TLS"
                 );
-                warn_of_end(listener, server.ends_at());
+                warn_of_expiry(listener, server.ends_at());
             }
         }
         for (listener, client) in &self.clients {
@@ -214,7 +214,7 @@ fn now() -> u64 {
     u64::try_from(clock::now() / 1000).unwrap_or(0)
 }
 
-fn warn_of_end(listener: &str, ends_at: Option<u64>) {
+fn warn_of_expiry(listener: &str, ends_at: Option<u64>) {
     const DAY: i64 = 24 * 3600;
     let Some(left) = ends_at.and_then(|end| Some(i64::try_from(end).ok()? - clock::now() / 1000))
     else {

@@ -64,14 +64,14 @@ pub(crate) struct Runtime<M: Machine> {
     topic: &'static str,
     host: Arc<Host>,
     /// Creates the state machine of a partition, before any replay.
-    empty: Box<dyn Fn() -> M + Send + Sync>,
+    new_machine: Box<dyn Fn() -> M + Send + Sync>,
     /// Starts a task that a machine has requested.
-    begin: Box<dyn Fn(Job<M>) + Send + Sync>,
+    start_job: Box<dyn Fn(Job<M>) + Send + Sync>,
     shards: ArcSwap<HashMap<i32, Arc<Shard<M>>>>,
     /// The earliest deadline of all shards, in milliseconds of the steady clock.
     wake_at: AtomicI64,
     /// Notified when `wake_at` becomes earlier.
-    sooner: Notify,
+    earlier_deadline: Notify,
     log_throttle: LogThrottle,
 }
 
@@ -111,13 +111,13 @@ enum State<M: Machine> {
     Loading,
     Active(Active<M>),
     /// The log cannot be decoded, or this broker no longer leads the partition.
-    Gone,
+    Unloaded,
 }
 
 struct Active<M: Machine> {
     machine: M,
     next_ticket: u64,
-    waiting: HashMap<u64, oneshot::Sender<Given<M>>>,
+    waiting: HashMap<u64, oneshot::Sender<Reply<M>>>,
     /// The newest append. When it is committed, the machine's whole state is committed.
     newest: Option<Appended>,
 }
@@ -132,7 +132,7 @@ pub(crate) struct States {
 }
 
 /// A response, and the append that must commit before it is sent.
-struct Given<M: Machine> {
+struct Reply<M: Machine> {
     response: Outcome<M>,
     after: Option<Appended>,
 }
@@ -148,17 +148,17 @@ impl<M: Machine> Runtime<M> {
     pub(crate) fn new(
         topic: &'static str,
         host: Arc<Host>,
-        empty: impl Fn() -> M + Send + Sync + 'static,
-        begin: impl Fn(Job<M>) + Send + Sync + 'static,
+        new_machine: impl Fn() -> M + Send + Sync + 'static,
+        start_job: impl Fn(Job<M>) + Send + Sync + 'static,
     ) -> Arc<Self> {
         Arc::new(Self {
             topic,
             host,
-            empty: Box::new(empty),
-            begin: Box::new(begin),
+            new_machine: Box::new(new_machine),
+            start_job: Box::new(start_job),
             shards: ArcSwap::default(),
             wake_at: AtomicI64::new(NEVER),
-            sooner: Notify::new(),
+            earlier_deadline: Notify::new(),
             log_throttle: LogThrottle::default(),
         })
     }
@@ -201,22 +201,22 @@ impl<M: Machine> Runtime<M> {
         self: &Arc<Self>,
         index: i32,
         request: M::Request,
-        standing: VerificationGuard,
+        guard: VerificationGuard,
     ) -> Outcome<M> {
         let shard = self.shards.load().get(&index).cloned();
         let shard = shard.ok_or(ErrorCode::NotCoordinator)?;
-        let response = self.submit(&shard, request, standing)?;
+        let response = self.submit(&shard, request, guard)?;
         // An unloaded shard drops the sender.
-        let given = response.await.map_err(|_| ErrorCode::NotCoordinator)?;
-        if let Some(appended) = given.after.filter(|_| given.response.is_ok())
+        let reply = response.await.map_err(|_| ErrorCode::NotCoordinator)?;
+        if let Some(appended) = reply.after.filter(|_| reply.response.is_ok())
             && !shard.partition.is_committed(&appended, true)
         {
             let timeout = self.host.config().groups.offsets_commit_timeout;
             let deadline = Instant::now() + timeout;
             let committed = shard.partition.committed(&appended, true, deadline).await;
-            committed.map_err(|err| code_of(ApiError::from(err).code()))?;
+            committed.map_err(|err| client_code(ApiError::from(err).code()))?;
         }
-        given.response
+        reply.response
     }
 
     /// Writes a transaction marker to one of the topic's partitions, and applies it to the state machine.
@@ -227,7 +227,7 @@ impl<M: Machine> Runtime<M> {
     ) -> Result<(Arc<Partition>, Appended), ApiError> {
         let shard = self.shards.load().get(&index).cloned();
         let shard = shard.ok_or(ApiError::NotCoordinator)?;
-        let ended = self.turn(&shard, |active| {
+        let ended = self.with_active(&shard, |active| {
             let now = clock::now();
             let (batch, origin) = marker.batch(now);
             let partition = Arc::clone(&shard.partition);
@@ -254,15 +254,15 @@ impl<M: Machine> Runtime<M> {
     }
 
     /// Calls `visit` with each loaded state machine, under its shard's lock. Returns the number of partitions in each state.
-    pub(crate) fn each(&self, mut look: impl FnMut(&M)) -> States {
+    pub(crate) fn each(&self, mut visit: impl FnMut(&M)) -> States {
         let mut states = States::default();
         for shard in self.shards.load().values() {
             match &*shard.lock() {
                 State::Loading => states.loading += 1,
-                State::Gone => states.failed += 1,
+                State::Unloaded => states.failed += 1,
                 State::Active(active) => {
                     states.active += 1;
-                    look(&active.machine);
+                    visit(&active.machine);
                 }
             }
         }
@@ -296,19 +296,19 @@ impl<M: Machine> Runtime<M> {
             };
             after.insert(index, shard);
         }
-        let gone = before.iter().filter(|(index, shard)| {
+        let unloaded = before.iter().filter(|(index, shard)| {
             !after
                 .get(index)
                 .is_some_and(|kept| Arc::ptr_eq(kept, shard))
         });
-        let gone: Vec<Arc<Shard<M>>> = gone.map(|(_, shard)| Arc::clone(shard)).collect();
+        let unloaded: Vec<Arc<Shard<M>>> = unloaded.map(|(_, shard)| Arc::clone(shard)).collect();
         self.shards.store(Arc::new(after));
-        for shard in gone {
-            *shard.lock() = State::Gone;
+        for shard in unloaded {
+            *shard.lock() = State::Unloaded;
         }
         for shard in self.shards.load().values() {
             // A shard that is not loaded, or must be loaded again, sees the new image when it loads.
-            let _ = self.turn(shard, |active| {
+            let _ = self.with_active(shard, |active| {
                 self.with_env(shard, |env| active.machine.image_changed(env));
             });
         }
@@ -320,7 +320,7 @@ impl<M: Machine> Runtime<M> {
     /// Unloads all shards at shutdown, which fails the waiting requests.
     pub(crate) fn close(&self) {
         for shard in self.shards.swap(Arc::default()).values() {
-            *shard.lock() = State::Gone;
+            *shard.lock() = State::Unloaded;
         }
     }
 
@@ -330,11 +330,11 @@ impl<M: Machine> Runtime<M> {
             let wake_at = self.wake_at.load(Ordering::SeqCst);
             let wait = u64::try_from(wake_at.saturating_sub(clock::steady_now())).unwrap_or(0);
             if wake_at == NEVER {
-                self.sooner.notified().await;
+                self.earlier_deadline.notified().await;
             } else if wait > 0 {
                 tokio::select! {
                     () = tokio::time::sleep(Duration::from_millis(wait)) => (),
-                    () = self.sooner.notified() => continue,
+                    () = self.earlier_deadline.notified() => continue,
                 }
             }
             self.wake();
@@ -347,7 +347,7 @@ impl<M: Machine> Runtime<M> {
         self.wake_at.store(NEVER, Ordering::SeqCst);
         for shard in self.shards.load().values() {
             // A shard that is loading schedules its timer when it is loaded.
-            while let Ok(true) = self.turn(shard, |active| self.tick(shard, active)) {}
+            while let Ok(true) = self.with_active(shard, |active| self.tick(shard, active)) {}
         }
     }
 
@@ -357,7 +357,7 @@ impl<M: Machine> Runtime<M> {
             let Some(effects) = self.with_env(shard, |env| active.machine.tick(env)) else {
                 return false;
             };
-            self.carry_out(shard, active, effects);
+            self.apply_effects(shard, active, effects);
         }
         true
     }
@@ -366,7 +366,7 @@ impl<M: Machine> Runtime<M> {
     ///
     /// A machine that panics may have half changed its state outside the log, and must not stop the timers of the others. It is rebuilt
     /// from the log, and the waiting clients get an error that makes them look up the coordinator again.
-    fn turn<T>(
+    fn with_active<T>(
         self: &Arc<Self>,
         shard: &Arc<Shard<M>>,
         work: impl FnOnce(&mut Active<M>) -> T,
@@ -374,12 +374,12 @@ impl<M: Machine> Runtime<M> {
         let mut state = shard.lock();
         let active = match &mut *state {
             State::Loading => return Err(ErrorCode::CoordinatorLoadInProgress),
-            State::Gone => return Err(ErrorCode::NotCoordinator),
+            State::Unloaded => return Err(ErrorCode::NotCoordinator),
             State::Active(active) => active,
         };
         let done = panic::catch_unwind(AssertUnwindSafe(|| {
             let done = work(active);
-            self.mind(active);
+            self.schedule_timer(active);
             done
         }));
         done.map_err(|_| {
@@ -414,31 +414,36 @@ impl<M: Machine> Runtime<M> {
         self: &Arc<Self>,
         shard: &Arc<Shard<M>>,
         request: M::Request,
-        standing: VerificationGuard,
-    ) -> Result<oneshot::Receiver<Given<M>>, ErrorCode> {
-        self.turn(shard, |active| {
+        guard: VerificationGuard,
+    ) -> Result<oneshot::Receiver<Reply<M>>, ErrorCode> {
+        self.with_active(shard, |active| {
             let (sender, receiver) = oneshot::channel();
             let number = active.next_ticket;
             active.next_ticket += 1;
             active.waiting.insert(number, sender);
             let ticket = Ticket::new(number);
             let effects = self.with_env(shard, |env| active.machine.handle(ticket, request, env));
-            self.carry_out_in(shard, active, effects, standing);
+            self.apply_effects_in_transaction(shard, active, effects, guard);
             receiver
         })
     }
 
     /// Appends and replays the records, sends the responses, and starts the tasks.
-    fn carry_out(self: &Arc<Self>, shard: &Shard<M>, active: &mut Active<M>, effects: Effects<M>) {
-        self.carry_out_in(shard, active, effects, VerificationGuard::Unverified);
-    }
-
-    fn carry_out_in(
+    fn apply_effects(
         self: &Arc<Self>,
         shard: &Shard<M>,
         active: &mut Active<M>,
         effects: Effects<M>,
-        standing: VerificationGuard,
+    ) {
+        self.apply_effects_in_transaction(shard, active, effects, VerificationGuard::Unverified);
+    }
+
+    fn apply_effects_in_transaction(
+        self: &Arc<Self>,
+        shard: &Shard<M>,
+        active: &mut Active<M>,
+        effects: Effects<M>,
+        guard: VerificationGuard,
     ) {
         let Effects {
             append,
@@ -449,7 +454,7 @@ impl<M: Machine> Runtime<M> {
         } = effects;
         let mut written = Ok(());
         if !append.is_empty() {
-            match self.append(shard, &append, producer, standing) {
+            match self.append(shard, &append, producer, guard) {
                 Ok(appended) => {
                     for (offset, record) in (appended.base_offset..).zip(append) {
                         active.machine.replay(record, Origin { offset, producer });
@@ -461,22 +466,22 @@ impl<M: Machine> Runtime<M> {
                     let failed =
                         |env: &mut Env<'_>| active.machine.append_failed(append, code, env);
                     for (ticket, response) in self.with_env(shard, failed) {
-                        active.give(ticket, response);
+                        active.respond(ticket, response);
                     }
                 }
             }
         }
         for (ticket, response) in responses {
-            active.give(ticket, written.and(response));
+            active.respond(ticket, written.and(response));
         }
         if let Some(then) = then {
             let follow = |env: &mut Env<'_>| then.run(&mut active.machine, written, env);
             for (ticket, response) in self.with_env(shard, follow) {
-                active.give(ticket, response);
+                active.respond(ticket, response);
             }
         }
         for task in tasks.into_iter().filter(|_| written.is_ok()) {
-            (self.begin)(Job {
+            (self.start_job)(Job {
                 runtime: Arc::clone(self),
                 partition: Arc::clone(&shard.partition),
                 leader_epoch: shard.leader_epoch,
@@ -491,7 +496,7 @@ impl<M: Machine> Runtime<M> {
         shard: &Shard<M>,
         records: &[M::Record],
         producer: Option<Producer>,
-        standing: VerificationGuard,
+        guard: VerificationGuard,
     ) -> Result<Appended, ErrorCode> {
         let now = clock::now();
         let partition = &shard.partition;
@@ -505,7 +510,7 @@ impl<M: Machine> Runtime<M> {
             return Err(ErrorCode::UnknownServerError);
         };
         // The machine decides which records members may write, and in which order.
-        let origin = producers::Origin::Offsets { standing };
+        let origin = producers::Origin::Offsets { standing: guard };
         let appended = partition.append_own(&batch, shard.leader_epoch, origin, now);
         appended.map_err(|err| {
             let err = ApiError::from(err);
@@ -522,7 +527,7 @@ impl<M: Machine> Runtime<M> {
                     partition = %name, %err, "cannot append a coordinator's records"
                 );
             }
-            code_of(err.code())
+            client_code(err.code())
         })
     }
 
@@ -558,12 +563,12 @@ impl<M: Machine> Runtime<M> {
     }
 
     /// Moves `wake_at` to the machine's next deadline, if that is earlier.
-    fn mind(&self, active: &Active<M>) {
+    fn schedule_timer(&self, active: &Active<M>) {
         let Some(deadline) = active.machine.next_deadline() else {
             return;
         };
         if deadline < self.wake_at.fetch_min(deadline, Ordering::SeqCst) {
-            self.sooner.notify_one();
+            self.earlier_deadline.notify_one();
         }
     }
 
@@ -587,11 +592,11 @@ impl<M: Machine> Shard<M> {
 }
 
 impl<M: Machine> Active<M> {
-    fn give(&mut self, ticket: Ticket, response: Outcome<M>) {
+    fn respond(&mut self, ticket: Ticket, response: Outcome<M>) {
         if let Some(sender) = self.waiting.remove(&ticket.number()) {
             let after = self.newest.clone();
             // The caller may have stopped waiting.
-            let _ = sender.send(Given { response, after });
+            let _ = sender.send(Reply { response, after });
         }
     }
 }
@@ -606,7 +611,7 @@ fn partition_of(key: &str, count: i32) -> i32 {
 
 /// Translates the error of an append for a coordinator's client. Like Apache Kafka, it hides the errors of a log that the client does not
 /// know, behind codes that make the client retry or look up the coordinator.
-fn code_of(code: ErrorCode) -> ErrorCode {
+fn client_code(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::UnknownTopicOrPartition
         | ErrorCode::NotEnoughReplicas

@@ -67,14 +67,14 @@ impl Transactions {
         transactional_id: &str,
         request: Request,
         timeout: Duration,
-        mut look: impl FnMut(),
+        mut before_attempt: impl FnMut(),
     ) -> Result<Response, ErrorCode> {
         let deadline = Instant::now() + timeout;
         loop {
             let completed = self.completed.notified();
             tokio::pin!(completed);
             completed.as_mut().enable();
-            look();
+            before_attempt();
             let response = self.call(transactional_id, request.clone()).await;
             if response != Err(ErrorCode::ConcurrentTransactions) || deadline <= Instant::now() {
                 return response;

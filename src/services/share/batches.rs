@@ -65,15 +65,15 @@ impl Batches {
     fn in_file(slice: &Slice) -> Option<Self> {
         let slice = slice.clone().sound().ok()?;
         let mut headers: Vec<Header> = Vec::new();
-        let (mut buffer, mut held, mut at) = ([0; CHUNK], 0..0, 0);
+        let (mut buffer, mut buffered, mut at) = ([0; CHUNK], 0..0, 0);
         while at + HEADER_SIZE <= slice.size() {
             let before = headers.last();
-            if held.end < at + HEADER_SIZE {
+            if buffered.end < at + HEADER_SIZE {
                 let are_small = before.is_some_and(|it| it.size < CHUNK);
                 let wanted = if are_small { CHUNK } else { HEADER_SIZE };
-                held = at..at + slice.copy(at, &mut buffer[..wanted]).ok()?;
+                buffered = at..at + slice.copy(at, &mut buffer[..wanted]).ok()?;
             }
-            let header = Header::parse(&buffer[at - held.start..held.len()]).ok()?;
+            let header = Header::parse(&buffer[at - buffered.start..buffered.len()]).ok()?;
             if before.is_some_and(|it| header.base_offset < it.next_offset()) {
                 return None;
             }
@@ -115,22 +115,22 @@ impl Batches {
         let headers = &self.headers;
         let before = headers.partition_point(|it| it.last_offset() < needed.first);
         let through = headers.partition_point(|it| it.base_offset <= needed.last);
-        let place = size(&headers[..before])..size(&headers[..through]);
+        let byte_range = size(&headers[..before])..size(&headers[..through]);
         let slice = match self.content {
-            Content::Copied(bytes) => return Ok(Content::Copied(bytes.slice(place))),
-            Content::InFile(slice) if slice.size() == place.len() => {
+            Content::Copied(bytes) => return Ok(Content::Copied(bytes.slice(byte_range))),
+            Content::InFile(slice) if slice.size() == byte_range.len() => {
                 return Ok(Content::InFile(slice));
             }
             Content::InFile(slice) => slice,
         };
         let end = headers[..through].last().map_or(0, Header::next_offset);
-        match log.read(needed.first, place.len(), false, end) {
-            Ok(part) if part.size() == place.len() => Ok(Content::InFile(part)),
+        match log.read(needed.first, byte_range.len(), false, end) {
+            Ok(part) if part.size() == byte_range.len() => Ok(Content::InFile(part)),
             // Retention or compaction has changed the log meanwhile. The slice keeps its file.
             _ => {
                 let bytes = slice.read().map_err(partition::Error::Storage)?;
-                match place.end <= bytes.len() {
-                    true => Ok(Content::Copied(bytes.slice(place))),
+                match byte_range.end <= bytes.len() {
+                    true => Ok(Content::Copied(bytes.slice(byte_range))),
                     // Only a follower truncates its log. A member would take the missing records for gaps.
                     false => Err(Error::Share(ErrorCode::NotLeaderOrFollower)),
                 }

@@ -82,23 +82,23 @@ fn every_record_is_accepted_or_given_up_by_one_member_at_a_time() {
 #[test]
 fn injected_faults_are_found() {
     let config = config();
-    for broken in [
-        Broken::LeadersAreNotFenced,
-        Broken::RespondsTooSoon,
-        Broken::TheStartIsNotStored,
-        Broken::FormerLeadersBury,
-        Broken::LocksEndTooSoon,
-        Broken::ForgetsTooSoon,
-        Broken::TheLastRowIsLost,
+    for injected in [
+        Fault::LeadersAreNotFenced,
+        Fault::RespondsTooSoon,
+        Fault::TheStartIsNotStored,
+        Fault::FormerLeadersSkipDeadLetters,
+        Fault::LocksEndTooSoon,
+        Fault::ClosesTooSoon,
+        Fault::TheLastRecordIsLost,
     ] {
-        let found = (0..SEEDS).any(|seed| run(seed, Some(broken), &config).is_err());
-        assert!(found, "{broken:?} is not found by {SEEDS} seeds");
+        let found = (0..SEEDS).any(|seed| run(seed, Some(injected), &config).is_err());
+        assert!(found, "{injected:?} is not found by {SEEDS} seeds");
     }
 }
 
 /// A fault that is injected into a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Broken {
+enum Fault {
     /// The share coordinator ignores leader epochs.
     LeadersAreNotFenced,
     /// The broker confirms acknowledgements before they are stored.
@@ -106,12 +106,12 @@ enum Broken {
     /// Each leader chooses the group's start offset again.
     TheStartIsNotStored,
     /// A former leader reports dead letters as written without having written them.
-    FormerLeadersBury,
+    FormerLeadersSkipDeadLetters,
     LocksEndTooSoon,
     /// The share partition closes with its last member, although a write is pending.
-    ForgetsTooSoon,
+    ClosesTooSoon,
     /// A crash loses a write that the share coordinator has confirmed.
-    TheLastRowIsLost,
+    TheLastRecordIsLost,
 }
 
 /// A seeded SplitMix64 generator.
@@ -136,7 +136,7 @@ impl Random {
 
 /// The model's knowledge of an offset.
 #[derive(Debug, Clone, Default)]
-struct Known {
+struct OffsetState {
     /// The log has a record there.
     is_record: bool,
     /// The member that holds the record, the end of its lock, and the leader epoch of the delivery.
@@ -166,7 +166,7 @@ struct Share {
     leader_epoch: i32,
     phase: Phase,
     /// The broker believes that it is the leader.
-    believes: bool,
+    believes_it_leads: bool,
     /// The broker serves requests from this share.
     is_open: bool,
     latest: i64,
@@ -193,14 +193,14 @@ enum Sent {
         state_epoch: i32,
         write: Write,
         /// A member's acknowledgements, with the delivery counts that it knows.
-        said: Vec<(i64, i16, AcknowledgeType)>,
+        acks: Vec<(i64, i16, AcknowledgeType)>,
         /// Records that were written to the dead letter queue.
-        buried: Vec<GivenUp>,
+        dead_lettered: Vec<GivenUp>,
     },
 }
 
 /// Records that are being written to the dead letter queue.
-struct Burying {
+struct DeadLetterWrite {
     share: usize,
     letters: Vec<GivenUp>,
     written: usize,
@@ -208,7 +208,7 @@ struct Burying {
 
 struct World<'a> {
     random: Random,
-    broken: Option<Broken>,
+    injected: Option<Fault>,
     config: &'a Config,
     image: Arc<ClusterImage>,
     rules: Rules,
@@ -218,7 +218,7 @@ struct World<'a> {
     rows: Vec<(Bytes, Option<Bytes>)>,
     batches: Vec<Range>,
     log_end: i64,
-    known: Vec<Known>,
+    known: Vec<OffsetState>,
     /// The first record that a member has acquired. The guarantees do not cover earlier ones.
     start: Option<i64>,
     leader_epoch: i32,
@@ -227,9 +227,9 @@ struct World<'a> {
     members: Vec<Member>,
     member_count: usize,
     messages: Vec<Message>,
-    burying: Vec<Burying>,
+    dead_letter_writes: Vec<DeadLetterWrite>,
     letters: BTreeSet<i64>,
-    is_resting: bool,
+    is_draining: bool,
 }
 
 fn config() -> Config {
@@ -249,7 +249,7 @@ fn key() -> Key {
 }
 
 /// Returns how many records were accepted, or the violation.
-fn run(seed: u64, broken: Option<Broken>, config: &Config) -> Result<usize, String> {
+fn run(seed: u64, injected: Option<Fault>, config: &Config) -> Result<usize, String> {
     let mut image = ClusterImage::empty("tests");
     let topic = MetadataRecord::Topic(TopicRecord {
         name: "t".to_owned(),
@@ -273,7 +273,7 @@ fn run(seed: u64, broken: Option<Broken>, config: &Config) -> Result<usize, Stri
     let begins_late = random.one_in(2);
     let mut world = World {
         random,
-        broken,
+        injected,
         config,
         image: Arc::new(image),
         rules,
@@ -291,9 +291,9 @@ fn run(seed: u64, broken: Option<Broken>, config: &Config) -> Result<usize, Stri
         members: Vec::new(),
         member_count: 0,
         messages: Vec::new(),
-        burying: Vec::new(),
+        dead_letter_writes: Vec::new(),
         letters: BTreeSet::new(),
-        is_resting: false,
+        is_draining: false,
     };
     let initial = Initial {
         state_epoch: 1,
@@ -307,29 +307,29 @@ fn run(seed: u64, broken: Option<Broken>, config: &Config) -> Result<usize, Stri
     for _ in 0..STEPS {
         world.step()?;
     }
-    world.rest()?;
+    world.drain()?;
     world.check()?;
     Ok(world.known.iter().filter(|it| it.is_accepted).count())
 }
 
 impl World<'_> {
-    fn is(&self, broken: Broken) -> bool {
-        self.broken == Some(broken)
+    fn is(&self, injected: Fault) -> bool {
+        self.injected == Some(injected)
     }
 
     fn step(&mut self) -> Result<(), String> {
         let member = self.random.below(MEMBERS);
         match self.random.below(60) {
-            0 => self.lead(),
+            0 => self.elect_leader(),
             1 => self.restart_coordinator(),
-            2 => self.notice(),
+            2 => self.notice_new_leader(),
             3 => self.crash_former_leaders(),
             4..7 => self.leave(member),
-            7..10 => self.pass(),
+            7..10 => self.advance_time(),
             10..14 => self.produce(),
             14..24 => self.fetch(member)?,
             24..36 => self.acknowledge(member)?,
-            36..40 => self.bury(),
+            36..40 => self.write_dead_letters(),
             _ => self.deliver()?,
         }
         Ok(())
@@ -351,21 +351,21 @@ impl World<'_> {
         self.batches.push(Range { first, last });
         self.log_end = last + 1;
         for offset in self.known.len()..=usize::try_from(last).expect("an offset") {
-            self.known.push(Known {
+            self.known.push(OffsetState {
                 is_record: first <= i64::try_from(offset).expect("few"),
-                ..Known::default()
+                ..OffsetState::default()
             });
         }
     }
 
-    fn pass(&mut self) {
+    fn advance_time(&mut self) {
         self.now += self.random.offset_below(600);
         self.expire();
     }
 
     /// Releases expired locks on all brokers.
     fn expire(&mut self) {
-        let ahead = if self.is(Broken::LocksEndTooSoon) {
+        let ahead = if self.is(Fault::LocksEndTooSoon) {
             LOCK_MS / 2
         } else {
             0
@@ -383,8 +383,8 @@ impl World<'_> {
                 let sent = Sent::Outcomes {
                     state_epoch: *state_epoch,
                     write,
-                    said: Vec::new(),
-                    buried: Vec::new(),
+                    acks: Vec::new(),
+                    dead_lettered: Vec::new(),
                 };
                 self.messages.push(Message::of(share, sent));
             }
@@ -392,16 +392,16 @@ impl World<'_> {
     }
 
     /// Elects another leader, which loads the state at the first fetch. The old leader does not know this yet.
-    fn lead(&mut self) {
+    fn elect_leader(&mut self) {
         self.leader_epoch += 1;
         for member in &mut self.members {
             member.has_session = false;
         }
     }
 
-    fn notice(&mut self) {
+    fn notice_new_leader(&mut self) {
         for share in &mut self.shares {
-            share.believes &= share.leader_epoch == self.leader_epoch;
+            share.believes_it_leads &= share.leader_epoch == self.leader_epoch;
         }
     }
 
@@ -412,7 +412,7 @@ impl World<'_> {
     }
 
     fn restart_coordinator(&mut self) {
-        if self.is(Broken::TheLastRowIsLost) && 1 < self.rows.len() {
+        if self.is(Fault::TheLastRecordIsLost) && 1 < self.rows.len() {
             self.rows.pop();
         }
         self.machine = ShareCoordinator::default();
@@ -428,25 +428,25 @@ impl World<'_> {
         self.join();
         let member = self.members.swap_remove(at);
         for known in &mut self.known {
-            known.let_go(&member.id);
+            known.unlock(&member.id);
         }
         let rules = self.rules;
         self.change(|records| records.release(&member.id, &rules));
-        self.forget();
+        self.close_if_unused();
     }
 
     /// Closes the leader's share if no member has a session.
-    fn forget(&mut self) {
+    fn close_if_unused(&mut self) {
         if self.members.iter().any(|it| it.has_session) {
             return;
         }
-        let forgets_too_soon = self.is(Broken::ForgetsTooSoon);
+        let closes_too_soon = self.is(Fault::ClosesTooSoon);
         if let Some(share) = self.leading() {
             let is_busy = match &share.phase {
                 Phase::Ready(_, records) => records.is_busy(),
                 _ => false,
             };
-            share.is_open = is_busy && !forgets_too_soon;
+            share.is_open = is_busy && !closes_too_soon;
         }
     }
 
@@ -469,7 +469,7 @@ impl World<'_> {
                 number: self.share_count,
                 leader_epoch: self.leader_epoch,
                 phase: Phase::Loading,
-                believes: true,
+                believes_it_leads: true,
                 is_open: true,
                 latest: self.log_end,
             };
@@ -518,12 +518,12 @@ impl World<'_> {
         for one in acquired {
             for offset in one.range.first..=one.range.last {
                 let known = &mut self.known[index(offset)];
-                let given = known.give(&id, now, leader_epoch, one.delivery_count, &rules);
+                let given = known.acquire(&id, now, leader_epoch, one.delivery_count, &rules);
                 given.map_err(|fault| format!("{offset}, given to {id}, {fault}: {known:?}"))?;
                 self.members[at].held.insert(offset, one.delivery_count);
             }
         }
-        if !self.is_resting && self.random.one_in(12) {
+        if !self.is_draining && self.random.one_in(12) {
             // The member never receives the response.
             self.leave(at);
         }
@@ -531,7 +531,7 @@ impl World<'_> {
     }
 
     fn acknowledge(&mut self, at: usize) -> Result<(), String> {
-        let kinds = match self.is_resting {
+        let kinds = match self.is_draining {
             true => &[AcknowledgeType::Accept][..],
             false => &[
                 AcknowledgeType::Accept,
@@ -543,31 +543,31 @@ impl World<'_> {
         };
         let (rules, now) = (self.rules, self.now);
         let member = &mut self.members[at];
-        let count = match self.is_resting {
+        let count = match self.is_draining {
             true => member.held.len(),
             false => member.held.len().min(1 + self.random.below(4)),
         };
-        let mut said: Vec<(i64, i16, AcknowledgeType)> = Vec::new();
+        let mut acks: Vec<(i64, i16, AcknowledgeType)> = Vec::new();
         for (offset, delivery_count) in member.held.iter().take(count) {
             let response = match self.known[index(*offset)].is_record {
                 true => kinds[self.random.below(kinds.len())],
                 false => AcknowledgeType::Gap,
             };
-            said.push((*offset, *delivery_count, response));
+            acks.push((*offset, *delivery_count, response));
         }
-        if said.is_empty() {
+        if acks.is_empty() {
             return Ok(());
         }
         member.held.retain(|offset, _| {
-            said.iter()
+            acks.iter()
                 .all(|it| it.0 != *offset || it.2 == AcknowledgeType::Renew)
         });
         let id = Arc::clone(&member.id);
-        let responses: Vec<(Range, AcknowledgeType)> = said
+        let responses: Vec<(Range, AcknowledgeType)> = acks
             .iter()
             .map(|(offset, _, response)| (Range::one(*offset), *response))
             .collect();
-        let responds_too_soon = self.is(Broken::RespondsTooSoon);
+        let responds_too_soon = self.is(Fault::RespondsTooSoon);
         let Some(share) = self.leading() else {
             return Ok(());
         };
@@ -581,27 +581,27 @@ impl World<'_> {
             self.members[at].held.clear();
             return Ok(());
         };
-        for (offset, _, response) in &said {
+        for (offset, _, response) in &acks {
             let known = &mut self.known[index(*offset)];
             match (response, &mut known.holder) {
                 (AcknowledgeType::Renew, Some((holder, until, _))) if *holder == id => {
                     *until = now + LOCK_MS;
                 }
                 (AcknowledgeType::Renew, _) => (),
-                _ => known.let_go(&id),
+                _ => known.unlock(&id),
             }
         }
         let Some(write) = write else {
             return Ok(());
         };
         if responds_too_soon {
-            tell(&mut self.known, &mem::take(&mut said), true);
+            confirm(&mut self.known, &mem::take(&mut acks), true);
         }
         message.sent = Sent::Outcomes {
             state_epoch,
             write,
-            said,
-            buried: Vec::new(),
+            acks,
+            dead_lettered: Vec::new(),
         };
         self.messages.push(message);
         Ok(())
@@ -615,11 +615,11 @@ impl World<'_> {
         let at = self.random.below(self.messages.len());
         let mut message = self.messages.swap_remove(at);
         let mut response = Err(ErrorCode::NetworkException);
-        let is_lost = !self.is_resting && self.random.one_in(8);
+        let is_lost = !self.is_draining && self.random.one_in(8);
         if !is_lost {
-            response = self.call(message.request(self.is(Broken::LeadersAreNotFenced)));
+            response = self.call(message.request(self.is(Fault::LeadersAreNotFenced)));
         }
-        if !self.is_resting && self.random.one_in(8) {
+        if !self.is_draining && self.random.one_in(8) {
             response = Err(ErrorCode::NetworkException);
         }
         message.attempts += 1;
@@ -627,18 +627,18 @@ impl World<'_> {
             self.messages.push(message);
             return Ok(());
         }
-        self.hear(message, response);
-        self.forget();
+        self.handle_response(message, response);
+        self.close_if_unused();
         Ok(())
     }
 
-    fn hear(&mut self, message: Message, response: Result<Response, ErrorCode>) {
+    fn handle_response(&mut self, message: Message, response: Result<Response, ErrorCode>) {
         let Message {
             share: number,
             sent,
             ..
         } = message;
-        let stores_start = !self.is(Broken::TheStartIsNotStored);
+        let stores_start = !self.is(Fault::TheStartIsNotStored);
         let begins_late = self.begins_late;
         let share = self.shares.iter_mut().find(|it| it.number == number);
         match (sent, response) {
@@ -664,15 +664,15 @@ impl World<'_> {
             (
                 Sent::Outcomes {
                     write,
-                    said,
-                    buried,
+                    acks,
+                    dead_lettered,
                     ..
                 },
                 response,
             ) => {
                 let is_stored = response.is_ok();
                 // The broker that sent the write may have crashed, and then the member receives no response.
-                tell(&mut self.known, &said, is_stored && share.is_some());
+                confirm(&mut self.known, &acks, is_stored && share.is_some());
                 let Some(share) = share else { return };
                 let Phase::Ready(_, records) = &mut share.phase else {
                     return;
@@ -683,17 +683,17 @@ impl World<'_> {
                 }
                 records.finish(&write, is_stored);
                 if is_stored && write.has_dead_letters() {
-                    self.burying.push(Burying {
+                    self.dead_letter_writes.push(DeadLetterWrite {
                         share: number,
                         letters: write.given_up,
                         written: 0,
                     });
                 }
-                if !is_stored && !buried.is_empty() {
-                    self.burying.push(Burying {
+                if !is_stored && !dead_lettered.is_empty() {
+                    self.dead_letter_writes.push(DeadLetterWrite {
                         share: number,
-                        written: buried.len(),
-                        letters: buried,
+                        written: dead_lettered.len(),
+                        letters: dead_lettered,
                     });
                 }
             }
@@ -710,7 +710,7 @@ impl World<'_> {
         let letters = records.dead_letters(&self.rules);
         share.phase = Phase::Ready(state.state_epoch, records);
         if !letters.is_empty() {
-            self.burying.push(Burying {
+            self.dead_letter_writes.push(DeadLetterWrite {
                 share: number,
                 letters,
                 written: 0,
@@ -719,33 +719,33 @@ impl World<'_> {
     }
 
     /// Writes one more range to the dead letter queue. After the last one, sends the write that archives them.
-    fn bury(&mut self) {
-        if self.burying.is_empty() {
+    fn write_dead_letters(&mut self) {
+        if self.dead_letter_writes.is_empty() {
             return;
         }
-        let at = self.random.below(self.burying.len());
-        let mut burying = self.burying.swap_remove(at);
-        let share = self.shares.iter_mut().find(|it| it.number == burying.share);
-        let buries_anyway = self.broken == Some(Broken::FormerLeadersBury);
-        let Some(share) = share.filter(|it| it.believes || buries_anyway) else {
+        let at = self.random.below(self.dead_letter_writes.len());
+        let mut pending = self.dead_letter_writes.swap_remove(at);
+        let share = self.shares.iter_mut().find(|it| it.number == pending.share);
+        let archives_anyway = self.injected == Some(Fault::FormerLeadersSkipDeadLetters);
+        let Some(share) = share.filter(|it| it.believes_it_leads || archives_anyway) else {
             return;
         };
-        if share.believes
-            && let Some(letter) = burying.letters.get(burying.written)
+        if share.believes_it_leads
+            && let Some(letter) = pending.letters.get(pending.written)
         {
             let Range { first, last } = letter.range;
             self.letters.extend(first..=last);
-            burying.written += 1;
-            return self.burying.push(burying);
+            pending.written += 1;
+            return self.dead_letter_writes.push(pending);
         }
         if let Phase::Ready(state_epoch, records) = &mut share.phase
-            && let Some(write) = records.archive(&burying.letters)
+            && let Some(write) = records.archive(&pending.letters)
         {
             let sent = Sent::Outcomes {
                 state_epoch: *state_epoch,
                 write,
-                said: Vec::new(),
-                buried: burying.letters,
+                acks: Vec::new(),
+                dead_lettered: pending.letters,
             };
             self.messages.push(Message::of(share, sent));
         }
@@ -777,16 +777,16 @@ impl World<'_> {
     }
 
     /// Stops all faults and leader changes, and lets one member accept all remaining records.
-    fn rest(&mut self) -> Result<(), String> {
-        self.is_resting = true;
-        self.notice();
+    fn drain(&mut self) -> Result<(), String> {
+        self.is_draining = true;
+        self.notice_new_leader();
         self.produce();
         for _ in 0..200 {
             self.now += LOCK_MS + 1;
             self.expire();
-            while !self.messages.is_empty() || !self.burying.is_empty() {
+            while !self.messages.is_empty() || !self.dead_letter_writes.is_empty() {
                 self.deliver()?;
-                self.bury();
+                self.write_dead_letters();
             }
             self.fetch(0)?;
             self.acknowledge(0)?;
@@ -812,8 +812,8 @@ impl World<'_> {
             let is_accepted = known.is_accepted || known.may_be_accepted;
             let is_given_up =
                 known.may_be_given_up || self.rules.delivery_count_limit <= known.count;
-            let is_told_of = !self.rules.has_dead_letters || self.letters.contains(&offset);
-            if known.is_record && !is_accepted && !(is_given_up && is_told_of) {
+            let is_dead_lettered = !self.rules.has_dead_letters || self.letters.contains(&offset);
+            if known.is_record && !is_accepted && !(is_given_up && is_dead_lettered) {
                 return Err(format!("{offset} is lost: {known:?}"));
             }
         }
@@ -846,9 +846,9 @@ impl Message {
     }
 }
 
-impl Known {
+impl OffsetState {
     /// Checks and records the delivery of this offset to a member.
-    fn give(
+    fn acquire(
         &mut self,
         id: &Arc<str>,
         now: i64,
@@ -876,14 +876,14 @@ impl Known {
         Ok(())
     }
 
-    fn let_go(&mut self, id: &Arc<str>) {
+    fn unlock(&mut self, id: &Arc<str>) {
         self.holder.take_if(|(holder, ..)| holder == id);
     }
 }
 
 /// A member receives the result of its acknowledgements.
-fn tell(known: &mut [Known], said: &[(i64, i16, AcknowledgeType)], is_stored: bool) {
-    for (offset, count, response) in said {
+fn confirm(known: &mut [OffsetState], acks: &[(i64, i16, AcknowledgeType)], is_stored: bool) {
+    for (offset, count, response) in acks {
         let known = &mut known[index(*offset)];
         match response {
             AcknowledgeType::Accept => {

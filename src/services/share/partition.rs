@@ -17,7 +17,7 @@ pub(crate) mod archiving;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use self::archiving::{Decided, GivenUp, rejected, released};
+use self::archiving::{GivenUp, Outcomes, rejected, released};
 
 /// The outcome of records. The numbers are those in the share coordinator's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -163,7 +163,7 @@ struct Span {
     last: i64,
     delivery_count: i16,
     /// How many offsets were first delivered together. Redeliveries use ever smaller parts of them, to isolate a poison record.
-    delivered_with: i64,
+    first_delivery_size: i64,
     state: State,
 }
 
@@ -179,7 +179,7 @@ enum State {
     },
     Archiving {
         /// The dead letter queue has the records. The share coordinator has yet to store that they are archived.
-        is_buried: bool,
+        is_in_queue: bool,
     },
     Final(Outcome),
 }
@@ -211,7 +211,7 @@ impl SharePartition {
             }
             let state = match stored.outcome {
                 Outcome::Available => State::Available,
-                Outcome::Archiving => State::Archiving { is_buried: false },
+                Outcome::Archiving => State::Archiving { is_in_queue: false },
                 outcome => State::Final(outcome),
             };
             partition.append(stored.range.last, stored.delivery_count, state);
@@ -281,14 +281,14 @@ impl SharePartition {
                 at = span_last + 1;
                 continue;
             }
-            let portion = match rules.delivers_alone(span.delivery_count.saturating_add(1)) {
+            let size_max = match rules.delivers_alone(span.delivery_count.saturating_add(1)) {
                 true if limits.has_others || !acquired.is_empty() => break,
                 true => Some(1),
-                false => portion(span, rules.delivery_count_limit),
+                false => redelivery_limit(span, rules.delivery_count_limit),
             };
-            let mut to = span_last.min(limits.reach(at, left, read.batches));
-            if let Some(portion) = portion {
-                to = to.min(at + portion - 1);
+            let mut to = span_last.min(limits.last_to_acquire(at, left, read.batches));
+            if let Some(size_max) = size_max {
+                to = to.min(at + size_max - 1);
             }
             self.split(to + 1);
             if let Some(span) = self.spans.get_mut(&at) {
@@ -301,12 +301,12 @@ impl SharePartition {
                 left -= range.count();
                 push(&mut acquired, range, span.delivery_count);
             }
-            if portion.is_some() {
+            if size_max.is_some() {
                 break;
             }
             at = to + 1;
         }
-        self.take_out(read.aborted, &mut acquired);
+        self.archive_aborted(read.aborted, &mut acquired);
         acquired
     }
 
@@ -329,7 +329,7 @@ impl SharePartition {
             // The log has no records there.
             self.append(at - 1, 0, State::Final(Outcome::Archived));
         }
-        let to = limits.reach(at, count, read.batches);
+        let to = limits.last_to_acquire(at, count, read.batches);
         let ends = read.batches.iter().map(|batch| batch.last);
         let mut acquired = Vec::new();
         for end in ends.filter(|end| at <= *end && *end < to).chain([to]) {
@@ -349,12 +349,12 @@ impl SharePartition {
     }
 
     /// Archives records of aborted transactions that were just acquired, and removes them from `acquired`.
-    fn take_out(&mut self, aborted: &[Range], acquired: &mut Vec<Acquired>) {
-        for gone in aborted {
+    fn archive_aborted(&mut self, aborted: &[Range], acquired: &mut Vec<Acquired>) {
+        for aborted_range in aborted {
             let mut rest = Vec::with_capacity(acquired.len());
             for one in acquired.drain(..) {
-                let first = one.range.first.max(gone.first);
-                let last = one.range.last.min(gone.last);
+                let first = one.range.first.max(aborted_range.first);
+                let last = one.range.last.min(aborted_range.last);
                 if last < first {
                     rest.push(one);
                     continue;
@@ -394,7 +394,7 @@ impl SharePartition {
         for (range, _) in acknowledgements {
             self.check_held(member, *range)?;
         }
-        let mut all = Decided::default();
+        let mut all = Outcomes::default();
         for (range, ack_type) in acknowledgements {
             self.split(range.first);
             self.split(range.last + 1);
@@ -446,23 +446,27 @@ impl SharePartition {
 
     /// Releases all records that a member has locked.
     pub(crate) fn release(&mut self, member: &str, rules: &Rules) -> Option<Write> {
-        self.give_back(rules, |holder, _| *holder == *member)
+        self.release_where(rules, |holder, _| *holder == *member)
     }
 
     /// Releases records whose locks have expired.
     pub(crate) fn expire(&mut self, rules: &Rules, now: i64) -> Option<Write> {
-        self.give_back(rules, |_, until| until <= now)
+        self.release_where(rules, |_, until| until <= now)
     }
 
-    fn give_back(&mut self, rules: &Rules, is_over: impl Fn(&str, i64) -> bool) -> Option<Write> {
-        let mut all = Decided::default();
+    fn release_where(
+        &mut self,
+        rules: &Rules,
+        should_release: impl Fn(&str, i64) -> bool,
+    ) -> Option<Write> {
+        let mut all = Outcomes::default();
         for (first, span) in &mut self.spans {
             if let State::Locked {
                 member,
                 until,
                 outcome: outcome @ None,
             } = &mut span.state
-                && is_over(member, *until)
+                && should_release(member, *until)
             {
                 let decided = released(span.delivery_count, rules);
                 *outcome = Some(decided.0);
@@ -476,12 +480,12 @@ impl SharePartition {
         self.write(all)
     }
 
-    fn write(&self, decided: Decided) -> Option<Write> {
-        let Decided { batches, given_up } = decided;
+    fn write(&self, decided: Outcomes) -> Option<Write> {
+        let Outcomes { batches, given_up } = decided;
         let complete = self.spans.iter().filter(|(_, span)| match &span.state {
             State::Final(_) => true,
             State::Locked { outcome, .. } => outcome.is_some_and(Outcome::is_final),
-            State::Archiving { is_buried } => *is_buried,
+            State::Archiving { is_in_queue } => *is_in_queue,
             State::Available => false,
         });
         let count: i64 = complete.map(|(first, span)| span.last - first + 1).sum();
@@ -500,17 +504,19 @@ impl SharePartition {
             for (_, span) in self.spans.range_mut(first..=last) {
                 let decided = match &mut span.state {
                     State::Locked { outcome, .. } => outcome.take(),
-                    State::Archiving { is_buried: true } => Some(Outcome::Archived),
+                    State::Archiving { is_in_queue: true } => Some(Outcome::Archived),
                     _ => None,
                 };
                 match decided.filter(|_| is_stored) {
                     Some(Outcome::Available) => span.state = State::Available,
-                    Some(Outcome::Archiving) => span.state = State::Archiving { is_buried: false },
+                    Some(Outcome::Archiving) => {
+                        span.state = State::Archiving { is_in_queue: false }
+                    }
                     Some(outcome) => span.state = State::Final(outcome),
                     None => (),
                 }
             }
-            self.join(stored.range);
+            self.merge_final(stored.range);
         }
         self.advance();
     }
@@ -568,7 +574,7 @@ impl SharePartition {
         let span = Span {
             last,
             delivery_count,
-            delivered_with: last - self.end + 1,
+            first_delivery_size: last - self.end + 1,
             state,
         };
         self.spans.insert(self.end, span);
@@ -601,7 +607,7 @@ impl SharePartition {
     }
 
     /// Merges adjacent spans with a final outcome, in and next to this range. Their differences no longer matter.
-    fn join(&mut self, range: Range) {
+    fn merge_final(&mut self, range: Range) {
         let before = self.spans.range(..range.first).next_back();
         let mut at = before.map_or(range.first, |(first, _)| *first);
         while at <= range.last {
@@ -626,7 +632,7 @@ impl SharePartition {
 
 impl RecordLimits {
     /// The last offset to acquire for a request of `count` records from `at`.
-    fn reach(&self, at: i64, count: i64, batches: &[Range]) -> i64 {
+    fn last_to_acquire(&self, at: i64, count: i64, batches: &[Range]) -> i64 {
         let last = batches.last().map_or(at, |batch| batch.last);
         let wanted = at.saturating_add(count - 1).min(last);
         let mut batches = batches.iter();
@@ -639,13 +645,13 @@ impl RecordLimits {
 
 /// Limits the size of a redelivery once a span has been released so often that it probably holds a poison record. The limit is half of the
 /// offsets that were first delivered together, then a quarter, and so on.
-fn portion(span: &Span, limit: i16) -> Option<i64> {
+fn redelivery_limit(span: &Span, limit: i16) -> Option<i64> {
     let suspicious = 2.max((limit + 1) / 2);
     if span.delivery_count < suspicious {
         return None;
     }
     let halvings = span.delivery_count - suspicious + 1;
-    Some((span.delivered_with >> halvings.min(62)).max(1))
+    Some((span.first_delivery_size >> halvings.min(62)).max(1))
 }
 
 /// Adds acquired records. They extend the previous range if it is adjacent and has the same delivery count.

@@ -12,10 +12,10 @@ use std::{
 use uuid::Uuid;
 
 /// The epoch that opens a session.
-const OPENS: i32 = 0;
+const INITIAL_EPOCH: i32 = 0;
 
 /// The epoch that closes a session.
-const ENDS: i32 = -1;
+const FINAL_EPOCH: i32 = -1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Place {
@@ -113,7 +113,7 @@ impl Sessions {
         acknowledges: bool,
     ) -> Result<Plan, Refusal> {
         let mut added: BTreeSet<Place> = added.collect();
-        if epoch == OPENS {
+        if epoch == INITIAL_EPOCH {
             if acknowledges {
                 return Err(Refusal::AcknowledgesFirst);
             }
@@ -131,7 +131,7 @@ impl Sessions {
                 failed: BTreeSet::new(),
                 served_first: None,
             };
-            let plan = session.plan(OPENS, &added);
+            let plan = session.plan(INITIAL_EPOCH, &added);
             let group = self.groups.entry(Arc::clone(&member.group_id));
             group.or_default().insert(Arc::clone(&member.id), session);
             return Ok(plan);
@@ -156,12 +156,12 @@ impl Sessions {
 
     /// Advances the session for a ShareAcknowledge. Returns whether the request closes the session.
     pub(crate) fn acknowledge(&mut self, member: &Member, epoch: i32) -> Result<bool, Refusal> {
-        if epoch == OPENS {
+        if epoch == INITIAL_EPOCH {
             return Err(Refusal::InvalidEpoch);
         }
         let session = self.get_mut(member).ok_or(Refusal::NotFound)?;
         session.advance(epoch)?;
-        Ok(epoch == ENDS)
+        Ok(epoch == FINAL_EPOCH)
     }
 
     fn get(&self, member: &Member) -> Option<&Session> {
@@ -196,9 +196,9 @@ impl Sessions {
 
     /// Removes the session of a member that has left or disconnected, and returns whether there was one. A disconnect does not remove a
     /// session that the member has since opened on another connection.
-    pub(crate) fn end(&mut self, member: &Member, ended: Option<SocketAddr>) -> bool {
+    pub(crate) fn end(&mut self, member: &Member, disconnected: Option<SocketAddr>) -> bool {
         let session = self.get(member);
-        if session.is_none_or(|it| ended.is_some_and(|from| from != it.from)) {
+        if session.is_none_or(|it| disconnected.is_some_and(|from| from != it.from)) {
             return false;
         }
         if let Some(group) = self.groups.get_mut(&member.group_id) {
@@ -221,7 +221,7 @@ impl Sessions {
 
 impl Session {
     fn advance(&mut self, epoch: i32) -> Result<(), Refusal> {
-        if epoch != ENDS {
+        if epoch != FINAL_EPOCH {
             if epoch != self.next_epoch {
                 return Err(Refusal::InvalidEpoch);
             }
@@ -237,7 +237,7 @@ impl Session {
         Plan {
             partitions,
             added: added.intersection(&self.partitions).copied().collect(),
-            is_last: epoch == ENDS,
+            is_last: epoch == FINAL_EPOCH,
         }
     }
 }
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_hears_when_an_error_is_over() {
+    fn a_response_shows_that_an_error_has_cleared() {
         let mut sessions = Sessions::new(1, 100);
         let a = member("a");
         let none = || std::iter::empty();
@@ -336,8 +336,8 @@ mod tests {
             .fetch(&a, HERE, 0, places(&[0]), none(), false)
             .expect("a session");
         let place = places(&[0]).next().expect("one");
-        let heard = [false, true, true, false, false].map(|it| sessions.note(&a, place, it));
-        assert_eq!(heard, [false, true, true, true, false]);
+        let included = [false, true, true, false, false].map(|it| sessions.note(&a, place, it));
+        assert_eq!(included, [false, true, true, true, false]);
     }
 
     fn member(id: &str) -> Member {

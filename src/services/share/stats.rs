@@ -17,7 +17,7 @@ use super::partition::{AcknowledgeType, Acquired, Range};
 const KEPT_MS: i64 = 3_600_000;
 
 /// The least number of new entries between two searches for expired ones.
-const ROOM: usize = 1000;
+const NEW_ENTRIES_MIN: usize = 1000;
 
 /// The outcomes of a topic's records in a group.
 #[derive(Debug, Default)]
@@ -42,9 +42,9 @@ impl Counts {
         add(&self.redelivered, again.map(|one| one.range.count()).sum());
     }
 
-    pub(super) fn acknowledged(&self, responses: &[(Range, AcknowledgeType)]) {
-        for (range, response) in responses {
-            let count = match response {
+    pub(super) fn acknowledged(&self, acknowledgements: &[(Range, AcknowledgeType)]) {
+        for (range, ack_type) in acknowledgements {
+            let count = match ack_type {
                 AcknowledgeType::Accept => &self.accepted,
                 AcknowledgeType::Release => &self.released,
                 AcknowledgeType::Reject => &self.rejected,
@@ -78,13 +78,13 @@ pub(crate) type Place = (Arc<str>, Arc<str>);
 
 #[derive(Debug, Default)]
 pub(super) struct Stats {
-    known: HashMap<Place, Known>,
+    entries: HashMap<Place, Entry>,
     /// How many entries may be added before the next search for expired ones.
-    room: usize,
+    new_entries_left: usize,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct Entry {
     counts: Arc<Counts>,
     /// When the counters were first found unused, in milliseconds of the steady clock.
     idle_since: Option<i64>,
@@ -94,30 +94,30 @@ impl Stats {
     /// The counters that a group's partitions of this topic share.
     pub(super) fn of(&mut self, group_id: &Arc<str>, topic: &Arc<str>, now: i64) -> Arc<Counts> {
         let place = (Arc::clone(group_id), Arc::clone(topic));
-        if !self.known.contains_key(&place) {
-            match self.room.checked_sub(1) {
-                Some(left) => self.room = left,
+        if !self.entries.contains_key(&place) {
+            match self.new_entries_left.checked_sub(1) {
+                Some(left) => self.new_entries_left = left,
                 None => {
-                    self.forget(now);
-                    self.room = self.known.len().max(ROOM);
+                    self.drop_expired(now);
+                    self.new_entries_left = self.entries.len().max(NEW_ENTRIES_MIN);
                 }
             }
         }
-        Arc::clone(&self.known.entry(place).or_default().counts)
+        Arc::clone(&self.entries.entry(place).or_default().counts)
     }
 
     pub(super) fn all(&mut self, now: i64) -> impl Iterator<Item = (&Place, &Arc<Counts>)> {
-        self.forget(now);
-        self.known.iter().map(|(place, it)| (place, &it.counts))
+        self.drop_expired(now);
+        self.entries.iter().map(|(place, it)| (place, &it.counts))
     }
 
-    fn forget(&mut self, now: i64) {
-        self.known.retain(|_, known| {
-            if 1 < Arc::strong_count(&known.counts) {
-                known.idle_since = None;
+    fn drop_expired(&mut self, now: i64) {
+        self.entries.retain(|_, entries| {
+            if 1 < Arc::strong_count(&entries.counts) {
+                entries.idle_since = None;
                 return true;
             }
-            now < *known.idle_since.get_or_insert(now) + KEPT_MS
+            now < *entries.idle_since.get_or_insert(now) + KEPT_MS
         });
     }
 }

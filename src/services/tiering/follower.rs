@@ -18,14 +18,14 @@ impl Tiering {
     pub(super) fn serve_followers(&self) {
         // The partitions own this hook, and must not keep their host alive.
         let (host, remote) = (Arc::downgrade(&self.host), Arc::downgrade(&self.remote));
-        let moved = move |partition: &Arc<Partition>, asked| {
+        let moved = move |partition: &Arc<Partition>, fetched| {
             let Some((host, remote)) = host.upgrade().zip(remote.upgrade()) else {
                 return;
             };
             let tiering = Tiering { host, remote };
             let partition = Arc::clone(partition);
             tiering.spawn(Task::Follow(id_of(&partition)), |tiering| async move {
-                let begun = tiering.begin_at_tier(&partition, asked).await;
+                let begun = tiering.begin_at_tier(&partition, fetched).await;
                 tiering.remote.stats.count(
                     &partition.name().topic,
                     Operation::BuildState,
@@ -44,7 +44,11 @@ impl Tiering {
             .on_moved_to_tier(Box::new(moved));
     }
 
-    async fn begin_at_tier(&self, partition: &Arc<Partition>, asked: Wanted) -> Result<(), Error> {
+    async fn begin_at_tier(
+        &self,
+        partition: &Arc<Partition>,
+        fetched: Wanted,
+    ) -> Result<(), Error> {
         let followers = &self.remote.limits.followers;
         let _follower = followers
             .enter(|| self.setting(|it| it.follower_threads))
@@ -53,17 +57,17 @@ impl Tiering {
         let leader = self
             .host
             .leader(&name.topic, name.index)
-            .map_err(of_leader)?;
+            .map_err(leader_error)?;
         // The leader may know before this broker that the topic is tiered.
-        if (leader.topic_id, leader.leader_epoch) != (name.topic_id, asked.leader_epoch)
+        if (leader.topic_id, leader.leader_epoch) != (name.topic_id, fetched.leader_epoch)
             || log.config().tiering.is_none()
         {
             return Err(Error::Superseded);
         }
         let list_offset = |timestamp| leader.list_offset(self.host.node_id(), timestamp);
-        let start = list_offset(EARLIEST).await.map_err(of_leader)?;
-        let mut offset = list_offset(EARLIEST_LOCAL).await.map_err(of_leader)?;
-        if offset <= start.max(asked.position.offset) {
+        let start = list_offset(EARLIEST).await.map_err(leader_error)?;
+        let mut offset = list_offset(EARLIEST_LOCAL).await.map_err(leader_error)?;
+        if offset <= start.max(fetched.position.offset) {
             // The remote segments have expired meanwhile. The next Fetch response shows where to continue.
             return Err(Error::Superseded);
         }
@@ -81,7 +85,7 @@ impl Tiering {
             producer_snapshot: files.producer_snapshot,
         };
         let partition = Arc::clone(partition);
-        let begin = move || Ok(partition.begin_at_tier(&asked, start, &state, clock::now())?);
+        let begin = move || Ok(partition.begin_at_tier(&fetched, start, &state, clock::now())?);
         self.blocking(begin).await.map(drop)
     }
 
@@ -110,7 +114,7 @@ impl Tiering {
             let Some(epoch) = segment.epoch_at(segment.end_offset) else {
                 continue;
             };
-            let end = leader.end_of_epoch(epoch).await.map_err(of_leader)?;
+            let end = leader.end_of_epoch(epoch).await.map_err(leader_error)?;
             if end.is_some_and(|end| segment.end_offset < end) {
                 return Ok(segment);
             }
@@ -119,7 +123,7 @@ impl Tiering {
     }
 }
 
-fn of_leader(code: ErrorCode) -> Error {
+fn leader_error(code: ErrorCode) -> Error {
     match code {
         ErrorCode::FencedLeaderEpoch
         | ErrorCode::UnknownLeaderEpoch

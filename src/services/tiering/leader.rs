@@ -14,7 +14,8 @@ use tiered::{
 };
 
 use super::{
-    Error, Tiering, copied_end, deleting, id_of, lineage_of, mending::raise_start, stats::Gauges,
+    Error, Tiering, copied_end, deleting, id_of, lineage_of, mending::raise_start_offset,
+    stats::Gauges,
 };
 
 /// The most segments that a round copies, so that retention runs in between.
@@ -84,7 +85,8 @@ impl Tiering {
                 return Err(err);
             }
         };
-        self.mend_start(&index, partition, leader_epoch).await?;
+        self.repair_start_offset(&index, partition, leader_epoch)
+            .await?;
         let (partition, node_id) = (Arc::clone(partition), self.host.node_id());
         let plan = self
             .blocking(move || plan(&index, &partition, leader_epoch, node_id))
@@ -168,12 +170,12 @@ fn plan(
     } = &backlog;
 
     // Another broker's copy may still be running, because this broker may be a stale leader.
-    let is_over = |it: &Segment| {
+    let is_abandoned = |it: &Segment| {
         let is_needless = it.end_offset < *copied_end && !lineage.is_before(it);
         it.state == State::DeleteStarted || it.broker_id == node_id || is_needless
     };
     let mut to_delete = index.unfinished(id)?;
-    to_delete.retain(is_over);
+    to_delete.retain(is_abandoned);
     to_delete.truncate(deleting::BATCH_MAX);
     let failed_copies = to_delete
         .iter()
@@ -209,7 +211,7 @@ fn plan(
     // The lineage is valid only if the leader epoch has not changed meanwhile.
     partition.check_epoch(leader_epoch)?;
     if !to_delete.is_empty() {
-        raise_start(partition, retention.start_offset)?;
+        raise_start_offset(partition, retention.start_offset)?;
     }
     let gauges = Gauges {
         delete_lag_bytes: to_delete.iter().map(|it| it.size_bytes).sum(),

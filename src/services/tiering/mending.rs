@@ -43,7 +43,7 @@ impl Tiering {
 
     /// Raises the log start offset of a leader to its first record. The offset is too low if this replica missed the last deletions of an
     /// earlier leader, or was down when the topic became tiered.
-    pub(super) async fn mend_start(
+    pub(super) async fn repair_start_offset(
         &self,
         index: &Arc<Index>,
         partition: &Arc<Partition>,
@@ -79,7 +79,7 @@ impl Tiering {
         let partition = Arc::clone(partition);
         let raise = move || {
             partition.check_epoch(leader_epoch)?;
-            raise_start(&partition, first.min(partition.high_watermark()))?;
+            raise_start_offset(&partition, first.min(partition.high_watermark()))?;
             info!(target: LOG, partition = %partition.name(), from = start, to = first, "the log starts at its first segment");
             Ok(())
         };
@@ -88,7 +88,7 @@ impl Tiering {
 }
 
 /// Raises the log start offset, and returns when its checkpoint is on disk.
-pub(super) fn raise_start(partition: &Arc<Partition>, offset: i64) -> Result<(), Error> {
+pub(super) fn raise_start_offset(partition: &Arc<Partition>, offset: i64) -> Result<(), Error> {
     partition.delete_records(offset)?;
     let mut written = checkpoint_start_offsets(std::slice::from_ref(partition)).into_iter();
     Ok(written.try_for_each(|outcome| outcome)?)

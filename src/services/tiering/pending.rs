@@ -106,8 +106,8 @@ impl Tiering {
             next_offset.filter(|next| *next < partition.log().local_start_offset())
         {
             // Read-ahead may use half of the limit. The other half is for reads that a client waits for.
-            let room = self.remote.fixed_config.reader_max_pending_tasks / 2;
-            self.begin_read(partition, Wanted { offset, ..wanted }, room);
+            let pending_max = self.remote.fixed_config.reader_max_pending_tasks / 2;
+            self.begin_read(partition, Wanted { offset, ..wanted }, pending_max);
         }
     }
 
@@ -120,13 +120,13 @@ impl Tiering {
             .count()
     }
 
-    fn begin_read(&self, partition: &Arc<Partition>, wanted: Wanted, room: usize) {
+    fn begin_read(&self, partition: &Arc<Partition>, wanted: Wanted, pending_max: usize) {
         let (pending, key) = (&self.remote.pending, key(partition, wanted));
-        if room <= pending.len() {
+        if pending_max <= pending.len() {
             pending.forget_unclaimed();
         }
         let mut reads = lock(&pending.0);
-        if room <= reads.len() || reads.contains_key(&key) {
+        if pending_max <= reads.len() || reads.contains_key(&key) {
             return;
         }
         reads.insert(key, Read::Running);

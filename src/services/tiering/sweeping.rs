@@ -86,7 +86,7 @@ impl Tiering {
         loop {
             let index = self.current_index(id).await?;
             let mut segments = self.blocking(move || oldest(&index, id)).await?;
-            self.give_up(id, &segments).await?;
+            self.start_deletion(id, &segments).await?;
             segments
                 .iter_mut()
                 .for_each(|it| it.state = State::DeleteStarted);
@@ -103,7 +103,7 @@ impl Tiering {
     }
 
     /// Writes DELETE_SEGMENT_STARTED, before tiering can be turned on again and a leader relies on the segments.
-    async fn give_up(&self, id: PartitionId, segments: &[Segment]) -> Result<(), Error> {
+    async fn start_deletion(&self, id: PartitionId, segments: &[Segment]) -> Result<(), Error> {
         let new = segments
             .iter()
             .filter(|it| it.state != State::DeleteStarted);

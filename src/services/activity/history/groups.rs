@@ -21,10 +21,10 @@ use crate::{
 const DECAY: f64 = 0.8;
 
 /// The group's usual pause between commits is halved after this time, unless it recurs.
-const PACE_KEPT_MS: i64 = 600_000;
+const USUAL_PAUSE_KEPT_MS: i64 = 600_000;
 
 /// A longer pause is a stall, and never counts as usual. This is the default of `max.poll.interval.ms`.
-const PACE_MAX_MS: i64 = 300_000;
+const USUAL_PAUSE_MAX_MS: i64 = 300_000;
 
 /// One group, as of the last sample.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ pub(crate) struct Progress {
     /// Decaying sums: records produced, records consumed, and seconds.
     recent: [f64; 3],
     /// The longest recent pause that ended with a commit, and when it ended.
-    pace: (i64, i64),
+    usual_pause: (i64, i64),
     /// The partitions with a lag, while the group is stable. Sorted by topic and index.
     lagging: Vec<Lagging>,
 }
@@ -56,7 +56,7 @@ struct Lagging {
     offset: i64,
     end: i64,
     /// The time of the first sample that found this offset below the end offset.
-    standing_since: i64,
+    stalled_since: i64,
     /// The time of the last sample at which the offset had reached the previous sample's end offset.
     trailing_since: i64,
 }
@@ -91,7 +91,7 @@ impl Progress {
     pub(crate) fn complete_summary(&self, summary: &mut Summary) {
         if summary.topics.len() == self.topic_count {
             summary.standing_ms = (summary.lagging.iter().map(|at| self.standing_ms(at))).collect();
-            summary.usual_standing_ms = self.pace.0;
+            summary.usual_standing_ms = self.usual_pause.0;
             summary.rates = self.rates();
         }
     }
@@ -99,7 +99,7 @@ impl Progress {
     /// Adds the rates and stall times to a group's details.
     pub(crate) fn complete(&self, detail: &mut Detail) {
         detail.rates = self.rates();
-        detail.usual_standing_ms = self.pace.0;
+        detail.usual_standing_ms = self.usual_pause.0;
         for commit in &mut detail.commits {
             let at = &commit.position;
             commit.standing_ms = self.standing_ms(at);
@@ -114,7 +114,7 @@ impl Progress {
     fn standing_ms(&self, at: &Position) -> i64 {
         let sampled = self.find(&at.topic, at.partition);
         let sampled = sampled.filter(|it| it.offset == at.offset);
-        sampled.map_or(0, |it| self.sampled_ms - it.standing_since)
+        sampled.map_or(0, |it| self.sampled_ms - it.stalled_since)
     }
 
     fn advance(
@@ -123,27 +123,27 @@ impl Progress {
         end_of: impl Fn(&str, i32) -> Option<i64>,
         now: i64,
     ) -> Sample<2> {
-        if PACE_KEPT_MS < now - self.pace.1 {
+        if USUAL_PAUSE_KEPT_MS < now - self.usual_pause.1 {
             // Half of the value is still below a regular pause, which then restores it.
-            self.pace = (self.pace.0 / 2, now);
+            self.usual_pause = (self.usual_pause.0 / 2, now);
         }
-        let (mut totals, mut is_whole) = (Totals::default(), true);
+        let (mut totals, mut is_complete) = (Totals::default(), true);
         let mut lagging = Vec::new();
         for topic in &group.topics {
             for &(index, offset) in topic.offsets.iter().filter(|(_, offset)| 0 <= *offset) {
                 let Some(end) = end_of(&topic.name, index) else {
-                    is_whole = false;
+                    is_complete = false;
                     continue;
                 };
                 totals.add(offset, end);
                 if group.state == "Stable" {
-                    lagging.extend(self.follow(&topic.name, index, offset, end, now));
+                    lagging.extend(self.compare(&topic.name, index, offset, end, now));
                 }
             }
         }
         lagging.shrink_to_fit();
         self.topic_count = group.topics.len();
-        let totals = is_whole.then_some(totals);
+        let totals = is_complete.then_some(totals);
         let consumed = self.count(totals, now);
         (self.lagging, self.totals, self.sampled_ms) = (lagging, totals, now);
 
@@ -158,7 +158,7 @@ impl Progress {
     }
 
     /// Compares a partition with its last sample. `None` if it has no lag.
-    fn follow(
+    fn compare(
         &mut self,
         topic: &Arc<str>,
         index: i32,
@@ -166,16 +166,16 @@ impl Progress {
         end: i64,
         now: i64,
     ) -> Option<Lagging> {
-        let (mut standing_since, mut trailing_since) = (now, now);
+        let (mut stalled_since, mut trailing_since) = (now, now);
         if let Some(before) = self.find(topic, index) {
             if offset < before.end {
                 trailing_since = before.trailing_since;
             }
-            let pause_ms = self.sampled_ms - before.standing_since;
+            let pause_ms = self.sampled_ms - before.stalled_since;
             if offset == before.offset {
-                standing_since = before.standing_since;
-            } else if (self.pace.0..=PACE_MAX_MS).contains(&pause_ms) {
-                self.pace = (pause_ms, now);
+                stalled_since = before.stalled_since;
+            } else if (self.usual_pause.0..=USUAL_PAUSE_MAX_MS).contains(&pause_ms) {
+                self.usual_pause = (pause_ms, now);
             }
         }
         (offset < end).then(|| Lagging {
@@ -183,7 +183,7 @@ impl Progress {
             index,
             offset,
             end,
-            standing_since,
+            stalled_since,
             trailing_since,
         })
     }

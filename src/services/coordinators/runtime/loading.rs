@@ -22,8 +22,8 @@ const LOG: &str = "sordini::coordinator::runtime::loading";
 const LOAD_BYTES: usize = 4 << 20;
 
 /// The first and the longest backoff after a partition could not be read.
-const LOAD_REST: Duration = Duration::from_secs(1);
-const LOAD_REST_MAX: Duration = Duration::from_secs(60);
+const LOAD_BACKOFF: Duration = Duration::from_secs(1);
+const LOAD_BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// The result of replaying a partition's log.
 struct Loaded<M> {
@@ -45,7 +45,7 @@ impl<M: Machine> Runtime<M> {
     pub(super) fn start_loading(self: &Arc<Self>, shard: Arc<Shard<M>>) {
         let runtime = Arc::clone(self);
         task::spawn(async move {
-            let mut rest = LOAD_REST;
+            let mut backoff = LOAD_BACKOFF;
             loop {
                 let opened = {
                     let (runtime, shard) = (Arc::clone(&runtime), Arc::clone(&shard));
@@ -58,18 +58,18 @@ impl<M: Machine> Runtime<M> {
                     Ok(Err(err)) => {
                         error!(
                             target: LOG,
-                            %partition, %err, ?rest, "cannot read a coordinator's log; trying again"
+                            %partition, %err, rest = ?backoff, "cannot read a coordinator's log; trying again"
                         );
                     }
                     Err(err) => {
                         error!(
                             target: LOG,
-                            %partition, %err, ?rest, "a coordinator panicked while it was loaded; trying again"
+                            %partition, %err, rest = ?backoff, "a coordinator panicked while it was loaded; trying again"
                         );
                     }
                 }
-                tokio::time::sleep(rest).await;
-                rest = (rest * 2).min(LOAD_REST_MAX);
+                tokio::time::sleep(backoff).await;
+                backoff = (backoff * 2).min(LOAD_BACKOFF_MAX);
             }
         });
     }
@@ -100,8 +100,8 @@ impl<M: Machine> Runtime<M> {
                     newest: Some(end),
                 };
                 let effects = self.with_env(shard, |env| active.machine.loaded(env));
-                self.carry_out(shard, &mut active, effects);
-                self.mind(&active);
+                self.apply_effects(shard, &mut active, effects);
+                self.schedule_timer(&active);
                 *state = State::Active(active);
                 if record_count > 0 {
                     let took_ms = started.elapsed().as_millis();
@@ -114,7 +114,7 @@ impl<M: Machine> Runtime<M> {
                     target: LOG,
                     %partition, %err, "cannot understand a coordinator's log; what it stores is not served"
                 );
-                *state = State::Gone;
+                *state = State::Unloaded;
             }
         }
         Ok(())
@@ -127,13 +127,13 @@ impl<M: Machine> Runtime<M> {
         let end = log.end_offset();
         let mut offset = log.start_offset();
         let start_offset = offset;
-        let mut machine = (self.empty)();
+        let mut machine = (self.new_machine)();
         let mut record_count = 0;
         while offset < end {
             let read = log.read(offset, LOAD_BYTES, true, end);
             let mut bytes = match read.and_then(|slice| slice.read()) {
                 Err(damage @ Error::Corrupt { .. }) => {
-                    offset = pass_damage(shard, &log, offset, &damage)?;
+                    offset = skip_damage(shard, &log, offset, &damage)?;
                     continue;
                 }
                 read => read?,
@@ -149,7 +149,7 @@ impl<M: Machine> Runtime<M> {
                         record_count += replay(&mut machine, &batch).map_err(LoadError::Record)?;
                     }
                     Err(damage) => {
-                        offset = pass_damage(shard, &log, offset, &damage)?;
+                        offset = skip_damage(shard, &log, offset, &damage)?;
                         break;
                     }
                 }
@@ -175,7 +175,7 @@ impl<M: Machine> Runtime<M> {
 }
 
 /// Logs that damaged records are skipped, and returns the offset to continue at.
-fn pass_damage<M: Machine>(
+fn skip_damage<M: Machine>(
     shard: &Shard<M>,
     log: &Log,
     offset: i64,

@@ -187,7 +187,7 @@ async fn settled(runtime: &Arc<Runtime<Counter>>) -> Outcome<Counter> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_are_sent_away_while_their_partition_is_loaded() {
+async fn requests_are_refused_while_their_partition_loads() {
     let world = World::new(&[KEY, KEY, KEY]).await;
     let (runtime, go) = world.runtime();
     let loading = States {
@@ -215,7 +215,7 @@ async fn requests_are_sent_away_while_their_partition_is_loaded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_that_fails_is_made_anew_from_its_log() {
+async fn a_machine_that_panics_is_rebuilt_from_its_log() {
     let world = World::new(&[KEY]).await;
     let (runtime, go) = world.runtime();
     go.send(()).expect("it waits for this");
@@ -227,7 +227,7 @@ async fn a_machine_that_fails_is_made_anew_from_its_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_that_cannot_be_understood_is_not_served() {
+async fn a_partition_that_cannot_be_decoded_is_not_served() {
     let world = World::new(&[KEY, "what is this"]).await;
     let (runtime, go) = world.runtime();
     go.send(()).expect("it waits for this");
@@ -238,7 +238,7 @@ async fn a_partition_that_cannot_be_understood_is_not_served() {
 
 /// Apache Kafka serves nothing of a partition with a damaged batch.
 #[tokio::test(flavor = "multi_thread")]
-async fn damaged_records_are_passed_over() {
+async fn damaged_records_are_skipped() {
     // The first damage makes the header unreadable. The second is in a record, where only the CRC shows it.
     for damage in [0..30, 67..68] {
         let world = World::new(&[KEY; 3]).await;

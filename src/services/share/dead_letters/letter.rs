@@ -66,8 +66,8 @@ impl Letters<'_> {
                 .map(|(name, value)| HEADER_OVERHEAD + name.len() + value.map_or(0, <[u8]>::len));
             let size = RECORD_OVERHEAD + sizes.sum::<usize>();
             let records = &originals.records;
-            let place = records.binary_search_by_key(&next, |record| record.offset);
-            let original = place.ok().and_then(|place| records.get(place));
+            let position = records.binary_search_by_key(&next, |record| record.offset);
+            let original = position.ok().and_then(|position| records.get(position));
             let part = |part: fn(&Record) -> &Option<bytes::Bytes>| {
                 original.and_then(|record| part(record).as_deref())
             };
@@ -176,17 +176,17 @@ mod tests {
         assert_eq!(seen, [vec![Some(600)], vec![Some(600)], vec![None]]);
     }
 
-    type Told = (Option<Vec<u8>>, Vec<(String, String)>);
+    type Decoded = (Option<Vec<u8>>, Vec<(String, String)>);
 
-    fn records(batch: &Batch) -> Vec<Told> {
+    fn records(batch: &Batch) -> Vec<Decoded> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let records = batch.records(1 << 20).expect("records");
-        let told = records.map(|record| {
+        let decoded = records.map(|record| {
             let record = record.expect("a record");
             let headers = record.headers.iter();
             let headers = headers.map(|(name, it)| (text(&name), text(&it.unwrap_or_default())));
             (record.value.map(|value| value.to_vec()), headers.collect())
         });
-        told.collect()
+        decoded.collect()
     }
 }

@@ -41,12 +41,12 @@ impl Write {
 
 /// The outcomes that are collected for one write.
 #[derive(Debug, Default)]
-pub(super) struct Decided {
+pub(super) struct Outcomes {
     pub(super) batches: Vec<Stored>,
     pub(super) given_up: Vec<GivenUp>,
 }
 
-impl Decided {
+impl Outcomes {
     /// Adds records. They extend the previous batch if it is adjacent and has the same outcome and delivery count.
     pub(super) fn add(
         &mut self,
@@ -69,12 +69,12 @@ impl Decided {
             }),
         }
         if let Some(cause) = cause {
-            give_up(&mut self.given_up, range, delivery_count, cause);
+            push_given_up(&mut self.given_up, range, delivery_count, cause);
         }
     }
 }
 
-fn give_up(given_up: &mut Vec<GivenUp>, range: Range, delivery_count: i16, cause: Cause) {
+fn push_given_up(given_up: &mut Vec<GivenUp>, range: Range, delivery_count: i16, cause: Cause) {
     match given_up.last_mut() {
         Some(before)
             if before.range.last + 1 == range.first
@@ -138,19 +138,19 @@ impl SharePartition {
                 true => Cause::Rejected,
                 false => Cause::DeliveredTooOften,
             };
-            give_up(&mut letters, range, span.delivery_count, cause);
+            push_given_up(&mut letters, range, span.delivery_count, cause);
         }
         letters
     }
 
     /// Archives records that the dead letter queue has taken, or can never take. This takes effect when the returned write is finished.
     pub(crate) fn archive(&mut self, letters: &[GivenUp]) -> Option<Write> {
-        let mut decided = Decided::default();
+        let mut decided = Outcomes::default();
         for letter in letters {
             let Range { first, last } = letter.range;
             for (first, span) in self.spans.range_mut(first..=last) {
-                if let State::Archiving { is_buried } = &mut span.state {
-                    *is_buried = true;
+                if let State::Archiving { is_in_queue } = &mut span.state {
+                    *is_in_queue = true;
                     let range = Range {
                         first: *first,
                         last: span.last,

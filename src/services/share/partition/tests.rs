@@ -91,17 +91,17 @@ fn all_acknowledgements_of_a_partition_are_refused_if_one_is() {
     get(&mut partition, "a", "0-9", 10);
     get(&mut partition, "b", "10-19", 10);
     let before = partition.clone();
-    for (said, refusal) in [
+    for (acks, refusal) in [
         ("0-3 accept, 9-10 accept", Refusal::NotHeld),
         ("0-3 accept, 19-20 accept", Refusal::NeverDelivered),
     ] {
-        assert_eq!(ack_type(&mut partition, "a", said), Err(refusal), "{said}");
+        assert_eq!(ack_type(&mut partition, "a", acks), Err(refusal), "{acks}");
     }
     assert_eq!(partition, before);
 }
 
 #[test]
-fn a_record_that_comes_back_too_often_is_found_and_archived() {
+fn a_poison_record_is_isolated_and_archived() {
     let mut partition = SharePartition::restore(0, &[]);
     let (mut seen, mut exhausted_count) = (Vec::new(), 0);
     for _ in 0..20 {
@@ -157,7 +157,7 @@ fn only_so_many_records_are_locked() {
     };
     let got = partition.acquire(&a, &read, limits(100), &rules, 0);
     assert_eq!(
-        told(&got),
+        describe(&got),
         "0-11x1",
         "the batch in which the limit is reached is whole"
     );
@@ -191,7 +191,7 @@ fn a_new_leader_redelivers_locked_records() {
 }
 
 #[test]
-fn records_that_the_log_has_lost_are_passed_over() {
+fn records_that_the_log_has_lost_are_skipped() {
     let mut partition = SharePartition::restore(0, &[]);
     get(&mut partition, "a", "0-9", 10);
     let write = partition.release("a", &RULES).expect("something to store");
@@ -220,7 +220,7 @@ fn records_of_aborted_transactions_are_not_delivered() {
         aborted: &ranges("0-4 8-9"),
     };
     let got = partition.acquire(&Arc::from("a"), &read, limits(100), &RULES, 0);
-    assert_eq!(told(&got), "5-7x1 10-14x1");
+    assert_eq!(describe(&got), "5-7x1 10-14x1");
     assert_eq!(partition.start(), 5);
 }
 
@@ -233,8 +233,8 @@ fn records_that_are_given_up_wait_for_the_dead_letter_queue() {
     };
     let mut partition = SharePartition::restore(0, &[]);
     get(&mut partition, "a", "0-9", 10);
-    let said = acknowledgements("0-1 reject, 2-3 release, 4-4 gap, 5-9 accept");
-    let write = partition.acknowledge("a", &said, &rules, 0);
+    let acks = acknowledgements("0-1 reject, 2-3 release, 4-4 gap, 5-9 accept");
+    let write = partition.acknowledge("a", &acks, &rules, 0);
     let write = write.expect("held").expect("something to store");
     let expected = "0-3 Archiving x1, 4-4 Archived x1, 5-9 Acknowledged x1";
     assert_eq!(stored(&write), expected);
@@ -243,12 +243,12 @@ fn records_that_are_given_up_wait_for_the_dead_letter_queue() {
         (6, 2)
     );
     let letters = write.given_up.clone();
-    let told: Vec<_> = letters
+    let describe: Vec<_> = letters
         .iter()
         .map(|it| (it.range.first, it.range.last, it.cause))
         .collect();
     use archiving::Cause::{DeliveredTooOften, Rejected};
-    assert_eq!(told, [(0, 1, Rejected), (2, 3, DeliveredTooOften)]);
+    assert_eq!(describe, [(0, 1, Rejected), (2, 3, DeliveredTooOften)]);
     partition.finish(&write, true);
     assert!(partition.is_busy());
     assert_eq!(
@@ -274,11 +274,11 @@ fn records_that_are_given_up_wait_for_the_dead_letter_queue() {
 
 /// The expected state of one record, in a model without spans.
 #[derive(Debug, Clone, Default)]
-struct Plain {
+struct ModelRecord {
     count: i16,
     holder: Option<usize>,
     /// The record must not be delivered again.
-    is_over: bool,
+    is_finished: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -288,7 +288,7 @@ enum Step {
     Leave(usize, bool),
     Expire(bool),
     /// The pending records are written to the dead letter queue.
-    Bury(bool),
+    WriteDeadLetters(bool),
     Restart,
 }
 
@@ -301,12 +301,12 @@ fn step() -> impl Strategy<Value = Step> {
         AcknowledgeType::Renew,
     ];
     prop_oneof![
-        4 => (0..3_usize, 1..12_i64, any::<bool>()).prop_map(|(who, max, strict)| Step::Acquire(who, max, strict)),
+        4 => (0..3_usize, 1..12_i64, any::<bool>()).prop_map(|(member, max, strict)| Step::Acquire(member, max, strict)),
         6 => (0..3_usize, 0..60_i64, 0..12_i64, prop::sample::select(kinds.to_vec()), any::<bool>())
-            .prop_map(|(who, first, more, kind, stored)| Step::AcknowledgeType(who, first, first + more, kind, stored)),
-        1 => (0..3_usize, any::<bool>()).prop_map(|(who, stored)| Step::Leave(who, stored)),
+            .prop_map(|(member, first, more, kind, stored)| Step::AcknowledgeType(member, first, first + more, kind, stored)),
+        1 => (0..3_usize, any::<bool>()).prop_map(|(member, stored)| Step::Leave(member, stored)),
         1 => any::<bool>().prop_map(Step::Expire),
-        1 => any::<bool>().prop_map(Step::Bury),
+        1 => any::<bool>().prop_map(Step::WriteDeadLetters),
         1 => Just(Step::Restart),
     ]
 }
@@ -320,26 +320,26 @@ proptest! {
         let members: Vec<Arc<str>> = ["a", "b", "c"].map(Arc::from).into();
         let batches: Vec<Range> = (0..20).map(|at| Range { first: at * 3, last: at * 3 + 2 }).collect();
         let mut partition = SharePartition::restore(0, &[]);
-        let mut plain: BTreeMap<i64, Plain> = (0..60).map(|at| (at, Plain::default())).collect();
+        let mut plain: BTreeMap<i64, ModelRecord> = (0..60).map(|at| (at, ModelRecord::default())).collect();
         let mut known: Vec<Stored> = Vec::new();
         let mut known_start = 0;
         let mut now = 0;
         for step in steps {
             now += 7;
             let (write, is_stored) = match step {
-                Step::Acquire(who, records_max, is_strict) => {
+                Step::Acquire(member, records_max, is_strict) => {
                     let Some(from) = partition.fetch_offset(&rules) else { continue };
                     let read: Vec<Range> = batches.iter().copied().filter(|batch| from <= batch.last).collect();
                     let read = Read { from, batches: &read, aborted: &[] };
                     let limits = RecordLimits { records_max, is_strict, batch_size: 4, has_others: false };
-                    let got = partition.acquire(&members[who], &read, limits, &rules, now);
+                    let got = partition.acquire(&members[member], &read, limits, &rules, now);
                     let total: i64 = got.iter().map(|one| one.range.count()).sum();
                     let more = if is_strict { 0 } else { 2 };
                     prop_assert!(total <= records_max + more);
                     for one in got {
                         for (_, record) in plain.range_mut(one.range.first..=one.range.last) {
-                            prop_assert!(record.holder.is_none() && !record.is_over);
-                            record.holder = Some(who);
+                            prop_assert!(record.holder.is_none() && !record.is_finished);
+                            record.holder = Some(member);
                             record.count += 1;
                             prop_assert_eq!(record.count, one.delivery_count);
                             prop_assert!(record.count <= rules.delivery_count_limit);
@@ -347,12 +347,12 @@ proptest! {
                     }
                     continue;
                 }
-                Step::AcknowledgeType(who, first, last, kind, is_stored) => {
+                Step::AcknowledgeType(member, first, last, kind, is_stored) => {
                     let last = last.min(59);
                     let range = Range { first, last };
                     let start = partition.start();
-                    let is_held = (first.max(start)..=last).all(|at| plain[&at].holder == Some(who));
-                    match partition.acknowledge(&members[who], &[(range, kind)], &rules, now) {
+                    let is_held = (first.max(start)..=last).all(|at| plain[&at].holder == Some(member));
+                    match partition.acknowledge(&members[member], &[(range, kind)], &rules, now) {
                         Ok(write) => {
                             prop_assert!(is_held);
                             (write, is_stored)
@@ -363,12 +363,12 @@ proptest! {
                         }
                     }
                 }
-                Step::Leave(who, is_stored) => (partition.release(&members[who], &rules), is_stored),
+                Step::Leave(member, is_stored) => (partition.release(&members[member], &rules), is_stored),
                 Step::Expire(is_stored) => {
                     now += 30;
                     (partition.expire(&rules, now), is_stored)
                 }
-                Step::Bury(is_stored) => {
+                Step::WriteDeadLetters(is_stored) => {
                     let letters = partition.dead_letters(&rules);
                     prop_assert!(has_dead_letters || letters.is_empty());
                     (partition.archive(&letters), is_stored)
@@ -393,7 +393,7 @@ proptest! {
                 for at in one.range.first..=one.range.last {
                     let record = plain.get_mut(&at).expect("one of sixty");
                     record.holder = None;
-                    record.is_over = one.outcome != Outcome::Available;
+                    record.is_finished = one.outcome != Outcome::Available;
                     let range = Range { first: at, last: at };
                     known.retain(|known| known.range != range);
                     known.push(Stored { range, ..*one });
@@ -453,10 +453,10 @@ fn acquire(
         batches: &batches,
         aborted: &[],
     };
-    told(&partition.acquire(&Arc::from(member), &read, limits, &RULES, now))
+    describe(&partition.acquire(&Arc::from(member), &read, limits, &RULES, now))
 }
 
-fn told(acquired: &[Acquired]) -> String {
+fn describe(acquired: &[Acquired]) -> String {
     let one = |one: &Acquired| {
         let Range { first, last } = one.range;
         format!("{first}-{last}x{}", one.delivery_count)
@@ -467,12 +467,12 @@ fn told(acquired: &[Acquired]) -> String {
 fn ack_type(
     partition: &mut SharePartition,
     member: &str,
-    said: &str,
+    acks: &str,
 ) -> Result<Option<Write>, Refusal> {
-    partition.acknowledge(member, &acknowledgements(said), &RULES, 0)
+    partition.acknowledge(member, &acknowledgements(acks), &RULES, 0)
 }
 
-fn acknowledgements(said: &str) -> Vec<(Range, AcknowledgeType)> {
+fn acknowledgements(acks: &str) -> Vec<(Range, AcknowledgeType)> {
     let one = |one: &str| {
         let (range, kind) = one.split_once(' ').expect("a range and a word");
         let kind = match kind {
@@ -484,7 +484,7 @@ fn acknowledgements(said: &str) -> Vec<(Range, AcknowledgeType)> {
         };
         (ranges(range)[0], kind)
     };
-    said.split(", ").map(one).collect()
+    acks.split(", ").map(one).collect()
 }
 
 fn ranges(text: &str) -> Vec<Range> {
