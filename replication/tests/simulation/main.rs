@@ -45,7 +45,7 @@ const fn witness_time(now: i64) -> i64 {
 }
 
 /// Seeds that have found something once.
-const FOUND: &[u64] = &[89, 3327, 9281, 18366];
+const FOUND: &[u64] = &[89, 3327, 9281, 18366, 38879];
 const FOUND_WITH_OPERATOR: &[u64] = &[177, 2725, 74700, 96552, 97217];
 
 /// What a run has besides the faults of network, disks and processes.

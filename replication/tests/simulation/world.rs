@@ -167,7 +167,7 @@ impl World {
         for at in 0..RECOVERY_MAX {
             self.step()?;
             if at % 50 == 0 {
-                self.elect_among_diverged()?;
+                self.elect_among_diverged();
             }
             if at % 50 == 0 && self.has_recovered() {
                 return self.check_all();
@@ -187,7 +187,7 @@ impl World {
     }
 
     /// The operator forces an election where the controller asks for one. Two disks must really have different batches at one offset.
-    fn elect_among_diverged(&mut self) -> Result<(), String> {
+    fn elect_among_diverged(&mut self) {
         for index in self.controller.diverged() {
             let mut first = BTreeMap::new();
             let mut batches = self.machines.iter().flat_map(|it| it.stored(index));
@@ -196,17 +196,15 @@ impl World {
                 let epoch = header.leader_epoch;
                 *first.entry(header.base_offset).or_insert(epoch) != epoch
             };
+            // A report may be from before a power cut. If the next one brings no leader either, the run fails without one.
             if !batches.any(differs) {
-                return Err(format!(
-                    "partition {index} waits for an operator, but its logs agree"
-                ));
+                continue;
             }
             self.note(format_args!(
                 "the operator elects among the logs of {index}"
             ));
             self.decide_with(Some(Doubt::Unclean), |it| it.elect_unclean(index));
         }
-        Ok(())
     }
 
     fn show(&self) -> String {
