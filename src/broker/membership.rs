@@ -1,10 +1,10 @@
-//! A broker in the eyes of the controllers: it registers, says that it lives, is let serve, and leaves.
+//! A broker's membership in the cluster: registration, heartbeats, unfencing and controlled shutdown.
 //!
 //! ```text
 //! register -> heartbeats, fenced, until the metadata is applied and lost logs are reported -> serving -> controlled shutdown -> may stop
 //! ```
 //!
-//! A node that is the whole quorum lives as long as its controller: it lets itself serve, and sends no
+//! A node that is the whole quorum lives as long as its controller: it unfences itself, and sends no
 //! heartbeats.
 
 mod departures;
@@ -47,25 +47,25 @@ use crate::host::{Failure, Host};
 
 const LOG: &str = "sordini::broker::lifecycle";
 
-/// Between heartbeats of a broker that still catches up, or that is about to stop.
+/// The heartbeat interval of a broker that is catching up or shutting down.
 const EAGER: Duration = Duration::from_millis(50);
 
 /// A heartbeat is sent early if the lease ends within this time (ms).
 const LEASE_MARGIN_MS: i64 = 200;
 
-/// The longest time between two looks at the lease.
+/// The longest interval between two checks of the lease.
 const LEASE_CHECK_MAX: Duration = Duration::from_millis(500);
 
-/// How long a broker that is about to stop waits for a controller's answer. Containers are killed after 10 s.
+/// The timeout for a controller's response during shutdown. Containers are killed after 10 s.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 
-/// How long a broker that is about to stop tries to report the directories of its newest replicas.
+/// The timeout for reporting the directories of the newest replicas during shutdown.
 const TELLING_MAX: Duration = Duration::from_secs(2);
 
-/// How long a broker waits until others lead what it led, before it stops all the same.
+/// The timeout of a controlled shutdown. After it, the broker stops even if it still leads partitions.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(300);
 
-/// A broker's place in the cluster, beyond its epoch and its lease.
+/// The state of a broker's membership, apart from its epoch and its lease.
 pub(super) struct Membership {
     witness: Witness,
     departures: Departures,
@@ -146,8 +146,8 @@ impl Broker {
 
     /// Registers with the active controller, which gives this broker its epoch.
     ///
-    /// Waits for an active controller without a limit: this node may be needed for the majority. While the session of an earlier
-    /// process is alive the controller refuses, and is asked again for `initial.broker.registration.timeout.ms`.
+    /// Waits for an active controller without a timeout, because this node may be needed for the majority. The controller refuses while the
+    /// session of an earlier process is alive, and the broker retries for `initial.broker.registration.timeout.ms`.
     pub(crate) async fn register(
         &self,
         registration: Registration,
@@ -156,7 +156,7 @@ impl Broker {
         let registered = match self.link().is_alone() {
             true => {
                 let controller = self.link().decisions()?;
-                // Beside other brokers, lost logs must be reported before anything is elected.
+                // If there are other brokers, lost logs must be reported before any leader is elected.
                 let ready = self.image().brokers.keys().all(|id| *id == self.node_id());
                 let known = self.image().brokers.get(&self.node_id()).map(|it| it.epoch);
                 let registration = Registration {
@@ -233,21 +233,20 @@ impl Broker {
         }
     }
 
-    /// The broker that is registered with this one's id, as the log names it.
+    /// Describes the broker that is registered with this node id, for log messages.
     fn namesake(&self) -> String {
         let address = self.router().address_of(self.node_id());
         let address = address.map_or_else(String::new, |address| format!(" at {address}"));
         format!("a broker{address}")
     }
 
-    /// Returns when the metadata here has this broker's registration. An image from before may be as old as the last stop, or
-    /// empty: partitions that it lacks would be taken for deleted ones.
+    /// Waits until the image has this broker's registration. An earlier image may be empty, or as old as the last stop, and the partitions
+    /// that it lacks would be treated as deleted.
     pub(crate) async fn is_registered(&self) {
         self.is_known_as(|_| true).await;
     }
 
-    /// Returns when the cluster lets this broker serve. A node that is the whole quorum decides that itself, and must have reported
-    /// its lost logs by now.
+    /// Waits until this broker is unfenced. A node that is the whole quorum unfences itself, and must have reported its lost logs by now.
     pub(crate) async fn may_serve(&self) -> Result<Result<(), Refusal>, Error> {
         if self.link().is_alone() && self.is_fenced() {
             let controller = self.link().decisions()?;
@@ -261,7 +260,7 @@ impl Broker {
         Ok(Ok(()))
     }
 
-    /// Does the cluster keep clients away from this broker, or not know it?
+    /// Whether the image has this broker as fenced, or not at all.
     pub(crate) fn is_fenced(&self) -> bool {
         self.image()
             .brokers
@@ -274,7 +273,7 @@ impl Broker {
             let own = image.brokers.get(&self.node_id());
             own.is_some_and(|own| own.epoch == self.epoch() && is_so(own))
         };
-        // An error means that nobody follows the cluster any more, which is told where it happens.
+        // An error means that the task that publishes images has ended. That failure is reported elsewhere.
         let _ = self.router().watch_image().wait_for(is_so).await;
     }
 
@@ -293,7 +292,7 @@ impl Broker {
         }
     }
 
-    /// Returns when the metadata has a later process with this broker's id; `None` if the metadata is not followed any more.
+    /// Waits until the image has a later process with this broker's id. `None` if images are no longer published.
     async fn is_replaced(&self) -> Option<()> {
         let mut images = self.router().watch_image();
         let mut own = None;
@@ -360,9 +359,9 @@ impl Broker {
                 Ok(()) = reports.changed() => (),
                 Ok(()) = leaderless.changed() => (),
                 () = self.lease_is_ending(), if is_granted => (),
-                // From then on the cluster may let it serve.
+                // Once the broker has applied an image, the controller may unfence it.
                 () = self.partitions().applied(0), if !has_applied => (),
-                // It waits until all others have said that they know.
+                // A broker in controlled shutdown waits until the heartbeats of all others show that they know of it.
                 () = self.partitions().applied_so(another_leaves) => (),
             }
         }
@@ -409,7 +408,8 @@ impl Broker {
         }
     }
 
-    /// Nobody can replace this broker while a majority of the controllers is down. Only a controller knows where all of them are.
+    /// Extends the lease while a majority of the controllers is down, because no other leader can be elected then. Only a node that is a
+    /// controller knows the addresses of all controllers.
     async fn extend_lease_without_controllers(&self) -> Infallible {
         let Some(controller) = self.link().own() else {
             return std::future::pending().await;
@@ -430,7 +430,7 @@ impl Broker {
     pub(crate) async fn report_logs_to_own_controller(&self) {
         if let Some(controller) = self.link().own().filter(|_| self.link().is_alone()) {
             let (id, reports) = (self.node_id(), self.partitions().reports());
-            // A controller that has failed ends the node.
+            // A failed controller stops the node, so the error needs no handling here.
             let _ = controller
                 .decisions()
                 .report_logs(id, self.epoch(), reports)
@@ -445,7 +445,7 @@ impl Broker {
         leaving.map(|it| it.epoch).collect()
     }
 
-    /// Others take over what this broker leads. It serves until they have.
+    /// Performs a controlled shutdown. The broker serves until other brokers lead its partitions.
     pub(crate) async fn leave(&self) {
         if !self.fixed_config().is_broker {
             return;

@@ -1,4 +1,4 @@
-//! What a broker records of its own work, for the console and for metrics.
+//! The records of a broker's own activity, for the console and for metrics.
 
 pub(crate) mod connection;
 pub(crate) mod events;

@@ -5,10 +5,10 @@
 //!                                                 records:  at the leader: decide again -> append -> commit -> replay
 //! ```
 //!
-//! - Every broker replays the committed records. Its state may be old, but it never has to take anything back.
+//! - Every broker replays the committed records. Its state may be old, but it is never rolled back.
 //! - Only the leader of the topic's partition appends, and only behind a log that it has replayed to its last record. The leader
 //!   epoch fences an earlier leader, so no two decisions rest on the same state.
-//! - A stale state may only say yes. A known id is served from any snapshot. Before a 404, a list or the refusal of a record, the
+//! - A stale state serves only hits. A known id is served from any snapshot. Before a 404, a list or the refusal of a record, the
 //!   broker reads up to the leader's high watermark, after the ISR has confirmed that leader.
 //! - A snapshot is published after each replay, so reads and the produce path take no lock.
 //!
@@ -72,8 +72,8 @@ pub(crate) struct Registry {
     /// Starts the task that follows the topic.
     needed: Notify,
     writing: Semaphore,
-    /// One blocking thread each: for GET requests, for the others, which may compare schemas for seconds, and for the leader's
-    /// decisions. None of the three waits for another, and the other processors are for producers and consumers.
+    /// One blocking thread each: for GET requests, for other requests, which may compare schemas for seconds, and for the leader's
+    /// decisions. None of the three waits for another, and the other CPUs are for producers and consumers.
     getting: Arc<Semaphore>,
     proposing: Arc<Semaphore>,
     leading: Arc<Semaphore>,
@@ -93,7 +93,7 @@ pub(crate) struct Snapshot {
 
 /// A request with its authenticated client.
 pub(crate) struct Call {
-    /// As it came, for the leader.
+    /// The original request, for forwarding to the leader.
     http: http::Request<Bytes>,
     request: Request,
     principal: Principal,

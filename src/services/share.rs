@@ -69,13 +69,13 @@ use crate::{host::Host, process::lock, request::Error};
 
 const LOG: &str = "sordini::share";
 
-/// How long to wait before locks are looked at again that could not be ended.
+/// The backoff before locks expire again, after their write has failed.
 const RETRY_MS: i64 = 1000;
 
 /// First level of `share.version` with dead letter queues.
 const DEAD_LETTERS: i16 = 2;
 
-/// No lock ends by itself before this time.
+/// How long the timer task sleeps while no lock has a deadline.
 const IDLE: Duration = Duration::from_secs(3600);
 
 /// The assumed size of a record (bytes) until the first ones are read.
@@ -89,15 +89,15 @@ pub(crate) struct Shares {
     tiering: Option<Tiering>,
     sessions: Mutex<Sessions>,
     open: Mutex<HashMap<Key, Arc<Share>>>,
-    /// When the first lock of each share ends, by the steady clock (ms).
+    /// When the next lock of each share expires, in milliseconds of the steady clock.
     locks: Mutex<Timers<Key>>,
-    /// A lock ends earlier than all others.
+    /// Notified when the earliest deadline in `locks` becomes earlier.
     sooner: Notify,
     stats: Mutex<Stats>,
     coordinator: Arc<Runtime<ShareCoordinator>>,
 }
 
-/// A group's share of a partition.
+/// A share partition: one group's state of one partition, in one leader epoch.
 pub(crate) struct Share {
     key: Key,
     partition: Arc<Partition>,
@@ -107,7 +107,7 @@ pub(crate) struct Share {
     state: Mutex<Phase>,
     /// Held while the log is read for a member.
     turn: AsyncMutex<()>,
-    /// Moves when records have become available, or the state is there.
+    /// Wakes fetches when records become available, or the state is loaded.
     changes: Watermark,
     /// Set with the state, so that a group that does not exist has no metrics.
     counts: OnceLock<Arc<Counts>>,
@@ -118,7 +118,7 @@ pub(crate) struct Share {
 enum Phase {
     Loading,
     Ready(Ready),
-    /// The state could not be read, or another broker has it now.
+    /// The state could not be loaded, or this broker was fenced.
     Failed(ErrorCode),
 }
 
@@ -142,7 +142,7 @@ impl Shares {
         }
     }
 
-    /// The state that this broker keeps for the leaders of partitions.
+    /// The share coordinator on this broker.
     pub(crate) fn coordinator(&self) -> &Arc<Runtime<ShareCoordinator>> {
         &self.coordinator
     }
@@ -185,8 +185,8 @@ impl Shares {
         Ok(share)
     }
 
-    /// Drops states that the share coordinator no longer has, so that they are read again. Leaders are not told when a group is moved
-    /// or deleted. The group has no members then, so it is enough to check when a session adds partitions.
+    /// Drops states that the share coordinator no longer has, so that they are loaded again. Leaders are not told when a group's offsets
+    /// are reset or the group is deleted. The group has no members then, so it is enough to check when a session adds partitions.
     pub(crate) async fn drop_stale(self: &Arc<Self>, group_id: &Arc<str>, places: &[Place]) {
         for place in places {
             let Some(share) = self.known(group_id, *place) else {
@@ -200,20 +200,20 @@ impl Shares {
                 .await
                 .map_err(told)
             {
-                // A new group of the same name may have the same epoch, but it has not begun anywhere.
+                // A new group of the same name may have the same epoch, but it has no start offset yet.
                 Ok(Response::Summary(now))
                     if now.state_epoch != state_epoch || now.start_offset < 0 =>
                 {
                     share.fail(ErrorCode::NotLeaderOrFollower);
                 }
-                // The member does not wait as long for each partition. The next write of a moved state is fenced.
+                // Do not make the member wait this long for each partition. The next write of a stale state is fenced anyway.
                 Err(ErrorCode::CoordinatorNotAvailable) => return,
                 _ => (),
             }
         }
     }
 
-    /// The share, if a member has had records of it.
+    /// The share, if it is open.
     pub(crate) fn known(&self, group_id: &Arc<str>, place: Place) -> Option<Arc<Share>> {
         lock(&self.open).get(&key(group_id, place)).cloned()
     }
@@ -237,7 +237,7 @@ impl Shares {
         rows
     }
 
-    /// A connection has ended, and with it all sessions that were opened on it.
+    /// Closes all sessions that were opened on a connection that has closed.
     pub(crate) fn disconnected(self: &Arc<Self>, peer: SocketAddr) {
         let members = self.sessions().opened_from(peer);
         for member in &members {
@@ -245,7 +245,7 @@ impl Shares {
         }
     }
 
-    /// A member has left, or the connection `ended` that it had: its session is over, and its records go to others.
+    /// Closes the session of a member that has left or disconnected, and releases its records.
     pub(crate) fn leave(self: &Arc<Self>, member: &Member, ended: Option<SocketAddr>) {
         // Locks are not stored: when this broker stops, the next leader finds none.
         if !self.sessions().end(member, ended) || self.host.is_stopping() {
@@ -277,7 +277,7 @@ impl Shares {
         }
         let mut open = lock(&self.open);
         for share in shares {
-            // It is forgotten when everything is stored.
+            // The pending write drops the share when it completes.
             if share.look(|ready| ready.records.is_busy()) == Ok(true) {
                 continue;
             }
@@ -290,7 +290,7 @@ impl Shares {
         }
     }
 
-    /// Sees to it that the locks of the share end in time.
+    /// Schedules the expiry of the share's locks for `deadline`, unless it is scheduled earlier.
     fn mind(&self, share: &Share, deadline: i64) {
         let mut locks = lock(&self.locks);
         if locks.get(&share.key).is_some_and(|at| at <= deadline) {
@@ -348,7 +348,7 @@ impl Share {
         group_config(&shares.host, &self.key.group_id)
     }
 
-    /// Wakes `waiter` when records come back or new ones are written, until the result is dropped.
+    /// Wakes `waiter` when records are released or appended, until the result is dropped.
     pub(crate) fn listen(
         self: &Arc<Self>,
         isolation: Isolation,
@@ -392,7 +392,7 @@ impl Share {
         }
     }
 
-    /// Does this broker still have the state, and lead the partition as it did when it was read?
+    /// Whether the state is still valid, and this broker still leads in the epoch in which it was loaded.
     fn is_current(&self) -> bool {
         let epoch = self.partition.check_epoch(-1);
         !self.has_failed() && epoch.is_ok_and(|epoch| epoch == self.leader_epoch)
@@ -408,7 +408,7 @@ impl Share {
         matches!(*lock(&self.state), Phase::Failed(_))
     }
 
-    /// Does something with the state, if it is there.
+    /// Runs a function on the state. Fails unless the state is loaded.
     fn look<T>(&self, look: impl FnOnce(&mut Ready) -> T) -> Result<T, ErrorCode> {
         match &mut *lock(&self.state) {
             Phase::Ready(ready) => Ok(look(ready)),
@@ -417,7 +417,7 @@ impl Share {
         }
     }
 
-    /// Makes a change that has to be stored.
+    /// Changes the state, and returns the write that stores the change, with the state epoch.
     fn change(
         &self,
         change: impl FnOnce(&mut SharePartition) -> Option<Write>,
@@ -449,7 +449,7 @@ impl Drop for Listening {
     }
 }
 
-/// Stores the outcomes, and ends the locks. The task goes on if the future is dropped.
+/// Stores the outcomes, and then unlocks their records. The task continues if the future is dropped.
 fn store(
     shares: &Arc<Shares>,
     share: &Arc<Share>,
@@ -464,7 +464,7 @@ fn store(
         );
         let stored = persister::call_with_retries(&shares, request).await;
         match stored {
-            // Another leader has the state, or the group has begun anew.
+            // Another broker leads, or the group's state was initialized again.
             Err(code @ (ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch)) => {
                 share.fail(told(code));
             }

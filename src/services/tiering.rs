@@ -62,8 +62,8 @@ use crate::{
 
 const LOG: &str = "sordini::broker::tiering";
 
-/// The index, below a log directory. Apache Kafka does not start with a directory there that it does not know. It passes over its
-/// own cache, and in that over a name that begins with an offset and a segment id.
+/// The index's path below a log directory. Apache Kafka does not start if it finds an unknown directory there. It skips its own cache
+/// directory, and within that a name that begins with an offset and a segment id.
 const INDEX_DIR: &str = "remote-log-index-cache/0_AAAAAAAAAAAAAAAAAAAAAA.sordini";
 
 /// Threads that read the index at a time. Without a limit, each round would start one for each partition.
@@ -74,7 +74,7 @@ const ROUNDS_BETWEEN_SWEEPS: u64 = 1000;
 
 /// The part of a broker's state that belongs to tiered storage.
 pub(crate) struct RemoteStorage {
-    /// Of the start, without dynamic changes.
+    /// The configuration at startup, without dynamic changes.
     fixed_config: TieringConfig,
     bucket: Bucket,
     /// Replaced when it is damaged.
@@ -86,7 +86,7 @@ pub(crate) struct RemoteStorage {
     limits: Limits,
     running: Mutex<HashSet<Task>>,
     stats: Stats,
-    /// A bucket that is away must not use up the broker's own throttle.
+    /// Separate from the host's throttle, which an unreachable bucket would fill.
     log_throttle: LogThrottle,
 }
 
@@ -302,7 +302,7 @@ pub(crate) fn id_of(partition: &Partition) -> PartitionId {
 }
 
 fn lineage_of(log: &Log) -> Lineage {
-    // The end comes first, so that no offset is taken for one of the epoch before.
+    // Read the end first, so that no offset of a new epoch is attributed to the previous one.
     let end_offset = log.end_offset();
     Lineage {
         end_offset,
@@ -310,7 +310,7 @@ fn lineage_of(log: &Log) -> Lineage {
     }
 }
 
-/// Where the unbroken chain of copies ends that begins at `offset`. Blocks.
+/// The end of the unbroken chain of copies that begins at `offset`. Blocks.
 fn copied_end(
     index: &Index,
     id: PartitionId,

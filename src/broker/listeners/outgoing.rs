@@ -1,4 +1,4 @@
-//! How this node secures its connections to others, by the listener where they lead.
+//! The TLS and SASL settings of this node's outgoing connections, by the listener that they connect to.
 
 use std::sync::Arc;
 

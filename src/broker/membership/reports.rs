@@ -1,4 +1,4 @@
-//! What a broker reports to the controller beside its heartbeats: its log directories and its listeners.
+//! A broker's reports to the controller apart from heartbeats: its log directories and its listeners.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use crate::{broker::Broker, host::Failure};
 const LOG: &str = "sordini::broker";
 
 impl Broker {
-    /// Tells the controller where replicas are, where it knows nothing or something else. Returns false if that must be
-    /// tried again soon. Otherwise what was refused is told again with the next image.
+    /// Reports the directories of replicas whose assignment in the image is missing or wrong. Returns `false` if the caller must retry
+    /// soon. Otherwise a refused report is repeated with the next image.
     pub(crate) async fn report_directories(&self) -> bool {
         let places = self.partitions().misplaced(&self.image());
         if places.is_empty() {
@@ -35,8 +35,7 @@ impl Broker {
         }
     }
 
-    /// Tells the controller at which addresses this broker is reached, if listeners were added or removed. Returns false if it could
-    /// not be told.
+    /// Reports this broker's endpoints if listeners were added or removed. Returns `false` if the report failed.
     pub(crate) async fn report_endpoints(&self) -> bool {
         if !self.listeners.take_change() {
             return true;
@@ -53,7 +52,7 @@ impl Broker {
                 min: *min,
                 max: *max,
             });
-        // The same process with other endpoints: it keeps its epoch.
+        // The incarnation id is unchanged, so the broker keeps its epoch.
         let registration = Registration {
             broker_id: self.node_id(),
             cluster_id: image.cluster_id.to_string(),
@@ -80,13 +79,13 @@ impl Broker {
         false
     }
 
-    /// Tells the controller which directories take no new partitions, if that has changed.
+    /// Reports the cordoned directories to this node's controller, if they have changed.
     pub(crate) async fn report_cordoned(&self) {
         let Some(cordoned) = self.newly_cordoned() else {
             return;
         };
         let (id, epoch) = (self.node_id(), self.epoch());
-        // Controllers of other processes hear it from heartbeats.
+        // A remote controller learns this from heartbeats.
         let Ok(controller) = self.controller() else {
             return;
         };
@@ -101,7 +100,7 @@ impl Broker {
         }
     }
 
-    /// The directories that take no new partitions, if the cluster believes that it is others.
+    /// The configured cordoned directories, if they differ from those in the image.
     pub(super) fn newly_cordoned(&self) -> Option<Vec<Uuid>> {
         let config = self.config();
         let directories = self.partitions().directories().iter();
@@ -118,8 +117,7 @@ impl Broker {
         (known.cordoned() != cordoned).then_some(cordoned)
     }
 
-    /// Tells the controller which directories are left, if one has failed. Without any, or without the one
-    /// that has the metadata log, the broker cannot go on.
+    /// Reports the remaining directories after one has failed. The broker fails if none is left, or if the failed one has the metadata log.
     pub(crate) async fn report_failed_directories(&self) {
         let directories = self.partitions().directories();
         let online = directories.iter().filter(|one| !one.is_offline());
@@ -145,7 +143,7 @@ impl Broker {
             ))
         } else {
             let (id, epoch) = (self.node_id(), self.epoch());
-            // Controllers of other processes hear it from heartbeats.
+            // A remote controller learns this from heartbeats.
             let Ok(controller) = self.controller() else {
                 return;
             };

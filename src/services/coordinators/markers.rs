@@ -1,11 +1,10 @@
-//! Transaction markers, which tell every partition of a transaction how it has ended.
+//! Transaction markers, which tell every partition of a transaction whether it has committed or aborted.
 //!
-//! - All partitions are written to first and waited for afterwards, so that the slowest one sets the time and not the
-//!   sum of all.
-//! - A failed write is retried until it succeeds, its topic is gone, or another broker coordinates the transaction. Meanwhile the
-//!   producer is told to wait. A marker that is written twice is the same to readers as one.
-//! - A partition that another broker leads is written to by that one, if it can be reached. One without a leader waits for
-//!   one. (Apache Kafka 4.4.0 counts it as written, and its readers stop there for good: KAFKA-20734.)
+//! - All markers are written before any is awaited, so the latency is that of the slowest partition, and not the sum.
+//! - A failed write is retried until it succeeds, its topic is deleted, or another broker coordinates the transaction. Meanwhile the
+//!   producer is told to wait. A duplicate marker has no effect on readers.
+//! - The marker of a remote partition is sent to its leader. A partition without a leader waits for one. (Apache Kafka 4.4.0 counts that
+//!   marker as written, and the partition's readers are stuck for good: KAFKA-20734.)
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -1,8 +1,8 @@
 //! The verification that a partition is part of its producer's transaction. Otherwise no marker would ever come, and the partition's
 //! readers would wait for it forever.
 //!
-//! Clients of the first generation add the partition by a separate request, and the broker checks that they have. Those of the second
-//! (KIP-890) add it by writing to it.
+//! With transaction version 1, clients add the partition by a separate request, and the broker checks that they have. With version 2 they
+//! add it by writing to it (KIP-890).
 //!
 //! - A write needs no verification if the log already has the transaction open.
 //! - Before it calls the coordinator, the broker notes how many of the producer's markers the log has seen. If another marker arrives
@@ -26,11 +26,11 @@ use super::{remote, transactions::Transactions};
 /// The transaction features that a client supports, by the version of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Client {
-    /// Treats INVALID_TXN_STATE as fatal, which it is.
+    /// Does not know TRANSACTION_ABORTABLE, and gets the fatal INVALID_TXN_STATE.
     First,
     /// Knows TRANSACTION_ABORTABLE.
     Abortable,
-    /// Has partitions added by writing to them.
+    /// Adds partitions implicitly, by writing to them.
     Adding,
 }
 
@@ -52,8 +52,8 @@ impl Client {
     }
 }
 
-/// Are these partitions part of the producer's transaction, and the transaction still going on? Those that are not
-/// are returned with the code for them; `Err` is for all of them.
+/// Verifies that the transaction is ongoing and has these partitions. Returns the missing partitions with their error code. `Err` applies
+/// to all partitions.
 ///
 /// `look` takes a new [`storage::producers::VerificationGuard`] for each partition, and returns whether one has changed.
 pub(crate) async fn verify(
@@ -97,7 +97,7 @@ pub(crate) async fn verify(
                 .await
             }
         };
-        // A marker has come meanwhile. The coordinator may have waited for it, or it has ended this very transaction.
+        // A changed guard means that a marker has arrived. It may have ended the previous transaction or this one, so verify again.
         let is_old = response.is_ok() && look();
         if !is_old {
             break response;
@@ -106,7 +106,7 @@ pub(crate) async fn verify(
     match response {
         Ok(Response::Missing(missing)) => Ok((missing, refusal)),
         Ok(_) => Ok((Partitions::new(), refusal)),
-        // A writing producer is told that its epoch is wrong.
+        // For a write, the code of a fenced producer is INVALID_PRODUCER_EPOCH.
         Err(ErrorCode::ProducerFenced) => Err(ErrorCode::InvalidProducerEpoch),
         Err(code) => Err(code),
     }

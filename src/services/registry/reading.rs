@@ -25,7 +25,7 @@ const LOG: &str = "sordini::broker::registry::reading";
 /// How long a request waits for a leader and for its records.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The interval between reads that no request has caused. They keep ids known for a time without a leader.
+/// The interval between background reads. They let the broker serve recent ids while the partition has no leader.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A failure to follow is logged when it has lasted this long. Starts and failovers are shorter.
@@ -38,10 +38,11 @@ const ABSENCE_MAX: Duration = Duration::from_secs(3600);
 const SKIPPED_LOGGED_MAX: u64 = 100;
 
 impl Registry {
-    /// The state with all that was committed before the call. Callers that come together share one read.
+    /// Returns a state with all records that were committed before the call. Concurrent callers share one read.
     ///
     /// # Errors
-    /// The last attempt's, after [`CATCH_UP_TIMEOUT`].
+    ///
+    /// The error of the last attempt, after [`CATCH_UP_TIMEOUT`].
     pub(crate) async fn catch_up(&self) -> Result<Arc<Snapshot>, ErrorCode> {
         self.needed.notify_one();
         let since = Instant::now();

@@ -22,7 +22,7 @@ use crate::host::{
 
 const LOG: &str = "sordini::broker::registry::writing";
 
-/// For finding the leader and for the commit together.
+/// One timeout for finding the leader and for the commit.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A decision, and the state that it rests on.
@@ -43,7 +43,7 @@ impl From<ErrorCode> for Failure {
 }
 
 impl Registry {
-    /// Has the leader carry out a request, and follows a change of leader.
+    /// Runs a request on the leader, and retries after a change of leader.
     pub(super) async fn write(
         &self,
         call: &Arc<Call>,
@@ -158,7 +158,8 @@ impl Registry {
     }
 }
 
-/// Why an id could get a second meaning. The topic may have been created while the registry was off, and nothing guarded it.
+/// Why the topic's configuration could let an id be reused, if it could. The topic may have been created unchecked, while the registry was
+/// off.
 fn unsafe_topic(host: &Host, partition: &Partition) -> Option<String> {
     let topic = &partition.name().topic;
     if 1 < host.image().topic(topic)?.partitions.len() {

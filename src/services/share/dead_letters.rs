@@ -1,7 +1,7 @@
-//! The dead letter queue of a share group (KIP-1191): a topic that gets the records the group has given up.
+//! The dead letter queue of a share group (KIP-1191): a topic for records that were rejected, or have reached the delivery limit.
 //!
 //! ```text
-//! given up -> stored as archiving -> written to the topic -> stored as archived
+//! rejected -> stored as archiving -> written to the topic -> stored as archived
 //! ```
 //!
 //! - Writing is repeated until it succeeds. Records are lost only if the configuration does not allow the topic, or if the topic
@@ -29,7 +29,7 @@ use crate::{host::leader::Leader, request::Error, services::tiering::Wanted};
 
 const LOG: &str = "sordini::share::dead_letters";
 
-/// The first pause between two attempts, and the longest. Each one is twice as long as the one before.
+/// The first and the longest backoff. It doubles with each attempt.
 const BACKOFF: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
@@ -38,7 +38,6 @@ const DECOMPRESSED_MAX: usize = 16 << 20;
 
 /// Why records could not be written.
 enum Problem {
-    /// It will pass.
     Passing(ErrorCode),
     Lasting(String),
 }
@@ -124,7 +123,7 @@ async fn write_some(
     Ok(end)
 }
 
-/// Finds the partition that gets the records and its largest batch (bytes), and has the topic made if that is allowed.
+/// Finds the leader of the queue's partition and its `max.message.bytes`. Creates the topic if that is allowed.
 async fn target<'a>(
     shares: &'a Shares,
     share: &Share,
@@ -174,7 +173,7 @@ async fn create(shares: &Shares, name: &str) -> Problem {
     let own = |(key, value): (&str, &str)| (key.to_owned(), Some(value.to_owned()));
     let configs = [
         ("errors.deadletterqueue.group.enable", "true"),
-        // Records say when they were given up.
+        // A record's timestamp is the time of its archiving.
         ("message.timestamp.type", "CreateTime"),
     ];
     let topic = NewTopic {
@@ -230,7 +229,7 @@ async fn read(shares: &Arc<Shares>, share: &Share, offset: i64) -> Option<Origin
     reading.await.ok()?
 }
 
-/// Has the share coordinator store that the records are finished.
+/// Stores at the share coordinator that the records are archived, with retries.
 async fn archive(shares: &Arc<Shares>, share: &Arc<Share>, records: &[GivenUp]) {
     let mut backoff = BACKOFF;
     while let Some((state_epoch, write)) = share.change(|it| it.archive(records)) {

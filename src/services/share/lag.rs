@@ -1,5 +1,4 @@
-//! The lag of a share group. The share coordinator knows how far the group has come, and the leader of a partition knows which
-//! records there are.
+//! The lag of a share group. The share coordinator has the group's position, and the partition's leader has the log's offsets.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -23,7 +22,7 @@ use crate::host::{
     router::Route,
 };
 
-/// How long other brokers may take. A scrape of metrics waits for them.
+/// The timeout for other brokers. A scrape of metrics waits for them.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The offsets that consumers can read, by partition.

@@ -1,4 +1,4 @@
-//! Records for one member: read from the log, and locked.
+//! One member's read of a share partition: it reads the log, and acquires records.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -15,10 +15,10 @@ use super::{
 };
 use crate::{request::Error, services::tiering::Wanted};
 
-/// How much a member may get of one partition.
+/// The limits of a member's fetch from one partition.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
-    /// Less than this is not worth a response.
+    /// The fetch waits until this many bytes are available.
     pub(crate) min_bytes: usize,
     /// The first batch may be larger than this.
     pub(crate) max_bytes: usize,
@@ -27,11 +27,11 @@ pub(crate) struct Limits {
     pub(crate) wanted: RecordLimits,
 }
 
-/// The least that is read at once.
+/// The smallest size of a read.
 const READ_MIN: usize = 64 << 10;
 
-/// How much to read for so many records, by the size of earlier ones: members name limits that are a hundred times larger than their
-/// records need. A member that gets fewer records than it may have fetches again.
+/// Estimates the size of a read from the size of earlier records, because members' byte limits can be a hundred times what their records
+/// need. A member that gets too few records fetches again.
 fn read_size(records_max: i64, record_size: usize, max_bytes: usize) -> usize {
     let records_max = usize::try_from(records_max).unwrap_or(0);
     let wanted = records_max.saturating_mul(record_size);
@@ -65,7 +65,7 @@ impl Share {
             true => Isolation::ReadCommitted,
             false => Isolation::ReadUncommitted,
         };
-        // Members read one at a time, so that each finds the records that the one before has left.
+        // Members read one at a time, so that each starts after the records that the previous one has acquired.
         let _turn = self.turn.lock().await;
         let from = match &*lock(&self.state) {
             Phase::Loading => None,
@@ -135,8 +135,8 @@ impl Share {
             .read(wanted.offset, wanted.max_bytes, true, reader, clock::now());
         let read = match read {
             Ok(read) => read,
-            // Retention has passed the group, which goes on where the log begins. Or an administrator has moved the group beyond the
-            // end of the log, and it waits.
+            // Either retention has passed the group, which continues at the log start offset. Or an administrator has reset the group
+            // beyond the end of the log, and it waits.
             Err(partition::Error::Storage(StorageError::OffsetOutOfRange { .. })) => {
                 let start = self.partition.log().start_offset();
                 if self.look(|ready| ready.records.log_starts(start)) == Ok(true) {

@@ -68,20 +68,20 @@ impl From<ErrorCode> for Failure {
 }
 
 impl Tiering {
-    /// The index, with all that is committed about the partition by now.
+    /// The index, with all of the partition's metadata that was committed before the call.
     pub(super) async fn current_index(&self, id: PartitionId) -> Result<Arc<Index>, Error> {
         let since = Some(Instant::now());
         self.retry(|| async { self.read_to_end(self.metadata_partition(id)?, since).await })
             .await
     }
 
-    /// The index, with all that was committed about the partition at some time since this broker's start.
+    /// The index, after at least one complete read of the partition's metadata. It may be stale.
     pub(super) async fn loaded_index(&self, id: PartitionId) -> Result<Arc<Index>, Error> {
         self.retry(|| async { self.read_to_end(self.metadata_partition(id)?, None).await })
             .await
     }
 
-    /// Reads all metadata partitions that have a leader, and saves the index. Returns it with the partitions that it has whole.
+    /// Reads all metadata partitions that have a leader, and saves the index. Returns it with the partitions that were read to their end.
     pub(super) async fn read_all(&self) -> Result<(Arc<Index>, Vec<i32>), Error> {
         let count = self.retry(|| self.create_topic()).await?;
         let (index, since) = (self.remote.index(), Some(Instant::now()));
@@ -204,7 +204,7 @@ impl Tiering {
         read.map(|()| replica.index)
     }
 
-    /// Puts an empty index in the place of this one, unless another task has done so.
+    /// Replaces `old` with an empty index, unless another task has done so.
     async fn rebuild(&self, old: Arc<Index>) {
         let remote = Arc::clone(&self.remote);
         let directories = self.host.partitions().directories().to_vec();
