@@ -72,12 +72,12 @@ impl Services {
     }
 
     /// Runs the timers of the coordinators and of the record locks. Never returns.
-    pub(crate) async fn keep_time(self: Arc<Self>) {
+    pub(crate) async fn run_timers(self: Arc<Self>) {
         tokio::select! {
-            () = self.groups.keep_time() => (),
-            () = self.transactions.runtime().keep_time() => (),
-            () = self.shares.coordinator().keep_time() => (),
-            () = self.shares.keep_time() => (),
+            () = self.groups.run_timers() => (),
+            () = self.transactions.runtime().run_timers() => (),
+            () = self.shares.coordinator().run_timers() => (),
+            () = self.shares.run_timers() => (),
         }
     }
 

@@ -39,7 +39,7 @@ use crate::{
     services::share::{
         self,
         lag::{REQUEST_TIMEOUT, extents, lag},
-        session::Place,
+        session::TopicIdPartition,
     },
 };
 
@@ -124,7 +124,7 @@ async fn describe(
             topics.push(forbidden(name, &indexes, code));
             continue;
         }
-        let place = |index| Place { topic_id, index };
+        let place = |index| TopicIdPartition { topic_id, index };
         let extents = extents(
             broker.host(),
             indexes.iter().copied().map(place).collect(),

@@ -53,7 +53,7 @@ use crate::{
         acknowledgement::{self, Allowed},
         group_config,
         partition::RecordLimits,
-        session::{Member, Place, Plan, Refusal},
+        session::{Member, Plan, Refusal, TopicIdPartition},
     },
 };
 
@@ -161,7 +161,7 @@ fn plan(
     member: &Member,
     req: &ShareFetchRequest,
 ) -> Result<Plan, Refusal> {
-    let place = |topic_id, index| Place { topic_id, index };
+    let place = |topic_id, index| TopicIdPartition { topic_id, index };
     let added = req.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions.map(|partition| place(topic.topic_id, partition.partition_index))
@@ -200,7 +200,7 @@ pub(super) async fn acknowledge(
     member: &Member,
     topics: &[FetchTopic],
     allowed: Allowed,
-) -> Vec<(Place, Result<(), Error>)> {
+) -> Vec<(TopicIdPartition, Result<(), Error>)> {
     let config = group_config(broker, &member.group_id);
     let mut storing = Vec::new();
     for topic in topics {
@@ -208,7 +208,7 @@ pub(super) async fn acknowledge(
             if partition.acknowledgement_batches.is_empty() {
                 continue;
             }
-            let place = Place {
+            let place = TopicIdPartition {
                 topic_id: topic.topic_id,
                 index: partition.partition_index,
             };
@@ -237,7 +237,7 @@ pub(super) async fn acknowledge(
 }
 
 /// May the member read the topic? Of one that is not there the next question tells.
-fn allow(broker: &Broker, ctx: &Context, place: Place) -> Result<(), Forbidden> {
+fn allow(broker: &Broker, ctx: &Context, place: TopicIdPartition) -> Result<(), Forbidden> {
     match broker.partitions().topic_by_id(place.topic_id) {
         Some(topic) => ctx.access.topic(Operation::READ, topic.name()),
         None => Ok(()),
@@ -249,7 +249,7 @@ fn known(
     broker: &Broker,
     ctx: &Context,
     member: &Member,
-    place: Place,
+    place: TopicIdPartition,
 ) -> Result<Arc<Share>, Error> {
     allow(broker, ctx, place)?;
     let topic = broker.partitions().topic_by_id(place.topic_id);
@@ -278,11 +278,11 @@ async fn fetch(
     let max_bytes = answer_max / plan.partitions.len().max(1);
     let min_bytes = usize::try_from(req.min_bytes).unwrap_or(0).min(max_bytes);
     let shares = plan.partitions.iter();
-    let open = |place: &Place| {
+    let open = |place: &TopicIdPartition| {
         allow(broker, ctx, *place)?;
         broker.shares().open(&member.group_id, *place)
     };
-    let mut shares: Vec<(Place, Result<Arc<Share>, Error>)> =
+    let mut shares: Vec<(TopicIdPartition, Result<Arc<Share>, Error>)> =
         shares.map(|place| (*place, open(place))).collect();
     let waiter = Arc::new(Waiter::default());
     let listening: Vec<_> = shares
@@ -370,14 +370,14 @@ pub(super) fn leader(err: &Error) -> Option<LeaderIdAndEpoch> {
 /// The partitions of the answer.
 #[derive(Default)]
 struct Answer {
-    partitions: BTreeMap<Place, PartitionData>,
+    partitions: BTreeMap<TopicIdPartition, PartitionData>,
     /// Bytes of records in all partitions.
     records_size: usize,
     slices: Vec<Slice>,
 }
 
 impl Answer {
-    fn partition(&mut self, place: Place) -> &mut PartitionData {
+    fn partition(&mut self, place: TopicIdPartition) -> &mut PartitionData {
         self.partitions
             .entry(place)
             .or_insert_with(|| PartitionData {
@@ -386,7 +386,7 @@ impl Answer {
             })
     }
 
-    fn give(&mut self, place: Place, given: Given) {
+    fn give(&mut self, place: TopicIdPartition, given: Given) {
         let records = match given.records {
             Content::Copied(bytes) => Records::Bytes(bytes),
             Content::InFile(slice) => {

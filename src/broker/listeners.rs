@@ -105,7 +105,7 @@ impl Listeners {
         self.is_changed.swap(false, Relaxed)
     }
 
-    pub(super) fn not_told(&self) {
+    pub(super) fn mark_changed(&self) {
         self.is_changed.store(true, Relaxed);
     }
 
@@ -128,7 +128,7 @@ impl Listeners {
             info!(listener, "the listener is closed");
         }
         if !removed.is_empty() {
-            self.not_told();
+            self.mark_changed();
         }
         for listener in &config.listeners {
             if self.address(&listener.name).is_some() {
@@ -147,7 +147,7 @@ impl Listeners {
                         Some(reserved) => reserved.push(bound),
                         None => self.listen(bound),
                     }
-                    self.not_told();
+                    self.mark_changed();
                 }
                 Err(err) => error!(%listener, %err, "the listener cannot be opened"),
             }

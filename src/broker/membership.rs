@@ -48,7 +48,7 @@ use crate::host::{Failure, Host};
 const LOG: &str = "sordini::broker::lifecycle";
 
 /// The heartbeat interval of a broker that is catching up or shutting down.
-const EAGER: Duration = Duration::from_millis(50);
+const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A heartbeat is sent early if the lease ends within this time (ms).
 const LEASE_MARGIN_MS: i64 = 200;
@@ -57,13 +57,13 @@ const LEASE_MARGIN_MS: i64 = 200;
 const LEASE_CHECK_MAX: Duration = Duration::from_millis(500);
 
 /// The timeout for a controller's response during shutdown. Containers are killed after 10 s.
-const SILENCE_MAX: Duration = Duration::from_secs(4);
+const SHUTDOWN_RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The timeout for reporting the directories of the newest replicas during shutdown.
-const TELLING_MAX: Duration = Duration::from_secs(2);
+const SHUTDOWN_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeout of a controlled shutdown. After it, the broker stops even if it still leads partitions.
-const SHUTDOWN_MAX: Duration = Duration::from_secs(300);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The state of a broker's membership, apart from its epoch and its lease.
 pub(super) struct Membership {
@@ -180,10 +180,10 @@ impl Broker {
         request: &BrokerRegistrationRequest,
     ) -> Result<Result<i64, Refusal>, Error> {
         let duplicate = ErrorCode::DuplicateBrokerRegistration.code();
-        let patience = self.fixed_config().initial_broker_registration_timeout;
+        let timeout = self.fixed_config().initial_broker_registration_timeout;
         let mut refused_at: Option<Instant> = None;
         loop {
-            let answer = match self.link().call(request.clone()).await {
+            let response = match self.link().call(request.clone()).await {
                 Err(Error::NotController { .. }) => {
                     warn!(
                         target: LOG,
@@ -191,16 +191,19 @@ impl Broker {
                     );
                     continue;
                 }
-                answer => answer?,
+                response => response?,
             };
-            match answer.error_code {
-                0 => return Ok(Ok(answer.broker_epoch)),
+            match response.error_code {
+                0 => return Ok(Ok(response.broker_epoch)),
                 code if code == duplicate
-                    && refused_at.is_some_and(|at| patience < at.elapsed()) =>
+                    && refused_at.is_some_and(|at| timeout < at.elapsed()) =>
                 {
                     return Ok(Err(Refusal::new(
                         Reason::DuplicateBrokerRegistration,
-                        format!("{} is alive and has the same node.id", self.namesake()),
+                        format!(
+                            "{} is alive and has the same node.id",
+                            self.describe_duplicate()
+                        ),
                     )));
                 }
                 code if code == duplicate => {
@@ -209,11 +212,11 @@ impl Broker {
                             target: LOG,
                             "{} is alive by what the controller knows, and has the same node.id: this broker is not let in \
                              before that session has ended (broker.session.timeout.ms)",
-                            self.namesake()
+                            self.describe_duplicate()
                         );
                         refused_at = Some(Instant::now());
                     }
-                    tokio::time::sleep(EAGER * 10).await;
+                    tokio::time::sleep(FAST_HEARTBEAT_INTERVAL * 10).await;
                 }
                 code => {
                     let name = ErrorCode::try_from_code(code)
@@ -234,7 +237,7 @@ impl Broker {
     }
 
     /// Describes the broker that is registered with this node id, for log messages.
-    fn namesake(&self) -> String {
+    fn describe_duplicate(&self) -> String {
         let address = self.router().address_of(self.node_id());
         let address = address.map_or_else(String::new, |address| format!(" at {address}"));
         format!("a broker{address}")
@@ -243,7 +246,7 @@ impl Broker {
     /// Waits until the image has this broker's registration. An earlier image may be empty, or as old as the last stop, and the partitions
     /// that it lacks would be treated as deleted.
     pub(crate) async fn is_registered(&self) {
-        self.is_known_as(|_| true).await;
+        self.wait_for_registration(|_| true).await;
     }
 
     /// Waits until this broker is unfenced. A node that is the whole quorum unfences itself, and must have reported its lost logs by now.
@@ -256,7 +259,7 @@ impl Broker {
             self.partitions().applied(self.image().offset).await;
             return Ok(unfenced);
         }
-        self.is_known_as(|own| !own.fenced).await;
+        self.wait_for_registration(|own| !own.fenced).await;
         Ok(Ok(()))
     }
 
@@ -268,13 +271,13 @@ impl Broker {
             .is_none_or(|own| own.fenced)
     }
 
-    async fn is_known_as(&self, is_so: fn(&cluster::Broker) -> bool) {
-        let is_so = |image: &Arc<ClusterImage>| {
+    async fn wait_for_registration(&self, matches: fn(&cluster::Broker) -> bool) {
+        let matches = |image: &Arc<ClusterImage>| {
             let own = image.brokers.get(&self.node_id());
-            own.is_some_and(|own| own.epoch == self.epoch() && is_so(own))
+            own.is_some_and(|own| own.epoch == self.epoch() && matches(own))
         };
         // An error means that the task that publishes images has ended. That failure is reported elsewhere.
-        let _ = self.router().watch_image().wait_for(is_so).await;
+        let _ = self.router().watch_image().wait_for(matches).await;
     }
 
     /// Sends heartbeats until the controller lets this broker stop. The broker fails if another process gets its id: both would
@@ -286,7 +289,7 @@ impl Broker {
             never = self.extend_lease_without_controllers() => match never {},
             Some(()) = self.is_replaced() => self.fail(Failure::Process(format!(
                 "{} has registered with node.id {} in the place of this process. Each node needs an id of its own",
-                self.namesake(),
+                self.describe_duplicate(),
                 self.node_id()
             ))),
         }
@@ -320,29 +323,29 @@ impl Broker {
             let another_leaves =
                 |image: &ClusterImage| self.leaving(image).iter().any(|it| !leaving.contains(it));
             let sent = clock::steady_now();
-            let response = self.beat().await;
-            let is_granted = response.as_ref().is_ok_and(|it| self.note_grant(it, sent));
+            let response = self.heartbeat().await;
+            let is_granted = response.as_ref().is_ok_and(|it| self.apply_grant(it, sent));
             match response {
-                Ok(answer) if answer.should_shut_down => return,
-                Ok(answer) if answer.error_code != 0 => warn!(
+                Ok(response) if response.should_shut_down => return,
+                Ok(response) if response.error_code != 0 => warn!(
                     target: LOG,
-                    code = ?ErrorCode::try_from_code(answer.error_code),
+                    code = ?ErrorCode::try_from_code(response.error_code),
                     "the controller does not know this broker any more: restart it"
                 ),
-                Ok(answer) => {
+                Ok(response) => {
                     self.contact().note(sent);
-                    let fields = &answer.unknown_tagged_fields;
+                    let fields = &response.unknown_tagged_fields;
                     self.membership
                         .witness
                         .set_wanted(fields.contains_key(&witnesses::TAG));
-                    if answer.is_fenced && !is_fenced {
+                    if response.is_fenced && !is_fenced {
                         warn!(
                             target: LOG,
                             "the controller had no heartbeat of this broker in time: others lead its partitions until it has \
                              caught up"
                         );
                     }
-                    is_fenced = answer.is_fenced;
+                    is_fenced = response.is_fenced;
                     served |= !is_fenced;
                 }
                 Err(err) => {
@@ -351,7 +354,7 @@ impl Broker {
             }
             let has_applied = self.partitions().applied_image().is_some();
             let pause = match has_applied && !served {
-                true => EAGER.min(interval),
+                true => FAST_HEARTBEAT_INTERVAL.min(interval),
                 false => interval,
             };
             tokio::select! {
@@ -368,7 +371,7 @@ impl Broker {
     }
 
     /// Extends or revokes the lease by the response to a heartbeat that was sent at `sent`. Returns whether it was granted.
-    fn note_grant(&self, response: &BrokerHeartbeatResponse, sent: i64) -> bool {
+    fn apply_grant(&self, response: &BrokerHeartbeatResponse, sent: i64) -> bool {
         if response.error_code != 0 || response.is_fenced {
             self.contact().with_lease(Lease::revoke);
             return false;
@@ -392,7 +395,7 @@ impl Broker {
         self.lease_is_short().await;
     }
 
-    /// Returns when the lease ends within [`LEASE_MARGIN_MS`], but not before [`EAGER`] has passed.
+    /// Returns when the lease ends within [`LEASE_MARGIN_MS`], but not before [`FAST_HEARTBEAT_INTERVAL`] has passed.
     async fn lease_is_short(&self) {
         let left = || {
             let due = clock::steady_now() + LEASE_MARGIN_MS;
@@ -400,7 +403,9 @@ impl Broker {
         };
         loop {
             // A new witness shortens a lease that would have lasted a whole session.
-            let pause = left().unwrap_or_default().clamp(EAGER, LEASE_CHECK_MAX);
+            let pause = left()
+                .unwrap_or_default()
+                .clamp(FAST_HEARTBEAT_INTERVAL, LEASE_CHECK_MAX);
             tokio::time::sleep(pause).await;
             if left().is_err() {
                 return;
@@ -451,11 +456,11 @@ impl Broker {
             return;
         }
         // If a directory fails before the next start, only the controller knows which logs were in it.
-        let _ = tokio::time::timeout(TELLING_MAX, self.report_directories()).await;
+        let _ = tokio::time::timeout(SHUTDOWN_REPORT_TIMEOUT, self.report_directories()).await;
         if let Some(controller) = self.link().own().filter(|_| self.link().is_alone()) {
             let relieved = controller.relieve_own_broker(self.epoch());
             if !matches!(
-                tokio::time::timeout(SILENCE_MAX, relieved).await,
+                tokio::time::timeout(SHUTDOWN_RESPONSE_TIMEOUT, relieved).await,
                 Ok(Ok(()))
             ) {
                 warn!(
@@ -468,10 +473,13 @@ impl Broker {
         self.membership.wants_shutdown.store(true, Relaxed);
         let leaving = async {
             loop {
-                let answer = tokio::time::timeout(SILENCE_MAX, self.beat()).await;
-                match answer {
-                    Ok(Ok(answer)) if answer.should_shut_down || answer.error_code != 0 => return,
-                    Ok(Ok(_)) => tokio::time::sleep(EAGER).await,
+                let response =
+                    tokio::time::timeout(SHUTDOWN_RESPONSE_TIMEOUT, self.heartbeat()).await;
+                match response {
+                    Ok(Ok(response)) if response.should_shut_down || response.error_code != 0 => {
+                        return;
+                    }
+                    Ok(Ok(_)) => tokio::time::sleep(FAST_HEARTBEAT_INTERVAL).await,
                     Ok(Err(_)) | Err(_) => {
                         warn!(
                             target: LOG,
@@ -482,12 +490,15 @@ impl Broker {
                 }
             }
         };
-        if tokio::time::timeout(SHUTDOWN_MAX, leaving).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, leaving)
+            .await
+            .is_err()
+        {
             warn!(target: LOG, "other brokers have not taken over what this one leads: it stops all the same");
         }
     }
 
-    async fn beat(&self) -> Result<BrokerHeartbeatResponse, Error> {
+    async fn heartbeat(&self) -> Result<BrokerHeartbeatResponse, Error> {
         let applied = self
             .partitions()
             .applied_image()

@@ -50,7 +50,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
     vec![
         task::spawn(follow(Arc::clone(broker), images, Arc::clone(&to_tell))),
         broker.spawn_until_stop(|broker| tell(broker, Arc::clone(&to_tell))),
-        broker.spawn(Arc::clone(broker.services()).keep_time()),
+        broker.spawn(Arc::clone(broker.services()).run_timers()),
         broker.spawn_until_stop(call_controller),
         broker.spawn_until_stop(tier),
         broker.spawn_until_stop(keep_history),

@@ -58,7 +58,7 @@ pub(crate) use self::{
 };
 use self::{
     partition::{AcknowledgeType, Range, Refusal, Rules, SharePartition, Stored, Write},
-    session::{Member, Place, Sessions},
+    session::{Member, Sessions, TopicIdPartition},
     stats::{Counts, Stats},
 };
 use super::{
@@ -92,7 +92,7 @@ pub(crate) struct Shares {
     /// When the next lock of each share expires, in milliseconds of the steady clock.
     locks: Mutex<Timers<Key>>,
     /// Notified when the earliest deadline in `locks` becomes earlier.
-    sooner: Notify,
+    earlier_deadline: Notify,
     stats: Mutex<Stats>,
     coordinator: Arc<Runtime<ShareCoordinator>>,
 }
@@ -136,7 +136,7 @@ impl Shares {
             sessions: Mutex::new(Sessions::new(sessions_max, SESSION_PARTITIONS_MAX)),
             open: Mutex::default(),
             locks: Mutex::default(),
-            sooner: Notify::new(),
+            earlier_deadline: Notify::new(),
             stats: Mutex::default(),
             coordinator: coordinators::shares(host),
         }
@@ -155,7 +155,7 @@ impl Shares {
     pub(crate) fn open(
         self: &Arc<Self>,
         group_id: &Arc<str>,
-        place: Place,
+        place: TopicIdPartition,
     ) -> Result<Arc<Share>, Error> {
         let topic = self.host.partitions().topic_by_id(place.topic_id);
         let partition = topic.ok_or(Error::UnknownTopicId)?.get(place.index)?;
@@ -187,18 +187,22 @@ impl Shares {
 
     /// Drops states that the share coordinator no longer has, so that they are loaded again. Leaders are not told when a group's offsets
     /// are reset or the group is deleted. The group has no members then, so it is enough to check when a session adds partitions.
-    pub(crate) async fn drop_stale(self: &Arc<Self>, group_id: &Arc<str>, places: &[Place]) {
+    pub(crate) async fn drop_stale(
+        self: &Arc<Self>,
+        group_id: &Arc<str>,
+        places: &[TopicIdPartition],
+    ) {
         for place in places {
             let Some(share) = self.known(group_id, *place) else {
                 continue;
             };
-            let Ok(state_epoch) = share.look(|ready| ready.state_epoch) else {
+            let Ok(state_epoch) = share.with_state(|ready| ready.state_epoch) else {
                 continue;
             };
             let request = Request::Summarize(share.key.clone());
             match persister::call_with_retries(self, request)
                 .await
-                .map_err(told)
+                .map_err(member_code)
             {
                 // A new group of the same name may have the same epoch, but it has no start offset yet.
                 Ok(Response::Summary(now))
@@ -214,12 +218,12 @@ impl Shares {
     }
 
     /// The share, if it is open.
-    pub(crate) fn known(&self, group_id: &Arc<str>, place: Place) -> Option<Arc<Share>> {
+    pub(crate) fn known(&self, group_id: &Arc<str>, place: TopicIdPartition) -> Option<Arc<Share>> {
         lock(&self.open).get(&key(group_id, place)).cloned()
     }
 
     /// The number of acquired records and the counters, by group and topic.
-    pub(crate) fn stats(&self) -> BTreeMap<stats::Place, (i64, Arc<Counts>)> {
+    pub(crate) fn stats(&self) -> BTreeMap<stats::GroupTopic, (i64, Arc<Counts>)> {
         let mut rows: BTreeMap<_, _> = {
             let mut stats = lock(&self.stats);
             let all = stats.all(clock::steady_now());
@@ -229,7 +233,7 @@ impl Shares {
         let shares: Vec<Arc<Share>> = lock(&self.open).values().cloned().collect();
         for share in shares {
             let topic = Arc::clone(&share.partition.name().topic);
-            let acquired = share.look(|ready| ready.records.acquired_count());
+            let acquired = share.with_state(|ready| ready.records.acquired_count());
             if let Some(row) = rows.get_mut(&(Arc::clone(&share.key.group_id), topic)) {
                 row.0 += acquired.unwrap_or(0);
             }
@@ -261,8 +265,8 @@ impl Shares {
         task::spawn(async move {
             for share in &of_group {
                 let rules = rules(&share.config(&shares));
-                let given_back = share.change(|records| records.release(&member.id, &rules));
-                if let Some((state_epoch, write)) = given_back {
+                let released = share.change(|records| records.release(&member.id, &rules));
+                if let Some((state_epoch, write)) = released {
                     let _ = store(&shares, share, state_epoch, write).await;
                 }
             }
@@ -278,7 +282,7 @@ impl Shares {
         let mut open = lock(&self.open);
         for share in shares {
             // The pending write drops the share when it completes.
-            if share.look(|ready| ready.records.is_busy()) == Ok(true) {
+            if share.with_state(|ready| ready.records.is_busy()) == Ok(true) {
                 continue;
             }
             if open
@@ -291,7 +295,7 @@ impl Shares {
     }
 
     /// Schedules the expiry of the share's locks for `deadline`, unless it is scheduled earlier.
-    fn mind(&self, share: &Share, deadline: i64) {
+    fn schedule_expiry(&self, share: &Share, deadline: i64) {
         let mut locks = lock(&self.locks);
         if locks.get(&share.key).is_some_and(|at| at <= deadline) {
             return;
@@ -299,12 +303,12 @@ impl Shares {
         let is_first = locks.next().is_none_or(|at| deadline < at);
         locks.set(share.key.clone(), deadline);
         if is_first {
-            self.sooner.notify_one();
+            self.earlier_deadline.notify_one();
         }
     }
 
     /// Releases records whose locks have expired. Never returns.
-    pub(crate) async fn keep_time(self: &Arc<Self>) {
+    pub(crate) async fn run_timers(self: &Arc<Self>) {
         loop {
             let now = clock::steady_now();
             let (due, next) = {
@@ -314,7 +318,7 @@ impl Shares {
             let Some(key) = due else {
                 let wait = next.and_then(|at| u64::try_from(at - now).ok());
                 let wait = wait.map_or(IDLE, Duration::from_millis);
-                let _ = tokio::time::timeout(wait, self.sooner.notified()).await;
+                let _ = tokio::time::timeout(wait, self.earlier_deadline.notified()).await;
                 continue;
             };
             let share = lock(&self.open).get(&key).cloned();
@@ -335,9 +339,9 @@ impl Shares {
             // The write finishes even though its future is dropped.
             drop(store(self, share, state_epoch, write));
         }
-        let next = share.look(|ready| ready.records.next_deadline());
+        let next = share.with_state(|ready| ready.records.next_deadline());
         if let Some(next) = next.ok().flatten() {
-            self.mind(share, next.max(now + 1));
+            self.schedule_expiry(share, next.max(now + 1));
         }
     }
 }
@@ -367,12 +371,14 @@ impl Share {
         self: &Arc<Self>,
         shares: &Arc<Shares>,
         member: &str,
-        responses: &[(Range, AcknowledgeType)],
+        acknowledgements: &[(Range, AcknowledgeType)],
     ) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
         let rules = rules(&self.config(shares));
         let now = clock::steady_now();
-        let noted = self.look(|ready| {
-            let write = ready.records.acknowledge(member, responses, &rules, now);
+        let noted = self.with_state(|ready| {
+            let write = ready
+                .records
+                .acknowledge(member, acknowledgements, &rules, now);
             write.map(|write| (ready.state_epoch, write))
         });
         let storing = match noted {
@@ -382,12 +388,12 @@ impl Share {
             Ok(Ok((_, None))) => Ok(None),
             Ok(Ok((state_epoch, Some(write)))) => Ok(Some(store(shares, self, state_epoch, write))),
         };
-        let (share, responses) = (Arc::clone(self), responses.to_vec());
+        let (share, acknowledgements) = (Arc::clone(self), acknowledgements.to_vec());
         async move {
             if let Some(storing) = storing? {
                 storing.await?;
             }
-            share.count(|it| it.acknowledged(&responses));
+            share.count(|it| it.acknowledged(&acknowledgements));
             Ok(())
         }
     }
@@ -409,9 +415,9 @@ impl Share {
     }
 
     /// Runs a function on the state. Fails unless the state is loaded.
-    fn look<T>(&self, look: impl FnOnce(&mut Ready) -> T) -> Result<T, ErrorCode> {
+    fn with_state<T>(&self, with_state: impl FnOnce(&mut Ready) -> T) -> Result<T, ErrorCode> {
         match &mut *lock(&self.state) {
-            Phase::Ready(ready) => Ok(look(ready)),
+            Phase::Ready(ready) => Ok(with_state(ready)),
             Phase::Loading => Err(ErrorCode::UnknownTopicOrPartition),
             Phase::Failed(code) => Err(*code),
         }
@@ -422,7 +428,8 @@ impl Share {
         &self,
         change: impl FnOnce(&mut SharePartition) -> Option<Write>,
     ) -> Option<(i32, Write)> {
-        let changed = self.look(|ready| Some((ready.state_epoch, change(&mut ready.records)?)));
+        let changed =
+            self.with_state(|ready| Some((ready.state_epoch, change(&mut ready.records)?)));
         changed.ok().flatten()
     }
 
@@ -466,10 +473,10 @@ fn store(
         match stored {
             // Another broker leads, or the group's state was initialized again.
             Err(code @ (ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch)) => {
-                share.fail(told(code));
+                share.fail(member_code(code));
             }
             _ => {
-                let next = share.look(|ready| {
+                let next = share.with_state(|ready| {
                     ready.records.finish(&write, stored.is_ok());
                     ready.records.next_deadline()
                 });
@@ -477,19 +484,19 @@ fn store(
                 if stored.is_ok() {
                     share.count(|it| it.exhausted(write.exhausted_count()));
                     if write.has_dead_letters() {
-                        dead_letters::bury(&shares, &share, write.given_up);
+                        dead_letters::spawn_write(&shares, &share, write.given_up);
                     }
                 }
                 if let (Err(_), Ok(Some(next))) = (&stored, next) {
                     let soon = clock::steady_now() + RETRY_MS;
-                    shares.mind(&share, next.max(soon));
+                    shares.schedule_expiry(&share, next.max(soon));
                 }
             }
         }
         // The last member may have left meanwhile.
         let group_id = &share.key.group_id;
         shares.forget(group_id, slice::from_ref(&share));
-        stored.map(|_| ()).map_err(told)
+        stored.map(|_| ()).map_err(member_code)
     });
     async move { task.await.unwrap_or(Err(ErrorCode::UnknownServerError)) }
 }
@@ -500,7 +507,7 @@ async fn load(shares: Arc<Shares>, share: Arc<Share>) {
     let ready = match persister::call_with_retries(&shares, request).await {
         Ok(Response::State(state)) => begin(&shares, &share, state).await,
         Ok(_) => Err(ErrorCode::UnknownServerError),
-        Err(code) => Err(told(code)),
+        Err(code) => Err(member_code(code)),
     };
     match ready {
         Ok(ready) => {
@@ -512,7 +519,7 @@ async fn load(shares: Arc<Shares>, share: Arc<Share>) {
             *lock(&share.state) = Phase::Ready(ready);
             share.changed();
             if !left.is_empty() {
-                dead_letters::bury(&shares, &share, left);
+                dead_letters::spawn_write(&shares, &share, left);
             }
         }
         Err(code) => {
@@ -543,7 +550,7 @@ async fn begin(shares: &Arc<Shares>, share: &Arc<Share>, state: State) -> Result
         let write = persister::start(start, state.state_epoch, share.leader_epoch);
         let request = Request::Write(share.key.clone(), write);
         let stored = persister::call_with_retries(shares, request).await;
-        stored.map_err(told)?;
+        stored.map_err(member_code)?;
     }
     if log.end_offset() < start {
         warn!(
@@ -583,7 +590,7 @@ async fn offset_since(
 }
 
 /// Maps an error of the share coordinator to the code that a member receives.
-fn told(code: ErrorCode) -> ErrorCode {
+fn member_code(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
@@ -620,7 +627,7 @@ fn rules(config: &ShareGroupConfig) -> Rules {
     }
 }
 
-fn key(group_id: &Arc<str>, place: Place) -> Key {
+fn key(group_id: &Arc<str>, place: TopicIdPartition) -> Key {
     Key {
         group_id: Arc::clone(group_id),
         topic_id: place.topic_id,
@@ -639,7 +646,11 @@ mod tests {
             ErrorCode::RequestTimedOut,
             ErrorCode::NotCoordinator,
         ] {
-            assert_eq!(told(code), ErrorCode::CoordinatorNotAvailable, "{code:?}");
+            assert_eq!(
+                member_code(code),
+                ErrorCode::CoordinatorNotAvailable,
+                "{code:?}"
+            );
         }
     }
 }

@@ -223,7 +223,7 @@ pub(super) async fn queues(
                     rejected: read(&counts.rejected),
                     redelivered: read(&counts.redelivered),
                     exhausted: read(&counts.exhausted),
-                    dead_letters: read(&counts.buried),
+                    dead_letters: read(&counts.dead_lettered),
                     lost_letters: read(&counts.lost),
                 };
                 (group.to_string(), topic.to_string(), outcomes)

@@ -20,8 +20,8 @@ impl Broker {
             return true;
         }
         let (id, epoch) = (self.node_id(), self.epoch());
-        let telling = self.link().assign_directories(id, epoch, places);
-        match telling.await {
+        let reporting = self.link().assign_directories(id, epoch, places);
+        match reporting.await {
             Ok(Ok(())) => true,
             Ok(Err(refusal)) => {
                 error!(target: LOG, %refusal, "the controller refused to record the directories of replicas");
@@ -75,7 +75,7 @@ impl Broker {
             ?told,
             "the controller does not know the listeners of this broker yet"
         );
-        self.listeners.not_told();
+        self.listeners.mark_changed();
         false
     }
 

@@ -34,7 +34,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
         for (metric, count) in [
             (&list::SHARE_REDELIVERIES, &counts.redelivered),
             (&list::SHARE_EXHAUSTED, &counts.exhausted),
-            (&list::DEAD_LETTERS, &counts.buried),
+            (&list::DEAD_LETTERS, &counts.dead_lettered),
             (&list::DEAD_LETTERS_LOST, &counts.lost),
         ] {
             to.counter(metric, &labels, count.load(Relaxed) as f64);
@@ -53,7 +53,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
 }
 
 /// Records that are not finished, over all partitions of a topic.
-fn lags(broker: &Arc<Broker>, runtime: &Handle) -> BTreeMap<stats::Place, i64> {
+fn lags(broker: &Arc<Broker>, runtime: &Handle) -> BTreeMap<stats::GroupTopic, i64> {
     let mut lags = BTreeMap::new();
     for queued in lag::queues(
         broker.host(),

@@ -24,7 +24,7 @@ use crate::{
     host::Host,
     services::{
         coordinators::runtime::{Runtime, States},
-        share::{self, Shares, session::Place},
+        share::{self, Shares, session::TopicIdPartition},
     },
 };
 
@@ -64,7 +64,7 @@ pub(crate) fn queues(
     let image = host.image();
     let topic = |key: &Key| image.topic_by_id(key.topic_id).map(|it| &it.name);
     positions.retain(|(key, _)| topic(key).is_some_and(|topic| is_wanted(&key.group_id, topic)));
-    let place = |key: &Key| Place {
+    let place = |key: &Key| TopicIdPartition {
         topic_id: key.topic_id,
         index: key.partition,
     };
@@ -91,7 +91,7 @@ impl Ends {
         let topics: Vec<_> = names.into_iter().filter_map(|it| image.topic(it)).collect();
         let places = topics.iter().flat_map(|topic| {
             let topic_id = topic.id;
-            (topic.partitions.keys()).map(move |&index| Place { topic_id, index })
+            (topic.partitions.keys()).map(move |&index| TopicIdPartition { topic_id, index })
         });
         let extents = remote.extents(host, &places.collect::<Vec<_>>());
         let mut ends = extents.into_iter().map(|extent| Some(extent?.end));

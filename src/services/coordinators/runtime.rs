@@ -325,7 +325,7 @@ impl<M: Machine> Runtime<M> {
     }
 
     /// Runs the timers of all state machines. Never returns.
-    pub(crate) async fn keep_time(self: &Arc<Self>) {
+    pub(crate) async fn run_timers(self: &Arc<Self>) {
         loop {
             let wake_at = self.wake_at.load(Ordering::SeqCst);
             let wait = u64::try_from(wake_at.saturating_sub(clock::steady_now())).unwrap_or(0);

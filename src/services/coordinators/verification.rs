@@ -55,14 +55,14 @@ impl Client {
 /// Verifies that the transaction is ongoing and has these partitions. Returns the missing partitions with their error code. `Err` applies
 /// to all partitions.
 ///
-/// `look` takes a new [`storage::producers::VerificationGuard`] for each partition, and returns whether one has changed.
+/// `renew_guards` takes a new [`storage::producers::VerificationGuard`] for each partition, and returns whether one has changed.
 pub(crate) async fn verify(
     transactions: &Transactions,
     client: Client,
     transactional_id: &str,
     producer: Producer,
     partitions: &Partitions,
-    mut look: impl FnMut() -> bool,
+    mut renew_guards: impl FnMut() -> bool,
 ) -> Result<(Partitions, ErrorCode), ErrorCode> {
     let refusal = match client {
         Client::First => ErrorCode::InvalidTxnState,
@@ -72,7 +72,7 @@ pub(crate) async fn verify(
         let coordinator = transactions.runtime().leader_of(transactional_id);
         let response = match coordinator.filter(|it| !it.is_local()) {
             Some(coordinator) => {
-                look();
+                renew_guards();
                 let verify_only = !client.bumps();
                 remote::add_partitions(
                     &coordinator,
@@ -91,14 +91,14 @@ pub(crate) async fn verify(
                     producer,
                     partitions,
                     || {
-                        look();
+                        renew_guards();
                     },
                 )
                 .await
             }
         };
         // A changed guard means that a marker has arrived. It may have ended the previous transaction or this one, so verify again.
-        let is_old = response.is_ok() && look();
+        let is_old = response.is_ok() && renew_guards();
         if !is_old {
             break response;
         }
@@ -118,7 +118,7 @@ async fn call_local(
     transactional_id: &str,
     producer: Producer,
     partitions: &Partitions,
-    look: impl FnMut(),
+    renew_guards: impl FnMut(),
 ) -> Result<Response, ErrorCode> {
     let partitions = partitions.clone();
     let transactional_id: Arc<str> = Arc::from(transactional_id);
@@ -148,6 +148,6 @@ async fn call_local(
         }
     };
     transactions
-        .call_with_retries(&transactional_id, request, timeout, look)
+        .call_with_retries(&transactional_id, request, timeout, renew_guards)
         .await
 }

@@ -38,21 +38,21 @@ const DECOMPRESSED_MAX: usize = 16 << 20;
 
 /// Why records could not be written.
 enum Problem {
-    Passing(ErrorCode),
-    Lasting(String),
+    Retriable(ErrorCode),
+    Permanent(String),
 }
 
 impl From<ErrorCode> for Problem {
     fn from(code: ErrorCode) -> Self {
         match code.is_retriable() {
-            true => Self::Passing(code),
-            false => Self::Lasting(format!("it refuses them: {code:?}")),
+            true => Self::Retriable(code),
+            false => Self::Permanent(format!("it refuses them: {code:?}")),
         }
     }
 }
 
 /// Writes these records, which are stored as archiving, to the dead letter queue in the background.
-pub(super) fn bury(shares: &Arc<Shares>, share: &Arc<Share>, records: Vec<GivenUp>) {
+pub(super) fn spawn_write(shares: &Arc<Shares>, share: &Arc<Share>, records: Vec<GivenUp>) {
     let (shares, share) = (Arc::clone(shares), Arc::clone(share));
     Arc::clone(&shares.host).spawn(async move {
         for given_up in &records {
@@ -72,11 +72,11 @@ async fn write(shares: &Arc<Shares>, share: &Share, given_up: &GivenUp) {
     while next <= last && share.is_current() {
         match write_some(shares, share, given_up, next).await {
             Ok(end) => {
-                share.count(|it| it.buried(end - next));
+                share.count(|it| it.dead_lettered(end - next));
                 next = end;
                 backoff = BACKOFF;
             }
-            Err(Problem::Passing(code)) => {
+            Err(Problem::Retriable(code)) => {
                 debug!(
                     target: LOG,
                     partition = %share.partition.name(), ?code, "dead letters have to wait"
@@ -84,7 +84,7 @@ async fn write(shares: &Arc<Shares>, share: &Share, given_up: &GivenUp) {
                 tokio::time::sleep(backoff).await;
                 backoff = (2 * backoff).min(BACKOFF_MAX);
             }
-            Err(Problem::Lasting(why)) => {
+            Err(Problem::Permanent(why)) => {
                 share.count(|it| it.lost(last - next + 1));
                 let (partition, group_id) = (share.partition.name(), &*share.key.group_id);
                 warn!(
@@ -129,19 +129,19 @@ async fn target<'a>(
     share: &Share,
     config: &ShareGroupConfig,
 ) -> Result<(Leader<'a>, usize), Problem> {
-    let lasting = |why: &str| Err(Problem::Lasting(why.to_owned()));
+    let permanent = |why: &str| Err(Problem::Permanent(why.to_owned()));
     let Some(name) = &config.dead_letter_topic else {
-        return lasting("the group has none any more");
+        return permanent("the group has none any more");
     };
     let broker_config = shares.host.config();
     let rules = &broker_config.share;
     if !name.starts_with(&rules.dead_letter_prefix) {
-        return lasting("its name must begin with errors.deadletterqueue.topic.name.prefix");
+        return permanent("its name must begin with errors.deadletterqueue.topic.name.prefix");
     }
     let image = shares.host.image();
     let Some(topic) = image.topic(name) else {
         if !rules.dead_letter_auto_create {
-            return lasting(
+            return permanent(
                 "the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false",
             );
         }
@@ -152,13 +152,13 @@ async fn target<'a>(
         None => broker_config.topic(&std::collections::BTreeMap::new()),
     };
     if !topic_config.takes_dead_letters {
-        return lasting("errors.deadletterqueue.group.enable of the topic is false");
+        return permanent("errors.deadletterqueue.group.enable of the topic is false");
     }
     // The broker's own appends do not pass the checks of Produce.
     if topic_config.schema_validation.is_on()
         || !broker_config.topic_allows(name, TopicChange::WriteDeadLetters)
     {
-        return lasting("the topic has schema validation, or holds the broker's own state");
+        return permanent("the topic has schema validation, or holds the broker's own state");
     }
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let index = share.partition.name().index % count.max(1);
@@ -184,8 +184,8 @@ async fn create(shares: &Shares, name: &str) -> Problem {
         configs: configs.map(own).into(),
     };
     match shares.host.create_topic(topic).await {
-        Ok(()) => Problem::Passing(ErrorCode::UnknownTopicOrPartition),
-        Err(refusal) => Problem::Lasting(format!("the topic cannot be created: {refusal}")),
+        Ok(()) => Problem::Retriable(ErrorCode::UnknownTopicOrPartition),
+        Err(refusal) => Problem::Permanent(format!("the topic cannot be created: {refusal}")),
     }
 }
 

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use replication::partition::Partition;
 use tokio::{task::JoinSet, time::timeout};
 
-use super::session::Place;
+use super::session::TopicIdPartition;
 use crate::host::{
     Host,
     leader::{EARLIEST, LATEST},
@@ -26,7 +26,7 @@ use crate::host::{
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The offsets that consumers can read, by partition.
-pub(crate) type Extents = HashMap<Place, Range<i64>>;
+pub(crate) type Extents = HashMap<TopicIdPartition, Range<i64>>;
 
 /// How many of these records the group has not finished. `None` if the group has not begun.
 pub(crate) fn lag(position: Summary, extent: &Range<i64>) -> Option<i64> {
@@ -43,10 +43,14 @@ pub(crate) fn extent(partition: &Partition) -> Range<i64> {
 }
 
 /// The readable offsets on the leaders. A partition whose leader does not respond within `wait` is left out.
-pub(crate) async fn extents(host: &Arc<Host>, places: BTreeSet<Place>, wait: Duration) -> Extents {
+pub(crate) async fn extents(
+    host: &Arc<Host>,
+    places: BTreeSet<TopicIdPartition>,
+    wait: Duration,
+) -> Extents {
     let image = host.image();
     let mut extents = Extents::new();
-    let mut remote: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
+    let mut remote: BTreeMap<i32, Vec<TopicIdPartition>> = BTreeMap::new();
     for place in places {
         let Some(topic) = image.topic_by_id(place.topic_id) else {
             continue;
@@ -72,7 +76,7 @@ pub(crate) async fn extents(host: &Arc<Host>, places: BTreeSet<Place>, wait: Dur
     extents
 }
 
-async fn call(host: Arc<Host>, leader: i32, places: Vec<Place>) -> Option<Extents> {
+async fn call(host: Arc<Host>, leader: i32, places: Vec<TopicIdPartition>) -> Option<Extents> {
     let starts = list_offsets(&host, leader, &places, EARLIEST).await?;
     let ends = list_offsets(&host, leader, &places, LATEST).await?;
     let extent = |(place, start)| Some((place, start..*ends.get(&place)?));
@@ -82,9 +86,9 @@ async fn call(host: Arc<Host>, leader: i32, places: Vec<Place>) -> Option<Extent
 async fn list_offsets(
     host: &Host,
     leader: i32,
-    places: &[Place],
+    places: &[TopicIdPartition],
     timestamp: i64,
-) -> Option<HashMap<Place, i64>> {
+) -> Option<HashMap<TopicIdPartition, i64>> {
     let image = host.image();
     let by_topic = places.chunk_by(|a, b| a.topic_id == b.topic_id);
     let topics = by_topic.filter_map(|places| {
@@ -106,7 +110,7 @@ async fn list_offsets(
         let topic_id = image.topic(&topic.name)?.id;
         for found in topic.partitions.iter().filter(|it| it.error_code == 0) {
             let index = found.partition_index;
-            offsets.insert(Place { topic_id, index }, found.offset);
+            offsets.insert(TopicIdPartition { topic_id, index }, found.offset);
         }
     }
     Some(offsets)

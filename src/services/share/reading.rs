@@ -95,7 +95,7 @@ impl Share {
             aborted: &batches.aborted(&aborted),
         };
         let steady_now = clock::steady_now();
-        let acquired = self.look(|ready| {
+        let acquired = self.with_state(|ready| {
             let (records, wanted) = (&mut ready.records, limits.wanted);
             let acquired = records.acquire(member, &found, wanted, &rules, steady_now);
             (acquired, records.fetch_offset(&rules))
@@ -103,7 +103,7 @@ impl Share {
         let (acquired, next) = acquired.map_err(Error::Share)?;
         self.count(|it| it.delivered(&acquired));
         if let (Some(first), Some(last)) = (acquired.first(), acquired.last()) {
-            shares.mind(self, steady_now + rules.lock_duration_ms);
+            shares.schedule_expiry(self, steady_now + rules.lock_duration_ms);
             let needed = Range {
                 first: first.range.first,
                 last: last.range.last,
@@ -139,7 +139,7 @@ impl Share {
             // beyond the end of the log, and it waits.
             Err(partition::Error::Storage(StorageError::OffsetOutOfRange { .. })) => {
                 let start = self.partition.log().start_offset();
-                if self.look(|ready| ready.records.log_starts(start)) == Ok(true) {
+                if self.with_state(|ready| ready.records.log_starts(start)) == Ok(true) {
                     self.changed();
                 }
                 return Ok(None);

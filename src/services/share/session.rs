@@ -18,7 +18,7 @@ const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct TopicIdPartition {
     pub(crate) topic_id: Uuid,
     pub(crate) index: i32,
 }
@@ -44,11 +44,11 @@ struct Session {
     /// The client address of the connection that opened the session.
     from: SocketAddr,
     next_epoch: i32,
-    partitions: BTreeSet<Place>,
+    partitions: BTreeSet<TopicIdPartition>,
     /// The partitions that had an error in the last response. A later response must show that the error has cleared.
-    failed: BTreeSet<Place>,
+    failed: BTreeSet<TopicIdPartition>,
     /// The first partition that had records in the last response.
-    served_first: Option<Place>,
+    served_first: Option<TopicIdPartition>,
 }
 
 #[derive(Debug)]
@@ -66,9 +66,9 @@ pub(crate) struct Sessions {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
     /// The partitions in the order in which to serve them. The order rotates, so that none starves.
-    pub(crate) partitions: Vec<Place>,
+    pub(crate) partitions: Vec<TopicIdPartition>,
     /// The partitions that the session did not have before.
-    pub(crate) added: Vec<Place>,
+    pub(crate) added: Vec<TopicIdPartition>,
     /// The request closes the session.
     pub(crate) is_last: bool,
 }
@@ -108,11 +108,11 @@ impl Sessions {
         member: &Member,
         from: SocketAddr,
         epoch: i32,
-        added: impl Iterator<Item = Place>,
-        forgotten: impl Iterator<Item = Place>,
+        added: impl Iterator<Item = TopicIdPartition>,
+        forgotten: impl Iterator<Item = TopicIdPartition>,
         acknowledges: bool,
     ) -> Result<Plan, Refusal> {
-        let mut added: BTreeSet<Place> = added.collect();
+        let mut added: BTreeSet<TopicIdPartition> = added.collect();
         if epoch == INITIAL_EPOCH {
             if acknowledges {
                 return Err(Refusal::AcknowledgesFirst);
@@ -173,7 +173,7 @@ impl Sessions {
     }
 
     /// Records the first partition that has records in a response. The next fetch reads it last.
-    pub(crate) fn served_first(&mut self, member: &Member, place: Place) {
+    pub(crate) fn served_first(&mut self, member: &Member, place: TopicIdPartition) {
         if let Some(session) = self.get_mut(member) {
             session.served_first = Some(place);
         }
@@ -181,7 +181,12 @@ impl Sessions {
 
     /// Records whether a partition has an error in the response. Returns whether the response must include the partition even without
     /// records.
-    pub(crate) fn note(&mut self, member: &Member, place: Place, is_error: bool) -> bool {
+    pub(crate) fn note(
+        &mut self,
+        member: &Member,
+        place: TopicIdPartition,
+        is_error: bool,
+    ) -> bool {
         let Some(session) = self.get_mut(member) else {
             return is_error;
         };
@@ -213,7 +218,7 @@ impl Sessions {
     }
 
     /// Whether the last response had an error for this partition.
-    pub(crate) fn has_failed(&self, member: &Member, place: Place) -> bool {
+    pub(crate) fn has_failed(&self, member: &Member, place: TopicIdPartition) -> bool {
         let session = self.get(member);
         session.is_some_and(|session| session.failed.contains(&place))
     }
@@ -230,8 +235,8 @@ impl Session {
         Ok(())
     }
 
-    fn plan(&self, epoch: i32, added: &BTreeSet<Place>) -> Plan {
-        let mut partitions: Vec<Place> = self.partitions.iter().copied().collect();
+    fn plan(&self, epoch: i32, added: &BTreeSet<TopicIdPartition>) -> Plan {
+        let mut partitions: Vec<TopicIdPartition> = self.partitions.iter().copied().collect();
         let first = partitions.partition_point(|it| Some(*it) <= self.served_first);
         partitions.rotate_left(first);
         Plan {
@@ -347,9 +352,11 @@ mod tests {
         }
     }
 
-    fn places(indexes: &[i32]) -> impl Iterator<Item = Place> {
+    fn places(indexes: &[i32]) -> impl Iterator<Item = TopicIdPartition> {
         let topic_id = Uuid::from_u128(1);
-        indexes.iter().map(move |&index| Place { topic_id, index })
+        indexes
+            .iter()
+            .map(move |&index| TopicIdPartition { topic_id, index })
     }
 
     fn indexes(plan: Result<Plan, Refusal>) -> Vec<i32> {

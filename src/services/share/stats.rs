@@ -31,7 +31,7 @@ pub(crate) struct Counts {
     /// Records that were released after their last allowed delivery.
     pub(crate) exhausted: AtomicU64,
     /// Records that were written to the dead letter queue.
-    pub(crate) buried: AtomicU64,
+    pub(crate) dead_lettered: AtomicU64,
     /// Records that were archived although they could not be written to the dead letter queue.
     pub(crate) lost: AtomicU64,
 }
@@ -60,8 +60,8 @@ impl Counts {
         add(&self.exhausted, count);
     }
 
-    pub(super) fn buried(&self, count: i64) {
-        add(&self.buried, count);
+    pub(super) fn dead_lettered(&self, count: i64) {
+        add(&self.dead_lettered, count);
     }
 
     pub(super) fn lost(&self, count: i64) {
@@ -74,11 +74,11 @@ fn add(count: &AtomicU64, more: i64) {
 }
 
 /// A group, and the name of a topic that it reads.
-pub(crate) type Place = (Arc<str>, Arc<str>);
+pub(crate) type GroupTopic = (Arc<str>, Arc<str>);
 
 #[derive(Debug, Default)]
 pub(super) struct Stats {
-    entries: HashMap<Place, Entry>,
+    entries: HashMap<GroupTopic, Entry>,
     /// How many entries may be added before the next search for expired ones.
     new_entries_left: usize,
 }
@@ -93,8 +93,8 @@ struct Entry {
 impl Stats {
     /// The counters that a group's partitions of this topic share.
     pub(super) fn of(&mut self, group_id: &Arc<str>, topic: &Arc<str>, now: i64) -> Arc<Counts> {
-        let place = (Arc::clone(group_id), Arc::clone(topic));
-        if !self.entries.contains_key(&place) {
+        let key = (Arc::clone(group_id), Arc::clone(topic));
+        if !self.entries.contains_key(&key) {
             match self.new_entries_left.checked_sub(1) {
                 Some(left) => self.new_entries_left = left,
                 None => {
@@ -103,12 +103,12 @@ impl Stats {
                 }
             }
         }
-        Arc::clone(&self.entries.entry(place).or_default().counts)
+        Arc::clone(&self.entries.entry(key).or_default().counts)
     }
 
-    pub(super) fn all(&mut self, now: i64) -> impl Iterator<Item = (&Place, &Arc<Counts>)> {
+    pub(super) fn all(&mut self, now: i64) -> impl Iterator<Item = (&GroupTopic, &Arc<Counts>)> {
         self.drop_expired(now);
-        self.entries.iter().map(|(place, it)| (place, &it.counts))
+        self.entries.iter().map(|(key, it)| (key, &it.counts))
     }
 
     fn drop_expired(&mut self, now: i64) {

@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 
 use crate::{
     host::Host,
-    services::share::{lag, session::Place},
+    services::share::{lag, session::TopicIdPartition},
 };
 
 /// The timeout for leaders if this broker is in the ISR of each partition. It is short, because a frozen broker delays every scrape until
@@ -47,7 +47,11 @@ impl Remote {
     /// Requests the offsets from the leaders: a follower learns the high watermark only with its next fetch, and a consumer may have
     /// committed it by then. If a leader does not respond, a replica of the ISR on this broker stands in. Without one the partition has
     /// `None`. The result is in the order of `places`.
-    pub(super) fn extents(&self, host: &Arc<Host>, places: &[Place]) -> Vec<Option<Range<i64>>> {
+    pub(super) fn extents(
+        &self,
+        host: &Arc<Host>,
+        places: &[TopicIdPartition],
+    ) -> Vec<Option<Range<i64>>> {
         let (mut extents, mut remote) = (Vec::with_capacity(places.len()), Vec::new());
         for of_topic in places.chunk_by(|a, b| a.topic_id == b.topic_id) {
             let topic = host.partitions().topic_by_id(of_topic[0].topic_id);
