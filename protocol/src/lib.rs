@@ -13,6 +13,7 @@ pub mod fetch;
 pub mod frame;
 pub mod json;
 pub mod kraft;
+#[doc(hidden)]
 pub mod message;
 pub mod messages;
 pub mod partitioner;

@@ -56,7 +56,6 @@ pub enum VerificationGuard {
     Verified { marker_count: u32 },
 }
 
-#[doc(hidden)]
 pub use self::VerificationGuard as Standing;
 
 /// The metadata of an appended batch, by which its retry is recognised.

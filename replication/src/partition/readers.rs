@@ -46,7 +46,6 @@ impl Changes {
     }
 }
 
-#[doc(hidden)]
 pub use self::Changes as News;
 
 /// A reader's subscription to one partition. [`Interest::listen`] arms it, and dropping it cancels it.

@@ -46,7 +46,6 @@ pub struct FollowerChanges {
     pub has_deleted: bool,
 }
 
-#[doc(hidden)]
 pub use self::FollowerChanges as News;
 
 /// The fetching broker is not a replica of the partition.
