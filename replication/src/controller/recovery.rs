@@ -457,13 +457,14 @@ mod tests {
     /// A leader of epoch 2 may have had the log of broker 2, and committed it. A log with a record of epoch 2 rules that out.
     #[test]
     fn logs_that_diverge_before_the_last_leaders_epoch_wait_for_the_operator() {
-        for (last_epoch, leader) in [(1, -1), (2, 3)] {
+        let waits = "leader orders-0 => -1\n elect unclean orders-0";
+        for (last_epoch, operator) in [(1, waits), (2, "leader orders-0 => 3")] {
             check(&format!(
                 "{CLUSTER}
                  set topic:orders min.insync.replicas=1
                  fence 1
                  unfence 1
-                 isr 2 orders-0 1,2,3
+                 isr 2 orders-0 1,2,3 => leader 2 epoch 1 isr [1, 2, 3]
                  fence 2
                  fence 3
                  unfence 2
@@ -474,8 +475,7 @@ mod tests {
                  report 1 orders-0 0
                  report 2 orders-0 42 0:0
                  report 3 orders-0 38 0:0 {last_epoch}:37
-                 leader orders-0 => {leader}
-                 elect unclean orders-0
+                 {operator}
                  leader orders-0 => 3"
             ));
         }
