@@ -3,11 +3,13 @@
 //! A segment is three objects: its records, its indexes, and a manifest that is written last. Objects never change, because
 //! each attempt to copy a segment has its own id. Every request has a timeout, and every future may be dropped anywhere.
 
+mod batches;
 mod blocks;
 mod cache;
 mod credentials;
 mod cursors;
 mod indexes;
+mod inventory;
 mod manifest;
 mod names;
 mod read;
@@ -18,17 +20,19 @@ mod upload;
 use std::{fmt, ops::Range, sync::Arc};
 
 use bytes::Bytes;
+use futures_util::{Stream, StreamExt};
 use storage::{aborted::Aborted, disk::File, log::TimestampOffset};
 use uuid::Uuid;
 
 pub use self::settings::{Invalid, Settings};
 use self::{
+    batches::Checker,
     cache::Cache,
     cursors::Cursors,
     manifest::IndexFile,
     names::{Layout, Name},
     store::Store,
-    upload::Pace,
+    upload::{Pace, Source},
 };
 use crate::segment::{PartitionId, Segment};
 
@@ -61,6 +65,18 @@ pub enum Error {
 #[derive(Debug)]
 pub struct Upload {
     pub log: Arc<dyn File>,
+    pub offset_index: Bytes,
+    pub time_index: Bytes,
+    pub txn_index: Option<Bytes>,
+    /// At the next segment's base offset.
+    pub producer_snapshot: Bytes,
+    pub leader_epochs: Bytes,
+}
+
+/// The files of a segment other than its log.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct IndexFiles {
     pub offset_index: Bytes,
     pub time_index: Bytes,
     pub txn_index: Option<Bytes>,
@@ -115,7 +131,43 @@ impl Bucket {
     /// # Errors
     /// [`Error::Unavailable`], also if the local file is short or unreadable. [`Self::delete`] removes what is left.
     pub async fn upload(&self, segment: &Segment, files: Upload) -> Result<(), Error> {
-        upload::upload(&self.0, segment, files).await
+        let (log, files) = files.split();
+        upload::upload(&self.0, segment, files, Source::File(log), None).await
+    }
+
+    /// As [`Self::upload`], but checks each batch: its framing, its CRC, its offsets and its leader epoch.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`] if the local file is damaged or short. The text names the offset, and no manifest is written.
+    #[doc(hidden)]
+    pub async fn upload_checked(&self, segment: &Segment, files: Upload) -> Result<(), Error> {
+        let ((log, files), checker) = (files.split(), Some(Checker::new(segment)));
+        upload::upload(&self.0, segment, files, Source::File(log), checker).await
+    }
+
+    /// As [`Self::upload_checked`], from pieces of any size.
+    ///
+    /// # Errors
+    /// Also the stream's error as it is, and [`Error::Damaged`] if the pieces do not add up to `segment.size_bytes`.
+    #[doc(hidden)]
+    pub async fn upload_stream(
+        &self,
+        segment: &Segment,
+        files: IndexFiles,
+        log: impl Stream<Item = Result<Bytes, Error>> + Send,
+    ) -> Result<(), Error> {
+        let source = Source::Stream {
+            pieces: log.fuse().boxed(),
+            rest: Bytes::new(),
+        };
+        upload::upload(&self.0, segment, files, source, Some(Checker::new(segment))).await
+    }
+
+    /// Is not cached. The result is `false` only if the store says for certain that the manifest is missing.
+    #[doc(hidden)]
+    pub async fn has_manifest(&self, segment: &Segment) -> Result<bool, Error> {
+        let names = self.0.layout.names(segment)?;
+        Ok(self.0.store.size(&names.manifest).await?.is_some())
     }
 
     /// Deletes the segment's objects. A missing object is no error, but a missing bucket is.
@@ -213,6 +265,19 @@ impl Bucket {
     /// The memory of cached records, manifests and indexes, and the room reserved for those that are being downloaded.
     pub fn cached_bytes(&self) -> u64 {
         self.0.cache.used_bytes()
+    }
+}
+
+impl Upload {
+    fn split(self) -> (Arc<dyn File>, IndexFiles) {
+        let files = IndexFiles {
+            offset_index: self.offset_index,
+            time_index: self.time_index,
+            txn_index: self.txn_index,
+            producer_snapshot: self.producer_snapshot,
+            leader_epochs: self.leader_epochs,
+        };
+        (self.log, files)
     }
 }
 

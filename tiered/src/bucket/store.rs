@@ -4,7 +4,7 @@
 mod cloud;
 mod directory;
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{fmt, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{TryStreamExt, future::BoxFuture, stream::BoxStream};
@@ -63,6 +63,8 @@ trait Backend: Send + Sync {
     fn delete<'a>(&'a self, key: &'a str) -> Request<'a, ()>;
     /// The names in a directory, without the directory's.
     fn list(&self, directory: &str) -> BoxStream<'static, Result<String, Failure>>;
+    /// The keys that begin with `prefix`, with their objects' sizes.
+    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), Failure>>;
 }
 
 trait Parts: Send {
@@ -120,6 +122,17 @@ impl Store {
                 "the bucket cannot be used: {why}"
             ))),
         }
+    }
+
+    /// The size of an object. `None` if it is missing.
+    pub(super) async fn size(&self, name: &Name) -> Result<Option<u64>, Error> {
+        let request = async {
+            match self.backend.get(name.key(), None).await {
+                Err(Failure::Missing) => Ok(None),
+                download => Ok(Some(download?.object_size)),
+            }
+        };
+        self.deadline.other("read", name, request).await
     }
 
     /// An object of at most `size_max` bytes.
@@ -230,6 +243,24 @@ impl Store {
         {}
         Ok(())
     }
+
+    /// Visits the key and the size of every object whose key begins with `prefix`, in no order, while `visit` returns true.
+    #[allow(dead_code)]
+    pub(super) async fn list_all(
+        &self,
+        prefix: &str,
+        mut visit: impl FnMut(&str, u64) -> bool,
+    ) -> Result<(), Error> {
+        let mut objects = self.backend.list_all(prefix);
+        // The prefix may be masked.
+        while let Some((key, size)) = self
+            .deadline
+            .other("list", "the bucket", objects.try_next())
+            .await?
+            && visit(&key, size)
+        {}
+        Ok(())
+    }
 }
 
 impl Multipart {
@@ -274,7 +305,7 @@ impl Deadline {
     async fn other<T>(
         self,
         verb: &str,
-        name: &Name,
+        name: impl fmt::Display,
         request: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Error> {
         self.limit(request).await.map_err(|failure| {

@@ -14,8 +14,12 @@ use futures_util::{
 };
 use object_store::{
     Attribute, Attributes, BackoffConfig, ClientOptions, GetOptions, MultipartUpload, ObjectStore,
-    ObjectStoreExt, PutPayload, RetryConfig, aws::AmazonS3Builder, azure::MicrosoftAzureBuilder,
-    gcp::GoogleCloudStorageBuilder, path::Path,
+    ObjectStoreExt, PutPayload, RetryConfig,
+    aws::AmazonS3Builder,
+    azure::MicrosoftAzureBuilder,
+    gcp::GoogleCloudStorageBuilder,
+    list::{PaginatedListOptions, PaginatedListStore},
+    path::Path,
 };
 
 use super::{Backend, Download, Failure, Parts, Request};
@@ -35,10 +39,14 @@ const WORD_MAX: usize = 60;
 const STATUS: &str = "Server returned non-2xx status code: ";
 
 pub(super) struct Cloud {
-    store: Box<dyn ObjectStore>,
+    store: Box<dyn Client>,
     attributes: Attributes,
     explainer: Arc<Explainer>,
 }
+
+trait Client: ObjectStore + PaginatedListStore {}
+
+impl<T: ObjectStore + PaginatedListStore> Client for T {}
 
 struct CloudParts {
     upload: Box<dyn MultipartUpload>,
@@ -86,7 +94,7 @@ impl Cloud {
     }
 }
 
-fn build(settings: &Settings, access: &Access) -> object_store::Result<Box<dyn ObjectStore>> {
+fn build(settings: &Settings, access: &Access) -> object_store::Result<Box<dyn Client>> {
     let has = |option| access.options.contains_key(option);
     let mut urls = ["endpoint", "base_url"].into_iter();
     let is_plain = urls.any(|it| has(it) && access.options[it].starts_with("http://"));
@@ -171,6 +179,27 @@ impl Backend for Cloud {
             name.unwrap_or_default().to_owned()
         });
         names.map_err(self.explainer.explain()).boxed()
+    }
+
+    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), Failure>> {
+        let first = Some(PaginatedListOptions::default());
+        let pages = stream::try_unfold(first, move |options| async move {
+            let Some(options) = options else {
+                return Ok(None);
+            };
+            let prefix = Some(prefix).filter(|it| !it.is_empty());
+            let page = self.store.list_paginated(prefix, options).await;
+            let page = page.map_err(self.explainer.explain())?;
+            let token = page.page_token.filter(|it| !it.is_empty());
+            let next = token.map(|token| PaginatedListOptions {
+                page_token: Some(token),
+                ..Default::default()
+            });
+            let objects = page.result.objects.into_iter();
+            let objects = objects.map(|it| Ok((it.location.into(), it.size)));
+            Ok(Some((stream::iter(objects), next)))
+        });
+        pages.try_flatten().boxed()
     }
 }
 

@@ -42,6 +42,13 @@ struct OpenFile {
     size: u64,
 }
 
+/// A recursive listing. Directories are named by the beginning of their keys, which is empty or ends with `/`.
+struct Walk {
+    prefix: String,
+    unread: Vec<String>,
+    open: Option<(String, fs::ReadDir)>,
+}
+
 impl Directory {
     pub(super) fn new(root: &str) -> Directory {
         Directory {
@@ -146,6 +153,22 @@ impl Backend for Directory {
         });
         pages.try_flatten().boxed()
     }
+
+    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), Failure>> {
+        let first = prefix.rfind('/').map_or("", |end| &prefix[..=end]);
+        let walk = Walk {
+            prefix: prefix.to_owned(),
+            unread: vec![first.to_owned()],
+            open: None,
+        };
+        let pages = stream::try_unfold(walk, |mut walk| {
+            self.run(move |root| {
+                let page = walk.next_page(root)?;
+                Ok(page.map(|page| (stream::iter(page).map(Ok), walk)))
+            })
+        });
+        pages.try_flatten().boxed()
+    }
 }
 
 impl Parts for OpenFile {
@@ -167,6 +190,42 @@ impl Parts for OpenFile {
     fn abort(&mut self) -> Request<'_, ()> {
         let path = self.path.clone();
         self.directory.run(move |root| remove(root, &path))
+    }
+}
+
+impl Walk {
+    /// `None` at the end. A file or a directory that is deleted meanwhile is left out.
+    fn next_page(&mut self, root: &Path) -> io::Result<Option<Vec<(String, u64)>>> {
+        let is_deleted = |err: &io::Error| err.kind() == ErrorKind::NotFound && root.is_dir();
+        let mut page = Vec::new();
+        for _ in 0..PAGE {
+            let Some((directory, entries)) = &mut self.open else {
+                let Some(directory) = self.unread.pop() else {
+                    return Ok((!page.is_empty()).then_some(page));
+                };
+                match fs::read_dir(root.join(&directory)) {
+                    Err(err) if is_deleted(&err) => {}
+                    // A mount point has such a directory, and only root may read it.
+                    Err(_) if directory == "lost+found/" => {}
+                    entries => self.open = Some((directory, entries?)),
+                }
+                continue;
+            };
+            let Some(entry) = entries.next().transpose()? else {
+                self.open = None;
+                continue;
+            };
+            let key = format!("{directory}{}", entry.file_name().to_string_lossy());
+            if !key.starts_with(&self.prefix) {
+                continue;
+            }
+            match fs::metadata(entry.path()) {
+                Err(err) if is_deleted(&err) => {}
+                Ok(found) if found.is_dir() => self.unread.push(key + "/"),
+                found => page.push((key, found?.len())),
+            }
+        }
+        Ok(Some(page))
     }
 }
 

@@ -1,0 +1,141 @@
+//! The check of a segment's batches, from pieces of any size (pure).
+//!
+//! The rules are those of reads, so a log that passes can be read to its end. Only one header is kept in memory.
+
+use std::fmt;
+
+use protocol::batch::{HEADER_SIZE, Header};
+
+use super::{Error, in_memory};
+use crate::segment::Segment;
+
+/// Where the bytes under a batch's CRC begin.
+const CRC_START: usize = 21;
+
+pub(super) struct Checker {
+    segment: Segment,
+    /// Where the current batch begins.
+    position: u64,
+    /// The offset after the batch before it.
+    next_offset: i64,
+    previous_epoch: Option<i32>,
+    /// The damage of the batch before it, unless the current batch has the same leader epoch.
+    suspicion: Option<Error>,
+    /// The bytes of a header that is not whole yet.
+    head: Vec<u8>,
+    body: Option<Body>,
+}
+
+/// A batch whose header has passed.
+struct Body {
+    header: Header,
+    missing_bytes: usize,
+    crc: u32,
+}
+
+impl Checker {
+    pub(super) fn new(segment: &Segment) -> Checker {
+        Checker {
+            segment: segment.clone(),
+            position: 0,
+            next_offset: segment.start_offset,
+            previous_epoch: None,
+            suspicion: None,
+            head: Vec::with_capacity(HEADER_SIZE),
+            body: None,
+        }
+    }
+
+    /// Takes the log's next bytes. The call that brings its last byte also checks that the log ends with a batch.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`], with the offset at which the valid batches end.
+    pub(super) fn check(&mut self, mut bytes: &[u8]) -> Result<(), Error> {
+        while !bytes.is_empty() {
+            let mut body = match self.body.take() {
+                Some(body) => body,
+                None if self.segment.size_bytes - self.position < HEADER_SIZE as u64 => {
+                    return Err(self.damaged("it is shorter than a header"));
+                }
+                None => {
+                    let head = take(&mut bytes, HEADER_SIZE - self.head.len());
+                    self.head.extend_from_slice(head);
+                    if self.head.len() < HEADER_SIZE {
+                        break;
+                    }
+                    self.begin()?
+                }
+            };
+            let piece = take(&mut bytes, body.missing_bytes);
+            body.crc = crc32c::crc32c_append(body.crc, piece);
+            body.missing_bytes -= piece.len();
+            match body.missing_bytes {
+                0 => self.end(&body)?,
+                _ => self.body = Some(body),
+            }
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self) -> Result<Body, Error> {
+        let header = Header::parse(&self.head).map_err(|err| self.damaged(err))?;
+        if header.size > in_memory(self.segment.size_bytes - self.position) {
+            return Err(self.damaged("it is longer than the rest of the segment"));
+        }
+        let (first, last) = (header.base_offset, header.last_offset());
+        let (lowest, highest) = (self.next_offset, self.segment.end_offset);
+        if first < lowest || last > highest {
+            let why = format!("its offsets {first} to {last} are outside {lowest} to {highest}");
+            return Err(self.damaged(why));
+        }
+        let crc = crc32c::crc32c(&self.head[CRC_START..]);
+        self.head.clear();
+        Ok(Body {
+            header,
+            missing_bytes: header.size - HEADER_SIZE,
+            crc,
+        })
+    }
+
+    fn end(&mut self, Body { header, crc, .. }: &Body) -> Result<(), Error> {
+        let epoch = header.leader_epoch;
+        let is_as_previous = self.previous_epoch == Some(epoch);
+        if let Some(damage) = self.suspicion.take().filter(|_| !is_as_previous) {
+            return Err(damage);
+        }
+        if *crc != header.crc {
+            return Err(self.damaged("its CRC is wrong"));
+        }
+        // A log may be older than its file of epochs, so a neighbour's epoch is valid too.
+        if !is_as_previous
+            && let Some(expected) = self.segment.epoch_at(header.base_offset)
+            && ![expected, -1].contains(&epoch)
+        {
+            let why = format!("its leader epoch is {epoch} instead of {expected}");
+            self.suspicion = Some(self.damaged(why));
+        }
+        self.position += header.size as u64;
+        self.next_offset = header.next_offset();
+        self.previous_epoch = Some(epoch);
+        let is_last = self.position == self.segment.size_bytes;
+        self.suspicion.take_if(|_| is_last).map_or(Ok(()), Err)
+    }
+
+    pub(super) fn damaged(&self, why: impl fmt::Display) -> Error {
+        Error::Damaged(format!(
+            "the segment {} of {}-{} is damaged at offset {}: the batch at byte {} is invalid: {why}",
+            self.segment.start_offset,
+            self.segment.topic,
+            self.segment.partition.index,
+            self.next_offset,
+            self.position
+        ))
+    }
+}
+
+/// Splits off at most `size` bytes.
+fn take<'a>(bytes: &mut &'a [u8], size: usize) -> &'a [u8] {
+    let (taken, rest) = bytes.split_at(size.min(bytes.len()));
+    *bytes = rest;
+    taken
+}

@@ -1,0 +1,1 @@
+//! The segments that a bucket holds, by a listing of its objects.
