@@ -22,14 +22,14 @@ use std::{
 };
 
 use config::{Config, Ignored, Refused};
-use coordinator::group::{GroupCoordinator, stats::Stats};
+use coordinator::group::GroupCoordinator;
 use network::{clock, oauth::jwks};
 use replication::{
     cluster::{ClusterImage, ResourceKind},
     controller::Controller,
     replica::throttle::Throttle,
 };
-use tokio::{sync::Semaphore, task::JoinHandle};
+use tokio::task::JoinHandle;
 use tracing::{error, warn};
 
 pub(crate) use self::parts::Parts;
@@ -53,11 +53,7 @@ use crate::{
     request::{Context, quotas::Quotas},
     services::{
         Services,
-        activity::{events::Events, history::History},
-        coordinators::{
-            regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions,
-        },
-        registry::Registry,
+        coordinators::{runtime::Runtime, transactions::Transactions},
         share::Shares,
         tiering::Tiering,
     },
@@ -68,22 +64,23 @@ pub(crate) const STOPPING: &str = "the node is shutting down";
 
 /// What handlers work with. It has the methods of its [`Host`] too.
 pub struct Broker {
-    host: Arc<Host>,
-    services: Arc<Services>,
+    pub(crate) host: Arc<Host>,
+    pub(crate) services: Arc<Services>,
     membership: Membership,
     /// The dynamic part of the configuration.
     overrides: Mutex<Overrides>,
-    certificates: Certificates,
+    pub(crate) certificates: Certificates,
     /// The keys of the issuers of OAuth tokens.
     keys: jwks::Readers,
-    listeners: Listeners,
-    connections: Arc<Connections>,
-    quotas: Arc<Quotas>,
+    pub(crate) listeners: Listeners,
+    pub(crate) connections: Arc<Connections>,
+    pub(crate) quotas: Arc<Quotas>,
     fetch_sessions: Mutex<FetchSessions>,
-    isr_updates: IsrUpdates,
+    /// The pending ISR proposals of the partitions that this broker leads.
+    pub(crate) isr_updates: IsrUpdates,
     /// The bytes that this broker has sent of throttled partitions.
     leader_throttle: Mutex<Throttle>,
-    cleaner: Cleaner,
+    pub(crate) cleaner: Cleaner,
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
     clients_faults: LogThrottle,
     refusals: Mutex<Refusals>,
@@ -98,14 +95,6 @@ impl Deref for Broker {
 }
 
 impl Broker {
-    pub(crate) fn host(&self) -> &Arc<Host> {
-        &self.host
-    }
-
-    pub(crate) fn services(&self) -> &Arc<Services> {
-        &self.services
-    }
-
     /// What decides about the cluster, if that is in this process. Else clients' requests are passed on before a handler
     /// sees them.
     pub(crate) fn controller(&self) -> Result<&Controller, replication::error::Error> {
@@ -129,16 +118,6 @@ impl Broker {
         &self.services.groups
     }
 
-    /// The group coordinator's statistics.
-    pub(crate) fn group_stats(&self) -> &Stats {
-        &self.services.group_stats
-    }
-
-    /// The resolver of members' regular expressions.
-    pub(crate) fn regex_resolver(&self) -> &RegexResolver {
-        &self.services.regex_resolver
-    }
-
     /// Transactional ids and what becomes of their transactions.
     pub(crate) fn transactions(&self) -> &Transactions {
         &self.services.transactions
@@ -154,58 +133,16 @@ impl Broker {
         self.services.tiering.as_ref()
     }
 
-    pub(crate) fn registry(&self) -> &Registry {
-        &self.services.registry
-    }
-
-    pub(crate) fn scans(&self) -> &Arc<Semaphore> {
-        &self.services.scans
-    }
-
-    /// The pending ISR proposals of the partitions that this broker leads.
-    pub(crate) fn isr_updates(&self) -> &IsrUpdates {
-        &self.isr_updates
-    }
-
     pub(crate) fn lock_leader_throttle(&self) -> MutexGuard<'_, Throttle> {
         lock(&self.leader_throttle)
-    }
-
-    /// What clients may use of this broker.
-    pub(crate) fn quotas(&self) -> &Arc<Quotas> {
-        &self.quotas
     }
 
     pub(crate) fn lock_fetch_sessions(&self) -> MutexGuard<'_, FetchSessions> {
         lock(&self.fetch_sessions)
     }
 
-    pub(crate) fn certificates(&self) -> &Certificates {
-        &self.certificates
-    }
-
-    pub(crate) fn listeners(&self) -> &Listeners {
-        &self.listeners
-    }
-
-    pub(crate) fn connections(&self) -> &Arc<Connections> {
-        &self.connections
-    }
-
-    pub(crate) fn events(&self) -> &Arc<Events> {
-        &self.services.events
-    }
-
     pub fn metrics(&self) -> &Metrics {
         self.host.metrics()
-    }
-
-    pub(crate) fn history(&self) -> &History {
-        &self.services.history
-    }
-
-    pub(crate) fn cleaner(&self) -> &Cleaner {
-        &self.cleaner
     }
 
     /// Follows the cluster image: dynamic configuration first, which the logs are opened with, then partitions, then
@@ -253,8 +190,8 @@ impl Broker {
         if let Some(before) = &before {
             self.membership
                 .note_departures(before, image, Instant::now());
-            self.events().record_changes(self, before, image);
-            self.history().note_fencings(before, image);
+            self.services.events.record_changes(self, before, image);
+            self.services.history.note_fencings(before, image);
         }
         self.partitions().apply(image, clock::now());
         if before.is_some_and(|it| it.brokers != image.brokers) {

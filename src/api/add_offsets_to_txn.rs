@@ -47,7 +47,7 @@ async fn add(
     }
     let Some(index) = broker.groups().partition_of(&req.group_id) else {
         broker
-            .host()
+            .host
             .create_missing(vec![topic_name::OFFSETS.to_owned()]);
         return Err(ErrorCode::CoordinatorNotAvailable);
     };

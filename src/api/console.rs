@@ -44,7 +44,7 @@ pub(crate) async fn handle(
             }
         };
     }
-    broker.history().queried.notify_one();
+    broker.services.history.queried.notify_one();
     table! {
         reports::history::History => history::handle,
         reports::records::Bounds => records::bounds,

@@ -59,7 +59,7 @@ pub(crate) async fn handle(
         false => ConsumerHeartbeat::new(sent),
         true => {
             let compile = move || ConsumerHeartbeat::new(sent);
-            match broker.regex_resolver().run(compile).await {
+            match broker.services.regex_resolver.run(compile).await {
                 Some(ask) => ask,
                 None => return refused(ErrorCode::UnknownServerError),
             }

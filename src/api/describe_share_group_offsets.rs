@@ -126,7 +126,7 @@ async fn describe(
         }
         let place = |index| TopicIdPartition { topic_id, index };
         let extents = extents(
-            broker.host(),
+            &broker.host,
             indexes.iter().copied().map(place).collect(),
             REQUEST_TIMEOUT,
         )

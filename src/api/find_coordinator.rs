@@ -45,7 +45,7 @@ pub(crate) async fn handle(
         && is_any_allowed
         && broker.image().topic(topic).is_none()
     {
-        broker.host().create_missing(vec![topic.to_owned()]);
+        broker.host.create_missing(vec![topic.to_owned()]);
     }
     broker.elections().await;
     if ctx.version < MANY {

@@ -88,7 +88,7 @@ pub(crate) async fn handle(
             .collect(),
     };
     if !missing.is_empty() {
-        broker.host().create_missing(missing);
+        broker.host.create_missing(missing);
     }
     if req.include_topic_authorized_operations {
         for topic in topics.iter_mut().filter(|topic| topic.error_code == 0) {

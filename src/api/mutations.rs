@@ -20,7 +20,7 @@ impl<'a> Mutations<'a> {
     /// `strict_since` is the first version of the request that has THROTTLING_QUOTA_EXCEEDED.
     pub(crate) fn new(broker: &'a Broker, ctx: &'a Context, strict_since: i16) -> Self {
         // A controller that is no broker hears of quotas only here.
-        broker.quotas().follow(&broker.image());
+        broker.quotas.follow(&broker.image());
         Self {
             broker,
             ctx,
@@ -44,7 +44,7 @@ impl<'a> Mutations<'a> {
 
     fn allow(&mut self, partitions: usize) -> bool {
         let (principal, client_id) = (&self.ctx.principal, self.ctx.client_id.as_ref());
-        let quotas = self.broker.quotas();
+        let quotas = &self.broker.quotas;
         let throttle_time = quotas.mutate(principal, client_id, partitions, !self.is_strict);
         self.throttle_time = self.throttle_time.max(throttle_time);
         throttle_time.is_zero() || !self.is_strict

@@ -20,7 +20,7 @@ pub(crate) async fn handle(
     let written = async {
         broker.admit_node(ctx)?;
         let call = call(req).ok_or(ErrorCode::InvalidRequest)?;
-        broker.registry().write_forwarded(call).await
+        broker.services.registry.write_forwarded(call).await
     };
     match written.await {
         Ok(response) => {

@@ -145,7 +145,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     if !broker.config().log_cleaner_enable {
         return;
     }
-    let _ends = Ends(broker.cleaner());
+    let _ends = Ends(&broker.cleaner);
     let stopping = broker.stopping();
     tokio::pin!(stopping);
     let mut jobs = JoinSet::new();
@@ -154,12 +154,12 @@ pub(crate) async fn run(broker: Arc<Broker>) {
         while jobs.len() < threads && !broker.is_stopping() {
             let looking = {
                 let broker = Arc::clone(&broker);
-                task::spawn_blocking(move || broker.cleaner().next(&broker))
+                task::spawn_blocking(move || broker.cleaner.next(&broker))
             };
             match looking.await {
                 Ok(Some(job)) => {
                     let broker = Arc::clone(&broker);
-                    jobs.spawn_blocking(move || broker.cleaner().clean(&broker, &job));
+                    jobs.spawn_blocking(move || broker.cleaner.clean(&broker, &job));
                 }
                 Ok(None) => break,
                 Err(err) => {

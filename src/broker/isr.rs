@@ -84,9 +84,9 @@ pub(crate) async fn keep(broker: &Broker) {
     let mut has_failed = false;
     loop {
         tokio::select! {
-            () = broker.isr_updates().has_queued.notified(), if !has_failed => (),
+            () = broker.isr_updates.has_queued.notified(), if !has_failed => (),
             () = tokio::time::sleep(PAUSE), if has_failed => (),
-            () = broker.isr_updates().broker_changes.notified() => look_for_laggards(broker, lag_max),
+            () = broker.isr_updates.broker_changes.notified() => look_for_laggards(broker, lag_max),
             _ = looks.tick() => look_for_laggards(broker, lag_max),
         }
         let sent = call(broker).await;
@@ -106,14 +106,14 @@ fn look_for_laggards(broker: &Broker, lag_max: Duration) {
     let now = clock::now();
     for partition in broker.partitions().all() {
         if partition.look_for_laggards(lag_max_ms, now) {
-            broker.isr_updates().enqueue(&partition);
+            broker.isr_updates.enqueue(&partition);
         }
     }
 }
 
 /// Sends the pending proposals. An error says why some must be sent again.
 async fn call(broker: &Broker) -> Result<(), String> {
-    let queued = broker.isr_updates().take().into_iter();
+    let queued = broker.isr_updates.take().into_iter();
     let queued: BTreeMap<(Uuid, i32), (Arc<Partition>, IsrProposal)> = queued
         .filter_map(|(key, partition)| {
             let proposal = partition.proposed_isr()?;
@@ -145,7 +145,7 @@ async fn call(broker: &Broker) -> Result<(), String> {
         Ok(responses) => responses,
         Err(reason) => {
             let partitions = queued.values().map(|(partition, _)| partition);
-            partitions.for_each(|partition| broker.isr_updates().enqueue(partition));
+            partitions.for_each(|partition| broker.isr_updates.enqueue(partition));
             return Err(reason);
         }
     };
@@ -160,7 +160,7 @@ async fn call(broker: &Broker) -> Result<(), String> {
             Ok(granted) => take_over(broker, &partition, &proposal, granted),
             Err(code) if is_settled(broker, &partition, &proposal, code) => (),
             Err(code) => {
-                broker.isr_updates().enqueue(&partition);
+                broker.isr_updates.enqueue(&partition);
                 outcome = Err(format!("{} is answered {code:?}", partition.name()));
             }
         }
@@ -204,7 +204,7 @@ fn take_over(
     granted: alter_partition_response::PartitionData,
 ) {
     let isr: Vec<i32> = granted.isr.iter().map(|id| id.0).collect();
-    let isr_updates = broker.isr_updates();
+    let isr_updates = &broker.isr_updates;
     let (counter, change) = match isr.len() < proposal.isr_before.len() {
         true => (&isr_updates.shrinks, "shrinks"),
         false => (&isr_updates.expands, "expands"),
@@ -245,7 +245,7 @@ fn is_settled(
     proposal: &IsrProposal,
     code: Option<ErrorCode>,
 ) -> bool {
-    broker.isr_updates().failed_updates.fetch_add(1, Relaxed);
+    broker.isr_updates.failed_updates.fetch_add(1, Relaxed);
     match code {
         // A follower is fenced or was restarted. It may join when it fetches again.
         Some(ErrorCode::IneligibleReplica) => partition.reject_isr(proposal),

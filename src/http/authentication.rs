@@ -73,7 +73,11 @@ impl Authenticator {
         };
         let (listener, peer) = (&self.listener, client.address);
         self.broker.metrics().listener(listener).refused_login(None);
-        let activity = Activity::new(self.broker.events(), peer, &listener.as_str().into());
+        let activity = Activity::new(
+            &self.broker.services.events,
+            peer,
+            &listener.as_str().into(),
+        );
         activity.record_failed_login("HTTP", &why);
         if self.broker.should_log(peer.ip(), &why) {
             info!(%peer, listener, "the authentication of an HTTP request has failed: {why}");

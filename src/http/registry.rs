@@ -72,7 +72,7 @@ async fn handle(
         let challenge = HeaderValue::from_static("Basic realm=\"schema registry\"");
         headers.insert(header::WWW_AUTHENTICATE, challenge);
     }
-    service.broker.registry().count_response(status);
+    service.broker.services.registry.count_response(status);
     response.map(Body::from)
 }
 
@@ -98,7 +98,7 @@ impl Service {
 
         let request = http::Request::from_parts(head, read(body).await?);
         let call = Call::new(request, identity.principal, client.address.ip())?;
-        let response = self.broker.registry().serve(call).await?;
+        let response = self.broker.services.registry.serve(call).await?;
         if response.body().len() <= SMALL_RESPONSE_MAX {
             return Ok(response);
         }

@@ -50,11 +50,11 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
     vec![
         task::spawn(follow(Arc::clone(broker), images, Arc::clone(&to_tell))),
         broker.spawn_until_stop(|broker| tell(broker, Arc::clone(&to_tell))),
-        broker.spawn(Arc::clone(broker.services()).run_timers()),
+        broker.spawn(Arc::clone(&broker.services).run_timers()),
         broker.spawn_until_stop(call_controller),
         broker.spawn_until_stop(tier),
         broker.spawn_until_stop(keep_history),
-        broker.spawn_until_stop(|broker| async move { broker.registry().follow().await }),
+        broker.spawn_until_stop(|broker| async move { broker.services.registry.follow().await }),
         task::spawn(cleaner::run(Arc::clone(broker))),
         task::spawn(watch_directories(Arc::clone(broker), to_tell)),
         every(broker, TICK, finish_pending),
@@ -82,7 +82,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
             |broker| checkpoint(broker, Directory::checkpoint_start_offsets),
         ),
         every(broker, CERTIFICATES, |broker| {
-            broker.certificates().follow(&broker.config());
+            broker.certificates.follow(&broker.config());
         }),
     ]
 }
@@ -137,13 +137,13 @@ async fn call_controller(broker: Arc<Broker>) {
 }
 
 async fn keep_history(broker: Arc<Broker>) {
-    let services = Arc::clone(broker.services());
-    history::keep(services, || broker.connections().count()).await;
+    let services = Arc::clone(&broker.services);
+    history::keep(services, || broker.connections.count()).await;
 }
 
 fn sample_connections(broker: &Broker) {
     let now = clock::now();
-    for activity in broker.connections().activities() {
+    for activity in broker.connections.activities() {
         activity.sample(now);
     }
 }

@@ -69,14 +69,14 @@ pub(crate) fn register_quorum(broker: &Arc<Broker>, following: Option<&Task>) {
 }
 
 fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
-    for (listener, end) in broker.certificates().ends() {
+    for (listener, end) in broker.certificates.ends() {
         to.gauge(
             &list::CERTIFICATE_END,
             &[("listener", &listener)],
             end as f64,
         );
     }
-    for (listener, at) in broker.certificates().list_expiries() {
+    for (listener, at) in broker.certificates.list_expiries() {
         to.gauge(&list::CRL_EXPIRY, &[("listener", &listener)], at as f64);
     }
     scrape_partitions(broker, to);
@@ -152,7 +152,7 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
     ] {
         to.gauge(metric, &[], count as f64);
     }
-    let updates = broker.isr_updates();
+    let updates = &broker.isr_updates;
     for (metric, count) in [
         (&list::ISR_SHRINKS, &updates.shrinks),
         (&list::ISR_EXPANDS, &updates.expands),
@@ -225,7 +225,7 @@ fn is_at_min_isr(leadership: &Leadership) -> bool {
 }
 
 fn scrape_cleaner(broker: &Broker, to: &mut Scrape<'_>) {
-    let cleaner = broker.cleaner();
+    let cleaner = &broker.cleaner;
     let seen = cleaner.seen();
     let dead = cleaner.is_dead() && !broker.is_stopping();
     to.gauge(

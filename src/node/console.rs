@@ -129,7 +129,7 @@ impl Node for ConsoleNode {
         Box::pin(async move {
             let served = async {
                 let call = Call::new(request, user.principal.clone(), user.address.ip())?;
-                self.broker.registry().serve(call).await
+                self.broker.services.registry.serve(call).await
             };
             served.await.unwrap_or_else(|err| err.response())
         })

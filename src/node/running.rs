@@ -29,7 +29,7 @@ impl Running {
 
     /// Where a listener is bound.
     pub fn address(&self, listener: &str) -> Option<SocketAddr> {
-        self.broker.listeners().address(listener)
+        self.broker.listeners.address(listener)
     }
 
     /// Where metrics are served, if they are.
@@ -68,13 +68,13 @@ impl Running {
             own.decisions().shutdown().await;
         }
         broker.begin_stop();
-        if tokio::time::timeout(DRAIN_MAX, broker.connections().gone())
+        if tokio::time::timeout(DRAIN_MAX, broker.connections.gone())
             .await
             .is_err()
         {
             warn!(
                 target: LOG,
-                connections = broker.connections().count(),
+                connections = broker.connections.count(),
                 "clients are still connected after {} s: closing their connections",
                 DRAIN_MAX.as_secs()
             );
@@ -84,8 +84,8 @@ impl Running {
             let _ = task.await;
         }
         // A later append by a remaining connection could be neither synced nor checked by the next start.
-        broker.connections().cut_off();
-        let _ = tokio::time::timeout(DRAIN_MAX, broker.connections().gone()).await;
+        broker.connections.cut_off();
+        let _ = tokio::time::timeout(DRAIN_MAX, broker.connections.gone()).await;
         if let Some(own) = broker.link().own() {
             own.decisions().shutdown().await;
         }

@@ -475,7 +475,7 @@ impl Connection {
                 "{api_key:?} is not served on a listener of controllers"
             )));
         }
-        let quotas = self.broker.quotas();
+        let quotas = &self.broker.quotas;
         let usage = match self.role {
             Role::Broker => quotas.usage(&self.principal, self.client_id.as_ref(), size),
             Role::Controller => None,

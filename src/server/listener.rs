@@ -89,7 +89,7 @@ impl Listener {
 
     /// Accepts until the broker stops, or until the listener is removed. Its connections end with it then.
     pub(crate) async fn serve(self, broker: Arc<Broker>) {
-        let Some(mut is_over) = broker.listeners().is_over(&self.name) else {
+        let Some(mut is_over) = broker.listeners.is_over(&self.name) else {
             return;
         };
         let counts = broker.metrics().listener(&self.name);
@@ -117,14 +117,14 @@ impl Listener {
         let name = Arc::clone(&self.name);
         // Whoever removes the listener waits until nothing is left of it.
         drop(self);
-        broker.connections().cut_off_those_of(&name);
+        broker.connections.cut_off_those_of(&name);
         drop(is_over);
     }
 
     /// For how long the newest connection and all others have to wait (`max.connection.creation.rate`). `rate` counts those of
     /// this listener.
     fn pause(&self, broker: &Broker, rate: &mut Rate) -> Duration {
-        let (config, quotas) = (broker.config(), broker.quotas());
+        let (config, quotas) = (broker.config(), &broker.quotas);
         let of_all = config.max_connection_creation_rate;
         let of_all = of_all.filter(|_| !self.is_for_nodes(&config));
         let own = config.limits_of(&self.name).max_connection_creation_rate;
@@ -180,7 +180,7 @@ impl Listener {
                 false => config.max_connections,
             },
             from_one_ip: broker
-                .connections()
+                .connections
                 .own_limit(&peer.ip())
                 .unwrap_or(config.max_connections_per_ip),
         };
@@ -188,7 +188,7 @@ impl Listener {
         let open = counts.created.load(Relaxed) - counts.closed.load(Relaxed);
         let permit = match config.limits_of(&self.name).max_connections {
             Some(max) if max as u64 <= open => None,
-            _ => broker.connections().acquire(peer.ip(), limits),
+            _ => broker.connections.acquire(peer.ip(), limits),
         };
         let Some(permit) = permit else {
             counts.refused.fetch_add(1, Relaxed);
@@ -199,7 +199,7 @@ impl Listener {
             }
             return;
         };
-        let held_for = broker.quotas().connect(peer.ip());
+        let held_for = broker.quotas.connect(peer.ip());
         if !held_for.is_zero() {
             counts.refused.fetch_add(1, Relaxed);
             debug!(%peer, "refusing a connection: connection_creation_rate is reached");
@@ -220,7 +220,7 @@ impl Listener {
         let (server, tls, sasl) = (Arc::clone(broker), self.tls(), self.sasl.clone());
         let (name, role) = (Arc::clone(&self.name), self.role);
         let serve = async move {
-            let activity = Activity::new(server.events(), peer, &name);
+            let activity = Activity::new(&server.services.events, peer, &name);
             let guest = match door::enter(socket, tls.as_deref(), sasl.is_some()).await {
                 Ok(guest) => guest,
                 Err(failure) => {
@@ -251,7 +251,7 @@ impl Listener {
             Role::Controller => task::spawn(serve),
         };
         let name = Arc::clone(&self.name);
-        broker.connections().remember(id, name, task.abort_handle());
+        broker.connections.remember(id, name, task.abort_handle());
     }
 }
 

@@ -87,7 +87,9 @@ async fn serve_frame(
     if !Role::Broker.serves(header.api_key) || versions::BETWEEN_BROKERS.contains(&header.api_key) {
         return Err(ErrorCode::InvalidRequest);
     }
-    let usage = (broker.quotas()).usage(&user.principal, header.client_id.as_ref(), frame.len());
+    let usage = broker
+        .quotas
+        .usage(&user.principal, header.client_id.as_ref(), frame.len());
     let ctx = Context {
         version: header.version,
         client_id: header.client_id.clone(),

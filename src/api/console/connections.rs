@@ -37,7 +37,7 @@ fn report(broker: &Broker, access: &Access, query: &Connections) -> Report {
         client.is_none_or(|(id, principal)| *id == it.client_id && *principal == it.principal)
             && topic.is_none_or(|name| it.topics.iter().any(|written| written.topic == *name))
     };
-    let activities = broker.connections().activities();
+    let activities = broker.connections.activities();
     let connections = activities
         .iter()
         .filter_map(|it| it.report(topic_name, now));

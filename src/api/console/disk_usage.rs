@@ -40,7 +40,8 @@ pub(super) async fn handle(
             sizes.filter(|(name, size)| 0 < *size && is_wanted(name) && access.sees_topic(name));
         let usages = sizes.map(|(name, size_bytes)| TopicUsage {
             growth: broker
-                .history()
+                .services
+                .history
                 .topics
                 .lines(&name)
                 .get(SIZE)
@@ -96,10 +97,10 @@ fn causes(broker: &Broker, partition: &Partition, now: i64) -> Vec<Cause> {
     let segments = log.local_segments(0).unwrap_or_default();
     let open_from = log.oldest_transaction().map(|it| it.first_offset);
     let mut causes = causes_in_log(&config, &segments, open_from, now);
-    if broker.cleaner().is_uncleanable(partition) {
+    if broker.cleaner.is_uncleanable(partition) {
         causes.push(Cause::Uncleanable);
     }
-    if config.compact && (!broker.config().log_cleaner_enable || broker.cleaner().is_dead()) {
+    if config.compact && (!broker.config().log_cleaner_enable || broker.cleaner.is_dead()) {
         causes.push(Cause::CleanerStopped);
     }
     causes.extend(late_copies(broker, partition, now));

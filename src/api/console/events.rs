@@ -19,7 +19,7 @@ pub(super) async fn handle(
         return Err(Refusal::Forbidden("DESCRIBE on the cluster".to_owned()));
     }
     let (topic, group) = (query.topic.as_deref(), query.group.as_deref());
-    let mut events = broker.events().newest(|kind| {
+    let mut events = broker.services.events.newest(|kind| {
         topic.is_none_or(|it| kind.names_topic(it)) && group.is_none_or(|it| kind.names_group(it))
     });
     events.retain_mut(|event| redact(&mut event.kind, &ctx.access));

@@ -56,7 +56,7 @@ pub(super) async fn list(
             });
             is_queue || query.topic.is_none() || !group.topics.is_empty()
         });
-        let ends = Ends::of(&view, broker.host(), &Remote::for_console());
+        let ends = Ends::of(&view, &broker.host, &Remote::for_console());
         let mut groups: Vec<_> = view
             .groups
             .iter()
@@ -65,7 +65,7 @@ pub(super) async fn list(
         let total = |it: &Summary| it.topics.iter().map(|it| i128::from(it.1)).sum::<i128>();
         groups.sort_by_cached_key(|(summary, _)| Reverse(total(summary)));
 
-        let (progress, mut room) = (lock(&broker.history().progress), LAGGING_MAX);
+        let (progress, mut room) = (lock(&broker.services.history.progress), LAGGING_MAX);
         let groups = groups.into_iter().map(|(mut summary, group)| {
             if 0 < summary.lagging_count && 0 < room {
                 summary.lagging = lagging(group, &ends, room.min(LAGGING_OF_GROUP_MAX));
@@ -125,12 +125,12 @@ pub(super) async fn detail(
                 .collect(),
             ..Detail::default()
         };
-        if let Some(progress) = lock(&broker.history().progress).get(&*id) {
+        if let Some(progress) = lock(&broker.services.history.progress).get(&*id) {
             progress.complete(&mut detail);
         }
         // Rates and lines are sums over all of the group's topics.
         match sees_all {
-            true => detail.lines = broker.history().groups.lines(&id),
+            true => detail.lines = broker.services.history.groups.lines(&id),
             false => detail.rates = None,
         }
         Ok(Some(detail))
@@ -199,7 +199,7 @@ pub(super) async fn queues(
                 && access.sees_topic(topic)
         };
         let partitions = lag::queues(
-            broker.host(),
+            &broker.host,
             broker.shares(),
             &Remote::for_console(),
             is_wanted,

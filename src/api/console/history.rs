@@ -24,7 +24,7 @@ pub(super) async fn handle(
     if !is_allowed {
         return Err(Refusal::Forbidden(format!("DESCRIBE on {resource}")));
     }
-    let mut lines = broker.history().lines(&subject);
+    let mut lines = broker.services.history.lines(&subject);
     // As in DescribeLogDirs.
     if !sees_cluster {
         lines.remove(SIZE);

@@ -116,7 +116,7 @@ pub(super) async fn scan(
         spans: std::mem::take(&mut query.spans),
         ..Scanned::default()
     };
-    let turn = timeout(WAIT_MAX, Arc::clone(broker.scans()).acquire_owned()).await;
+    let turn = timeout(WAIT_MAX, Arc::clone(&broker.services.scans).acquire_owned()).await;
     if let Ok(Ok(turn)) = turn {
         // Regular expressions can take long to compile.
         let filter = block_in_place(|| Filter::parse(&query.filter));
@@ -268,7 +268,7 @@ impl Step {
         // A slow read or a wait for the registry must not leave each step a single record.
         let deadline = self.deadline.max(Instant::now() + STEP / 4);
         let (readable, is_stale) = (
-            Readable::new(self.broker.registry(), &self.access),
+            Readable::new(&self.broker.services.registry, &self.access),
             Cell::new(false),
         );
         let look_up = |part, id| {
@@ -315,7 +315,7 @@ impl Step {
     }
 
     async fn catch_up(&self) -> Freshness {
-        match timeout(WAIT_MAX, self.broker.registry().catch_up()).await {
+        match timeout(WAIT_MAX, self.broker.services.registry.catch_up()).await {
             Ok(Ok(_)) => Freshness::Current,
             Ok(Err(_)) | Err(_) => Freshness::Unavailable,
         }

@@ -33,7 +33,10 @@ pub(super) async fn handle(
 
 fn status(broker: &Broker, access: &Access) -> NodeStatus {
     let (partitions, now) = (broker.partitions().all(), clock::now());
-    let (registry, age) = (&broker.fixed_config().registry, broker.registry().age());
+    let (registry, age) = (
+        &broker.fixed_config().registry,
+        broker.services.registry.age(),
+    );
     let in_ms = |(listener, seconds): (String, u64)| {
         let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
         (listener, seconds.saturating_mul(1000))
@@ -41,13 +44,8 @@ fn status(broker: &Broker, access: &Access) -> NodeStatus {
     let mut status = NodeStatus {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         directories: directories(broker, &partitions),
-        certificates: broker
-            .certificates()
-            .ends()
-            .into_iter()
-            .map(in_ms)
-            .collect(),
-        fenced_at: broker.history().fenced_at(),
+        certificates: broker.certificates.ends().into_iter().map(in_ms).collect(),
+        fenced_at: broker.services.history.fenced_at(),
         is_cut_off: broker.is_cut_off(),
         offline_replicas: broker.partitions().offline_count(),
         registry_age_ms: age.and_then(|age| age.as_millis().try_into().ok()),
@@ -72,7 +70,7 @@ fn status(broker: &Broker, access: &Access) -> NodeStatus {
         if is_led && is_late(log.oldest_transaction(), late_before) {
             add(&mut status.late_transactions, name);
         }
-        if broker.cleaner().is_uncleanable(partition) {
+        if broker.cleaner.is_uncleanable(partition) {
             add(&mut status.uncleanable, name);
         }
         if late_copies(broker, partition, now).is_some() {

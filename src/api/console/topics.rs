@@ -35,7 +35,7 @@ pub(super) async fn load(broker: &Arc<Broker>, ctx: &Context, _: Topics) -> Resu
             let sizes = sizes.filter(|(name, size)| 0 < *size && access.sees_topic(name));
             load.sizes = sizes.map(|(name, size)| (name.to_string(), size)).collect();
         }
-        let busiest = &broker.history().topics;
+        let busiest = &broker.services.history.topics;
         load.has_more_rates = busiest.is_full();
         for name in busiest.names().iter().filter(|it| access.sees_topic(it)) {
             let mut lines = busiest.lines(name);

@@ -172,7 +172,7 @@ impl PartitionRead {
         match partition.followed(&position, read.leader_epoch, now) {
             Ok(has_proposal) => {
                 if has_proposal {
-                    broker.isr_updates().enqueue(partition);
+                    broker.isr_updates.enqueue(partition);
                 }
                 self.is_position_recorded = true;
                 read.high_watermark = partition.high_watermark();

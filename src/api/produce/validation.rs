@@ -85,7 +85,7 @@ impl Request {
         // The loop ends: an unlimited pass skips a batch only if the schemas are behind, which happens at most once.
         loop {
             if let Schemas::Behind = self.schemas {
-                let caught_up = broker.registry().catch_up().await;
+                let caught_up = broker.services.registry.catch_up().await;
                 self.schemas = caught_up.map_or_else(Schemas::Unavailable, Schemas::CaughtUp);
                 if self.validate_quickly(broker) {
                     return;
@@ -159,7 +159,7 @@ impl Pass<'_> {
         if deadline < now {
             return (self.effort == Effort::Unlimited).then_some(Err(Error::ValidationTimedOut));
         }
-        let local = self.broker.registry().state();
+        let local = self.broker.services.registry.state();
         let state = match &*self.schemas {
             Schemas::CaughtUp(state) => state,
             Schemas::Local | Schemas::Unavailable(_) => &*local,

@@ -49,7 +49,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
     view.groups
         .sort_unstable_by(|a, b| (a.member_count == 0, &a.id).cmp(&(b.member_count == 0, &b.id)));
 
-    let ends = Ends::of(&view, broker.host(), &Remote::for_scrape(runtime));
+    let ends = Ends::of(&view, &broker.host, &Remote::for_scrape(runtime));
     let mut is_cut = vec![false; view.groups.len()];
     for scrape in [scrape_sums, scrape_partitions] {
         for (group, is_cut) in view.groups.iter().zip(&mut is_cut) {
@@ -97,7 +97,7 @@ fn scrape_counts(view: &View, to: &mut Scrape<'_>) {
 }
 
 fn scrape_stats(broker: &Broker, to: &mut Scrape<'_>) {
-    let stats = broker.group_stats();
+    let stats = &broker.services.group_stats;
     for (metric, count) in [
         (&list::OFFSET_COMMITS, &stats.offset_commits),
         (&list::OFFSET_EXPIRATIONS, &stats.offset_expirations),

@@ -6,7 +6,7 @@ use crate::{
 };
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
-    let (registry, age) = (broker.registry(), broker.registry().age());
+    let (registry, age) = (&broker.services.registry, broker.services.registry.age());
     if age.is_none() && broker.fixed_config().registry.listener.is_none() {
         return;
     }

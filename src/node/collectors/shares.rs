@@ -56,7 +56,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
 fn lags(broker: &Arc<Broker>, runtime: &Handle) -> BTreeMap<stats::GroupTopic, i64> {
     let mut lags = BTreeMap::new();
     for queued in lag::queues(
-        broker.host(),
+        &broker.host,
         broker.shares(),
         &Remote::for_scrape(runtime),
         |_, _| true,

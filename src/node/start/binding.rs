@@ -74,7 +74,7 @@ pub(super) fn serve_added(
     broker: &Arc<Broker>,
     mut added: UnboundedReceiver<Listener>,
 ) -> JoinHandle<()> {
-    broker.listeners().begin_serving();
+    broker.listeners.begin_serving();
     broker.spawn_until_stop(|broker| async move {
         while let Some(listener) = added.recv().await {
             serve(&broker, vec![listener]);
@@ -195,7 +195,7 @@ impl HttpPort {
             source,
         })?;
         let (tls, limits) = (
-            broker.certificates().server(listener),
+            broker.certificates.server(listener),
             http::Limits::of_service(connections),
         );
         let scheme = if tls.is_some() { "https" } else { "http" };

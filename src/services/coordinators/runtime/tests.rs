@@ -157,7 +157,7 @@ impl World {
     fn runtime(&self) -> (Arc<Runtime<Counter>>, Sender<()>) {
         let (go, held) = channel();
         let held = Mutex::new(Some(held));
-        let host = Arc::clone(self.broker().host());
+        let host = Arc::clone(&self.broker().host);
         let runtime = Runtime::new(
             TOPIC,
             host,
