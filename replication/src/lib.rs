@@ -10,6 +10,7 @@ pub mod error;
 #[doc(hidden)]
 pub mod lease;
 pub mod metadata;
+mod mutex;
 pub mod partition;
 pub mod partitions;
 mod quorum;

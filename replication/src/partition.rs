@@ -15,7 +15,7 @@ mod positions;
 pub mod readers;
 
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
+    Arc, Mutex, MutexGuard,
     atomic::{AtomicI32, AtomicI64, Ordering},
 };
 
@@ -38,6 +38,7 @@ use self::{
 use crate::{
     admission::{Admitted, Refusal, Rules},
     cluster::NO_LEADER,
+    mutex::lock,
     replica::leader::Leader,
     watermark::{Waiter, Watermark},
 };
@@ -657,7 +658,7 @@ impl Partition {
 
     fn lock(&self) -> MutexGuard<'_, Role> {
         // The role is valid after every statement, so a panic under the lock leaves it usable.
-        self.role.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.role)
     }
 }
 

@@ -17,7 +17,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     fmt,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, Weak},
 };
 
 use arc_swap::ArcSwap;
@@ -45,6 +45,7 @@ use crate::{
         self,
         directories::{Place, knows_directories},
     },
+    mutex::lock,
     partition::{Config, Partition},
     replica::fetchers::Fetchers,
 };
@@ -275,7 +276,7 @@ impl Partitions {
         if !knows_directories(image) {
             return Vec::new();
         }
-        let mut unplaced = self.unplaced();
+        let mut unplaced = lock(&self.unplaced);
         let index = self.index.load();
         let mut places = Vec::new();
         unplaced.retain(|id| {
@@ -295,10 +296,6 @@ impl Partitions {
             before < places.len() || !Arc::ptr_eq(topic, &here.topic)
         });
         places
-    }
-
-    fn unplaced(&self) -> MutexGuard<'_, HashSet<Uuid>> {
-        self.unplaced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns when the image with this offset has been applied: what it created can be used.
@@ -321,7 +318,7 @@ impl Partitions {
 
     /// Writes `replication-offset-checkpoint` in each directory, if it would change. Blocks.
     pub fn write_high_watermarks(&self) {
-        let mut checkpointed = self.checkpointed();
+        let mut checkpointed = lock(&self.checkpointed);
         // Comparing numbers is much cheaper than building the checkpoint, which is sorted by name.
         let index = self.index.load_full();
         let all = index.slots().filter_map(Slot::partition);
@@ -359,12 +356,6 @@ impl Partitions {
         }
     }
 
-    fn checkpointed(&self) -> MutexGuard<'_, Checkpointed> {
-        self.checkpointed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Removes the files of deleted logs whose time has come. Blocks.
     pub fn remove_doomed(&self, now: i64) {
         let due: Vec<Doomed> = {
@@ -395,7 +386,7 @@ impl Partitions {
     }
 
     fn lock(&self) -> MutexGuard<'_, Applied> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -4,11 +4,13 @@
 //! registers one [`Waiter`] with each of their watermarks.
 
 use std::sync::{
-    Arc, Mutex, PoisonError,
+    Arc, Mutex,
     atomic::{AtomicI64, AtomicUsize, Ordering},
 };
 
 use tokio::sync::Notify;
+
+use crate::mutex::lock;
 
 /// An offset that only advances, except by [`Watermark::reset`].
 #[derive(Debug)]
@@ -94,7 +96,7 @@ impl Watermark {
 
     fn list(&self) -> std::sync::MutexGuard<'_, Vec<Arc<Waiter>>> {
         // The list is valid after every statement above, so a panic elsewhere leaves it usable.
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiters)
     }
 }
 

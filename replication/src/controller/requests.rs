@@ -1,6 +1,6 @@
 //! The requests that the controller decides on. Each is a pure decision, proposed in its turn.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use protocol::records::metadata::RegisterControllerRecord;
 use security::acl::{Acl, filter::Filter};
@@ -18,13 +18,14 @@ use super::{
     producer_ids::{self, Block},
     quotas,
     reassignments::{self, Reassignment},
-    recovery::{self, Intact, Report, Reports},
+    recovery::{self, Intact, Report},
     scram,
     topics::{self, Created, Deleted, MorePartitions, NewTopic, TopicRef},
 };
 use crate::{
     cluster::Resource,
     error::{Error, Refusal},
+    mutex::lock,
 };
 
 impl Controller {
@@ -325,8 +326,4 @@ impl Controller {
         self.propose(move |scene| leaders::elect_by(scene, election, &targets, &lock(&reports)))
             .await
     }
-}
-
-fn lock(reports: &Mutex<Reports>) -> MutexGuard<'_, Reports> {
-    reports.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,9 +1,11 @@
 //! A node's part in the controllers' quorum, for metrics. Nothing is decided by it.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
+
+use crate::mutex::lock;
 
 /// The state of a node in the quorum, and what it has counted since its start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -50,11 +52,11 @@ pub struct Monitor(Arc<Mutex<Status>>);
 
 impl Monitor {
     pub fn status(&self) -> Status {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.0)
     }
 
     pub(crate) fn update(&self, change: impl FnOnce(&mut Status)) {
-        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut lock(&self.0));
     }
 
     pub(crate) fn sent_request(&self, size: usize) {

@@ -4,13 +4,14 @@
 //! a partition once that has woken it. Appends to a busy partition therefore do not pay for its readers, or for readers that are gone.
 
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError, Weak,
+    Arc, Mutex, Weak,
     atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
 use tokio::sync::Notify;
 
 use super::{Isolation, Partition};
+use crate::mutex::lock;
 
 /// The partitions of a reader that have changed. The reader gives each partition a number.
 #[derive(Debug, Default)]
@@ -185,11 +186,6 @@ impl Listening {
         }
         !wakes
     }
-}
-
-/// Each change under these locks is one statement, so a panic elsewhere leaves the lists usable.
-fn lock<T>(list: &Mutex<T>) -> MutexGuard<'_, T> {
-    list.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

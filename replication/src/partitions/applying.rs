@@ -6,7 +6,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     thread,
@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     cluster::{Broker, ClusterImage, Configs, PartitionInfo, Resource, ResourceKind, Topic},
+    mutex::lock,
     partition::{Config, Leadership, Name, Partition},
 };
 
@@ -67,7 +68,7 @@ impl Partitions {
             changed.dedup_by_key(|topic| topic.id);
         }
         {
-            let told = self.told();
+            let told = lock(&self.told);
             let newer = Some(&*told).filter(|told| image.offset < told.offset);
             for topic in &changed {
                 let newer = newer.and_then(|it| it.topic_by_id(topic.id));
@@ -116,9 +117,9 @@ impl Partitions {
                 index.extend(topic, opened_of.remove(&topic.id).unwrap_or_default());
             }
             self.index.store(Arc::new(index));
-            self.unplaced().extend(changed.iter().map(|topic| topic.id));
+            lock(&self.unplaced).extend(changed.iter().map(|topic| topic.id));
             // The new partitions were not in the index if a newer image was switched to meanwhile.
-            self.update(image, &self.told(), now);
+            self.update(image, &lock(&self.told), now);
         }
         if is_first {
             gone |= !state.unclaimed.is_empty();
@@ -150,15 +151,11 @@ impl Partitions {
     /// Gives the open partitions their leaders and configs, unless they have those of a newer image. It may be called while an
     /// earlier image is still being applied, whose logs may take long to open.
     pub fn switch(&self, image: &ClusterImage, now: i64) {
-        let mut told = self.told();
+        let mut told = lock(&self.told);
         if told.offset < image.offset {
             self.update(&told, image, now);
             *told = image.clone();
         }
-    }
-
-    pub(super) fn told(&self) -> MutexGuard<'_, ClusterImage> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// High watermarks do not wait for brokers that cannot follow any more, or whose process is another one.
@@ -178,7 +175,7 @@ impl Partitions {
 
     /// Records on disk that these partitions, which are in the index, have logs.
     fn remember(&self, new: &[Arc<Partition>]) {
-        let mut checkpointed = self.checkpointed();
+        let mut checkpointed = lock(&self.checkpointed);
         *checkpointed = Checkpointed::default();
         for directory in self.directories.iter().filter(|one| !one.is_offline()) {
             let here = new
@@ -214,7 +211,7 @@ impl Partitions {
     /// Tells partitions their configuration again: what holds for all topics has changed.
     pub fn reconfigure(&self) {
         let _applying = self.lock();
-        self.configure_all(&self.told());
+        self.configure_all(&lock(&self.told));
         self.complete_note();
     }
 
@@ -412,7 +409,7 @@ impl Partitions {
         };
         let threads = (self.openers * self.directories.len()).clamp(1, todo.len());
         let todo = Mutex::new(todo);
-        let next = || todo.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let next = || lock(&todo).pop();
         let work = || -> Vec<Opened> {
             std::iter::from_fn(next)
                 .map(|opening| opening.run(self.node_id, set_topic_id, now))

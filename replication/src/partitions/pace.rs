@@ -2,13 +2,13 @@
 
 use std::{
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
-use crate::replica::throttle::Throttle;
+use crate::{mutex::lock, replica::throttle::Throttle};
 
 /// Waiting is cut into pieces, because the move may be called off, or the limit changed.
 const NAP: Duration = Duration::from_millis(50);
@@ -55,7 +55,7 @@ impl Pace {
                 return Ok(());
             }
             let now = clock();
-            let mut copied = self.copied.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut copied = lock(&self.copied);
             let Some(until) = copied.record(std::mem::take(&mut bytes), limit, now) else {
                 return Ok(());
             };

@@ -3,10 +3,7 @@
 //! The note is in the log directories and names a broker epoch. It counts only for that epoch, so an old copy of the directories claims
 //! nothing.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use storage::directory::Registration;
 use tokio::sync::watch;
@@ -20,6 +17,7 @@ use super::{
 use crate::{
     cluster::{ClusterImage, PartitionInfo, Topic},
     controller::recovery::Report,
+    mutex::lock,
     partition::Config,
 };
 
@@ -79,7 +77,7 @@ impl Partitions {
     /// Notes this process's broker epoch, unless the cluster has no other broker. The caller applies `image`, which has the
     /// registration, and has opened no log yet if it is the first.
     pub(super) fn note_registration(&self, image: &ClusterImage) {
-        let mut noted = self.noted();
+        let mut noted = lock(&self.noted);
         let own = image.brokers.get(&self.node_id);
         if let Some(own) = own.filter(|_| noted.note.is_none() && 1 < image.brokers.len()) {
             let note = Registration {
@@ -93,7 +91,7 @@ impl Partitions {
 
     /// Must precede giving `config` to a log of the topic: the note never names a topic whose records count before they are synced.
     pub(super) fn prepare_note(&self, topic_id: Uuid, config: &Config) {
-        let mut noted = self.noted();
+        let mut noted = lock(&self.noted);
         let Some(note) = &noted.note else { return };
         let (broker_epoch, is_named) = (note.broker_epoch, note.synced_topics.contains(&topic_id));
         if is_named == (config.log.flush_messages == 1) {
@@ -113,8 +111,8 @@ impl Partitions {
     /// Names the topics with `flush.messages=1`. Their logs were flushed when they got that config.
     pub(super) fn complete_note(&self) {
         // No config changes meanwhile.
-        let _told = self.told();
-        let mut noted = self.noted();
+        let _told = lock(&self.told);
+        let mut noted = lock(&self.noted);
         let is_stale = std::mem::take(&mut noted.is_stale);
         let Some(known) = noted.note.as_ref().filter(|_| is_stale) else {
             return;
@@ -147,10 +145,6 @@ impl Partitions {
             }
         }
         noted.note = Some(note);
-    }
-
-    fn noted(&self) -> MutexGuard<'_, Noted> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -14,7 +14,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -31,7 +31,10 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{Checkpointed, Doomed, Partitions, pace::Pace};
-use crate::partition::{Home, Partition};
+use crate::{
+    mutex::lock,
+    partition::{Home, Partition},
+};
 
 /// Read and written at a time.
 const CHUNK: usize = 1 << 20;
@@ -237,7 +240,7 @@ impl Partitions {
             return Err(Stay::CalledOff);
         };
         // The high watermark belongs in another directory's checkpoint now.
-        *self.checkpointed() = Checkpointed::default();
+        *lock(&self.checkpointed) = Checkpointed::default();
         let mut state = self.lock();
         match renamed {
             Ok(doomed) => state.doomed.push(Doomed {
@@ -250,7 +253,7 @@ impl Partitions {
                 error!(partition = name, %dir, %err, "cannot delete the log that has been moved away");
             }
         }
-        self.unplaced().insert(partition.name().topic_id);
+        lock(&self.unplaced).insert(partition.name().topic_id);
         drop(state);
         self.attention.notify_one();
         Ok(())
@@ -260,7 +263,7 @@ impl Partitions {
 impl Relocations {
     fn lock(&self) -> MutexGuard<'_, HashMap<(Uuid, i32), Arc<Relocation>>> {
         // Each change of the map is one call: a panic has not left half of one.
-        self.underway.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.underway)
     }
 }
 

@@ -5,13 +5,13 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
 };
 
 use storage::disk::Disk;
 
 use super::{quorum_state::read_file, types::Position};
-use crate::{error::Error, metadata::Images};
+use crate::{error::Error, metadata::Images, mutex::lock};
 
 /// Beside the metadata folder, so that it stays if an operator replaces that. It has one line: `CLUSTER EPOCH END_OFFSET`.
 const NAME: &str = ".sordini_committed";
@@ -58,7 +58,7 @@ impl Committed {
 
     /// The same, with what earlier processes have seen.
     pub(super) fn position(&self) -> Position {
-        let (saved, fetched) = (*self.saved(), self.fetched());
+        let (saved, fetched) = (*lock(&self.saved), self.fetched());
         Position {
             epoch: saved.epoch.max(fetched.epoch),
             end_offset: saved.end_offset.max(fetched.end_offset),
@@ -68,20 +68,16 @@ impl Committed {
     /// Writes the position to disk if it has moved, and returns it. Blocks. Only one task calls it.
     pub(super) fn save(&self) -> Result<Position, Error> {
         let position = self.position();
-        if position != *self.saved() {
+        if position != *lock(&self.saved) {
             let line = format!(
                 "{} {} {}\n",
                 self.cluster_id, position.epoch, position.end_offset
             );
             let written = storage::checkpoint::replace(&*self.disk, &self.path, line.as_bytes());
             written.map_err(|err| Error::io("write", &self.path, err))?;
-            *self.saved() = position;
+            *lock(&self.saved) = position;
         }
         Ok(position)
-    }
-
-    fn saved(&self) -> MutexGuard<'_, Position> {
-        self.saved.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

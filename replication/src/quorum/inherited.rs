@@ -3,7 +3,7 @@
 //! Every step leaves files that mean the same to Apache Kafka, so either program may follow a crash. Each step blocks, and does nothing
 //! if the log or the vote has changed since the caller looked. See [`super::takeover`] for their order.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use network::clock::now;
 use tracing::info;
@@ -22,6 +22,7 @@ use crate::{
         checkpoint::Checkpoint,
         log::MetadataLog,
     },
+    mutex::lock,
 };
 
 pub(crate) struct Inherited {
@@ -77,7 +78,7 @@ impl Inherited {
 
     /// The term and the end of the log. `None` once there is a journal.
     pub(crate) fn vote_state(&self) -> Option<(u64, Position)> {
-        self.lock().map(|it| (it.term, it.position))
+        lock(&self.vote_state).map(|it| (it.term, it.position))
     }
 
     /// Votes for a candidate whose log ends at `position`, by Raft's rule. Returns whether it has.
@@ -87,7 +88,7 @@ impl Inherited {
         candidate: NodeId,
         position: Position,
     ) -> Result<bool, Error> {
-        let mut vote_state = self.lock();
+        let mut vote_state = lock(&self.vote_state);
         let Some(own) = vote_state
             .as_mut()
             .filter(|it| it.term < term && it.position <= position)
@@ -101,7 +102,7 @@ impl Inherited {
 
     /// Begins `term` in the log, as its elected leader. Returns the whole log as a checkpoint.
     pub(super) fn lead(&self, term: u64) -> Result<Option<Offer>, Error> {
-        let mut vote_state = self.lock();
+        let mut vote_state = lock(&self.vote_state);
         let (Some(own), Ok(epoch)) = (
             vote_state.as_mut().filter(|it| it.term == term),
             i32::try_from(term),
@@ -143,7 +144,7 @@ impl Inherited {
         leader: NodeId,
         checkpoint: &Checkpoint,
     ) -> Result<bool, Error> {
-        let mut vote_state = self.lock();
+        let mut vote_state = lock(&self.vote_state);
         let offered = position(checkpoint.epoch, checkpoint.end_offset);
         let Some(own) = vote_state
             .as_mut()
@@ -171,7 +172,7 @@ impl Inherited {
         base: &Base,
         checkpoint: Option<&Checkpoint>,
     ) -> Result<Option<Opened>, Error> {
-        let mut vote_state = self.lock();
+        let mut vote_state = lock(&self.vote_state);
         let Some(own) = vote_state.filter(|it| Some(it.position) == position_of(base)) else {
             return Ok(None);
         };
@@ -193,7 +194,7 @@ impl Inherited {
 
     /// Gives up the log for that of the other voters. One of them has a journal that ends with `last`, at `position`.
     pub(super) fn replace(&self, last: LogId, position: Position) -> Result<Option<Opened>, Error> {
-        let mut vote_state = self.lock();
+        let mut vote_state = lock(&self.vote_state);
         let own = vote_state.take_if(|it| it.position <= position);
         let start = Start::Return(last, self.membership.clone());
         own.map(|own| self.begin_empty(own, start)).transpose()
@@ -201,7 +202,7 @@ impl Inherited {
 
     /// Gives up a log that has had no vote, because the leader is adding this node.
     pub(super) fn replace_as_learner(&self, committed: LogId) -> Result<Option<Opened>, Error> {
-        let mut vote_state = self.lock();
+        let mut vote_state = lock(&self.vote_state);
         vote_state
             .take()
             .map(|own| self.begin_empty(own, Start::Learner(committed)))
@@ -247,12 +248,6 @@ impl Inherited {
 
     fn owner(&self) -> String {
         owner(self.node_id, &self.cluster_id)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<VoteState>> {
-        self.vote_state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

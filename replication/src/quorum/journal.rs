@@ -26,7 +26,7 @@ use std::{
     io,
     ops::{Bound, RangeBounds},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -47,7 +47,7 @@ use super::identity::Identities;
 use super::types::{
     Entry, LogId, Membership, NodeId, Position, StoredMembership, TypeConfig, Vote, log_id,
 };
-use crate::error::Error;
+use crate::{error::Error, mutex::lock};
 
 const LOG: &str = "sordini_replication::controller::raft_log";
 
@@ -409,9 +409,9 @@ impl RaftLog {
 
     fn sync(&self, appended: &Appended) -> Result<(), Error> {
         let began = Instant::now();
-        self.syncing().push(began);
+        lock(&self.shared.syncing).push(began);
         let synced = appended.sync();
-        self.syncing().retain(|it| *it != began);
+        lock(&self.shared.syncing).retain(|it| *it != began);
         self.done(synced.map_err(Error::from))?;
         self.state().journal.note_synced(appended);
         Ok(())
@@ -419,14 +419,9 @@ impl RaftLog {
 
     /// For how long the journal has been waiting for its disk; zero if it is not.
     pub(crate) fn waited(&self) -> Duration {
-        self.syncing()
+        lock(&self.shared.syncing)
             .first()
             .map_or(Duration::ZERO, Instant::elapsed)
-    }
-
-    fn syncing(&self) -> MutexGuard<'_, Vec<Instant>> {
-        let syncing = self.shared.syncing.lock();
-        syncing.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The result of what must not fail.
@@ -456,8 +451,7 @@ impl RaftLog {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // A record is whole in the journal before it is replayed, and replay is arithmetic.
-        let state = self.shared.state.lock();
-        state.unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared.state)
     }
 }
 

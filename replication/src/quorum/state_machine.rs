@@ -8,7 +8,7 @@
 //!   moves with each checkpoint.
 //! - A voter that lags too far behind gets a checkpoint of the leader's, and its metadata log begins there.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use network::task;
 use openraft::{
@@ -24,6 +24,7 @@ use crate::{
     cluster::ClusterImage,
     error::Error,
     metadata::{Images, batches::fold, checkpoint::Checkpoint, log::MetadataLog},
+    mutex::lock,
 };
 
 const LOG: &str = "sordini_replication::controller::raft_state";
@@ -292,11 +293,6 @@ fn keep_newest(known: &Mutex<Option<Snapshot<TypeConfig>>>, snapshot: &Snapshot<
     if last <= snapshot.meta.last_log_id {
         *known = Some(snapshot.clone());
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Nothing that can panic runs under it.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn snapshot_failed<E: std::error::Error + 'static>(err: &E) -> StorageError<NodeId> {

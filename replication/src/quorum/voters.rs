@@ -38,7 +38,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -72,6 +72,7 @@ use crate::{
     cluster::ClusterImage,
     error::Error,
     metadata::{Images, Monitor, Observed, log::MetadataLog},
+    mutex::lock,
 };
 
 /// The API keys under which voters talk to each other. Apache Kafka's are far below.
@@ -671,16 +672,10 @@ impl Voters {
     }
 
     fn place(&self) -> MutexGuard<'_, Place> {
-        self.shared
-            .place
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared.place)
     }
 
     fn hearing(&self) -> MutexGuard<'_, Hearing> {
-        self.shared
-            .hearing
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared.hearing)
     }
 }

@@ -13,7 +13,7 @@ use std::{
     fmt,
     hash::{DefaultHasher, Hash, Hasher},
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
+        Arc, Mutex, MutexGuard, OnceLock, Weak,
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -32,6 +32,7 @@ use super::{
 };
 use crate::{
     cluster::NO_LEADER,
+    mutex::lock,
     partition::{Error as PartitionError, Name, Partition},
 };
 
@@ -92,16 +93,12 @@ impl Shared {
 
     /// Notes that a broker's connection has ended, or that a new one is refused.
     pub(super) fn lost(&self, broker: i32) {
-        self.losses().insert(broker, Instant::now());
+        lock(&self.losses).insert(broker, Instant::now());
     }
 
     /// Notes that the broker answers again.
     pub(super) fn regained(&self, broker: i32) {
-        self.losses().remove(&broker);
-    }
-
-    fn losses(&self) -> MutexGuard<'_, HashMap<i32, Instant>> {
-        self.losses.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.losses).remove(&broker);
     }
 
     /// Counts bytes that were fetched for a partition. If it exceeds its quota, returns when it may be fetched again.
@@ -112,7 +109,7 @@ impl Shared {
         if bytes == 0 || !(self.settings.is_throttled)(name) {
             return None;
         }
-        let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut throttle = lock(&self.throttle);
         throttle.record(bytes, limit, self.now())
     }
 
@@ -235,7 +232,7 @@ impl Handover {
         let Some(all) = self.0.upgrade() else {
             return false;
         };
-        let mut state = all.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&all);
         let Some(told) = state
             .followed
             .get(&key)
@@ -405,12 +402,12 @@ impl Fetchers {
 
     /// Forgets that fetchers have lost a broker, unless `keep` holds for its id.
     pub(crate) fn retain_losses(&self, keep: impl Fn(i32) -> bool) {
-        self.shared.losses().retain(|broker, _| keep(*broker));
+        lock(&self.shared.losses).retain(|broker, _| keep(*broker));
     }
 
     /// Brokers that lead partitions, and that fetchers have lost within this time. A loss ends when its broker is fenced or registers again.
     pub fn lost_within(&self, time: Duration) -> Vec<i32> {
-        let losses = self.shared.losses();
+        let losses = lock(&self.shared.losses);
         let lost = losses.iter().filter(|(_, at)| at.elapsed() < time);
         lost.map(|(broker, _)| *broker).collect()
     }
@@ -445,13 +442,13 @@ impl Fetchers {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         // A panic cannot leave half a change behind: each is one statement.
-        self.state().lock().unwrap_or_else(PoisonError::into_inner)
+        lock(self.state())
     }
 
     /// `None` if no partition has ever followed another broker.
     fn known(&self) -> Option<MutexGuard<'_, State>> {
         let state = self.state.get()?;
-        Some(state.lock().unwrap_or_else(PoisonError::into_inner))
+        Some(lock(state))
     }
 }
 

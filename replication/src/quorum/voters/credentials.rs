@@ -18,10 +18,11 @@ use storage::{disk::Disk, properties::encode_uuid};
 use tracing::warn;
 use uuid::Uuid;
 
-use super::{Voters, lanes::lock};
+use super::Voters;
 use crate::{
     blocking::blocking,
     error::Error,
+    mutex::lock,
     quorum::{
         identity::{Identities, Identity, generation_in},
         journal::chain,

@@ -17,13 +17,10 @@ use protocol::program::Program;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use super::{
-    Member, Voters,
-    lanes::{Lane, lock},
-    rules,
-};
+use super::{Member, Voters, lanes::Lane, rules};
 use crate::{
     metadata::{Observed, log::TOPIC, split_address},
+    mutex::lock,
     quorum::types::NodeId,
 };
 

@@ -3,7 +3,7 @@
 use std::{
     io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -32,6 +32,7 @@ use super::{
 };
 use crate::{
     metadata::Monitor,
+    mutex::lock,
     quorum::{
         identity::Identity,
         types::{LogId, NodeId, Position, TypeConfig, Vote},
@@ -484,10 +485,6 @@ fn is_of_another(err: &io::Error) -> bool {
         err.kind(),
         io::ErrorKind::ConnectionRefused | io::ErrorKind::InvalidData
     )
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl RaftNetworkFactory<TypeConfig> for Voters {
