@@ -80,7 +80,7 @@ pub use self::{
 pub use crate::quorum::voters;
 use crate::{
     cluster::{ClusterImage, Endpoint, METADATA_VERSION},
-    error::Error,
+    error::{Error, Refusal},
     metadata::{Active, Images, Way, log::MetadataLog},
     quorum::{
         opening,
@@ -193,6 +193,13 @@ impl ControllerConfig {
             history: self.history,
             metadata_versions: versions.copied(),
         }
+    }
+}
+
+impl<T> Decision<Result<T, Refusal>> {
+    pub(crate) fn accepted(records: Vec<MetadataRecord>, answer: T) -> Self {
+        let answer = Ok(answer);
+        Decision { records, answer }
     }
 }
 

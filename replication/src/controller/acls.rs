@@ -78,10 +78,7 @@ pub fn delete(
         let id = Uuid::from_u128(id);
         MetadataRecord::RemoveAccessControlEntry(RemoveAccessControlEntryRecord { id })
     };
-    Decision {
-        records: removed.into_iter().map(record).collect(),
-        answer: Ok(answer),
-    }
+    Decision::accepted(removed.into_iter().map(record).collect(), answer)
 }
 
 fn check(acl: &Acl, has_ranges: bool) -> Result<(), Refusal> {

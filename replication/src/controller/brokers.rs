@@ -225,10 +225,7 @@ fn registered(
         records.push(fencing(id, epoch, UNFENCE));
         records.extend(leaders::after_arrival(&scene_of(&image, scene), id));
     }
-    Decision {
-        records,
-        answer: Ok(epoch),
-    }
+    Decision::accepted(records, epoch)
 }
 
 fn replay(image: &mut ClusterImage, records: &[MetadataRecord]) {
@@ -335,10 +332,7 @@ pub fn unregister(scene: &Scene<'_>, id: i32) -> Decision<Result<(), Refusal>> {
         broker_id: id,
         broker_epoch: broker.epoch,
     }));
-    Decision {
-        records,
-        answer: Ok(()),
-    }
+    Decision::accepted(records, ())
 }
 
 /// A request by a broker is from the incarnation that is registered.
@@ -373,10 +367,7 @@ fn decide(
     records: impl FnOnce(&Broker) -> Vec<MetadataRecord>,
 ) -> Decision<Result<(), Refusal>> {
     match (check_epoch(image, id, epoch), image.brokers.get(&id)) {
-        (Ok(()), Some(broker)) => Decision {
-            records: records(broker),
-            answer: Ok(()),
-        },
+        (Ok(()), Some(broker)) => Decision::accepted(records(broker), ()),
         (Ok(()), None) => unreachable!("check_epoch found the broker"),
         (Err(refusal), _) => Decision::refused(Err(refusal)),
     }

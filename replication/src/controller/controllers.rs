@@ -54,10 +54,7 @@ pub(super) fn register(
         .get(&id)
         .is_some_and(|known| **known == registration);
     let record = (!is_known).then_some(MetadataRecord::RegisterController(registration));
-    Decision {
-        records: record.into_iter().collect(),
-        answer: Ok(()),
-    }
+    Decision::accepted(record.into_iter().collect(), ())
 }
 
 pub(super) fn unregister(
@@ -78,10 +75,7 @@ pub(super) fn unregister(
         return refused(Reason::ControllerIdNotRegistered, why);
     }
     let record = UnregisterControllerRecord { controller_id: id };
-    Decision {
-        records: vec![MetadataRecord::UnregisterController(record)],
-        answer: Ok(()),
-    }
+    Decision::accepted(vec![MetadataRecord::UnregisterController(record)], ())
 }
 
 fn refused(reason: Reason, why: impl Into<String>) -> Decision<Result<(), Refusal>> {

@@ -57,10 +57,7 @@ pub fn assign(
         true => leaders::after_placement(scene, broker, &by_topic),
         false => Vec::new(),
     };
-    Decision {
-        records,
-        answer: Ok(()),
-    }
+    Decision::accepted(records, ())
 }
 
 /// Directories of a broker have failed, and `online` are those it has left.
@@ -76,10 +73,7 @@ pub fn fail(
     let known = scene.image.brokers.get(&broker);
     let is_news = known.is_some_and(|known| known.log_dirs != online);
     if !is_news || !knows_directories(scene.image) {
-        return Decision {
-            records: Vec::new(),
-            answer: Ok(()),
-        };
+        return Decision::accepted(Vec::new(), ());
     }
     let mut records = leaders::after_directory_failure(scene, broker, online);
     records.push(MetadataRecord::BrokerRegistrationChange(
@@ -90,10 +84,7 @@ pub fn fail(
             ..BrokerRegistrationChangeRecord::default()
         },
     ));
-    Decision {
-        records,
-        answer: Ok(()),
-    }
+    Decision::accepted(records, ())
 }
 
 /// Directories of a broker take no new partitions, all others do (KIP-1066).
@@ -119,10 +110,7 @@ pub fn cordon(
         };
         records.push(MetadataRecord::BrokerRegistrationChange(change));
     }
-    Decision {
-        records,
-        answer: Ok(()),
-    }
+    Decision::accepted(records, ())
 }
 
 pub(crate) fn knows_directories(image: &ClusterImage) -> bool {

@@ -90,10 +90,7 @@ pub fn update(
     if validate_only {
         records.clear();
     }
-    Decision {
-        records,
-        answer: Ok(()),
-    }
+    Decision::accepted(records, ())
 }
 
 fn check(

@@ -75,10 +75,7 @@ pub fn alter(
         })
     };
     let answer = wishes.iter().map(&mut grant).collect();
-    Decision {
-        records,
-        answer: Ok(answer),
-    }
+    Decision::accepted(records, answer)
 }
 
 fn check<'a>(

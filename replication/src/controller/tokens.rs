@@ -90,10 +90,10 @@ fn create(
         expiration_timestamp: max_timestamp.min(now.saturating_add(lifetimes.until_renewed)),
         token_id: new.id.clone(),
     };
-    Decision {
-        records: vec![MetadataRecord::DelegationToken(record.clone())],
-        answer: Ok(record),
-    }
+    Decision::accepted(
+        vec![MetadataRecord::DelegationToken(record.clone())],
+        record,
+    )
 }
 
 /// The answer is when the token expires now.
@@ -127,10 +127,7 @@ fn expire(
     let token = found(image, id).and_then(|token| of_owner_or_renewer(token, principal));
     match token {
         Err(refusal) => Decision::refused(Err(refusal)),
-        Ok(token) if period_ms < 0 => Decision {
-            records: vec![removal(token)],
-            answer: Ok(now),
-        },
+        Ok(token) if period_ms < 0 => Decision::accepted(vec![removal(token)], now),
         Ok(token) if has_expired(token, now) => {
             Decision::refused(Err(Refusal::bare(Reason::DelegationTokenExpired)))
         }
@@ -177,13 +174,13 @@ fn of_owner_or_renewer<'a>(
 
 fn expire_at(token: &DelegationTokenRecord, at: i64) -> Decision<Result<i64, Refusal>> {
     let expiration_timestamp = at.min(token.max_timestamp);
-    Decision {
-        records: vec![MetadataRecord::DelegationToken(DelegationTokenRecord {
+    Decision::accepted(
+        vec![MetadataRecord::DelegationToken(DelegationTokenRecord {
             expiration_timestamp,
             ..token.clone()
         })],
-        answer: Ok(expiration_timestamp),
-    }
+        expiration_timestamp,
+    )
 }
 
 fn removal(token: &DelegationTokenRecord) -> MetadataRecord {

@@ -62,11 +62,9 @@ pub(crate) struct Checkpoint {
 impl Checkpoint {
     /// Those in `dir`, the oldest first.
     pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<Checkpoint>, Error> {
-        let entries = disk.list(dir).map_err(|source| Error::Io {
-            op: "list",
-            path: dir.to_owned(),
-            source,
-        })?;
+        let entries = disk
+            .list(dir)
+            .map_err(|source| Error::io("list", dir, source))?;
         let mut found: Vec<Checkpoint> = entries
             .iter()
             .filter_map(|entry| Checkpoint::named(dir, &entry.name))
@@ -77,11 +75,9 @@ impl Checkpoint {
 
     /// What `kafka-storage format` left in a log directory beside the metadata log's own.
     pub(crate) fn bootstrap(disk: &dyn Disk, log_dir: &Path) -> Result<Option<Checkpoint>, Error> {
-        let entries = disk.list(log_dir).map_err(|source| Error::Io {
-            op: "list",
-            path: log_dir.to_owned(),
-            source,
-        })?;
+        let entries = disk
+            .list(log_dir)
+            .map_err(|source| Error::io("list", log_dir, source))?;
         let is_there = entries.iter().any(|entry| entry.name == BOOTSTRAP);
         Ok(is_there.then(|| Checkpoint {
             end_offset: 0,
@@ -142,11 +138,8 @@ impl Checkpoint {
     ) -> Result<Checkpoint, Error> {
         let (end_offset, epoch) = (image.offset + 1, image.epoch);
         let path = dir.join(file_name(end_offset, epoch));
-        storage::checkpoint::replace(disk, &path, &encode(image)?).map_err(|source| Error::Io {
-            op: "write",
-            path: path.clone(),
-            source,
-        })?;
+        storage::checkpoint::replace(disk, &path, &encode(image)?)
+            .map_err(|source| Error::io("write", &path, source))?;
         Ok(Checkpoint {
             end_offset,
             epoch,
@@ -266,11 +259,7 @@ impl Checkpoint {
     }
 
     pub(crate) fn failed(&self, op: &'static str, source: std::io::Error) -> Error {
-        Error::Io {
-            op,
-            path: self.path.clone(),
-            source,
-        }
+        Error::io(op, &self.path, source)
     }
 
     pub(crate) fn remove(&self, disk: &dyn Disk) -> Result<(), Error> {
@@ -321,11 +310,7 @@ pub fn write_beginning(
     }
     let path = log_dir.join(BOOTSTRAP);
     let written = storage::checkpoint::replace(disk, &path, &encode(&image)?);
-    written.map_err(|source| Error::Io {
-        op: "write",
-        path: path.clone(),
-        source,
-    })
+    written.map_err(|source| Error::io("write", &path, source))
 }
 
 fn file_name(end_offset: i64, epoch: i32) -> String {

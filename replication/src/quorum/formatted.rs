@@ -23,11 +23,8 @@ const SEVERAL: &str = ".sordini_several_voters";
 /// Records that the cluster in `log_dir` is to begin with this node as its only voter.
 pub fn format_standalone(disk: &dyn Disk, log_dir: &Path) -> Result<(), Error> {
     let path = log_dir.join(STANDALONE);
-    storage::checkpoint::replace(disk, &path, &[]).map_err(|source| Error::Io {
-        op: "write",
-        path,
-        source,
-    })
+    storage::checkpoint::replace(disk, &path, &[])
+        .map_err(|source| Error::io("write", &path, source))
 }
 
 /// Records that the cluster in `log_dir` is to begin with these voters, at `kraft.version` 1. Creates `log_dir` if it is missing.
@@ -87,10 +84,6 @@ fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
     match disk.size(path) {
         Ok(_) => Ok(true),
         Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(source) => Err(Error::Io {
-            op: "stat",
-            path: path.to_owned(),
-            source,
-        }),
+        Err(source) => Err(Error::io("stat", path, source)),
     }
 }

@@ -83,11 +83,12 @@ pub(super) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
         let (current, others): (Vec<_>, Vec<_>) = names.iter().partition(|name| *name == "CURRENT");
         for name in current.iter().chain(&others) {
             let path = dir.join(name);
-            disk.remove_file(&path).map_err(io_error("remove", &path))?;
+            disk.remove_file(&path)
+                .map_err(|err| Error::io("remove", &path, err))?;
         }
         match disk.remove_dir(&dir) {
             Err(err) if err.kind() != io::ErrorKind::NotFound => {
-                return Err(io_error("remove", &dir)(err));
+                return Err(Error::io("remove", &dir, err));
             }
             _ => (),
         }
@@ -99,7 +100,7 @@ pub(super) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
 fn names(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {
     let entries = match disk.list(dir) {
         Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        listed => listed.map_err(io_error("list", dir))?,
+        listed => listed.map_err(|err| Error::io("list", dir, err))?,
     };
     let mut names: Vec<String> = entries.into_iter().map(|entry| entry.name).collect();
     names.sort();
@@ -109,7 +110,7 @@ fn names(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {
 fn load(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, Error> {
     let file = disk
         .open(path, Mode::Open)
-        .map_err(io_error("open", path))?;
+        .map_err(|err| Error::io("open", path, err))?;
     let read = || {
         let size = usize::try_from(file.size()?).map_err(io::Error::other)?;
         let mut bytes = vec![0; size];
@@ -117,15 +118,7 @@ fn load(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, Error> {
         bytes.truncate(count);
         Ok(bytes)
     };
-    read().map_err(io_error("read", path))
-}
-
-fn io_error<'a>(op: &'static str, path: &'a Path) -> impl Fn(io::Error) -> Error + 'a {
-    move |source| Error::Io {
-        op,
-        path: path.to_owned(),
-        source,
-    }
+    read().map_err(|err| Error::io("read", path, err))
 }
 
 #[cfg(test)]
