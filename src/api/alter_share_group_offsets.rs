@@ -84,11 +84,7 @@ async fn alter(
         let allowed = ctx.access.topic(Operation::READ, &topic.topic_name);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
-            let key = Key {
-                group_id: Arc::clone(&group_id),
-                topic_id,
-                partition: partition.partition_index,
-            };
+            let key = Key::new(&group_id, topic_id, partition.partition_index);
             let initial = Initial {
                 state_epoch: known.epoch,
                 start_offset: partition.start_offset,

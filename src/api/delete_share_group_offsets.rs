@@ -103,11 +103,7 @@ async fn delete_states(
     indexes: &BTreeSet<i32>,
 ) -> Result<(), ErrorCode> {
     for &partition in indexes {
-        let key = Key {
-            group_id: Arc::clone(group_id),
-            topic_id,
-            partition,
-        };
+        let key = Key::new(group_id, topic_id, partition);
         share::persister::call_with_retries(broker.shares(), Request::Delete(key)).await?;
     }
     Ok(())

@@ -133,11 +133,7 @@ async fn describe(
         .await;
         let mut partitions = Vec::with_capacity(indexes.len());
         for partition_index in indexes {
-            let key = Key {
-                group_id: Arc::clone(&group_id),
-                topic_id,
-                partition: partition_index,
-            };
+            let key = Key::new(&group_id, topic_id, partition_index);
             let summary = summary(broker, key).await;
             let extent = extents.get(&place(partition_index));
             partitions.push(OffsetOfPartition {

@@ -38,11 +38,7 @@ impl<'a> States<'a> {
         request: impl FnOnce(Key) -> Request,
     ) -> Result<Response, ErrorCode> {
         self.allowed?;
-        let key = Key {
-            group_id: Arc::clone(&self.group_id),
-            topic_id,
-            partition,
-        };
+        let key = Key::new(&self.group_id, topic_id, partition);
         let text = key.text();
         let coordinator = self.broker.shares().coordinator();
         coordinator.call(&text, request(key)).await

@@ -628,11 +628,7 @@ fn rules(config: &ShareGroupConfig) -> Rules {
 }
 
 fn key(group_id: &Arc<str>, place: TopicIdPartition) -> Key {
-    Key {
-        group_id: Arc::clone(group_id),
-        topic_id: place.topic_id,
-        partition: place.index,
-    }
+    Key::new(group_id, place.topic_id, place.index)
 }
 
 #[cfg(test)]

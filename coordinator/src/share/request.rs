@@ -15,6 +15,15 @@ pub struct Key {
 }
 
 impl Key {
+    #[doc(hidden)]
+    pub fn new(group_id: &Arc<str>, topic_id: Uuid, partition: i32) -> Self {
+        Self {
+            group_id: Arc::clone(group_id),
+            topic_id,
+            partition,
+        }
+    }
+
     /// The key as FindCoordinator has it. Its hash says which partition of `__share_group_state` keeps the state.
     pub fn text(&self) -> String {
         let topic_id = encode_uuid(self.topic_id);

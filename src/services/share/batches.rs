@@ -140,10 +140,7 @@ impl Batches {
 }
 
 fn range(header: &Header) -> Range {
-    Range {
-        first: header.base_offset,
-        last: header.last_offset(),
-    }
+    Range::new(header.base_offset, header.last_offset())
 }
 
 fn size(headers: &[Header]) -> usize {

@@ -68,11 +68,12 @@ pub(crate) struct Range {
 }
 
 impl Range {
+    pub(crate) fn new(first: i64, last: i64) -> Self {
+        Self { first, last }
+    }
+
     pub(crate) fn one(offset: i64) -> Self {
-        Self {
-            first: offset,
-            last: offset,
-        }
+        Self::new(offset, offset)
     }
 
     pub(crate) fn count(self) -> i64 {
@@ -294,10 +295,7 @@ impl SharePartition {
             if let Some(span) = self.spans.get_mut(&at) {
                 span.delivery_count = span.delivery_count.saturating_add(1);
                 span.state = lock.clone();
-                let range = Range {
-                    first: at,
-                    last: to,
-                };
+                let range = Range::new(at, to);
                 left -= range.count();
                 push(&mut acquired, range, span.delivery_count);
             }
@@ -334,10 +332,7 @@ impl SharePartition {
         let mut acquired = Vec::new();
         for end in ends.filter(|end| at <= *end && *end < to).chain([to]) {
             if end == to || limits.batch_size <= end - self.end + 1 {
-                let range = Range {
-                    first: self.end,
-                    last: end,
-                };
+                let range = Range::new(self.end, end);
                 self.append(end, 1, lock.clone());
                 acquired.push(Acquired {
                     range,
@@ -365,14 +360,8 @@ impl SharePartition {
                     span.state = State::Final(Outcome::Archived);
                 }
                 let parts = [
-                    Range {
-                        first: one.range.first,
-                        last: first - 1,
-                    },
-                    Range {
-                        first: last + 1,
-                        last: one.range.last,
-                    },
+                    Range::new(one.range.first, first - 1),
+                    Range::new(last + 1, one.range.last),
                 ];
                 let parts = parts.into_iter().filter(|part| part.first <= part.last);
                 rest.extend(parts.map(|range| Acquired { range, ..one }));
@@ -413,10 +402,7 @@ impl SharePartition {
                     AcknowledgeType::Release => released(span.delivery_count, rules),
                 };
                 *outcome = Some(decided.0);
-                let range = Range {
-                    first: *first,
-                    last: span.last,
-                };
+                let range = Range::new(*first, span.last);
                 all.add(range, span.delivery_count, decided);
             }
         }
@@ -470,10 +456,7 @@ impl SharePartition {
             {
                 let decided = released(span.delivery_count, rules);
                 *outcome = Some(decided.0);
-                let range = Range {
-                    first: *first,
-                    last: span.last,
-                };
+                let range = Range::new(*first, span.last);
                 all.add(range, span.delivery_count, decided);
             }
         }

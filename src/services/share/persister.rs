@@ -206,11 +206,7 @@ pub(crate) async fn initialize(shares: Arc<Shares>, job: Job<GroupCoordinator>) 
     let mut begun: BTreeMap<Uuid, BTreeSet<i32>> = BTreeMap::new();
     for (topic_id, indexes, start_offset) in &states.topics {
         for index in indexes {
-            let key = Key {
-                group_id: Arc::clone(&states.group_id),
-                topic_id: *topic_id,
-                partition: *index,
-            };
+            let key = Key::new(&states.group_id, *topic_id, *index);
             let initial = request::Initial {
                 state_epoch: states.epoch,
                 start_offset: *start_offset,
@@ -252,11 +248,7 @@ pub(crate) async fn forget(
     let states = groups.call_groups(index, deleting).await?;
     for (topic_id, indexes) in states {
         for partition in indexes {
-            let key = Key {
-                group_id: Arc::clone(group_id),
-                topic_id,
-                partition,
-            };
+            let key = Key::new(group_id, topic_id, partition);
             match call_with_retries(shares, Request::Delete(key)).await {
                 // The topic is gone, and its states with it.
                 Ok(_) | Err(ErrorCode::UnknownTopicOrPartition) => (),
@@ -298,10 +290,7 @@ pub(super) fn start(start_offset: i64, state_epoch: i32, leader_epoch: i32) -> r
 /// Converts a batch that the share coordinator has stored. `None` for an unknown delivery state.
 pub(super) fn stored(batch: &StateBatch) -> Option<Stored> {
     Some(Stored {
-        range: Range {
-            first: batch.first_offset,
-            last: batch.last_offset,
-        },
+        range: Range::new(batch.first_offset, batch.last_offset),
         outcome: Outcome::of_number(batch.delivery_state)?,
         delivery_count: batch.delivery_count,
     })

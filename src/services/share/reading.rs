@@ -104,10 +104,7 @@ impl Share {
         self.count(|it| it.delivered(&acquired));
         if let (Some(first), Some(last)) = (acquired.first(), acquired.last()) {
             shares.schedule_expiry(self, steady_now + rules.lock_duration_ms);
-            let needed = Range {
-                first: first.range.first,
-                last: last.range.last,
-            };
+            let needed = Range::new(first.range.first, last.range.last);
             let records = batches.cut(needed, &self.partition.log())?;
             return Ok(Some(Given {
                 is_alone: rules.delivers_alone(first.delivery_count),

@@ -130,10 +130,7 @@ impl SharePartition {
             if !matches!(span.state, State::Archiving { .. }) {
                 continue;
             }
-            let range = Range {
-                first: *first,
-                last: span.last,
-            };
+            let range = Range::new(*first, span.last);
             let cause = match span.delivery_count < rules.delivery_count_limit {
                 true => Cause::Rejected,
                 false => Cause::DeliveredTooOften,
@@ -151,10 +148,7 @@ impl SharePartition {
             for (first, span) in self.spans.range_mut(first..=last) {
                 if let State::Archiving { is_in_queue } = &mut span.state {
                     *is_in_queue = true;
-                    let range = Range {
-                        first: *first,
-                        last: span.last,
-                    };
+                    let range = Range::new(*first, span.last);
                     decided.add(range, span.delivery_count, (Outcome::Archived, None));
                 }
             }
