@@ -57,7 +57,7 @@ use crate::{
     request::{Context, Error},
     services::{
         activity::connection::Activity,
-        coordinators::verification::{self, Client},
+        coordinators::verification::{self, Client, Verification},
     },
 };
 
@@ -164,14 +164,6 @@ pub(crate) struct Preparing {
     request: Request,
     /// `None` if only a slow validation remains.
     verification: Option<Verification>,
-}
-
-/// The partitions that the transaction coordinator must verify, or add to the transaction.
-struct Verification {
-    client: Client,
-    transactional_id: String,
-    producer: Producer,
-    partitions: Partitions,
 }
 
 /// The first stage: authorizes, validates and appends, which must happen in the order of the requests.
@@ -284,7 +276,7 @@ impl Request {
         let producer = producers.into_iter().next()?;
         (!unverified.is_empty()).then(|| Verification {
             client,
-            transactional_id: transactional_id.to_owned(),
+            transactional_id: Arc::from(transactional_id),
             producer,
             partitions: unverified,
         })
@@ -391,7 +383,7 @@ impl Preparing {
         let mut request = self.request;
         let is_validated = match self.verification {
             Some(verification) => {
-                verification.run(broker, &mut request).await;
+                request.verify(broker, verification).await;
                 request.validate_quickly(broker)
             }
             None => false,
@@ -408,30 +400,17 @@ impl Preparing {
     }
 }
 
-impl Verification {
+impl Request {
     /// Calls the coordinator, and fails the batches that it rejects.
-    async fn run(self, broker: &Broker, request: &mut Request) {
-        let Self {
-            client,
-            transactional_id,
-            producer,
-            partitions,
-        } = self;
-        let refresh = || request.refresh_guards(producer, client.bumps());
-        let verified = verification::verify(
-            broker.transactions(),
-            client,
-            &transactional_id,
-            producer,
-            &partitions,
-            refresh,
-        )
-        .await;
-        let (refused, code) = match verified {
+    async fn verify(&mut self, broker: &Broker, verification: Verification) {
+        let (producer, bumps) = (verification.producer, verification.client.bumps());
+        let refresh = || self.refresh_guards(producer, bumps);
+        let verified = verification::verify(broker.transactions(), &verification, refresh);
+        let (refused, code) = match verified.await {
             Ok(refused) => refused,
-            Err(code) => (partitions, code),
+            Err(code) => (verification.partitions, code),
         };
-        for topic in &mut request.topics {
+        for topic in &mut self.topics {
             let found = topic.found.as_ref().ok();
             let Some(indexes) = found.and_then(|found| refused.get(found.name())) else {
                 continue;

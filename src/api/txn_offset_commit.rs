@@ -30,7 +30,7 @@ use super::committed_topics::{By, Named, both, refuse, sort};
 use crate::{
     broker::Broker,
     request::{Context, Error},
-    services::coordinators::verification::{self, Client},
+    services::coordinators::verification::{self, Client, Verification},
 };
 
 /// First version whose clients know TRANSACTION_ABORTABLE.
@@ -128,19 +128,16 @@ async fn verified(
     if matches!(standing, Err(_) | Ok(VerificationGuard::Open)) {
         return standing;
     }
-    let partitions = BTreeMap::from([(Arc::from(topic_name::OFFSETS), BTreeSet::from([index]))]);
-    let id = &req.transactional_id;
-    let verified = verification::verify(
-        broker.transactions(),
+    let verification = Verification {
         client,
-        id,
+        transactional_id: Arc::from(&*req.transactional_id),
         producer,
-        &partitions,
-        || {
-            let looked = look();
-            std::mem::replace(&mut standing, looked) != looked
-        },
-    );
+        partitions: BTreeMap::from([(Arc::from(topic_name::OFFSETS), BTreeSet::from([index]))]),
+    };
+    let verified = verification::verify(broker.transactions(), &verification, || {
+        let looked = look();
+        std::mem::replace(&mut standing, looked) != looked
+    });
     let (missing, refusal) = verified.await.map_err(unverified)?;
     match missing.is_empty() {
         true => standing,

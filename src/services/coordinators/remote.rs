@@ -4,10 +4,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use coordinator::{
-    Producer,
-    transaction::{request::Response, state::Partitions},
-};
+use coordinator::transaction::{request::Response, state::Partitions};
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, ProducerId, TopicName, TransactionalId, WriteTxnMarkersResponse,
     add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
@@ -18,6 +15,7 @@ use protocol::{
 };
 use replication::partition::marker::Marker;
 
+use super::verification::Verification;
 use crate::host::{
     Host,
     leader::Leader,
@@ -83,21 +81,19 @@ async fn send_marker(
 /// it.
 pub(super) async fn add_partitions(
     coordinator: &Leader<'_>,
-    transactional_id: &str,
-    producer: Producer,
-    partitions: &Partitions,
-    verify_only: bool,
+    verification: &Verification,
 ) -> Result<Response, ErrorCode> {
-    let topics = partitions.iter().map(|(topic, indexes)| {
+    let transactional_id = verification.transactional_id.to_string();
+    let topics = verification.partitions.iter().map(|(topic, indexes)| {
         AddPartitionsToTxnTopic::default()
             .with_name(TopicName(topic.to_string().into()))
             .with_partitions(indexes.iter().copied().collect())
     });
     let transaction = AddPartitionsToTxnTransaction::default()
-        .with_transactional_id(TransactionalId(transactional_id.to_owned().into()))
-        .with_producer_id(ProducerId(producer.id))
-        .with_producer_epoch(producer.epoch)
-        .with_verify_only(verify_only)
+        .with_transactional_id(TransactionalId(transactional_id.into()))
+        .with_producer_id(ProducerId(verification.producer.id))
+        .with_producer_epoch(verification.producer.epoch)
+        .with_verify_only(!verification.client.bumps())
         .with_topics(topics.collect());
     let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
     let response = coordinator.call(&request).await?;

@@ -52,49 +52,41 @@ impl Client {
     }
 }
 
-/// Verifies that the transaction is ongoing and has these partitions. Returns the missing partitions with their error code. `Err` applies
+/// The partitions that the transaction coordinator must verify, or add to the transaction.
+pub(crate) struct Verification {
+    pub(crate) client: Client,
+    pub(crate) transactional_id: Arc<str>,
+    pub(crate) producer: Producer,
+    pub(crate) partitions: Partitions,
+}
+
+/// Verifies that the transaction is ongoing and has the partitions. Returns the missing partitions with their error code. `Err` applies
 /// to all partitions.
 ///
 /// `renew_guards` takes a new [`storage::producers::VerificationGuard`] for each partition, and returns whether one has changed.
 pub(crate) async fn verify(
     transactions: &Transactions,
-    client: Client,
-    transactional_id: &str,
-    producer: Producer,
-    partitions: &Partitions,
+    verification: &Verification,
     mut renew_guards: impl FnMut() -> bool,
 ) -> Result<(Partitions, ErrorCode), ErrorCode> {
-    let refusal = match client {
+    let refusal = match verification.client {
         Client::First => ErrorCode::InvalidTxnState,
         Client::Abortable | Client::Adding => ErrorCode::TransactionAbortable,
     };
+    let id = &verification.transactional_id;
     let response = loop {
-        let coordinator = transactions.runtime().leader_of(transactional_id);
+        let coordinator = transactions.runtime().leader_of(id);
         let response = match coordinator.filter(|it| !it.is_local()) {
             Some(coordinator) => {
                 renew_guards();
-                let verify_only = !client.bumps();
-                remote::add_partitions(
-                    &coordinator,
-                    transactional_id,
-                    producer,
-                    partitions,
-                    verify_only,
-                )
-                .await
+                remote::add_partitions(&coordinator, verification).await
             }
             None => {
-                call_local(
-                    transactions,
-                    client,
-                    transactional_id,
-                    producer,
-                    partitions,
-                    || {
-                        renew_guards();
-                    },
-                )
-                .await
+                let (request, timeout) = local_request(transactions, verification);
+                let response = transactions.call_with_retries(id, request, timeout, || {
+                    renew_guards();
+                });
+                response.await
             }
         };
         // A changed guard means that a marker has arrived. It may have ended the previous transaction or this one, so verify again.
@@ -112,42 +104,28 @@ pub(crate) async fn verify(
     }
 }
 
-async fn call_local(
-    transactions: &Transactions,
-    client: Client,
-    transactional_id: &str,
-    producer: Producer,
-    partitions: &Partitions,
-    renew_guards: impl FnMut(),
-) -> Result<Response, ErrorCode> {
-    let partitions = partitions.clone();
-    let transactional_id: Arc<str> = Arc::from(transactional_id);
-    let (request, timeout) = match client {
+/// The request to a coordinator on this broker, and how long it is retried.
+fn local_request(transactions: &Transactions, verification: &Verification) -> (Request, Duration) {
+    let transactional_id = Arc::clone(&verification.transactional_id);
+    let (producer, partitions) = (verification.producer, verification.partitions.clone());
+    match verification.client {
         Client::Adding => {
             let request = Request::Add {
-                transactional_id: Arc::clone(&transactional_id),
+                transactional_id,
                 producer,
                 partitions,
                 client_version: BUMPING,
             };
-            let timeout = transactions
-                .runtime()
-                .host()
-                .config()
-                .transactions
-                .add_partitions_retry_max;
-            (request, timeout)
+            let config = transactions.runtime().host().config();
+            (request, config.transactions.add_partitions_retry_max)
         }
         Client::First | Client::Abortable => {
             let request = Request::Verify {
-                transactional_id: Arc::clone(&transactional_id),
+                transactional_id,
                 producer,
                 partitions,
             };
             (request, Duration::ZERO)
         }
-    };
-    transactions
-        .call_with_retries(&transactional_id, request, timeout, renew_guards)
-        .await
+    }
 }
