@@ -9,11 +9,8 @@ use security::{acl::Operation, principal::Principal};
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
-use super::tokens;
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use super::tokens::{self, error_code};
+use crate::{broker::Broker, request::Context};
 
 /// The first version that says who has asked for a token.
 pub(super) const REQUESTER: i16 = 3;
@@ -82,14 +79,9 @@ async fn create(
         renewers,
         max_lifetime_ms: req.max_lifetime_ms,
     };
-    let created = async {
-        let controller = broker.controller()?;
-        controller
-            .create_token(new, tokens.lifetimes, ctx.now)
-            .await
-    };
-    let created = created.await.map_err(|err| Error::from(err).code())?;
-    let token = created.map_err(|refusal| Error::from(refusal).code())?;
+    let controller = broker.controller().map_err(error_code)?;
+    let created = controller.create_token(new, tokens.lifetimes, ctx.now);
+    let token = created.await.map_err(error_code)?.map_err(error_code)?;
     let hmac = tokens.key.hmac(&token.token_id);
     Ok((token, hmac))
 }

@@ -17,6 +17,7 @@ use security::acl::Operation;
 
 use super::{
     again::{self, Room},
+    described::describe_in,
     merge::merged,
     operations,
 };
@@ -31,17 +32,19 @@ pub(crate) async fn handle(
     let mut described = Vec::with_capacity(req.groups.len());
     for group_id in &req.groups {
         if let Err(forbidden) = ctx.access.group(Operation::DESCRIBE, group_id) {
-            described.push(refused(&Arc::from(&***group_id), forbidden.into()));
+            described.push(refused(group_id, forbidden.into()));
             continue;
         }
         let partition = broker.groups().partition_of(group_id);
         let group_ids = by_partition.entry(partition).or_default();
         group_ids.push(Arc::from(&***group_id));
     }
+    let version = ctx.version;
+    let request = |group_ids| DescribeGroups { group_ids, version };
     let mut room = Room::default();
     for (partition, group_ids) in by_partition {
         let once = merged(group_ids.iter().cloned(), Arc::clone, |_, _| ());
-        let answers = describe(broker, ctx, partition, once).await;
+        let answers = describe_in(broker, partition, &once, request, refused).await;
         let refused = |group_id: &Arc<str>| refused(group_id, again::REFUSED);
         described.extend(room.spread(&group_ids, answers, ctx.version, refused));
     }
@@ -53,29 +56,9 @@ pub(crate) async fn handle(
     DescribeGroupsResponse::default().with_groups(described)
 }
 
-async fn describe(
-    broker: &Broker,
-    ctx: &Context,
-    partition: Option<i32>,
-    group_ids: Vec<Arc<str>>,
-) -> Vec<DescribedGroup> {
-    let ask = DescribeGroups {
-        group_ids: group_ids.clone(),
-        version: ctx.version,
-    };
-    let answer = match partition {
-        Some(partition) => broker.groups().call_groups(partition, ask).await,
-        None => Err(ErrorCode::NotCoordinator),
-    };
-    answer.unwrap_or_else(|code| {
-        let refused = |group_id| refused(group_id, code);
-        group_ids.iter().map(refused).collect()
-    })
-}
-
-fn refused(group_id: &Arc<str>, code: ErrorCode) -> DescribedGroup {
+fn refused(group_id: &str, code: ErrorCode) -> DescribedGroup {
     DescribedGroup::default()
-        .with_group_id(GroupId((**group_id).to_owned().into()))
+        .with_group_id(GroupId(group_id.to_owned().into()))
         .with_error_code(code.code())
 }
 

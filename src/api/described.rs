@@ -48,21 +48,25 @@ where
     let mut room = Room::default();
     for (partition, group_ids) in by_partition {
         let once = merged(group_ids.iter().cloned(), Arc::clone, |_, _| ());
-        let answer = match partition {
-            Some(partition) => {
-                broker
-                    .groups()
-                    .call_groups(partition, ask(once.clone()))
-                    .await
-            }
-            None => Err(ErrorCode::NotCoordinator),
-        };
-        let answers = answer.unwrap_or_else(|code| {
-            let refused = |group_id: &Arc<str>| refused(group_id, code);
-            once.iter().map(refused).collect()
-        });
+        let answers = describe_in(broker, partition, &once, ask, refused).await;
         let refused = |group_id: &Arc<str>| refused(group_id, again::REFUSED);
         described.extend(room.spread(&group_ids, answers, ctx.version, refused));
     }
     described
+}
+
+/// Describes the groups of one partition, or refuses all of them. `partition` is `None` while the groups' topic does not exist.
+pub(super) async fn describe_in<A: TypedRequest<Response = Vec<T>>, T>(
+    broker: &Broker,
+    partition: Option<i32>,
+    group_ids: &[Arc<str>],
+    request: impl FnOnce(Vec<Arc<str>>) -> A,
+    refused: fn(&str, ErrorCode) -> T,
+) -> Vec<T> {
+    let request = request(group_ids.to_vec());
+    let response = match partition {
+        Some(partition) => broker.groups().call_groups(partition, request).await,
+        None => Err(ErrorCode::NotCoordinator),
+    };
+    response.unwrap_or_else(|code| group_ids.iter().map(|id| refused(id, code)).collect())
 }

@@ -3,11 +3,8 @@
 use kafka_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 use protocol::error::ErrorCode;
 
-use super::tokens;
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use super::tokens::{self, error_code};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -31,14 +28,9 @@ async fn expire(
     let tokens = tokens::settings(broker, ctx)?;
     let id = tokens::find(broker, &tokens, &req.hmac)?;
     let (principal, period_ms) = (ctx.principal.to_string(), req.expiry_time_period_ms);
-    let done = async {
-        let controller = broker.controller()?;
-        controller
-            .expire_token(id, principal, period_ms, ctx.now)
-            .await
-    };
-    let done = done.await.map_err(|err| Error::from(err).code())?;
-    done.map_err(|refusal| Error::from(refusal).code())
+    let controller = broker.controller().map_err(error_code)?;
+    let expired = controller.expire_token(id, principal, period_ms, ctx.now);
+    expired.await.map_err(error_code)?.map_err(error_code)
 }
 
 impl_response!(ExpireDelegationTokenResponse, quota: throttled, errors: []);

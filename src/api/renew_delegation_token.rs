@@ -3,11 +3,8 @@
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 use protocol::error::ErrorCode;
 
-use super::tokens;
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use super::tokens::{self, error_code};
+use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -31,14 +28,9 @@ async fn renew(
     let tokens = tokens::settings(broker, ctx)?;
     let id = tokens::find(broker, &tokens, &req.hmac)?;
     let (principal, period_ms) = (ctx.principal.to_string(), req.renew_period_ms);
-    let done = async {
-        let controller = broker.controller()?;
-        controller
-            .renew_token(id, principal, period_ms, tokens.lifetimes, ctx.now)
-            .await
-    };
-    let done = done.await.map_err(|err| Error::from(err).code())?;
-    done.map_err(|refusal| Error::from(refusal).code())
+    let controller = broker.controller().map_err(error_code)?;
+    let renewed = controller.renew_token(id, principal, period_ms, tokens.lifetimes, ctx.now);
+    renewed.await.map_err(error_code)?.map_err(error_code)
 }
 
 impl_response!(RenewDelegationTokenResponse, quota: throttled, errors: []);

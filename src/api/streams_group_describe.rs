@@ -17,7 +17,11 @@ use protocol::{
 };
 use security::acl::Operation;
 
-use super::{described::FORBIDDEN_TOPICS, operations, streams_group_heartbeat::is_served};
+use super::{
+    described::{FORBIDDEN_TOPICS, describe_in},
+    operations,
+    streams_group_heartbeat::is_served,
+};
 use crate::{broker::Broker, request::Context};
 
 /// Somebody asks for a description, and the group has none.
@@ -49,15 +53,8 @@ pub(crate) async fn handle(
         }
     }
     for (partition, group_ids) in by_partition {
-        let ask = DescribeStreamsGroups(group_ids.clone());
-        let answer = match partition {
-            Some(partition) => broker.groups().call_groups(partition, ask).await,
-            None => Err(ErrorCode::NotCoordinator),
-        };
-        groups.extend(answer.unwrap_or_else(|code| {
-            let refused = |group_id: &Arc<str>| refused(group_id, code);
-            group_ids.iter().map(refused).collect()
-        }));
+        let request = DescribeStreamsGroups;
+        groups.extend(describe_in(broker, partition, &group_ids, request, refused).await);
     }
     for group in groups.iter_mut().filter(|group| group.error_code == 0) {
         if !sees_topics(ctx, group) {

@@ -6,7 +6,10 @@ use config::DelegationTokens;
 use protocol::{ApiKey, error::ErrorCode};
 use security::principal::Principal;
 
-use crate::{broker::Broker, request::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, Error},
+};
 
 /// Tokens are for clients that have said who they are, and not by a token: else one token could make others for ever.
 pub(crate) fn may_be_asked_for(ctx: &Context) -> bool {
@@ -41,4 +44,9 @@ pub(super) fn find(
     let ids = image.tokens().keys().map(String::as_str);
     let found = tokens.key.find(hmac, ids).map(str::to_owned);
     found.ok_or(ErrorCode::DelegationTokenNotFound)
+}
+
+/// The error code for a controller's failure or refusal. Responses about tokens have no message.
+pub(super) fn error_code(err: impl Into<Error>) -> ErrorCode {
+    err.into().code()
 }
