@@ -57,7 +57,7 @@ use self::{
 use super::{
     Committer,
     assignor::Partitions,
-    members::{Awaited, Timer, group_key, member_key, overrides, partitions_of, target_of},
+    members::{self, Awaited, Timer, group_key, member_key, overrides, partitions_of, target_of},
 };
 use crate::Env;
 
@@ -276,12 +276,7 @@ impl ConsumerGroup {
                 None => self.remove(&key.member_id),
             },
             R::ConsumerGroupTargetAssignmentMetadata { value, .. } => {
-                let value = value.unwrap_or(TargetAssignmentMetadataValue {
-                    assignment_epoch: 1,
-                    assignment_timestamp: 0,
-                });
-                self.target_epoch = value.assignment_epoch;
-                self.target_timestamp = value.assignment_timestamp;
+                (self.target_epoch, self.target_timestamp) = members::target_epoch_of(value);
             }
             R::ConsumerGroupTargetAssignmentMember { key, value } => match value {
                 Some(value) => {

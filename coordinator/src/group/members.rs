@@ -7,7 +7,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use cluster::ResourceKind;
 use protocol::records::group::{
-    GroupKey, GroupRecord, MemberKey, TargetAssignmentMemberValue, TopicPartitions,
+    GroupKey, GroupRecord, MemberKey, TargetAssignmentMemberValue, TargetAssignmentMetadataValue,
+    TopicPartitions,
 };
 
 use super::{
@@ -85,6 +86,11 @@ pub(super) fn target_of(target: &Partitions) -> TargetAssignmentMemberValue {
     TargetAssignmentMemberValue {
         topic_partitions: topics_of(target),
     }
+}
+
+/// The epoch and the timestamp of a target assignment. A tombstone restores those of a new group.
+pub(super) fn target_epoch_of(value: Option<TargetAssignmentMetadataValue>) -> (i32, i64) {
+    value.map_or((1, 0), |it| (it.assignment_epoch, it.assignment_timestamp))
 }
 
 /// The configuration overrides of this group.

@@ -32,7 +32,7 @@ pub use self::state::{
 use super::{
     assignor::Partitions,
     members::{
-        Awaited, Timer, group_key, member_key, overrides, partitions_of, target_of, topics_of,
+        self, Awaited, Timer, group_key, member_key, overrides, partitions_of, target_of, topics_of,
     },
 };
 use crate::Env;
@@ -183,12 +183,7 @@ impl ShareGroup {
                 }
             },
             R::ShareGroupTargetAssignmentMetadata { value, .. } => {
-                let value = value.unwrap_or(TargetAssignmentMetadataValue {
-                    assignment_epoch: 1,
-                    assignment_timestamp: 0,
-                });
-                self.target_epoch = value.assignment_epoch;
-                self.target_timestamp = value.assignment_timestamp;
+                (self.target_epoch, self.target_timestamp) = members::target_epoch_of(value);
             }
             R::ShareGroupTargetAssignmentMember { key, value } => match value {
                 Some(value) => {

@@ -51,7 +51,7 @@ use self::{
 use super::{
     Committer,
     consumer::MemberState,
-    members::{Awaited, Timer, group_key, member_key, overrides},
+    members::{self, Awaited, Timer, group_key, member_key, overrides},
 };
 use crate::Env;
 
@@ -253,12 +253,7 @@ impl StreamsGroup {
                 None => self.remove(&key.member_id),
             },
             R::StreamsGroupTargetAssignmentMetadata { value, .. } => {
-                let value = value.unwrap_or(TargetAssignmentMetadataValue {
-                    assignment_epoch: 1,
-                    assignment_timestamp: 0,
-                });
-                self.target_epoch = value.assignment_epoch;
-                self.target_timestamp = value.assignment_timestamp;
+                (self.target_epoch, self.target_timestamp) = members::target_epoch_of(value);
             }
             R::StreamsGroupTargetAssignmentMember { key, value } => match value {
                 Some(value) => {

@@ -24,7 +24,7 @@ use crate::{
     group::{
         Effects, Group, GroupCoordinator,
         protocols::{self, MEMBER_ID_REQUIRED},
-        request::{Client, Response, Sent},
+        request::{Response, Sent},
     },
 };
 
@@ -35,45 +35,42 @@ const NEW_MEMBER_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 /// From this version on a leader can be told that there is nothing to assign (KIP-814).
 const SKIP_ASSIGNMENT: i16 = 9;
 
+/// A request, and the client that has sent it.
+type Join = Sent<JoinGroupRequest>;
+
 impl GroupCoordinator {
     pub(in crate::group) fn join(
         &mut self,
         ticket: Ticket,
-        join: Sent<JoinGroupRequest>,
+        mut join: Join,
         env: &mut Env<'_>,
     ) -> Effects {
-        let Sent {
-            client,
-            body: mut join,
-        } = join;
         let groups = &env.config.groups;
         let sessions = groups.min_session_timeout_ms..=groups.max_session_timeout_ms;
-        if !sessions.contains(&join.session_timeout_ms) {
+        if !sessions.contains(&join.body.session_timeout_ms) {
             return Effects::respond(ticket, Err(ErrorCode::InvalidSessionTimeout));
         }
-        if client.version == 0 {
-            join.rebalance_timeout_ms = join.session_timeout_ms;
+        if join.client.version == 0 {
+            join.body.rebalance_timeout_ms = join.body.session_timeout_ms;
         }
-        let group_id = &*join.group_id.0;
+        let group_id = &*join.body.group_id.0;
         match self.groups.get(group_id) {
-            Some(Group::Consumer(_)) => {
-                self.join_consumer_group(ticket, Sent { client, body: join }, env)
-            }
-            Some(Group::Classic(_)) => self.join_classic(ticket, &client, &join, env),
+            Some(Group::Consumer(_)) => self.join_consumer_group(ticket, join, env),
+            Some(Group::Classic(_)) => self.join_classic(ticket, &join, env),
             // An application goes back to the classic protocol. The offsets stay.
             Some(Group::Streams(group)) if group.is_empty() => {
                 let mut append = group.tombstones(group_id);
-                let effects = Self::join_first(ticket, Sent { client, body: join }, env);
+                let effects = Self::join_first(ticket, join, env);
                 append.extend(effects.append);
                 Effects { append, ..effects }
             }
             Some(Group::Share(_) | Group::Streams(_)) => {
                 Self::refuse_join(ticket, ErrorCode::InconsistentGroupProtocol)
             }
-            None if !join.member_id.is_empty() => {
+            None if !join.body.member_id.is_empty() => {
                 Effects::respond(ticket, Err(ErrorCode::UnknownMemberId))
             }
-            None => Self::join_first(ticket, Sent { client, body: join }, env),
+            None => Self::join_first(ticket, join, env),
         }
     }
 
@@ -83,27 +80,17 @@ impl GroupCoordinator {
         Effects::respond(ticket, Ok(Response::Join(response)))
     }
 
-    fn join_classic(
-        &mut self,
-        ticket: Ticket,
-        client: &Client,
-        join: &JoinGroupRequest,
-        env: &mut Env<'_>,
-    ) -> Effects {
-        let Some((group, mut turn)) = self.classic(&join.group_id.0, env) else {
+    fn join_classic(&mut self, ticket: Ticket, join: &Join, env: &mut Env<'_>) -> Effects {
+        let Some((group, mut turn)) = self.classic(&join.body.group_id.0, env) else {
             return Effects::respond(ticket, Err(ErrorCode::UnknownMemberId));
         };
-        group.join(&mut turn, ticket, client, join);
+        group.join(&mut turn, ticket, join);
         turn.effects
     }
 
     /// Handles a join for which no classic group exists. The group's record is written first, even if the join then
     /// fails, and the member joins afterwards.
-    pub(in crate::group) fn join_first(
-        ticket: Ticket,
-        join: Sent<JoinGroupRequest>,
-        env: &Env<'_>,
-    ) -> Effects {
+    pub(in crate::group) fn join_first(ticket: Ticket, join: Join, env: &Env<'_>) -> Effects {
         let group = ClassicGroup::empty(env.now);
         let record = group.record(&join.body.group_id, |_, _| bytes::Bytes::new());
         let then = move |machine: &mut Self, written: Result<(), ErrorCode>, env: &mut Env<'_>| {
@@ -111,7 +98,7 @@ impl GroupCoordinator {
                 return vec![(ticket, Err(code))];
             }
             // The group has no members yet, so this begins no generation and writes nothing.
-            let joined = machine.join_classic(ticket, &join.client, &join.body, env);
+            let joined = machine.join_classic(ticket, &join, env);
             debug_assert!(joined.append.is_empty());
             joined.responses
         };
@@ -124,23 +111,17 @@ impl GroupCoordinator {
 }
 
 impl ClassicGroup {
-    fn join(
-        &mut self,
-        turn: &mut Turn<'_>,
-        ticket: Ticket,
-        client: &Client,
-        join: &JoinGroupRequest,
-    ) {
-        if !self.has_room_for(&join.member_id, turn.config.max_size) {
-            self.remove(turn, &join.member_id);
+    fn join(&mut self, turn: &mut Turn<'_>, ticket: Ticket, join: &Join) {
+        if !self.has_room_for(&join.body.member_id, turn.config.max_size) {
+            self.remove(turn, &join.body.member_id);
             let refused = refused("", ErrorCode::GroupMaxSizeReached);
             turn.respond(ticket, Response::Join(refused));
-        } else if !self.suits(join) {
+        } else if !self.suits(&join.body) {
             turn.refuse(ticket, ErrorCode::InconsistentGroupProtocol);
-        } else if join.member_id.is_empty() {
-            self.join_anew(turn, ticket, client, join);
+        } else if join.body.member_id.is_empty() {
+            self.join_anew(turn, ticket, join);
         } else {
-            self.join_again(turn, ticket, client, join);
+            self.join_again(turn, ticket, join);
         }
     }
 
@@ -179,39 +160,31 @@ impl ClassicGroup {
         })
     }
 
-    fn join_anew(
-        &mut self,
-        turn: &mut Turn<'_>,
-        ticket: Ticket,
-        client: &Client,
-        join: &JoinGroupRequest,
-    ) {
-        let instance_id = join.group_instance_id.as_deref();
-        let id = format!("{}-{}", instance_id.unwrap_or(&client.id), (turn.new_id)());
+    fn join_anew(&mut self, turn: &mut Turn<'_>, ticket: Ticket, join: &Join) {
+        let instance_id = join.body.group_instance_id.as_deref();
+        let id = format!(
+            "{}-{}",
+            instance_id.unwrap_or(&join.client.id),
+            (turn.new_id)()
+        );
         let id: Arc<str> = Arc::from(id);
         let known = instance_id.and_then(|instance_id| self.static_members.get(instance_id));
         if let Some(old_id) = known.cloned() {
-            self.replace(turn, ticket, client, join, &old_id, &id);
-        } else if instance_id.is_none() && MEMBER_ID_REQUIRED <= client.version {
+            self.replace(turn, ticket, join, &old_id, &id);
+        } else if instance_id.is_none() && MEMBER_ID_REQUIRED <= join.client.version {
             let response = refused(&id, ErrorCode::MemberIdRequired);
-            turn.expect(&id, join.session_timeout_ms);
+            turn.expect(&id, join.body.session_timeout_ms);
             self.pending_join.insert(id);
             turn.respond(ticket, Response::Join(response));
         } else {
-            self.add(turn, ticket, client, join, id);
+            self.add(turn, ticket, join, id);
         }
     }
 
-    fn join_again(
-        &mut self,
-        turn: &mut Turn<'_>,
-        ticket: Ticket,
-        client: &Client,
-        join: &JoinGroupRequest,
-    ) {
-        if let Some(id) = self.pending_join.get(&*join.member_id).cloned() {
-            return match join.group_instance_id {
-                None => self.add(turn, ticket, client, join, id),
+    fn join_again(&mut self, turn: &mut Turn<'_>, ticket: Ticket, join: &Join) {
+        if let Some(id) = self.pending_join.get(&*join.body.member_id).cloned() {
+            return match join.body.group_instance_id {
+                None => self.add(turn, ticket, join, id),
                 // Static members are never given an id in advance. A real broker stumbles over one that has got one.
                 Some(_) => {
                     let refused = refused("", ErrorCode::UnknownServerError);
@@ -219,27 +192,26 @@ impl ClassicGroup {
                 }
             };
         }
-        if let Err(code) = self.check_member(&join.member_id, join.group_instance_id.as_deref()) {
+        if let Err(code) =
+            self.check_member(&join.body.member_id, join.body.group_instance_id.as_deref())
+        {
             return turn.refuse(ticket, code);
         }
-        let Some((id, member)) = self.members.get_key_value(&*join.member_id) else {
+        let Some((id, member)) = self.members.get_key_value(&*join.body.member_id) else {
             return turn.refuse(ticket, ErrorCode::UnknownMemberId);
         };
         let id = Arc::clone(id);
         let tells_news = match self.state {
             State::PreparingRebalance => true,
-            State::CompletingRebalance => !member.matches(join),
+            State::CompletingRebalance => !member.matches(&join.body),
             // The leader may have seen something in the topics that calls for another assignment.
-            State::Stable => self.is_leader(&id) || !member.matches(join),
+            State::Stable => self.is_leader(&id) || !member.matches(&join.body),
             State::Empty => return turn.refuse(ticket, ErrorCode::UnknownMemberId),
         };
         if tells_news {
-            self.update(turn, ticket, join, &id);
-            self.rebalance_or_complete(
-                turn,
-                self.culprit(&id),
-                &reason("a member joins again", join.reason.as_deref()),
-            );
+            self.update(turn, ticket, &join.body, &id);
+            let why = reason("a member joins again", join.body.reason.as_deref());
+            self.rebalance_or_complete(turn, self.culprit(&id), &why);
         } else {
             // The response to its first request may have been lost.
             let response = self.joined(&id);
@@ -247,15 +219,8 @@ impl ClassicGroup {
         }
     }
 
-    fn add(
-        &mut self,
-        turn: &mut Turn<'_>,
-        ticket: Ticket,
-        client: &Client,
-        join: &JoinGroupRequest,
-        id: Arc<str>,
-    ) {
-        let mut member = Member::new(client, join);
+    fn add(&mut self, turn: &mut Turn<'_>, ticket: Ticket, join: &Join, id: Arc<str>) {
+        let mut member = Member::new(&join.client, &join.body);
         member.joining = Some(ticket);
         if let Some(initial) = &mut self.initial {
             initial.has_grown = true;
@@ -265,7 +230,7 @@ impl ClassicGroup {
             self.static_members.insert(instance_id, Arc::clone(&id));
         }
         if self.members.is_empty() {
-            self.protocol_type = Some(Arc::from(&*join.protocol_type));
+            self.protocol_type = Some(Arc::from(&*join.body.protocol_type));
         }
         if self.leader.is_none() {
             self.leader = Some(Arc::clone(&id));
@@ -273,11 +238,8 @@ impl ClassicGroup {
         self.pending_join.remove(&id);
         turn.expect(&id, NEW_MEMBER_TIMEOUT_MS);
         self.members.insert(Arc::clone(&id), Box::new(member));
-        self.rebalance_or_complete(
-            turn,
-            self.culprit(&id),
-            &reason("a member joins", join.reason.as_deref()),
-        );
+        let why = reason("a member joins", join.body.reason.as_deref());
+        self.rebalance_or_complete(turn, self.culprit(&id), &why);
     }
 
     /// A member waits for the next generation.
@@ -296,18 +258,17 @@ impl ClassicGroup {
         &mut self,
         turn: &mut Turn<'_>,
         ticket: Ticket,
-        client: &Client,
-        join: &JoinGroupRequest,
+        join: &Join,
         old_id: &Arc<str>,
         id: &Arc<str>,
     ) {
         let Some(old) = self.members.get(old_id) else {
             return turn.refuse(ticket, ErrorCode::UnknownMemberId);
         };
-        let member = old.replaced_by(join);
+        let member = old.replaced_by(&join.body);
         turn.expect(id, old.session_timeout_ms);
         if self.state == State::Stable && self.stays_chosen(old_id, &member) {
-            return self.replace_quietly(turn, ticket, client.version, old_id, id, member);
+            return self.replace_quietly(turn, ticket, join.client.version, old_id, id, member);
         }
 
         if let Some(mut old) = self.members.remove(old_id) {
@@ -328,12 +289,9 @@ impl ClassicGroup {
             self.leader = Some(Arc::clone(id));
         }
         self.members.insert(Arc::clone(id), Box::new(member));
-        self.update(turn, ticket, join, id);
-        self.rebalance_or_complete(
-            turn,
-            self.culprit(id),
-            &reason("a static member is replaced", join.reason.as_deref()),
-        );
+        self.update(turn, ticket, &join.body, id);
+        let why = reason("a static member is replaced", join.body.reason.as_deref());
+        self.rebalance_or_complete(turn, self.culprit(id), &why);
     }
 
     /// Would the group choose the protocol that it has, with `member` in the place of the one with this id?
