@@ -80,7 +80,7 @@ pub use self::{
 pub use crate::quorum::voters;
 use crate::{
     cluster::{ClusterImage, Endpoint, METADATA_VERSION},
-    error::{Error, Refusal},
+    error::{Error, Reason, Refusal},
     metadata::{Active, Images, Way, log::MetadataLog},
     quorum::{
         opening,
@@ -200,6 +200,10 @@ impl<T> Decision<Result<T, Refusal>> {
     pub(crate) fn accepted(records: Vec<MetadataRecord>, answer: T) -> Self {
         let answer = Ok(answer);
         Decision { records, answer }
+    }
+
+    pub(crate) fn rejected(reason: Reason, message: impl Into<String>) -> Self {
+        Decision::refused(Err(Refusal::new(reason, message)))
     }
 }
 

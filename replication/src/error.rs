@@ -100,6 +100,11 @@ impl Refusal {
         }
     }
 
+    #[doc(hidden)]
+    pub fn invalid_request(message: impl Into<String>) -> Refusal {
+        Refusal::new(Reason::InvalidRequest, message)
+    }
+
     pub fn bare(reason: Reason) -> Refusal {
         Refusal {
             reason,

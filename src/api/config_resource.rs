@@ -12,7 +12,7 @@ use config::Refused;
 use replication::{
     cluster::{Resource, ResourceKind},
     controller::config::{OperationKind, changed_list},
-    error::{self as controller, Reason, Refusal},
+    error::{self as controller, Refusal},
 };
 use security::acl::{Operation, access::Forbidden};
 
@@ -287,10 +287,10 @@ fn own_list(broker: &Broker, name: &str) -> Result<String, Refusal> {
 pub(super) fn node(name: &str) -> Result<i32, Refusal> {
     name.parse().map_err(|_| {
         let why = format!("Node id must be an integer, but it is: {name}");
-        Refusal::new(Reason::InvalidRequest, why)
+        Refusal::invalid_request(why)
     })
 }
 
 pub(super) fn invalid<T>(why: &str) -> Result<T, Refusal> {
-    Err(Refusal::new(Reason::InvalidRequest, why))
+    Err(Refusal::invalid_request(why))
 }

@@ -13,10 +13,7 @@ use kafka_protocol::messages::{
     create_partitions_response::CreatePartitionsTopicResult,
 };
 use protocol::error::ErrorCode;
-use replication::{
-    controller::topics::MorePartitions,
-    error::{Reason, Refusal},
-};
+use replication::{controller::topics::MorePartitions, error::Refusal};
 use security::acl::{Operation, access::Forbidden};
 
 use super::mutations::Mutations;
@@ -56,7 +53,7 @@ pub(crate) async fn handle(
             return true;
         }
         fixed.extend(config.state_topic(&topic.name).map(|it| {
-            let refusal = Refusal::new(Reason::InvalidRequest, it.why_partitions_are_fixed());
+            let refusal = Refusal::invalid_request(it.why_partitions_are_fixed());
             result(topic.name.clone(), Some(&refusal.into()))
         }));
         false
@@ -97,7 +94,7 @@ pub(crate) async fn handle(
     let throttled = throttled.into_iter();
     results.extend(throttled.map(|topic| result(topic.name, Some(&Error::Throttled))));
     results.extend(fixed);
-    let duplicate = Refusal::new(Reason::InvalidRequest, "Duplicate topic name.").into();
+    let duplicate = Refusal::invalid_request("Duplicate topic name.").into();
     results.extend(
         repeated
             .into_iter()

@@ -78,7 +78,7 @@ pub(crate) async fn handle(
     results.extend(repeated.iter().map(|name| {
         refused(
             name,
-            &Refusal::new(Reason::InvalidRequest, "Duplicate topic name.").into(),
+            &Refusal::invalid_request("Duplicate topic name.").into(),
         )
     }));
     CreateTopicsResponse::default()
@@ -149,13 +149,10 @@ async fn create(
     Ok(topics
         .iter()
         .filter_map(|topic| match &**topic.name {
-            controller::TOPIC => Some(Err(Refusal::new(
-                Reason::InvalidRequest,
-                format!(
-                    "Creation of internal topic {} is prohibited.",
-                    controller::TOPIC
-                ),
-            )
+            controller::TOPIC => Some(Err(Refusal::invalid_request(format!(
+                "Creation of internal topic {} is prohibited.",
+                controller::TOPIC
+            ))
             .into())),
             _ => created.next().map(|outcome| outcome.map_err(Error::from)),
         })

@@ -87,14 +87,12 @@ fn wanted(component: &ComponentData) -> Result<Match, Refusal> {
         (EXACT, Some(name)) => Ok(Match::Name(name.to_string())),
         (DEFAULT, None) => Ok(Match::Default),
         (ANY, None) => Ok(Match::Any),
-        (EXACT | DEFAULT | ANY, _) => Err(Refusal::new(
-            Reason::InvalidRequest,
+        (EXACT | DEFAULT | ANY, _) => Err(Refusal::invalid_request(
             "Only a match of an exact name has a match string.",
         )),
-        (other, _) => Err(Refusal::new(
-            Reason::InvalidRequest,
-            format!("Unknown match type {other}"),
-        )),
+        (other, _) => Err(Refusal::invalid_request(format!(
+            "Unknown match type {other}"
+        ))),
     }
 }
 

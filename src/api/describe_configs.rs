@@ -196,7 +196,7 @@ fn check_is_this_broker(node_id: i32, name: &str, expected: &str) -> Result<(), 
 }
 
 fn invalid(why: &str) -> Error {
-    Refusal::new(Reason::InvalidRequest, why).into()
+    Refusal::invalid_request(why).into()
 }
 
 fn result(entry: Entry) -> DescribeConfigsResourceResult {

@@ -15,7 +15,7 @@ use kafka_protocol::{
 };
 use replication::{
     controller::leaders::{Elected, Election},
-    error::{Reason, Refusal},
+    error::Refusal,
 };
 use security::acl::Operation;
 
@@ -50,7 +50,7 @@ async fn elect(
         1 => Election::Unclean,
         other => {
             let why = format!("Unknown election type {other}");
-            return Err(Refusal::new(Reason::InvalidRequest, why).into());
+            return Err(Refusal::invalid_request(why).into());
         }
     };
     let targets = req.topic_partitions.as_ref().map(|topics| {

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 };
 use replication::{
     controller::config::{Operation, OperationKind},
-    error::{Reason, Refusal},
+    error::Refusal,
 };
 
 use super::{
@@ -93,7 +93,7 @@ fn operation(config: &AlterableConfig) -> Result<Operation, Refusal> {
         // A real broker answers UNKNOWN_SERVER_ERROR, which tells the client nothing.
         other => {
             let why = format!("Unknown operation {other} for config {}", &*config.name);
-            return Err(Refusal::new(Reason::InvalidRequest, why));
+            return Err(Refusal::invalid_request(why));
         }
     };
     Ok(Operation {

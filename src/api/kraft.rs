@@ -133,7 +133,7 @@ pub(super) fn not_active() -> Error {
 }
 
 fn invalid(why: impl Into<String>) -> Error {
-    Refusal::new(Reason::InvalidRequest, why).into()
+    Refusal::invalid_request(why).into()
 }
 
 pub(super) fn topic_name() -> TopicName {

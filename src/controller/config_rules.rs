@@ -50,7 +50,7 @@ impl ConfigRules for ConfigValidator {
         };
         checked.map_err(|refused| match refused {
             Refused::InvalidConfig(message) => Refusal::new(Reason::InvalidConfig, message),
-            Refused::InvalidRequest(message) => Refusal::new(Reason::InvalidRequest, message),
+            Refused::InvalidRequest(message) => Refusal::invalid_request(message),
         })
     }
 

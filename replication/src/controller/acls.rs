@@ -37,7 +37,7 @@ pub fn create(scene: &mut Scene<'_>, wanted: &[Acl]) -> Decision<Vec<Result<(), 
     }
     if CHANGES_MAX < records.len() {
         let why = format!("Cannot create more than {CHANGES_MAX} acls in a single operation.");
-        let refusal = Refusal::new(Reason::InvalidRequest, why);
+        let refusal = Refusal::invalid_request(why);
         return Decision::refused(vec![Err(refusal); wanted.len()]);
     }
     Decision { records, answer }
@@ -58,7 +58,7 @@ pub fn delete(
         } else {
             continue;
         };
-        return Decision::refused(Err(Refusal::new(Reason::InvalidRequest, unknown)));
+        return Decision::rejected(Reason::InvalidRequest, unknown);
     }
     let mut removed = BTreeSet::new();
     let mut answer = Vec::with_capacity(filters.len());
@@ -69,7 +69,7 @@ pub fn delete(
         if CHANGES_MAX < found_count {
             let why =
                 format!("Cannot remove more than {CHANGES_MAX} acls in a single delete operation.");
-            return Decision::refused(Err(Refusal::new(Reason::InvalidRequest, why)));
+            return Decision::rejected(Reason::InvalidRequest, why);
         }
         removed.extend(found.iter().map(|(id, _)| *id));
         answer.push(found.into_iter().map(|(_, acl)| Arc::clone(acl)).collect());
@@ -82,7 +82,7 @@ pub fn delete(
 }
 
 fn check(acl: &Acl, has_ranges: bool) -> Result<(), Refusal> {
-    let invalid = |why: String| Err(Refusal::new(Reason::InvalidRequest, why));
+    let invalid = |why: String| Err(Refusal::invalid_request(why));
     if acl.resource_type == ResourceType::CLUSTER && &*acl.name != CLUSTER_NAME {
         return invalid(format!(
             "The only valid name for the CLUSTER resource is {CLUSTER_NAME}"

@@ -277,10 +277,10 @@ pub fn fence_witnessed(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Resul
     let Some((topic, index)) = leaders::needed_by(scene, id) else {
         return fence(scene, id, epoch);
     };
-    Decision::refused(Err(Refusal::new(
+    Decision::rejected(
         Reason::EligibleLeadersNotAvailable,
         format!("{topic}-{index} allows unclean elections, and has too few other in-sync replicas"),
-    )))
+    )
 }
 
 /// A broker wants to stop: what it leads moves to others before it does. Whoever has applied the offset in the answer knows
@@ -314,18 +314,18 @@ pub fn begin_controlled_shutdown(
 /// Forgets a broker that is not coming back.
 pub fn unregister(scene: &Scene<'_>, id: i32) -> Decision<Result<(), Refusal>> {
     let Some(broker) = scene.image.brokers.get(&id) else {
-        return Decision::refused(Err(Refusal::new(
+        return Decision::rejected(
             Reason::BrokerIdNotRegistered,
             format!("Broker ID {id} is not currently registered"),
-        )));
+        );
     };
     // This process is broker and controller: what forgets the broker that runs leaves nobody who could serve, and the
     // broker would not hear of it. A real controller does as it is told; its broker is another process, which says so.
     if id == scene.node_id && !broker.fenced {
-        return Decision::refused(Err(Refusal::new(
+        return Decision::rejected(
             Reason::InvalidRequest,
             format!("Broker {id} is running. Only a stopped broker can be unregistered"),
-        )));
+        );
     }
     let mut records = leaders::after_removal(scene, id);
     records.push(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {

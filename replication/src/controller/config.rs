@@ -374,10 +374,7 @@ fn check_exists(image: &ClusterImage, resource: &Resource) -> Result<(), Refusal
         )),
         ResourceKind::Broker if !resource.name.is_empty() => {
             let id: i32 = resource.name.parse().map_err(|_| {
-                Refusal::new(
-                    Reason::InvalidRequest,
-                    format!("Invalid broker name {}", resource.name),
-                )
+                Refusal::invalid_request(format!("Invalid broker name {}", resource.name))
             })?;
             if image.brokers.contains_key(&id) || image.controllers.contains_key(&id) {
                 return Ok(());

@@ -31,10 +31,10 @@ pub(super) fn register(
     let id = registration.controller_id;
     if image.feature(METADATA_VERSION) < REGISTRATION_SINCE {
         let why = "The current MetadataVersion is too old to support controller registrations.";
-        return refused(Reason::UnsupportedVersion, why);
+        return Decision::rejected(Reason::UnsupportedVersion, why);
     }
     if id < 0 {
-        return refused(
+        return Decision::rejected(
             Reason::InvalidRequest,
             format!("Controller ID {id} is negative."),
         );
@@ -44,7 +44,7 @@ pub(super) fn register(
         .iter()
         .map(|it| it.security_protocol);
     if let Some(unknown) = protocols.find(|it| !SECURITY_PROTOCOLS.contains(it)) {
-        return refused(
+        return Decision::rejected(
             Reason::InvalidRequest,
             format!("Unknown security protocol {unknown}."),
         );
@@ -64,22 +64,18 @@ pub(super) fn unregister(
 ) -> Decision<Result<(), Refusal>> {
     if id == active_id {
         let why = "Controller cannot unregister itself while it is active.";
-        return refused(Reason::InvalidRequest, why);
+        return Decision::rejected(Reason::InvalidRequest, why);
     }
     if image.feature(METADATA_VERSION) < UNREGISTRATION_SINCE {
         let why = "The current MetadataVersion is too old to support controller unregistration.";
-        return refused(Reason::UnsupportedVersion, why);
+        return Decision::rejected(Reason::UnsupportedVersion, why);
     }
     if !image.controllers.contains_key(&id) {
         let why = format!("Controller ID {id} is not currently registered.");
-        return refused(Reason::ControllerIdNotRegistered, why);
+        return Decision::rejected(Reason::ControllerIdNotRegistered, why);
     }
     let record = UnregisterControllerRecord { controller_id: id };
     Decision::accepted(vec![MetadataRecord::UnregisterController(record)], ())
-}
-
-fn refused(reason: Reason, why: impl Into<String>) -> Decision<Result<(), Refusal>> {
-    Decision::refused(Err(Refusal::new(reason, why)))
 }
 
 #[cfg(test)]

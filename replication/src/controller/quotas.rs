@@ -10,7 +10,7 @@ use security::quotas::key::{CLIENT_ID, IP, Key, USER};
 use super::Decision;
 use crate::{
     cluster::{ClusterImage, QuotaEntity},
-    error::{Reason, Refusal},
+    error::Refusal,
 };
 
 /// How far from a whole number a limit may be that has to be one.
@@ -141,7 +141,7 @@ fn check_limit(key: Key, limit: f64) -> Result<(), Refusal> {
 }
 
 fn invalid(why: impl Into<String>) -> Refusal {
-    Refusal::new(Reason::InvalidRequest, why)
+    Refusal::invalid_request(why)
 }
 
 /// The limits that a filter asks for, as DescribeClientQuotas has it.

@@ -239,14 +239,12 @@ fn place(
 
 fn assigned(image: &ClusterImage, topic: &NewTopic) -> Result<Vec<Placement>, Refusal> {
     if topic.replication_factor != -1 {
-        return Err(Refusal::new(
-            Reason::InvalidRequest,
+        return Err(Refusal::invalid_request(
             "A manual partition assignment was specified, but replication factor was not set to -1.",
         ));
     }
     if topic.partition_count != -1 {
-        return Err(Refusal::new(
-            Reason::InvalidRequest,
+        return Err(Refusal::invalid_request(
             "A manual partition assignment was specified, but numPartitions was not set to -1.",
         ));
     }
@@ -507,10 +505,7 @@ impl<'a> Names<'a> {
 
     fn take(&mut self, name: &str) -> Result<(), Refusal> {
         if !self.taken.insert(name.to_owned()) {
-            return Err(Refusal::new(
-                Reason::InvalidRequest,
-                "Duplicate topic name.",
-            ));
+            return Err(Refusal::invalid_request("Duplicate topic name."));
         }
         let invalid = |message: String| Refusal::new(Reason::InvalidTopic, message);
         if let Some(why) = why_invalid(name) {
