@@ -189,7 +189,8 @@ impl Broker {
         let before = self.partitions().applied_image();
         if let Some(before) = &before {
             self.membership
-                .note_departures(before, image, Instant::now());
+                .departures
+                .note(before, image, Instant::now());
             self.services.events.record_changes(self, before, image);
             self.services.history.note_fencings(before, image);
         }

@@ -139,7 +139,7 @@ async fn call(broker: &Broker) -> Result<(), String> {
         .with_broker_id(BrokerId(broker.node_id()))
         .with_broker_epoch(broker.epoch())
         .with_topics(topics);
-    let response = broker.link().alter_partitions(request).await;
+    let response = broker.link().call(request).await;
     let response = response.map_err(|err| err.to_string()).and_then(check);
     let mut responses = match response {
         Ok(responses) => responses,

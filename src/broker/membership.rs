@@ -68,7 +68,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
 /// The state of a broker's membership, apart from its epoch and its lease.
 pub(super) struct Membership {
     witness: Witness,
-    departures: Departures,
+    pub(super) departures: Departures,
     /// The heartbeats request a controlled shutdown. The broker still serves.
     wants_shutdown: AtomicBool,
 }
@@ -81,16 +81,6 @@ impl Membership {
             departures: Departures::default(),
             wants_shutdown: AtomicBool::new(false),
         }
-    }
-
-    /// Notes the brokers that were fenced between two images.
-    pub(super) fn note_departures(
-        &self,
-        before: &ClusterImage,
-        after: &ClusterImage,
-        now: Instant,
-    ) {
-        self.departures.note(before, after, now);
     }
 }
 

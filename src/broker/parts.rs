@@ -58,23 +58,9 @@ impl Broker {
     /// # Errors
     /// If the log directories cannot be listed, or contradict each other.
     pub(crate) fn new(parts: Parts, now: i64) -> Result<Arc<Self>, storage::error::Error> {
-        let Parts {
-            config: shared_config,
-            link,
-            directories,
-            unusable,
-            certificates,
-            keys,
-            outgoing,
-            listeners,
-            connections,
-            remote_storage,
-            metrics,
-            stopping,
-        } = parts;
-        let config = shared_config.load_full();
+        let config = parts.config.load_full();
         let config_of = {
-            let config = Arc::clone(&shared_config);
+            let config = Arc::clone(&parts.config);
             move |overrides: &BTreeMap<String, String>| {
                 partition_config(config.load().topic(overrides))
             }
@@ -82,30 +68,35 @@ impl Broker {
         let epoch = Arc::new(AtomicI64::new(-1));
         let partitions = Partitions::new(
             config.node_id,
-            directories,
-            unusable,
+            parts.directories,
+            parts.unusable,
             config.num_recovery_threads_per_data_dir,
             Box::new(config_of),
-            fetchers(&config, &epoch, link.router(), &outgoing.brokers),
+            fetchers(
+                &config,
+                &epoch,
+                parts.link.router(),
+                &parts.outgoing.brokers,
+            ),
             now,
         )?;
         let host = Arc::new(Host::new(
-            shared_config,
+            parts.config,
             epoch,
-            link,
+            parts.link,
             partitions,
-            metrics,
-            stopping,
+            parts.metrics,
+            parts.stopping,
         ));
         Ok(Arc::new(Self {
-            services: Arc::new(Services::new(&host, remote_storage)),
-            membership: Membership::new(&host, &outgoing.brokers),
+            services: Arc::new(Services::new(&host, parts.remote_storage)),
+            membership: Membership::new(&host, &parts.outgoing.brokers),
             host,
             overrides: Mutex::default(),
-            certificates,
-            keys,
-            listeners,
-            connections: Arc::new(connections),
+            certificates: parts.certificates,
+            keys: parts.keys,
+            listeners: parts.listeners,
+            connections: Arc::new(parts.connections),
             quotas: Arc::new(Quotas::new(config.quotas)),
             fetch_sessions: Mutex::new(FetchSessions::new(
                 config.max_incremental_fetch_session_cache_slots,

@@ -12,9 +12,8 @@ use std::{
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{
-    AllocateProducerIdsRequest, AlterPartitionRequest, AlterPartitionResponse,
-    AssignReplicasToDirsRequest, BrokerId, CreateTopicsRequest, EnvelopeRequest, EnvelopeResponse,
-    TopicName,
+    AllocateProducerIdsRequest, AssignReplicasToDirsRequest, BrokerId, CreateTopicsRequest,
+    EnvelopeRequest, EnvelopeResponse, TopicName,
     assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
     create_topics_request::{CreatableTopic, CreatableTopicConfig},
     create_topics_response::CreatableTopicResult,
@@ -143,14 +142,6 @@ impl Link {
             first: response.producer_id_start.0,
             count: response.producer_id_len.into(),
         }))
-    }
-
-    /// Proposes new ISRs.
-    pub(crate) async fn alter_partitions(
-        &self,
-        request: AlterPartitionRequest,
-    ) -> Result<AlterPartitionResponse, Error> {
-        self.call(request).await
     }
 
     /// Notes where replicas of this broker are.

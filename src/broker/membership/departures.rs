@@ -22,11 +22,16 @@ const ELECTION_MAX: Duration = Duration::from_millis(500);
 
 /// When each broker was fenced without a controlled shutdown.
 #[derive(Debug, Default)]
-pub(super) struct Departures(Mutex<HashMap<i32, Instant>>);
+pub(in crate::broker) struct Departures(Mutex<HashMap<i32, Instant>>);
 
 impl Departures {
     /// Records the fencings and unfencings between two images.
-    pub(super) fn note(&self, before: &ClusterImage, after: &ClusterImage, now: Instant) {
+    pub(in crate::broker) fn note(
+        &self,
+        before: &ClusterImage,
+        after: &ClusterImage,
+        now: Instant,
+    ) {
         let served = |id: &i32| before.brokers.get(id).is_some_and(|it| !it.fenced);
         for (id, broker) in &after.brokers {
             if !broker.fenced {

@@ -6,7 +6,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use coordinator::transaction::{request::Response, state::Partitions};
 use kafka_protocol::messages::{
-    AddPartitionsToTxnRequest, ProducerId, TopicName, TransactionalId, WriteTxnMarkersResponse,
+    AddPartitionsToTxnRequest, ProducerId, TopicName, TransactionalId,
     add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
 };
 use protocol::{
@@ -29,9 +29,10 @@ pub(super) async fn write_marker(
     marker: &Marker,
     partitions: &[(Arc<str>, i32)],
 ) -> Vec<i16> {
-    let response = match send_marker(host, node, marker, partitions).await {
+    let request = marker_request(marker, partitions);
+    let response = match host.router().call(Route::Broker(node), &request).await {
         Ok(response) => response,
-        Err(code) => return vec![code.code(); partitions.len()],
+        Err(err) => return vec![ErrorCode::from(err).code(); partitions.len()],
     };
     let mut codes = HashMap::new();
     for topic in response.markers.iter().flat_map(|marker| &marker.topics) {
@@ -48,12 +49,7 @@ pub(super) async fn write_marker(
         .collect()
 }
 
-async fn send_marker(
-    host: &Host,
-    node: i32,
-    marker: &Marker,
-    partitions: &[(Arc<str>, i32)],
-) -> Result<WriteTxnMarkersResponse, ErrorCode> {
+fn marker_request(marker: &Marker, partitions: &[(Arc<str>, i32)]) -> WriteTxnMarkersRequest {
     let mut topics: Vec<WritableTxnMarkerTopic> = Vec::new();
     for (topic, index) in partitions {
         match topics.last_mut().filter(|last| *last.name == **topic) {
@@ -64,7 +60,7 @@ async fn send_marker(
             }),
         }
     }
-    let request = WriteTxnMarkersRequest {
+    WriteTxnMarkersRequest {
         markers: vec![WritableTxnMarker {
             producer_id: marker.producer_id,
             producer_epoch: marker.producer_epoch,
@@ -73,8 +69,7 @@ async fn send_marker(
             coordinator_epoch: marker.coordinator_epoch,
             transaction_version: i8::try_from(marker.transaction_version).unwrap_or(0),
         }],
-    };
-    Ok(host.router().call(Route::Broker(node), &request).await?)
+    }
 }
 
 /// Calls the remote coordinator of a transactional id to add partitions to its transaction, or only to verify that they are part of
