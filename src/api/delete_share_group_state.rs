@@ -19,14 +19,10 @@ pub(crate) async fn handle(
     for topic in req.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
-            let code = states
-                .change(topic.topic_id, partition.partition, Request::Delete)
-                .await;
-            partitions.push(
-                PartitionResult::default()
-                    .with_partition(partition.partition)
-                    .with_error_code(code),
-            );
+            let key = states.key(topic.topic_id, partition.partition);
+            let code = states.change(Request::Delete(key)).await;
+            let result = PartitionResult::default().with_partition(partition.partition);
+            partitions.push(result.with_error_code(code));
         }
         results.push(
             DeleteStateResult::default()

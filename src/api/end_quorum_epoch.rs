@@ -21,20 +21,14 @@ pub(crate) fn handle(
         Ok(sent) => sent,
         Err(err) => return EndQuorumEpochResponse::default().with_error_code(err.code().code()),
     };
-    let leader = Leader::for_voter(
-        controller,
-        &ctx.listener,
-        sent.leader_id.0,
-        sent.leader_epoch,
-    );
+    let leader = Leader::for_response(controller, ctx, sent.leader_id.0, sent.leader_epoch);
     let partition = PartitionData::default()
         .with_leader_id(BrokerId(leader.id))
         .with_leader_epoch(leader.epoch);
     let topic = TopicData::default()
         .with_topic_name(kraft::topic_name())
         .with_partitions(vec![partition]);
-    let address = leader.address.filter(|_| kraft::ENDPOINTS <= ctx.version);
-    let endpoint = address.map(|(host, port)| {
+    let endpoint = leader.address.map(|(host, port)| {
         NodeEndpoint::default()
             .with_node_id(BrokerId(leader.id))
             .with_host(host.into())

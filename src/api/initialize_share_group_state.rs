@@ -23,16 +23,10 @@ pub(crate) async fn handle(
                 state_epoch: partition.state_epoch,
                 start_offset: partition.start_offset,
             };
-            let code = states
-                .change(topic.topic_id, partition.partition, |key| {
-                    Request::Initialize(key, initial)
-                })
-                .await;
-            partitions.push(
-                PartitionResult::default()
-                    .with_partition(partition.partition)
-                    .with_error_code(code),
-            );
+            let key = states.key(topic.topic_id, partition.partition);
+            let code = states.change(Request::Initialize(key, initial)).await;
+            let result = PartitionResult::default().with_partition(partition.partition);
+            partitions.push(result.with_error_code(code));
         }
         results.push(
             InitializeStateResult::default()

@@ -18,21 +18,36 @@ use replication::{
 };
 use uuid::Uuid;
 
-use crate::{controller::ActiveController, request::Error};
+use crate::{
+    controller::ActiveController,
+    request::{Context, Error},
+};
 
 /// First version of Vote, BeginQuorumEpoch and EndQuorumEpoch with the leader's address (KIP-853).
-pub(super) const ENDPOINTS: i16 = 1;
+const ENDPOINTS: i16 = 1;
 
 /// The leader of the quorum, as a response may name it.
 pub(super) struct Leader {
     /// -1 if no leader is named.
     pub(super) id: i32,
     pub(super) epoch: i32,
-    /// Host and port. Every leader that is named has them.
+    /// Host and port. Every leader that is named has them, if the response has a place for them.
     pub(super) address: Option<(String, u16)>,
 }
 
 impl Leader {
+    /// The leader for a response to Vote, BeginQuorumEpoch or EndQuorumEpoch. It has no address in a version without addresses.
+    pub(super) fn for_response(
+        controller: &ActiveController,
+        ctx: &Context,
+        sender: i32,
+        sender_epoch: i32,
+    ) -> Self {
+        let mut leader = Self::for_voter(controller, &ctx.listener, sender, sender_epoch);
+        leader.address.take_if(|_| ctx.version < ENDPOINTS);
+        leader
+    }
+
     /// The leader for the voter `sender`, which is in `sender_epoch` and has connected to `listener`.
     pub(super) fn for_voter(
         controller: &ActiveController,

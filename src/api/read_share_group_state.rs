@@ -29,10 +29,14 @@ pub(crate) async fn handle(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
             let is_again = !seen.insert((topic.topic_id, partition.partition));
-            let read = |key| Request::Read(key, partition.leader_epoch);
+            let key = states.key(topic.topic_id, partition.partition);
             let asked = match is_again && !room.is_left() {
                 true => Err(again::REFUSED),
-                false => states.call(topic.topic_id, partition.partition, read).await,
+                false => {
+                    states
+                        .call(Request::Read(key, partition.leader_epoch))
+                        .await
+                }
             };
             let result = PartitionResult::default().with_partition(partition.partition);
             let result = match asked {

@@ -24,9 +24,8 @@ pub(crate) async fn handle(
     for topic in req.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
-            let asked = states
-                .call(topic.topic_id, partition.partition, Request::Summarize)
-                .await;
+            let key = states.key(topic.topic_id, partition.partition);
+            let asked = states.call(Request::Summarize(key)).await;
             let result = SummaryOfPartition {
                 partition: partition.partition,
                 ..SummaryOfPartition::default()

@@ -30,28 +30,20 @@ impl<'a> States<'a> {
         }
     }
 
+    pub(super) fn key(&self, topic_id: Uuid, partition: i32) -> Key {
+        Key::new(&self.group_id, topic_id, partition)
+    }
+
     /// Asks the coordinator about the state of one partition.
-    pub(super) async fn call(
-        &self,
-        topic_id: Uuid,
-        partition: i32,
-        request: impl FnOnce(Key) -> Request,
-    ) -> Result<Response, ErrorCode> {
+    pub(super) async fn call(&self, request: Request) -> Result<Response, ErrorCode> {
         self.allowed?;
-        let key = Key::new(&self.group_id, topic_id, partition);
-        let text = key.text();
+        let text = request.key().text();
         let coordinator = self.broker.shares().coordinator();
-        coordinator.call(&text, request(key)).await
+        coordinator.call(&text, request).await
     }
 
     /// The same, where the answer says only whether it was done: 0, or the code of the error.
-    pub(super) async fn change(
-        &self,
-        topic_id: Uuid,
-        partition: i32,
-        request: impl FnOnce(Key) -> Request,
-    ) -> i16 {
-        let asked = self.call(topic_id, partition, request).await;
-        asked.err().map_or(0, |code| code.code())
+    pub(super) async fn change(&self, request: Request) -> i16 {
+        self.call(request).await.err().map_or(0, |code| code.code())
     }
 }

@@ -22,12 +22,7 @@ pub(crate) fn handle(
         Ok(sent) => sent,
         Err(err) => return VoteResponse::default().with_error_code(err.code().code()),
     };
-    let leader = Leader::for_voter(
-        controller,
-        &ctx.listener,
-        sent.replica_id.0,
-        sent.replica_epoch,
-    );
+    let leader = Leader::for_response(controller, ctx, sent.replica_id.0, sent.replica_epoch);
     let partition = PartitionData::default()
         .with_leader_id(BrokerId(leader.id))
         .with_leader_epoch(leader.epoch)
@@ -35,8 +30,7 @@ pub(crate) fn handle(
     let topic = TopicData::default()
         .with_topic_name(kraft::topic_name())
         .with_partitions(vec![partition]);
-    let address = leader.address.filter(|_| kraft::ENDPOINTS <= ctx.version);
-    let endpoint = address.map(|(host, port)| {
+    let endpoint = leader.address.map(|(host, port)| {
         NodeEndpoint::default()
             .with_node_id(BrokerId(leader.id))
             .with_host(host.into())

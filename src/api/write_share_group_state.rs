@@ -29,16 +29,10 @@ pub(crate) async fn handle(
                 delivery_complete_count: partition.delivery_complete_count,
                 batches: partition.state_batches,
             };
-            let code = states
-                .change(topic.topic_id, partition.partition, |key| {
-                    Request::Write(key, write)
-                })
-                .await;
-            partitions.push(
-                PartitionResult::default()
-                    .with_partition(partition.partition)
-                    .with_error_code(code),
-            );
+            let key = states.key(topic.topic_id, partition.partition);
+            let code = states.change(Request::Write(key, write)).await;
+            let result = PartitionResult::default().with_partition(partition.partition);
+            partitions.push(result.with_error_code(code));
         }
         results.push(
             WriteStateResult::default()
