@@ -49,10 +49,7 @@ pub fn batch_of<M: Machine>(
 /// If a record cannot be decompressed or decoded. The records before it have been replayed.
 pub fn replay<M: Machine>(machine: &mut M, batch: &Batch) -> Result<u64, Box<dyn Error>> {
     let header = batch.header();
-    let producer = Producer {
-        id: header.producer_id,
-        epoch: header.producer_epoch,
-    };
+    let producer = Producer::new(header.producer_id, header.producer_epoch);
     let mut record_count = 0;
     for record in batch.records(DECOMPRESSED_MAX)? {
         let record = record?;

@@ -136,7 +136,8 @@ impl Group {
     /// May this member (`None`: an unidentified client) fetch the group's offsets?
     fn check_fetch(&self, member_id: Option<&str>, member_epoch: i32) -> Result<(), ErrorCode> {
         match self {
-            Self::Classic(group) => group.check_fetch(member_id, member_epoch),
+            // Any client may fetch the offsets of a classic group.
+            Self::Classic(_) => Ok(()),
             Self::Consumer(group) => group.check_fetch(member_id, member_epoch),
             Self::Share(_) => Err(ErrorCode::GroupIdNotFound),
             Self::Streams(group) => group.check_fetch(member_id, member_epoch),
@@ -145,10 +146,9 @@ impl Group {
 
     /// May the group be deleted?
     fn check_delete(&self) -> Result<(), ErrorCode> {
-        match self {
-            Self::Classic(group) => group.check_delete(),
-            _ if self.is_empty() => Ok(()),
-            _ => Err(ErrorCode::NonEmptyGroup),
+        match self.is_empty() {
+            true => Ok(()),
+            false => Err(ErrorCode::NonEmptyGroup),
         }
     }
 

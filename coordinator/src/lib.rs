@@ -59,6 +59,13 @@ pub struct Producer {
     pub epoch: i16,
 }
 
+impl Producer {
+    #[doc(hidden)]
+    pub fn new(id: i64, epoch: i16) -> Self {
+        Self { id, epoch }
+    }
+}
+
 /// The inputs from outside that a machine may use when it decides.
 pub struct Env<'a> {
     /// Milliseconds since the Unix epoch, for timestamps in records.

@@ -54,10 +54,7 @@ async fn add(
     let transactional_id: Arc<str> = Arc::from(&**req.transactional_id);
     let request = Request::Add {
         transactional_id: Arc::clone(&transactional_id),
-        producer: Producer {
-            id: req.producer_id.0,
-            epoch: req.producer_epoch,
-        },
+        producer: Producer::new(req.producer_id.0, req.producer_epoch),
         partitions: BTreeMap::from([(Arc::from(topic_name::OFFSETS), BTreeSet::from([index]))]),
         client_version: 0,
     };

@@ -118,10 +118,7 @@ async fn answer(
             may_not(topic, index).or(not_attempted)
         });
     }
-    let producer = Producer {
-        id: producer_id.0,
-        epoch: producer_epoch,
-    };
+    let producer = Producer::new(producer_id.0, producer_epoch);
     let asked = ask(
         broker,
         &transactional_id,

@@ -54,10 +54,7 @@ async fn end(broker: &Broker, ctx: &Context, req: &EndTxnRequest) -> Result<Prod
     loop {
         let request = Request::End {
             transactional_id: Arc::clone(&transactional_id),
-            producer: Producer {
-                id: req.producer_id.0,
-                epoch: req.producer_epoch,
-            },
+            producer: Producer::new(req.producer_id.0, req.producer_epoch),
             commit: req.committed,
             bumps: BUMPS <= ctx.version,
             new_id,

@@ -122,10 +122,7 @@ async fn init(
     loop {
         let request = Request::Init {
             transactional_id: Arc::clone(&transactional_id),
-            expected: is_known.then_some(Producer {
-                id: req.producer_id.0,
-                epoch: req.producer_epoch,
-            }),
+            expected: is_known.then_some(Producer::new(req.producer_id.0, req.producer_epoch)),
             timeout_ms: req.transaction_timeout_ms,
             new_id,
         };

@@ -242,10 +242,7 @@ impl Request {
                 else {
                     continue;
                 };
-                producers.insert(Producer {
-                    id: header.producer_id,
-                    epoch: header.producer_epoch,
-                });
+                producers.insert(Producer::new(header.producer_id, header.producer_epoch));
                 let Ok((partition, origin)) = &mut batch.target else {
                     continue;
                 };

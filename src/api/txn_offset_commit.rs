@@ -110,10 +110,7 @@ async fn verified(
     index: i32,
     req: &TxnOffsetCommitRequest,
 ) -> Result<VerificationGuard, ErrorCode> {
-    let producer = Producer {
-        id: req.producer_id,
-        epoch: req.producer_epoch,
-    };
+    let producer = Producer::new(req.producer_id, req.producer_epoch);
     let partition = broker.partition(topic_name::OFFSETS, index);
     let partition = partition.map_err(|_| ErrorCode::NotCoordinator)?;
     let look = || {

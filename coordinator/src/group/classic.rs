@@ -135,26 +135,9 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Any client may fetch the offsets of a classic group.
-    pub(super) fn check_fetch(
-        &self,
-        _member_id: Option<&str>,
-        _member_epoch: i32,
-    ) -> Result<(), ErrorCode> {
-        Ok(())
-    }
-
     /// May offsets of the group be deleted? Those of topics that it reads are then still kept.
     pub(super) fn check_delete_offsets(&self) -> Result<(), ErrorCode> {
         if self.state == State::Empty || self.is_of_consumers() {
-            Ok(())
-        } else {
-            Err(ErrorCode::NonEmptyGroup)
-        }
-    }
-
-    pub(super) fn check_delete(&self) -> Result<(), ErrorCode> {
-        if self.is_empty() {
             Ok(())
         } else {
             Err(ErrorCode::NonEmptyGroup)

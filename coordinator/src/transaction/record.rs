@@ -63,10 +63,7 @@ pub(super) fn state(value: TransactionLogValue) -> Option<State> {
         (Arc::from(topic.topic), indexes)
     });
     Some(State {
-        producer: Producer {
-            id: value.producer_id,
-            epoch: value.producer_epoch,
-        },
+        producer: Producer::new(value.producer_id, value.producer_epoch),
         previous_producer_id: value.previous_producer_id,
         next_producer_id: value.next_producer_id,
         timeout_ms: value.transaction_timeout_ms,

@@ -106,10 +106,7 @@ impl State {
     /// The state of a new transactional id.
     pub fn fresh(producer_id: i64, timeout_ms: i32, now: i64) -> Self {
         Self {
-            producer: Producer {
-                id: producer_id,
-                epoch: 0,
-            },
+            producer: Producer::new(producer_id, 0),
             previous_producer_id: producer_id,
             next_producer_id: NO_ID,
             timeout_ms,

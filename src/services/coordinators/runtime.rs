@@ -232,10 +232,7 @@ impl<M: Machine> Runtime<M> {
             let (batch, origin) = marker.batch(now);
             let partition = Arc::clone(&shard.partition);
             let appended = partition.append_own(&batch, shard.leader_epoch, origin, now)?;
-            let producer = Producer {
-                id: marker.producer_id,
-                epoch: marker.producer_epoch,
-            };
+            let producer = Producer::new(marker.producer_id, marker.producer_epoch);
             active.machine.end_transaction(producer, marker.commit);
             active.newest = Some(appended.clone());
             Ok((partition, appended))

@@ -193,10 +193,7 @@ impl GroupCoordinator {
         let records = accepted.records;
         self.stats.offset_commits.add(records.len());
         Effects {
-            producer: Some(Producer {
-                id: body.producer_id,
-                epoch: body.producer_epoch,
-            }),
+            producer: Some(Producer::new(body.producer_id, body.producer_epoch)),
             ..Effects::append(records, ticket, Response::CommitInTransaction(response))
         }
     }
