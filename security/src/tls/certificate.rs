@@ -32,14 +32,16 @@ pub(super) const ADDRESS: u8 = primitive(7);
 
 pub(super) struct Certificate {
     signed: Signed,
-    is_version_1: bool,
-    serial_number: Vec<u8>,
+    pub(super) is_version_1: bool,
+    /// Without leading zeros.
+    pub(super) serial_number: Vec<u8>,
     subject_name: Name,
     issuer_name: Name,
-    subject: Canonical,
-    issuer: Canonical,
-    validity: (u64, u64),
-    key: PublicKey,
+    pub(super) subject: Canonical,
+    pub(super) issuer: Canonical,
+    /// From when until when it is valid, in seconds since the epoch.
+    pub(super) validity: (u64, u64),
+    pub(super) key: PublicKey,
     extensions: Vec<Extension>,
 }
 
@@ -193,23 +195,6 @@ impl Certificate {
         self.subject_name.written()
     }
 
-    pub(super) fn encoded_subject(&self) -> &[u8] {
-        &self.subject_name.encoded
-    }
-
-    pub(super) fn canonical_subject(&self) -> &Canonical {
-        &self.subject
-    }
-
-    pub(super) fn canonical_issuer(&self) -> &Canonical {
-        &self.issuer
-    }
-
-    /// Without leading zeros.
-    pub(super) fn serial_number(&self) -> &[u8] {
-        &self.serial_number
-    }
-
     /// The texts of one attribute of the subject, in the order of the certificate.
     pub(super) fn subject_values(&self, id: ObjectIdentifier) -> impl Iterator<Item = String> {
         let attributes = self.subject_name.parts.iter().flatten();
@@ -230,13 +215,8 @@ impl Certificate {
         names
     }
 
-    /// From when until when it is valid, in seconds since the epoch.
-    pub(super) fn validity(&self) -> (u64, u64) {
-        self.validity
-    }
-
-    pub(super) fn is_version_1(&self) -> bool {
-        self.is_version_1
+    pub(super) fn encoded_subject(&self) -> &[u8] {
+        &self.subject_name.encoded
     }
 
     pub(super) fn is_self_issued(&self) -> bool {
@@ -284,10 +264,6 @@ impl Certificate {
         self.encoded_subject() == other.encoded_subject()
             && self.key == other.key
             && self.alternative_names() == other.alternative_names()
-    }
-
-    pub(super) fn public_key(&self) -> &PublicKey {
-        &self.key
     }
 
     pub(super) fn names_as_issuer(&self, other: &Self) -> bool {

@@ -277,8 +277,8 @@ fn load<C: Side>(settings: Settings) -> Result<Current<C>, Error> {
             Some(Identity {
                 subject: leaf.subject(),
                 hosts: leaf.hosts(),
-                begins_at: leaf.validity().0,
-                ends_at: leaf.validity().1,
+                begins_at: leaf.validity.0,
+                ends_at: leaf.validity.1,
             })
         }
     };
@@ -515,7 +515,7 @@ fn certified(
 ) -> Result<CertifiedKey, Error> {
     let unusable = |why: String| at(&settings.keystore, KEYSTORE, why);
     let leaf = Certificate::read(&key.chain[0]).map_err(|err| unusable(err.to_string()))?;
-    let signing = signing_key(key.key, leaf.public_key(), provider).map_err(|_| {
+    let signing = signing_key(key.key, &leaf.key, provider).map_err(|_| {
         unusable("its private key cannot be used: it must be an RSA key of 2048 bits or more, or an EC key; DSA is not served".to_owned())
     })?;
     let Some(signing) = signing else {

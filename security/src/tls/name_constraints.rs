@@ -110,8 +110,8 @@ fn names_of(certificate: &Certificate) -> Result<Vec<Name>, Error> {
             addresses.map(|it| Name::Mail(lower(&it))).collect()
         }
     };
-    if !certificate.canonical_subject().is_empty() {
-        names.push(Name::Directory(certificate.canonical_subject().clone()));
+    if !certificate.subject.is_empty() {
+        names.push(Name::Directory(certificate.subject.clone()));
     }
     Ok(names)
 }

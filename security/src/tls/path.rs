@@ -57,7 +57,7 @@ pub(super) fn check(
         return Err(Error::NoCertificatesPresented);
     };
     // Version 1 cannot say what it is. Only a root is taken for a CA: all others belong to peers.
-    if !(trusted.is_version_1() && trusted.is_self_issued()) {
+    if !(trusted.is_version_1 && trusted.is_self_issued()) {
         check_ca(trusted)?;
     }
     // Java accepts the client `CN=alice` of a trusted CA that is constrained to a domain.
@@ -108,7 +108,7 @@ fn check_ca(ca: &Certificate) -> Result<Option<u64>, Error> {
 /// The rules for the peer's certificate and for intermediates alike.
 fn check_any(certificate: &Certificate, purpose: Purpose, now: UnixTime) -> Result<(), Error> {
     let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-    let (begin, end) = certificate.validity();
+    let (begin, end) = certificate.validity;
     let (time, not_before, not_after) = (now, at(begin), at(end));
     if time < not_before {
         return Err(CertificateError::NotValidYetContext { time, not_before }.into());

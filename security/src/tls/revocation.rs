@@ -137,9 +137,7 @@ impl Lists {
     ) -> Result<(), String> {
         for list in &self.lists {
             let all = store.iter();
-            let mut named = all
-                .filter(|it| *it.canonical_subject() == list.issuer)
-                .peekable();
+            let mut named = all.filter(|it| it.subject == list.issuer).peekable();
             if named.peek().is_some() && !named.any(|it| list.is_by(it, algorithms)) {
                 return Err(format!(
                     "the list of {} is not signed by the trusted CA of that name, or that CA's key usage lacks cRLSign",
@@ -163,7 +161,7 @@ impl Lists {
 
     fn naming_issuer_of(&self, certificate: &Certificate) -> impl Iterator<Item = &List> {
         let all = self.lists.iter();
-        all.filter(move |it| it.issuer == *certificate.canonical_issuer())
+        all.filter(move |it| it.issuer == certificate.issuer)
     }
 }
 
@@ -229,11 +227,11 @@ impl List {
     }
 
     fn has(&self, certificate: &Certificate) -> bool {
-        self.serial_numbers.contains(certificate.serial_number())
+        self.serial_numbers.contains(&certificate.serial_number)
     }
 
     fn is_by(&self, issuer: &Certificate, algorithms: Algorithms<'_>) -> bool {
-        let key = issuer.public_key();
+        let key = &issuer.key;
         if self.signer.get().is_none() && self.signed.is_by(key, algorithms) {
             let _ = self.signer.set(key.clone());
         }
@@ -290,7 +288,7 @@ pub(super) fn is_revocation(error: &Error) -> bool {
 
 /// rustls' own variant for this would keep the certificate's name out of the log.
 fn revoked(certificate: &Certificate) -> Error {
-    let serial = certificate.serial_number().iter().take(32);
+    let serial = certificate.serial_number.iter().take(32);
     let serial: String = serial.map(|byte| format!("{byte:02X}")).collect();
     let text = format!(
         "the certificate of {} is revoked: serial number {serial} of {} ({CRL_LOCATION})",

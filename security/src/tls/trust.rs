@@ -134,11 +134,10 @@ impl Trust {
         let algorithms = schemes.find(|(scheme, _)| *scheme == signature.scheme);
         let algorithms = algorithms.map_or(&[][..], |(_, algorithms)| algorithms);
         let certificate = Certificate::read(cert)?;
-        match certificate.public_key().has_signed(
-            message,
-            signature.signature(),
-            algorithms.iter().copied(),
-        ) {
+        match certificate
+            .key
+            .has_signed(message, signature.signature(), algorithms.iter().copied())
+        {
             true => Ok(HandshakeSignatureValid::assertion()),
             false => Err(CertificateError::BadSignature.into()),
         }
@@ -151,7 +150,7 @@ impl Trust {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let certificate = Certificate::read(cert)?;
-        let key = certificate.public_key();
+        let key = &certificate.key;
         let mut digests = Digest::ALL.into_iter();
         if let Some(digest) = digests.find(|it| it.scheme() == signature.scheme) {
             return match key.has_signed_handshake(message, signature.signature(), digest) {
