@@ -124,22 +124,24 @@ impl From<&RegisterBrokerRecord> for Broker {
     }
 }
 
+impl From<&Endpoint> for BrokerEndpoint {
+    fn from(endpoint: &Endpoint) -> BrokerEndpoint {
+        BrokerEndpoint {
+            name: endpoint.name.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            security_protocol: endpoint.security_protocol,
+        }
+    }
+}
+
 impl From<&Broker> for RegisterBrokerRecord {
     fn from(broker: &Broker) -> RegisterBrokerRecord {
         RegisterBrokerRecord {
             broker_id: broker.id,
             incarnation_id: broker.incarnation_id,
             broker_epoch: broker.epoch,
-            end_points: broker
-                .endpoints
-                .iter()
-                .map(|e| BrokerEndpoint {
-                    name: e.name.clone(),
-                    host: e.host.clone(),
-                    port: e.port,
-                    security_protocol: e.security_protocol,
-                })
-                .collect(),
+            end_points: broker.endpoints.iter().map(Into::into).collect(),
             features: broker
                 .features
                 .iter()

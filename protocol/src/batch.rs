@@ -89,13 +89,7 @@ impl Batch {
     /// is what cannot become one; the beginning of one is passed over. Nothing of the batch is checked
     /// but its header.
     pub fn only(bytes: Bytes) -> Result<Bytes, BatchError> {
-        let size = Header::parse(&bytes)?.size;
-        if size > bytes.len() {
-            return Err(BatchError::TooShort {
-                size: bytes.len(),
-                needed: size,
-            });
-        }
+        let size = Self::first_size(&bytes)?;
         let rest = &bytes[size..];
         let length = rest.get(8..).and_then(<[u8]>::first_chunk);
         if let Some(length) = length.map(|length| i32::from_be_bytes(*length)) {
@@ -138,16 +132,19 @@ impl Batch {
     pub fn split(mut bytes: Bytes) -> Result<Vec<Batch>, BatchError> {
         let mut batches = Vec::new();
         while !bytes.is_empty() {
-            let size = Header::parse(&bytes)?.size;
-            if size > bytes.len() {
-                return Err(BatchError::TooShort {
-                    size: bytes.len(),
-                    needed: size,
-                });
-            }
+            let size = Self::first_size(&bytes)?;
             batches.push(Batch::parse(bytes.split_to(size))?);
         }
         Ok(batches)
+    }
+
+    /// The size of the first batch in `bytes`, which must be whole.
+    fn first_size(bytes: &[u8]) -> Result<usize, BatchError> {
+        let (size, needed) = (bytes.len(), Header::parse(bytes)?.size);
+        if needed > size {
+            return Err(BatchError::TooShort { size, needed });
+        }
+        Ok(needed)
     }
 
     pub fn header(&self) -> &Header {

@@ -5,8 +5,8 @@
 //! until it says that it has caught up.
 
 use protocol::records::metadata::{
-    BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, MetadataRecord,
-    RegisterBrokerRecord, UnregisterBrokerRecord,
+    BrokerFeature, BrokerRegistrationChangeRecord, MetadataRecord, RegisterBrokerRecord,
+    UnregisterBrokerRecord,
 };
 use storage::properties::encode_uuid;
 use uuid::Uuid;
@@ -189,16 +189,7 @@ fn registered(
         broker_id: id,
         incarnation_id: registration.incarnation_id,
         broker_epoch: epoch,
-        end_points: registration
-            .endpoints
-            .iter()
-            .map(|endpoint| BrokerEndpoint {
-                name: endpoint.name.clone(),
-                host: endpoint.host.clone(),
-                port: endpoint.port,
-                security_protocol: endpoint.security_protocol,
-            })
-            .collect(),
+        end_points: registration.endpoints.iter().map(Into::into).collect(),
         features: registration
             .features
             .iter()
