@@ -162,7 +162,7 @@ impl Listeners {
     }
 
     fn listen(&self, listener: Listener<Port>) {
-        let (name, address) = (listener.name().to_owned(), listener.address());
+        let (name, address) = (listener.name.to_string(), listener.address());
         match listener.listen() {
             Ok(open) => {
                 info!(listener = name, %address, "serving");

@@ -131,11 +131,11 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let known_id = known_cluster_id(&*disk, &config)?;
     let addresses: BTreeMap<String, SocketAddr> = listeners
         .iter()
-        .map(|listener| (listener.name().to_owned(), listener.address()))
+        .map(|listener| (listener.name.to_string(), listener.address()))
         .collect();
     let (controllers, listeners): (Vec<_>, Vec<_>) = listeners
         .into_iter()
-        .partition(|listener| listener.role() == Role::Controller);
+        .partition(|listener| listener.role == Role::Controller);
     let own: Vec<SocketAddr> = controllers.iter().map(|it| it.address()).collect();
     let voters = match config.is_controller {
         true => Some(

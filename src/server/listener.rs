@@ -30,23 +30,13 @@ const REFUSED: &str = "refusing a connection: max.connections, max.connections.p
 /// The socket of one named listener: a [`Port`] that refuses connections, until [`Listener::listen`] opens it.
 #[derive(Debug)]
 pub(crate) struct Listener<S = TcpListener> {
-    name: Arc<str>,
-    role: Role,
+    pub(crate) name: Arc<str>,
+    pub(crate) role: Role,
     socket: S,
     /// `None`: what is said there is not encrypted.
     tls: Option<Arc<tls::Server>>,
     /// `None`: nobody logs in. It is kept here because the configuration forgets a removed listener before that is closed.
     sasl: Option<Arc<Sasl>>,
-}
-
-impl<S> Listener<S> {
-    pub(crate) fn name(&self) -> &str {
-        &self.name
-    }
-
-    pub(crate) fn role(&self) -> Role {
-        self.role
-    }
 }
 
 impl Listener<Port> {

@@ -197,7 +197,7 @@ impl Early {
         let is_over = watch::Sender::new(false);
         let tasks = listeners.into_iter().map(|listener| {
             let door = Arc::new(Door {
-                sasl: config.sasl.get(listener.name()).cloned(),
+                sasl: config.sasl.get(&*listener.name).cloned(),
                 authorizer: config.authorizer.clone(),
                 has_told: AtomicBool::new(false),
             });

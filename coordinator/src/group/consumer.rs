@@ -205,10 +205,6 @@ impl ConsumerGroup {
         tombstones
     }
 
-    pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.reads(topic)
-    }
-
     pub(super) fn state(&self) -> &'static str {
         let mut members = self.members.values();
         if self.members.is_empty() {

@@ -61,7 +61,7 @@ const WASTE_MAX: u64 = 1 << 20;
 
 /// Where the metadata log stood, flushed, with the entry `applied`: what comes after it follows from
 /// the entries.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Base {
     pub(crate) applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
@@ -318,11 +318,7 @@ impl RaftLog {
 
     /// Where the metadata log stood when Raft's log was last cut; its start, if it never was.
     pub(crate) fn base(&self) -> Base {
-        self.state().content.base.clone().unwrap_or_else(|| Base {
-            applied: None,
-            membership: StoredMembership::default(),
-            end_offset: 0,
-        })
+        self.state().content.base.clone().unwrap_or_default()
     }
 
     /// Where the metadata log stands with the newest entry that is whole in it, if it ends at `limit`.

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use arc_swap::ArcSwap;
@@ -11,6 +11,8 @@ use config::{Config, METRICS};
 use network::clock;
 use security::tls;
 use tracing::{error, info, warn};
+
+use crate::process::lock;
 
 const LOG: &str = "sordini::certificates";
 
@@ -149,10 +151,7 @@ impl Certificates {
     }
 
     fn warn_of_expired_lists(&self) {
-        let mut warned = self
-            .expired_lists
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut warned = lock(&self.expired_lists);
         for (listener, at) in self.list_expiries() {
             if at < now() && warned.insert(listener.clone(), at) != Some(at) {
                 warn!(

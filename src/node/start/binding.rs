@@ -49,7 +49,7 @@ pub(super) fn listen(
     config: &Config,
 ) -> Result<Vec<Listener>, StartError> {
     let open = |listener: Listener<Port>| {
-        let (name, address) = (listener.name().to_owned(), listener.address());
+        let (name, address) = (listener.name.to_string(), listener.address());
         let open = listener.listen().map_err(|source| {
             let mut all = config.listeners.iter().chain(&config.controller_listeners);
             let configured = all.find(|it| it.name == name);

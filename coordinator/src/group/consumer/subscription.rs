@@ -169,7 +169,7 @@ impl ConsumerGroup {
         self.subscriptions.patterns.keys()
     }
 
-    pub(super) fn reads(&self, topic: &str) -> bool {
+    pub(in crate::group) fn is_subscribed_to(&self, topic: &str) -> bool {
         // An unresolved expression may match any topic.
         let matches = |pattern| {
             let resolved = self.regexes.get(pattern);
