@@ -75,13 +75,10 @@ fn answer(entry: Asked, err: Option<&Error>) -> EntryData {
             .with_entity_type(part.entity_type)
             .with_entity_name(part.entity_name)
     });
-    let answer = EntryData::default().with_entity(parts.collect());
-    match err {
-        None => answer.with_error_message(None),
-        Some(err) => answer
-            .with_error_code(err.code().code())
-            .with_error_message(err.message().map(Into::into)),
-    }
+    EntryData::default()
+        .with_entity(parts.collect())
+        .with_error_code(err.map_or(0, |err| err.code().code()))
+        .with_error_message(err.and_then(Error::message).map(Into::into))
 }
 
 impl_response!(AlterClientQuotasResponse, quota: throttled, errors: [entries.error_code]);

@@ -34,15 +34,12 @@ pub(crate) async fn handle(
     let outcomes = outcomes.decided(decided);
     broker.catch_up(ctx, TAKING_EFFECT_MAX_MS).await;
     let responses = req.resources.iter().enumerate().map(|(index, resource)| {
-        let response = AlterConfigsResourceResponse::default()
+        let (code, message) = outcomes.error(index);
+        AlterConfigsResourceResponse::default()
             .with_resource_type(resource.resource_type)
-            .with_resource_name(resource.resource_name.clone());
-        match outcomes.refusal(index) {
-            None => response.with_error_message(None),
-            Some(err) => response
-                .with_error_code(err.code().code())
-                .with_error_message(err.message().map(Into::into)),
-        }
+            .with_resource_name(resource.resource_name.clone())
+            .with_error_code(code)
+            .with_error_message(message)
     });
     AlterConfigsResponse::default().with_responses(responses.collect())
 }

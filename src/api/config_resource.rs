@@ -9,6 +9,7 @@ use std::{
 };
 
 use config::Refused;
+use kafka_protocol::protocol::StrBytes;
 use replication::{
     cluster::{Resource, ResourceKind},
     controller::config::{OperationKind, changed_list},
@@ -140,12 +141,15 @@ impl Outcomes {
         self
     }
 
-    /// Why the change at `index` was not made.
-    pub(crate) fn refusal(&self, index: usize) -> Option<&Error> {
-        match self.outcomes.get(index)? {
-            Some(outcome) => outcome.as_ref().err(),
-            None => self.undecided.as_ref(),
-        }
+    /// The error code and message of the change at `index`: 0 and none if it was made.
+    pub(crate) fn error(&self, index: usize) -> (i16, Option<StrBytes>) {
+        let err = match self.outcomes.get(index) {
+            Some(Some(Err(err))) => Some(err),
+            Some(None) => self.undecided.as_ref(),
+            Some(Some(Ok(()))) | None => None,
+        };
+        let code = err.map_or(0, |err| err.code().code());
+        (code, err.and_then(Error::message).map(Into::into))
     }
 }
 

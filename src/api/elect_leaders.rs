@@ -74,13 +74,10 @@ fn result(elected: Elected) -> ReplicaElectionResult {
 }
 
 fn partition(index: i32, err: Option<&Error>) -> PartitionResult {
-    let result = PartitionResult::default().with_partition_id(index);
-    match err {
-        None => result.with_error_message(None),
-        Some(err) => result
-            .with_error_code(err.code().code())
-            .with_error_message(err.explained().map(Into::into)),
-    }
+    PartitionResult::default()
+        .with_partition_id(index)
+        .with_error_code(err.map_or(0, |err| err.code().code()))
+        .with_error_message(err.and_then(Error::explained).map(Into::into))
 }
 
 fn refused(ctx: &Context, req: &ElectLeadersRequest, err: &Error) -> ElectLeadersResponse {
