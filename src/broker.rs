@@ -40,7 +40,7 @@ use self::{
     listeners::{
         Listeners,
         certificates::Certificates,
-        connections::{Connections, OwnLimits, Unresolved},
+        connections::{AddressLimits, Connections, Unresolved},
     },
     membership::Membership,
     refusals::Refusals,
@@ -263,8 +263,8 @@ impl Broker {
         if limits == before {
             return;
         }
-        match OwnLimits::resolve(limits) {
-            Ok(limits) => self.connections.set_own_limits(limits),
+        match AddressLimits::resolve(limits) {
+            Ok(limits) => self.connections.set_address_limits(limits),
             Err(Unresolved { host, source }) => error!(
                 "max.connections.per.ip.overrides is unchanged, because the host {host} has no address: {source}"
             ),

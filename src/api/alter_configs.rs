@@ -51,7 +51,7 @@ pub(crate) fn change(resource: &AlterConfigsResource) -> Change<'_, Vec<(String,
         configs: resource
             .configs
             .iter()
-            .map(|config| (&*config.name, Value::Given(config.value.as_deref())))
+            .map(|config| (&*config.name, Value::Set(config.value.as_deref())))
             .collect(),
         wanted: Ok(wanted(resource)),
     }

@@ -47,7 +47,7 @@ pub(crate) struct Change<'a, T> {
 #[derive(Clone, Copy)]
 pub(crate) enum Value<'a> {
     /// A value is needed, and may have been forgotten.
-    Given(Option<&'a str>),
+    Set(Option<&'a str>),
     /// A list is extended or shortened by this.
     Part(OperationKind, Option<&'a str>),
     /// The config goes back to its default.
@@ -175,7 +175,7 @@ impl<'a, T> Change<'a, T> {
         let nulls = self
             .configs
             .iter()
-            .filter(|(_, value)| matches!(value, Value::Given(None) | Value::Part(_, None)));
+            .filter(|(_, value)| matches!(value, Value::Set(None) | Value::Part(_, None)));
         let nulls: Vec<&str> = nulls.map(|(name, _)| *name).collect();
         if !nulls.is_empty() {
             return invalid(&format!(
@@ -214,7 +214,7 @@ impl<'a, T> Change<'a, T> {
         let mut configs = Vec::new();
         for config @ (name, value) in &self.configs {
             let value = match *value {
-                Value::Given(value) => value.map(str::to_owned),
+                Value::Set(value) => value.map(str::to_owned),
                 Value::None => None,
                 Value::Part(kind, Some(part)) if is_of_listener(config) => {
                     Some(changed_list(&own_list(broker, name)?, kind, part))

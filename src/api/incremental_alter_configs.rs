@@ -77,7 +77,7 @@ fn value(config: &AlterableConfig) -> Value<'_> {
         DELETE => Value::None,
         APPEND => Value::Part(OperationKind::Append, value),
         SUBTRACT => Value::Part(OperationKind::Subtract, value),
-        _ => Value::Given(value),
+        _ => Value::Set(value),
     }
 }
 

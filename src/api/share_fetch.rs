@@ -49,7 +49,7 @@ use crate::{
         quotas::{QuotaUsage, Throttling, throttle_time},
     },
     services::share::{
-        Content, Given, Limits, Share,
+        Content, Delivery, Limits, Share,
         acknowledgement::{self, Allowed},
         group_config,
         partition::RecordLimits,
@@ -318,15 +318,15 @@ async fn fetch(
             };
             match known.take(broker.shares(), &member.id, limits).await {
                 Ok(None) => (),
-                Ok(Some(given)) => {
-                    let counts = given.acquired.iter().map(|it| it.range.count());
-                    left = match given.is_alone || !plan.added.is_empty() {
+                Ok(Some(delivery)) => {
+                    let counts = delivery.acquired.iter().map(|it| it.range.count());
+                    left = match delivery.is_alone || !plan.added.is_empty() {
                         true => 0,
                         false => left - counts.sum::<i64>(),
                     };
                     is_enough = true;
                     served_first.get_or_insert(*place);
-                    answer.give(*place, given);
+                    answer.add_delivery(*place, delivery);
                 }
                 Err(err) => {
                     is_enough |= !broker.shares().sessions().has_failed(member, *place);
@@ -386,8 +386,8 @@ impl Answer {
             })
     }
 
-    fn give(&mut self, place: TopicIdPartition, given: Given) {
-        let records = match given.records {
+    fn add_delivery(&mut self, place: TopicIdPartition, delivery: Delivery) {
+        let records = match delivery.records {
             Content::Copied(bytes) => Records::Bytes(bytes),
             Content::InFile(slice) => {
                 let (index, size) = (self.slices.len(), slice.size());
@@ -398,7 +398,7 @@ impl Answer {
         self.records_size += records.size();
         let data = self.partition(place);
         data.records = records;
-        let acquired = given.acquired.iter().map(|one| AcquiredRecords {
+        let acquired = delivery.acquired.iter().map(|one| AcquiredRecords {
             first_offset: one.range.first,
             last_offset: one.range.last,
             delivery_count: one.delivery_count,

@@ -62,7 +62,7 @@ use crate::{
         listeners::{
             Listeners,
             certificates::Certificates,
-            connections::{Connections, OwnLimits, Unresolved},
+            connections::{AddressLimits, Connections, Unresolved},
             outgoing::Outgoing,
         },
     },
@@ -122,7 +122,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let access = metrics_access(&config, &certificates);
     let scrapes = endpoint.map(|it| serve_metrics(it, access, &metrics, &health, &stopping));
 
-    let own_limits = own_limits(&config).await?;
+    let address_limits = address_limits(&config).await?;
     check_keys(&config)?;
     let outgoing = Outgoing::new(&config, &certificates);
     let keys = jwks::Readers::default();
@@ -238,7 +238,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         keys,
         outgoing,
         listeners: open,
-        connections: Connections::new(budget.connections, own_limits),
+        connections: Connections::new(budget.connections, address_limits),
         remote_storage,
         metrics,
         stopping,
@@ -478,9 +478,9 @@ fn warn_of_metadata(broker: &Broker) {
 }
 
 /// Resolves the hosts of `max.connections.per.ip.overrides`.
-async fn own_limits(config: &Config) -> Result<OwnLimits, StartError> {
+async fn address_limits(config: &Config) -> Result<AddressLimits, StartError> {
     let limits = config.max_connections_per_ip_overrides.clone();
-    let looked_up = task::spawn_blocking(move || OwnLimits::resolve(&limits));
+    let looked_up = task::spawn_blocking(move || AddressLimits::resolve(&limits));
     let resolved = looked_up.await.expect("looking up does not panic");
     resolved.map_err(|Unresolved { host, source }| StartError::Host {
         key: OWN_LIMITS,

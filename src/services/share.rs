@@ -54,7 +54,7 @@ use tracing::{debug, error, warn};
 
 pub(crate) use self::{
     batches::Content,
-    reading::{Given, Limits},
+    reading::{Delivery, Limits},
 };
 use self::{
     partition::{AcknowledgeType, Range, Refusal, Rules, SharePartition, Stored, Write},
@@ -484,7 +484,7 @@ fn store(
                 if stored.is_ok() {
                     share.count(|it| it.exhausted(write.exhausted_count()));
                     if write.has_dead_letters() {
-                        dead_letters::spawn_write(&shares, &share, write.given_up);
+                        dead_letters::spawn_write(&shares, &share, write.undeliverable);
                     }
                 }
                 if let (Err(_), Ok(Some(next))) = (&stored, next) {

@@ -14,9 +14,9 @@ use crate::{process::lock, services::activity::connection::Activity};
 
 /// The limits of `max.connections.per.ip.overrides`, by address.
 #[derive(Debug, Default)]
-pub(crate) struct OwnLimits(HashMap<IpAddr, usize>);
+pub(crate) struct AddressLimits(HashMap<IpAddr, usize>);
 
-impl OwnLimits {
+impl AddressLimits {
     /// Resolves the host names, which may block. As in Kafka, a host without an address is an error, because its limit would have no
     /// effect.
     pub(crate) fn resolve(limits: &BTreeMap<String, usize>) -> Result<Self, Unresolved> {
@@ -45,7 +45,7 @@ pub(crate) struct Unresolved {
 pub(crate) struct Connections {
     /// The most connections that the limit on file descriptors allows.
     max: usize,
-    own_limits: ArcSwap<OwnLimits>,
+    address_limits: ArcSwap<AddressLimits>,
     permits: Mutex<Permits>,
     /// Woken when the last connection has ended.
     empty: Notify,
@@ -77,22 +77,22 @@ pub(crate) struct ConnectionPermit {
 }
 
 impl Connections {
-    pub(crate) fn new(max: usize, own_limits: OwnLimits) -> Self {
+    pub(crate) fn new(max: usize, address_limits: AddressLimits) -> Self {
         Self {
             max,
-            own_limits: ArcSwap::from_pointee(own_limits),
+            address_limits: ArcSwap::from_pointee(address_limits),
             permits: Mutex::default(),
             empty: Notify::new(),
         }
     }
 
     /// Replaces the limits. They apply to new connections only.
-    pub(crate) fn set_own_limits(&self, limits: OwnLimits) {
-        self.own_limits.store(Arc::new(limits));
+    pub(crate) fn set_address_limits(&self, limits: AddressLimits) {
+        self.address_limits.store(Arc::new(limits));
     }
 
     pub(crate) fn own_limit(&self, address: &IpAddr) -> Option<usize> {
-        self.own_limits.load().0.get(address).copied()
+        self.address_limits.load().0.get(address).copied()
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn a_permit_is_free_again_when_its_connection_ends() {
-        let connections = Arc::new(Connections::new(usize::MAX, OwnLimits::default()));
+        let connections = Arc::new(Connections::new(usize::MAX, AddressLimits::default()));
         let limits = Limits {
             all: 3,
             from_one_ip: 2,

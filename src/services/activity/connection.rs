@@ -3,7 +3,7 @@
 //! Only the connection's task updates the counters, so a request costs a few relaxed loads and stores. The lock guards the fields that
 //! rarely change.
 
-mod trouble;
+mod failures;
 
 use std::{
     cmp::Reverse,

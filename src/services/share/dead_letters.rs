@@ -24,7 +24,7 @@ use replication::{
 use tracing::{debug, warn};
 
 use self::letter::{Letters, Originals};
-use super::{Share, Shares, batches::Content, partition::archiving::GivenUp, store};
+use super::{Share, Shares, batches::Content, partition::archiving::Undeliverable, store};
 use crate::{host::leader::Leader, request::Error, services::tiering::Wanted};
 
 const LOG: &str = "sordini::share::dead_letters";
@@ -52,11 +52,11 @@ impl From<ErrorCode> for Problem {
 }
 
 /// Writes these records, which are stored as archiving, to the dead letter queue in the background.
-pub(super) fn spawn_write(shares: &Arc<Shares>, share: &Arc<Share>, records: Vec<GivenUp>) {
+pub(super) fn spawn_write(shares: &Arc<Shares>, share: &Arc<Share>, records: Vec<Undeliverable>) {
     let (shares, share) = (Arc::clone(shares), Arc::clone(share));
     Arc::clone(&shares.host).spawn(async move {
-        for given_up in &records {
-            write(&shares, &share, given_up).await;
+        for undeliverable in &records {
+            write(&shares, &share, undeliverable).await;
         }
         // If another broker leads now, it writes the remaining records and archives them.
         if share.is_current() {
@@ -66,11 +66,11 @@ pub(super) fn spawn_write(shares: &Arc<Shares>, share: &Arc<Share>, records: Vec
     });
 }
 
-async fn write(shares: &Arc<Shares>, share: &Share, given_up: &GivenUp) {
-    let (mut next, last) = (given_up.range.first, given_up.range.last);
+async fn write(shares: &Arc<Shares>, share: &Share, undeliverable: &Undeliverable) {
+    let (mut next, last) = (undeliverable.range.first, undeliverable.range.last);
     let mut backoff = BACKOFF;
     while next <= last && share.is_current() {
-        match write_some(shares, share, given_up, next).await {
+        match write_some(shares, share, undeliverable, next).await {
             Ok(end) => {
                 share.count(|it| it.dead_lettered(end - next));
                 next = end;
@@ -101,7 +101,7 @@ async fn write(shares: &Arc<Shares>, share: &Share, given_up: &GivenUp) {
 async fn write_some(
     shares: &Arc<Shares>,
     share: &Share,
-    given_up: &GivenUp,
+    undeliverable: &Undeliverable,
     next: i64,
 ) -> Result<i64, Problem> {
     let config = share.config(shares);
@@ -115,7 +115,7 @@ async fn write_some(
         topic: &source.topic,
         partition: source.index,
         group_id: &share.key.group_id,
-        given_up,
+        undeliverable,
     };
     let originals = originals.unwrap_or_default();
     let (batch, end) = letters.batch(next, &originals, max_message_bytes, clock::now());
@@ -230,7 +230,7 @@ async fn read(shares: &Arc<Shares>, share: &Share, offset: i64) -> Option<Origin
 }
 
 /// Stores at the share coordinator that the records are archived, with retries.
-async fn archive(shares: &Arc<Shares>, share: &Arc<Share>, records: &[GivenUp]) {
+async fn archive(shares: &Arc<Shares>, share: &Arc<Share>, records: &[Undeliverable]) {
     let mut backoff = BACKOFF;
     while let Some((state_epoch, write)) = share.change(|it| it.archive(records)) {
         if store(shares, share, state_epoch, write).await.is_ok() {

@@ -40,7 +40,7 @@ use uuid::Uuid;
 use super::{
     partition::{
         AcknowledgeType, Range, Read, RecordLimits, Rules, SharePartition, Stored, Write,
-        archiving::GivenUp,
+        archiving::Undeliverable,
     },
     persister,
 };
@@ -195,14 +195,14 @@ enum Sent {
         /// A member's acknowledgements, with the delivery counts that it knows.
         acks: Vec<(i64, i16, AcknowledgeType)>,
         /// Records that were written to the dead letter queue.
-        dead_lettered: Vec<GivenUp>,
+        dead_lettered: Vec<Undeliverable>,
     },
 }
 
 /// Records that are being written to the dead letter queue.
 struct DeadLetterWrite {
     share: usize,
-    letters: Vec<GivenUp>,
+    letters: Vec<Undeliverable>,
     written: usize,
 }
 
@@ -685,7 +685,7 @@ impl World<'_> {
                 if is_stored && write.has_dead_letters() {
                     self.dead_letter_writes.push(DeadLetterWrite {
                         share: number,
-                        letters: write.given_up,
+                        letters: write.undeliverable,
                         written: 0,
                     });
                 }

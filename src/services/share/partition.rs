@@ -17,7 +17,7 @@ pub(crate) mod archiving;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use self::archiving::{GivenUp, Outcomes, rejected, released};
+use self::archiving::{Outcomes, Undeliverable, rejected, released};
 
 /// The outcome of records. The numbers are those in the share coordinator's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,7 +103,7 @@ pub(crate) struct Write {
     /// How many records after the start have a final outcome: the group's lag does not count them.
     pub(crate) delivery_complete_count: i32,
     pub(crate) batches: Vec<Stored>,
-    pub(crate) given_up: Vec<GivenUp>,
+    pub(crate) undeliverable: Vec<Undeliverable>,
 }
 
 /// Why a request's acknowledgements for a partition are refused.
@@ -464,7 +464,10 @@ impl SharePartition {
     }
 
     fn write(&self, decided: Outcomes) -> Option<Write> {
-        let Outcomes { batches, given_up } = decided;
+        let Outcomes {
+            batches,
+            undeliverable,
+        } = decided;
         let complete = self.spans.iter().filter(|(_, span)| match &span.state {
             State::Final(_) => true,
             State::Locked { outcome, .. } => outcome.is_some_and(Outcome::is_final),
@@ -476,7 +479,7 @@ impl SharePartition {
             start_offset: self.start,
             delivery_complete_count: i32::try_from(count).unwrap_or(i32::MAX),
             batches,
-            given_up,
+            undeliverable,
         })
     }
 

@@ -43,7 +43,7 @@ fn read_size(records_max: i64, record_size: usize, max_bytes: usize) -> usize {
 
 /// The records that a member gets of one partition.
 #[derive(Debug)]
-pub(crate) struct Given {
+pub(crate) struct Delivery {
     /// Whole batches, with all acquired records in them.
     pub(crate) records: Content,
     pub(crate) acquired: Vec<Acquired>,
@@ -58,7 +58,7 @@ impl Share {
         shares: &Arc<Shares>,
         member: &Arc<str>,
         limits: Limits,
-    ) -> Result<Option<Given>, Error> {
+    ) -> Result<Option<Delivery>, Error> {
         let config = self.config(shares);
         let rules = rules(&config);
         let isolation = match config.is_read_committed {
@@ -106,7 +106,7 @@ impl Share {
             shares.schedule_expiry(self, steady_now + rules.lock_duration_ms);
             let needed = Range::new(first.range.first, last.range.last);
             let records = batches.cut(needed, &self.partition.log())?;
-            return Ok(Some(Given {
+            return Ok(Some(Delivery {
                 is_alone: rules.delivers_alone(first.delivery_count),
                 records,
                 acquired,

@@ -7,7 +7,7 @@ use protocol::{
     record::Record,
 };
 
-use crate::services::share::partition::archiving::{Cause, GivenUp};
+use crate::services::share::partition::archiving::{Cause, Undeliverable};
 
 /// Upper bounds for the bytes that the encoding adds to a record, and to a header.
 const RECORD_OVERHEAD: usize = 32;
@@ -21,7 +21,7 @@ pub(super) struct Letters<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) group_id: &'a str,
-    pub(super) given_up: &'a GivenUp,
+    pub(super) undeliverable: &'a Undeliverable,
 }
 
 /// Records of the original topic, to be copied.
@@ -55,7 +55,7 @@ impl Letters<'_> {
     ) -> (Batch, i64) {
         let mut builder = Builder::new();
         let empty_size = builder.size();
-        let last = self.given_up.range.last.min(originals.last.max(next));
+        let last = self.undeliverable.range.last.min(originals.last.max(next));
         while next <= last {
             let headers = self.headers(next);
             let headers = headers
@@ -90,7 +90,7 @@ impl Letters<'_> {
     }
 
     fn headers(&self, offset: i64) -> [(&'static str, String); 6] {
-        let message = match self.given_up.cause {
+        let message = match self.undeliverable.cause {
             Cause::Rejected => "Offset rejected by client.",
             Cause::DeliveredTooOften => "Offset delivery count exceeded the threshold.",
         };
@@ -101,7 +101,7 @@ impl Letters<'_> {
             ("__dlq.errors.group", self.group_id.to_owned()),
             (
                 "__dlq.errors.delivery.count",
-                self.given_up.delivery_count.to_string(),
+                self.undeliverable.delivery_count.to_string(),
             ),
             ("__dlq.errors.message", message.to_owned()),
         ]
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
     use crate::services::share::partition::Range;
 
-    const GIVEN_UP: GivenUp = GivenUp {
+    const UNDELIVERABLE: Undeliverable = Undeliverable {
         range: Range { first: 5, last: 9 },
         delivery_count: 3,
         cause: Cause::Rejected,
@@ -123,7 +123,7 @@ mod tests {
         topic: "t",
         partition: 2,
         group_id: "g",
-        given_up: &GIVEN_UP,
+        undeliverable: &UNDELIVERABLE,
     };
 
     #[test]

@@ -18,7 +18,7 @@ pub(crate) enum Cause {
 
 /// Records that are no longer delivered although no member has accepted them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct GivenUp {
+pub(crate) struct Undeliverable {
     pub(crate) range: Range,
     pub(crate) delivery_count: i16,
     pub(crate) cause: Cause,
@@ -33,8 +33,8 @@ impl Write {
 
     /// How many records have reached the delivery limit.
     pub(crate) fn exhausted_count(&self) -> i64 {
-        let given_up = self.given_up.iter();
-        let exhausted = given_up.filter(|it| it.cause == Cause::DeliveredTooOften);
+        let undeliverable = self.undeliverable.iter();
+        let exhausted = undeliverable.filter(|it| it.cause == Cause::DeliveredTooOften);
         exhausted.map(|it| it.range.count()).sum()
     }
 }
@@ -43,7 +43,7 @@ impl Write {
 #[derive(Debug, Default)]
 pub(super) struct Outcomes {
     pub(super) batches: Vec<Stored>,
-    pub(super) given_up: Vec<GivenUp>,
+    pub(super) undeliverable: Vec<Undeliverable>,
 }
 
 impl Outcomes {
@@ -69,13 +69,18 @@ impl Outcomes {
             }),
         }
         if let Some(cause) = cause {
-            push_given_up(&mut self.given_up, range, delivery_count, cause);
+            push_undeliverable(&mut self.undeliverable, range, delivery_count, cause);
         }
     }
 }
 
-fn push_given_up(given_up: &mut Vec<GivenUp>, range: Range, delivery_count: i16, cause: Cause) {
-    match given_up.last_mut() {
+fn push_undeliverable(
+    undeliverable: &mut Vec<Undeliverable>,
+    range: Range,
+    delivery_count: i16,
+    cause: Cause,
+) {
+    match undeliverable.last_mut() {
         Some(before)
             if before.range.last + 1 == range.first
                 && before.cause == cause
@@ -83,7 +88,7 @@ fn push_given_up(given_up: &mut Vec<GivenUp>, range: Range, delivery_count: i16,
         {
             before.range.last = range.last;
         }
-        _ => given_up.push(GivenUp {
+        _ => undeliverable.push(Undeliverable {
             range,
             delivery_count,
             cause,
@@ -93,18 +98,18 @@ fn push_given_up(given_up: &mut Vec<GivenUp>, range: Range, delivery_count: i16,
 
 /// The outcome of records that a member rejects.
 pub(super) fn rejected(rules: &Rules) -> (Outcome, Option<Cause>) {
-    (given_up(rules), Some(Cause::Rejected))
+    (archiving_outcome(rules), Some(Cause::Rejected))
 }
 
 /// The outcome of records that are released, or whose lock has expired.
 pub(super) fn released(delivery_count: i16, rules: &Rules) -> (Outcome, Option<Cause>) {
     match delivery_count < rules.delivery_count_limit {
         true => (Outcome::Available, None),
-        false => (given_up(rules), Some(Cause::DeliveredTooOften)),
+        false => (archiving_outcome(rules), Some(Cause::DeliveredTooOften)),
     }
 }
 
-fn given_up(rules: &Rules) -> Outcome {
+fn archiving_outcome(rules: &Rules) -> Outcome {
     match rules.has_dead_letters {
         true => Outcome::Archiving,
         false => Outcome::Archived,
@@ -124,7 +129,7 @@ impl SharePartition {
 
     /// The records that a new leader must still write to the dead letter queue. The cause is not stored, so it is inferred from the
     /// delivery count.
-    pub(crate) fn dead_letters(&self, rules: &Rules) -> Vec<GivenUp> {
+    pub(crate) fn dead_letters(&self, rules: &Rules) -> Vec<Undeliverable> {
         let mut letters = Vec::new();
         for (first, span) in &self.spans {
             if !matches!(span.state, State::Archiving { .. }) {
@@ -135,13 +140,13 @@ impl SharePartition {
                 true => Cause::Rejected,
                 false => Cause::DeliveredTooOften,
             };
-            push_given_up(&mut letters, range, span.delivery_count, cause);
+            push_undeliverable(&mut letters, range, span.delivery_count, cause);
         }
         letters
     }
 
     /// Archives records that the dead letter queue has taken, or can never take. This takes effect when the returned write is finished.
-    pub(crate) fn archive(&mut self, letters: &[GivenUp]) -> Option<Write> {
+    pub(crate) fn archive(&mut self, letters: &[Undeliverable]) -> Option<Write> {
         let mut decided = Outcomes::default();
         for letter in letters {
             let Range { first, last } = letter.range;

@@ -242,7 +242,7 @@ fn records_that_are_given_up_wait_for_the_dead_letter_queue() {
         (write.delivery_complete_count, write.exhausted_count()),
         (6, 2)
     );
-    let letters = write.given_up.clone();
+    let letters = write.undeliverable.clone();
     let describe: Vec<_> = letters
         .iter()
         .map(|it| (it.range.first, it.range.last, it.cause))
