@@ -202,7 +202,7 @@ impl<T> Decision<Result<T, Refusal>> {
         Decision { records, answer }
     }
 
-    pub(crate) fn rejected(reason: Reason, message: impl Into<String>) -> Self {
+    pub(crate) fn refused_for(reason: Reason, message: impl Into<String>) -> Self {
         Decision::refused(Err(Refusal::new(reason, message)))
     }
 }

@@ -58,7 +58,7 @@ pub fn delete(
         } else {
             continue;
         };
-        return Decision::rejected(Reason::InvalidRequest, unknown);
+        return Decision::refused_for(Reason::InvalidRequest, unknown);
     }
     let mut removed = BTreeSet::new();
     let mut answer = Vec::with_capacity(filters.len());
@@ -69,7 +69,7 @@ pub fn delete(
         if CHANGES_MAX < found_count {
             let why =
                 format!("Cannot remove more than {CHANGES_MAX} acls in a single delete operation.");
-            return Decision::rejected(Reason::InvalidRequest, why);
+            return Decision::refused_for(Reason::InvalidRequest, why);
         }
         removed.extend(found.iter().map(|(id, _)| *id));
         answer.push(found.into_iter().map(|(_, acl)| Arc::clone(acl)).collect());

@@ -268,7 +268,7 @@ pub fn fence_witnessed(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Resul
     let Some((topic, index)) = leaders::needed_by(scene, id) else {
         return fence(scene, id, epoch);
     };
-    Decision::rejected(
+    Decision::refused_for(
         Reason::EligibleLeadersNotAvailable,
         format!("{topic}-{index} allows unclean elections, and has too few other in-sync replicas"),
     )
@@ -305,7 +305,7 @@ pub fn begin_controlled_shutdown(
 /// Forgets a broker that is not coming back.
 pub fn unregister(scene: &Scene<'_>, id: i32) -> Decision<Result<(), Refusal>> {
     let Some(broker) = scene.image.brokers.get(&id) else {
-        return Decision::rejected(
+        return Decision::refused_for(
             Reason::BrokerIdNotRegistered,
             format!("Broker ID {id} is not currently registered"),
         );
@@ -313,7 +313,7 @@ pub fn unregister(scene: &Scene<'_>, id: i32) -> Decision<Result<(), Refusal>> {
     // This process is broker and controller: what forgets the broker that runs leaves nobody who could serve, and the
     // broker would not hear of it. A real controller does as it is told; its broker is another process, which says so.
     if id == scene.node_id && !broker.fenced {
-        return Decision::rejected(
+        return Decision::refused_for(
             Reason::InvalidRequest,
             format!("Broker {id} is running. Only a stopped broker can be unregistered"),
         );

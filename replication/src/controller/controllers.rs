@@ -31,10 +31,10 @@ pub(super) fn register(
     let id = registration.controller_id;
     if image.feature(METADATA_VERSION) < REGISTRATION_SINCE {
         let why = "The current MetadataVersion is too old to support controller registrations.";
-        return Decision::rejected(Reason::UnsupportedVersion, why);
+        return Decision::refused_for(Reason::UnsupportedVersion, why);
     }
     if id < 0 {
-        return Decision::rejected(
+        return Decision::refused_for(
             Reason::InvalidRequest,
             format!("Controller ID {id} is negative."),
         );
@@ -44,7 +44,7 @@ pub(super) fn register(
         .iter()
         .map(|it| it.security_protocol);
     if let Some(unknown) = protocols.find(|it| !SECURITY_PROTOCOLS.contains(it)) {
-        return Decision::rejected(
+        return Decision::refused_for(
             Reason::InvalidRequest,
             format!("Unknown security protocol {unknown}."),
         );
@@ -64,15 +64,15 @@ pub(super) fn unregister(
 ) -> Decision<Result<(), Refusal>> {
     if id == active_id {
         let why = "Controller cannot unregister itself while it is active.";
-        return Decision::rejected(Reason::InvalidRequest, why);
+        return Decision::refused_for(Reason::InvalidRequest, why);
     }
     if image.feature(METADATA_VERSION) < UNREGISTRATION_SINCE {
         let why = "The current MetadataVersion is too old to support controller unregistration.";
-        return Decision::rejected(Reason::UnsupportedVersion, why);
+        return Decision::refused_for(Reason::UnsupportedVersion, why);
     }
     if !image.controllers.contains_key(&id) {
         let why = format!("Controller ID {id} is not currently registered.");
-        return Decision::rejected(Reason::ControllerIdNotRegistered, why);
+        return Decision::refused_for(Reason::ControllerIdNotRegistered, why);
     }
     let record = UnregisterControllerRecord { controller_id: id };
     Decision::accepted(vec![MetadataRecord::UnregisterController(record)], ())

@@ -90,10 +90,8 @@ fn create(
         expiration_timestamp: max_timestamp.min(now.saturating_add(lifetimes.until_renewed)),
         token_id: new.id.clone(),
     };
-    Decision::accepted(
-        vec![MetadataRecord::DelegationToken(record.clone())],
-        record,
-    )
+    let records = vec![MetadataRecord::DelegationToken(record.clone())];
+    Decision::accepted(records, record)
 }
 
 /// The answer is when the token expires now.
@@ -174,13 +172,11 @@ fn of_owner_or_renewer<'a>(
 
 fn expire_at(token: &DelegationTokenRecord, at: i64) -> Decision<Result<i64, Refusal>> {
     let expiration_timestamp = at.min(token.max_timestamp);
-    Decision::accepted(
-        vec![MetadataRecord::DelegationToken(DelegationTokenRecord {
-            expiration_timestamp,
-            ..token.clone()
-        })],
+    let record = MetadataRecord::DelegationToken(DelegationTokenRecord {
         expiration_timestamp,
-    )
+        ..token.clone()
+    });
+    Decision::accepted(vec![record], expiration_timestamp)
 }
 
 fn removal(token: &DelegationTokenRecord) -> MetadataRecord {

@@ -162,12 +162,8 @@ impl ClassicGroup {
 
     fn join_anew(&mut self, turn: &mut Turn<'_>, ticket: Ticket, join: &Join) {
         let instance_id = join.body.group_instance_id.as_deref();
-        let id = format!(
-            "{}-{}",
-            instance_id.unwrap_or(&join.client.id),
-            (turn.new_id)()
-        );
-        let id: Arc<str> = Arc::from(id);
+        let prefix = instance_id.unwrap_or(&join.client.id);
+        let id: Arc<str> = Arc::from(format!("{prefix}-{}", (turn.new_id)()));
         let known = instance_id.and_then(|instance_id| self.static_members.get(instance_id));
         if let Some(old_id) = known.cloned() {
             self.replace(turn, ticket, join, &old_id, &id);
@@ -192,9 +188,8 @@ impl ClassicGroup {
                 }
             };
         }
-        if let Err(code) =
-            self.check_member(&join.body.member_id, join.body.group_instance_id.as_deref())
-        {
+        let instance_id = join.body.group_instance_id.as_deref();
+        if let Err(code) = self.check_member(&join.body.member_id, instance_id) {
             return turn.refuse(ticket, code);
         }
         let Some((id, member)) = self.members.get_key_value(&*join.body.member_id) else {
