@@ -87,7 +87,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
             groups: groups.get(&*topic.name).copied(),
         }
     });
-    let partitions = topics.iter().map(|it| it.partitions.len()).sum();
+    let partitions: usize = topics.iter().map(|it| it.partitions.len()).sum();
     let subtitle = html! {
         (counted(topics.len(), "topic", "topics")) " with " (counted(partitions, "partition", "partitions")) ". "
         @if shows_internal {

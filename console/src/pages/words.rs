@@ -11,12 +11,13 @@ pub(super) fn finding(level: Level, sentence: Markup) -> Finding {
     Finding { level, sentence }
 }
 
-pub(super) fn count(count: usize) -> String {
+pub(super) fn count(count: impl TryInto<i64>) -> String {
     fmt::count(count.try_into().unwrap_or(i64::MAX))
 }
 
 /// `1 partition has`, or `2 partitions have`.
-pub(super) fn counted(number: usize, one: &str, many: &str) -> String {
+pub(super) fn counted(number: impl TryInto<i64>, one: &str, many: &str) -> String {
+    let number = number.try_into().unwrap_or(i64::MAX);
     format!("{} {}", count(number), if number == 1 { one } else { many })
 }
 

@@ -4,7 +4,10 @@ use maud::{Markup, html};
 use replication::cluster::NO_LEADER;
 
 use crate::{
-    pages::access::{entry, resource},
+    pages::{
+        access::{entry, resource},
+        words::count,
+    },
     reports::events::{Client, Event, Kind, Partitions, Reason},
     ui::{Level, fmt, link},
 };
@@ -48,8 +51,8 @@ pub(in crate::pages) fn sentence(kind: &Kind) -> Markup {
             (subject(client)) " could not write to " (link::partition(topic, *partition)) ": " (refusal(topic, reason)) "."
         },
         Kind::OversizedRequest { client, size, max } => html! {
-            (subject(client)) " could not write: its request has " (exact(*size)) " bytes, and "
-            code { "socket.request.max.bytes" } " is " (exact(*max)) ". The broker closed the connection."
+            (subject(client)) " could not write: its request has " (count(*size)) " bytes, and "
+            code { "socket.request.max.bytes" } " is " (count(*max)) ". The broker closed the connection."
         },
         Kind::InvalidRequest {
             client,
@@ -119,8 +122,7 @@ pub(in crate::pages) fn sentence(kind: &Kind) -> Markup {
 
 /// Follows the sentence of an event that has happened more than once.
 pub(in crate::pages) fn repeats(event: &Event) -> Markup {
-    let count = fmt::count(event.count.try_into().unwrap_or(i64::MAX));
-    html! { @if 1 < event.count { " " span.muted { (count) " times since " (fmt::time(event.first_ms)) "." } } }
+    html! { @if 1 < event.count { " " span.muted { (count(event.count)) " times since " (fmt::time(event.first_ms)) "." } } }
 }
 
 /// Reads `node 2` or `nodes 2, 3`.
@@ -146,7 +148,7 @@ fn subject(client: &Client) -> Markup {
 fn refusal(topic: &str, reason: &Reason) -> Markup {
     match reason {
         Reason::TooLarge { size, max } => html! {
-            "its batch is too large. It has " (exact(*size)) " bytes, and " code { "max.message.bytes" } " is " (exact(*max))
+            "its batch is too large. It has " (count(*size)) " bytes, and " code { "max.message.bytes" } " is " (count(*max))
         },
         Reason::NotEnoughReplicas { in_sync, required } => html! {
             (in_sync) @if *in_sync == 1 { " replica was" } @else { " replicas were" } " in sync, and "
@@ -165,10 +167,6 @@ fn listed(partitions: &Partitions) -> Markup {
     let more = partitions.count.saturating_sub(named.len());
     html! {
         @for (at, (topic, index)) in named.iter().enumerate() { @if 0 < at { ", " } (link::partition(topic, *index)) }
-        @if 0 < more { " and " (exact(more)) " more" }
+        @if 0 < more { " and " (count(more)) " more" }
     }
-}
-
-fn exact(count: usize) -> String {
-    fmt::count(count.try_into().unwrap_or(i64::MAX))
 }

@@ -14,11 +14,11 @@ use security::acl::Operation;
 use super::{
     record,
     search::{self, bad_request},
-    status::counted,
     view,
 };
 use crate::{
     context::{Cx, Params, TIMEOUT},
+    pages::words::counted,
     reports::records::{Detail, Hit},
     ui::{self, Failure, Finding, Level, Page, Section},
 };
@@ -140,7 +140,7 @@ fn effects(hit: &Hit, target: &Target) -> Vec<Finding> {
     let size = hit.key.iter().chain(&hit.value).map(|it| it.size as u64);
     let appends = html! {
         "This appends one record to " (ui::link::partition(&target.topic, target.partition)) ", with the same key and value ("
-        (ui::fmt::bytes(size.sum())) "), " (counted(hit.header_count as u64, "header", "headers"))
+        (ui::fmt::bytes(size.sum())) "), " (counted(hit.header_count, "header", "headers"))
         " and the current time. Consumers get it as a new record, and it cannot be taken back."
     };
     let mut effects = vec![(Level::Info, appends)];

@@ -9,7 +9,10 @@ use super::{
     search::{Search, Start},
 };
 use crate::{
-    pages::groups,
+    pages::{
+        groups,
+        words::{count, counted},
+    },
     ui::{self, Failure, Finding, Level},
 };
 
@@ -218,12 +221,4 @@ fn scope(search: &Search) -> Markup {
 
 fn finding(level: Level, sentence: Markup) -> Finding {
     Finding { level, sentence }
-}
-
-fn count(number: u64) -> String {
-    ui::fmt::count(number.try_into().unwrap_or(i64::MAX))
-}
-
-pub(super) fn counted(number: u64, one: &str, many: &str) -> String {
-    format!("{} {}", count(number), if number == 1 { one } else { many })
 }

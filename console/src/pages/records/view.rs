@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 use registry::json::Json;
 
-use super::status::counted;
 use crate::{
+    pages::words::counted,
     records::decoding::{PREVIEW_SIZE_MAX, cut},
     reports::records::{Data, Format, Hit, Outcome},
     ui::{self, Level},
@@ -67,7 +67,7 @@ pub(super) fn contents(topic: &str, hit: &Hit) -> Markup {
                 }
             }
             @if hit.headers.len() < hit.header_count {
-                p.muted { "These are the first of " (counted(hit.header_count as u64, "header", "headers")) "." }
+                p.muted { "These are the first of " (counted(hit.header_count, "header", "headers")) "." }
             }
         }
     }
