@@ -90,21 +90,17 @@ async fn call(shares: &Shares, request: &Request) -> Result<Response, ErrorCode>
 }
 
 async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response, ErrorCode> {
-    let Key {
-        group_id,
-        topic_id,
-        partition,
-    } = request.key();
-    let group_id = StrBytes::from_string(group_id.to_string());
+    let key = request.key();
+    let group_id = StrBytes::from_string(key.group_id.to_string());
     match request {
         Request::Initialize(_, initial) => {
             use initialize_share_group_state_request::{InitializeStateData, PartitionData};
             let partition = PartitionData::default()
-                .with_partition(*partition)
+                .with_partition(key.partition)
                 .with_state_epoch(initial.state_epoch)
                 .with_start_offset(initial.start_offset);
             let topic = InitializeStateData::default()
-                .with_topic_id(*topic_id)
+                .with_topic_id(key.topic_id)
                 .with_partitions(vec![partition]);
             let request = InitializeShareGroupStateRequest::default()
                 .with_group_id(group_id)
@@ -116,10 +112,10 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
         Request::Read(_, leader_epoch) => {
             use read_share_group_state_request::{PartitionData, ReadStateData};
             let partition = PartitionData::default()
-                .with_partition(*partition)
+                .with_partition(key.partition)
                 .with_leader_epoch(*leader_epoch);
             let topic = ReadStateData::default()
-                .with_topic_id(*topic_id)
+                .with_topic_id(key.topic_id)
                 .with_partitions(vec![partition]);
             let request = ReadShareGroupStateRequest::default()
                 .with_group_id(group_id)
@@ -141,7 +137,7 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
         }
         Request::Write(_, write) => {
             let partition = WriteStatePartition {
-                partition: *partition,
+                partition: key.partition,
                 state_epoch: write.state_epoch,
                 leader_epoch: write.leader_epoch,
                 start_offset: write.start_offset,
@@ -151,7 +147,7 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
             let request = WriteShareGroupStateRequest {
                 group_id,
                 topics: vec![WriteStateData {
-                    topic_id: *topic_id,
+                    topic_id: key.topic_id,
                     partitions: vec![partition],
                 }],
             };
@@ -161,9 +157,9 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
         }
         Request::Delete(_) => {
             use delete_share_group_state_request::{DeleteStateData, PartitionData};
-            let partition = PartitionData::default().with_partition(*partition);
+            let partition = PartitionData::default().with_partition(key.partition);
             let topic = DeleteStateData::default()
-                .with_topic_id(*topic_id)
+                .with_topic_id(key.topic_id)
                 .with_partitions(vec![partition]);
             let request = DeleteShareGroupStateRequest::default()
                 .with_group_id(group_id)
@@ -174,9 +170,9 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
         }
         Request::Summarize(_) => {
             use read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};
-            let partition = PartitionData::default().with_partition(*partition);
+            let partition = PartitionData::default().with_partition(key.partition);
             let topic = ReadStateSummaryData::default()
-                .with_topic_id(*topic_id)
+                .with_topic_id(key.topic_id)
                 .with_partitions(vec![partition]);
             let request = ReadShareGroupStateSummaryRequest::default()
                 .with_group_id(group_id)
