@@ -36,10 +36,11 @@ const EARLIEST: i64 = -2;
 
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-/// Both call themselves 0.1.0.
+/// The first two call themselves 0.1.0.
 const FIRST: &str = "895e9f0";
 const SECOND: &str = "54c7dc0";
-const RELEASES: [&str; 2] = [FIRST, SECOND];
+const THIRD: &str = "2116a43";
+const RELEASES: [&str; 3] = [FIRST, SECOND, THIRD];
 
 /// ACLs can be listed only with an authorizer.
 const AUTHORIZER: [(&str, &str); 2] = [
@@ -82,20 +83,64 @@ fn a_directory_whose_broker_was_killed_opens_whole() {
 /// Node 2 was stopped, and the others were killed.
 #[test]
 fn the_directories_of_a_cluster_open_whole() {
+    [SECOND, THIRD].into_iter().for_each(check_cluster);
+}
+
+fn check_cluster(release: &str) {
     let mut cluster = Nodes::new();
     let settings = AUTHORIZER.map(|(key, value)| format!("{key}={value}"));
     for id in cluster.ids() {
         let member = format!("node{id}");
         let only = ["--strip-components=1", &member];
-        unpack(SECOND, "cluster.tar.gz", cluster.home(id), &only);
+        unpack(release, "cluster.tar.gz", cluster.home(id), &only);
         cluster.start_but(id, &settings.each_ref().map(String::as_str));
     }
     for id in cluster.ids() {
         cluster.until("all replicas are in sync", id, are_in_sync);
     }
-    check(SECOND, &cluster.bootstrap());
-    // Its followers kept the start that DeleteRecords had set only in memory.
+    check(release, &cluster.bootstrap());
+    // The followers of 54c7dc0 kept the start that DeleteRecords had set only in memory.
     assert!(trimmed(&cluster.bootstrap()).ends_with(&expected_trimmed()));
+}
+
+/// One killed node with a dynamic quorum, remote segments in a directory, and schemas of three formats.
+#[test]
+#[cfg(feature = "tiered")]
+fn remote_segments_and_schemas_open_whole() {
+    let mut nodes = Nodes::new();
+    unpack(THIRD, "services.tar.gz", nodes.home(1), &[]);
+    let [clients, controllers] = nodes.addresses(1);
+    let settings = [
+        "process.roles=broker,controller".to_owned(),
+        "controller.listener.names=CONTROLLER".to_owned(),
+        format!("controller.quorum.bootstrap.servers={controllers}"),
+        format!("listeners=PLAINTEXT://{clients},CONTROLLER://{controllers}"),
+        "sordini.metrics.listener=".to_owned(),
+        "sordini.console.listener=".to_owned(),
+        "remote.log.storage.system.enable=true".to_owned(),
+        format!(
+            "rsm.config.storage.root={}",
+            nodes.home(1).join("tier").display()
+        ),
+    ];
+    nodes.start_with(1, settings.into_iter());
+    let brokers = [(1, clients)].into();
+    assert_eq!(list_offset(&brokers, "history", 0, LATEST), 3000);
+    let consume = format!(
+        "consume -b {clients} --topic history --partition 0 --offset 0 --max-messages 3000"
+    );
+    let history = sordini(&consume.split(' ').collect::<Vec<_>>());
+    assert!(
+        history.lines().eq((1..=3000).map(|it: i32| it.to_string())),
+        "{history}"
+    );
+    let schemas: String = rows(&brokers, "_schemas", 0)
+        .into_iter()
+        .filter_map(|it| it.value)
+        .collect();
+    for expected in ["Order", "message Note", "old-value", "FULL"] {
+        assert!(schemas.contains(expected), "{expected}: {schemas}");
+    }
 }
 
 #[test]
