@@ -21,9 +21,13 @@ mod resource;
 pub mod settings;
 mod tables;
 pub mod throttle;
+mod tiering;
 mod topic;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use protocol::records::{
     control::{KRaftVersionRecord, VoterNode, VotersRecord},
@@ -32,6 +36,8 @@ use protocol::records::{
 use security::acl::list::Acls;
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use self::tiering::TieringEnd;
 #[doc(hidden)]
 pub use self::topic::{LEADER_UNCHANGED, RECOVERED, RECOVERING};
 pub use self::{
@@ -74,6 +80,8 @@ pub struct ClusterImage {
     configs: Map<Resource, Arc<Configs>>,
     /// The open metadata transaction, whose records are not applied yet.
     transaction: Option<Arc<Transaction>>,
+    /// By topic id, oldest first.
+    tiering_ends: Arc<VecDeque<(Uuid, TieringEnd)>>,
     /// The state of a dynamic quorum (`kraft.version` 1), from control records.
     #[doc(hidden)]
     pub quorum: Option<Arc<Quorum>>,
@@ -114,6 +122,7 @@ impl ClusterImage {
             dotted_names: Map::default(),
             configs: Map::default(),
             transaction: None,
+            tiering_ends: Arc::default(),
             quorum: None,
             snapshot_end: 0,
         }

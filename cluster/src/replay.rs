@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::{
     Broker, ClusterImage, METADATA_VERSION, PartitionInfo, QuotaEntity, Resource, ResourceKind,
-    Topic, acls, metric_name,
+    TieringEnd, Topic, acls, metric_name, tiering,
 };
 
 /// A record does not fit the image, so the log differs from what the controller wrote.
@@ -317,6 +317,9 @@ impl ClusterImage {
             return Some(format!("no topic {id}"));
         };
         self.topic_ids.remove(&topic.name);
+        if self.enables_tiering(&topic.name).is_some() || self.tiering_end(id).is_some() {
+            self.end_tiering(id, TieringEnd::Deleted);
+        }
         let spelled = metric_name(&topic.name);
         if let Some(mut names) = self.dotted_names.remove(&spelled) {
             names.retain(|name| *name != topic.name);
@@ -363,6 +366,9 @@ impl ClusterImage {
         let Some(kind) = ResourceKind::from_id(record.resource_type) else {
             return Some(format!("unknown resource type {}", record.resource_type));
         };
+        let is_tiered = |image: &Self| image.enables_tiering(&record.resource_name) == Some(true);
+        let was_tiered =
+            kind == ResourceKind::Topic && record.name == tiering::ENABLE && is_tiered(self);
         let resource = Resource {
             kind,
             name: record.resource_name.clone(),
@@ -380,6 +386,12 @@ impl ClusterImage {
                     }
                 }
             }
+        }
+        if was_tiered
+            && !is_tiered(self)
+            && let Some(topic) = self.topic(&record.resource_name)
+        {
+            self.end_tiering(topic.id, TieringEnd::Disabled(self.timestamp));
         }
         None
     }

@@ -33,6 +33,7 @@ pub(crate) fn fold(
     let records = batch
         .records(usize::MAX)
         .map_err(|err| corrupt(base_offset, &err))?;
+    image.timestamp = image.timestamp.max(header.max_timestamp);
     for record in records {
         let record = record.map_err(|err| corrupt(base_offset, &err))?;
         // The batch may not know its place yet.
@@ -54,7 +55,6 @@ pub(crate) fn fold(
     }
     image.offset = base_offset + i64::from(header.last_offset_delta);
     image.epoch = epoch;
-    image.timestamp = image.timestamp.max(header.max_timestamp);
     Ok(())
 }
 

@@ -1,0 +1,53 @@
+//! The replayed records that end the tiering of a topic: its deletion, and `remote.storage.enable` turned off.
+//!
+//! Only such a record allows a broker to delete the topic's remote segments. An image that merely lacks the topic, or the setting, may be
+//! an old copy. A snapshot does not have these records, so a broker acts on them at once.
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use crate::{ClusterImage, ResourceKind};
+
+pub(crate) const ENABLE: &str = "remote.storage.enable";
+
+/// An image remembers this many. The remote segments of a topic that it has forgotten too early stay in the bucket.
+const REMEMBERED_MAX: usize = 10_000;
+
+/// Why a topic is no longer tiered.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TieringEnd {
+    Deleted,
+    /// At this time of the controller's clock, in ms since the epoch. The topic may have become tiered again since.
+    Disabled(i64),
+}
+
+impl ClusterImage {
+    /// The last record that has ended the tiering of this topic, among those that this image has replayed.
+    #[doc(hidden)]
+    pub fn tiering_end(&self, topic_id: Uuid) -> Option<TieringEnd> {
+        let found = self.tiering_ends.iter().rfind(|(id, _)| *id == topic_id);
+        found.map(|(_, end)| *end)
+    }
+
+    /// Whether a record has ended the tiering of a topic since an earlier image.
+    #[doc(hidden)]
+    pub fn has_tiering_ended_since(&self, before: &ClusterImage) -> bool {
+        self.tiering_ends.back() != before.tiering_ends.back()
+    }
+
+    /// The topic's `remote.storage.enable`, if it is set.
+    pub(crate) fn enables_tiering(&self, topic: &str) -> Option<bool> {
+        let value = self.config(ResourceKind::Topic, topic)?.get(ENABLE)?;
+        Some(value.trim().eq_ignore_ascii_case("true"))
+    }
+
+    pub(crate) fn end_tiering(&mut self, topic_id: Uuid, end: TieringEnd) {
+        let ends = Arc::make_mut(&mut self.tiering_ends);
+        if ends.len() == REMEMBERED_MAX {
+            ends.pop_front();
+        }
+        ends.push_back((topic_id, end));
+    }
+}
