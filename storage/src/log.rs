@@ -355,6 +355,10 @@ impl Log {
 
     pub fn set_config(&self, config: Config) {
         let is_switched = self.config().tiering.is_some() != config.tiering.is_some();
+        if is_switched && config.tiering.is_some() {
+            // Before the switch, so that nobody takes the higher start offset for that of a tiered log.
+            self.restore_start_offset();
+        }
         *self.config.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
         if is_switched {
             // Fails only if the log is deleted or its directory is offline.

@@ -58,6 +58,19 @@ pub struct LogState {
     pub producer_snapshot: Bytes,
 }
 
+impl LogState {
+    /// The offset at which its leader epochs begin. `None` if there are none, or they are damaged.
+    #[doc(hidden)]
+    pub fn start_offset(&self) -> Option<i64> {
+        Some(
+            checkpoint::parse_epochs(&self.leader_epochs)
+                .ok()?
+                .first()?
+                .1,
+        )
+    }
+}
+
 impl Log {
     /// The first offset that can be read from this disk. It differs from the start offset only in a tiered log.
     pub fn local_start_offset(&self) -> i64 {
@@ -227,6 +240,18 @@ impl Log {
         view.epochs.truncate_from_start(start_offset);
         drop(view);
         self.write_epochs(&mut writer)
+    }
+
+    /// Lowers the start offset to the first leader epoch. The two differ if this log was tiered, and was opened with older metadata in
+    /// which it is not. Nobody has deleted its remote records then.
+    pub(super) fn restore_start_offset(&self) {
+        let Ok(_writer) = self.writer() else {
+            return;
+        };
+        let mut view = self.view_mut();
+        if let Some(&(_, first)) = view.epochs.entries().first() {
+            view.start_offset = view.start_offset.min(first);
+        }
     }
 
     /// Follows a change of `remote.storage.enable`. A log that is no longer tiered gives up the records that are only remote.

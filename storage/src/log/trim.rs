@@ -23,7 +23,9 @@ impl Log {
         let mut writer = self.writer()?;
         let start = before.min(writer.next_offset);
         let moved = self.move_start(&mut writer, start);
-        if moved.as_ref().is_some_and(|moved| moved.epochs_changed) {
+        // The epochs may reach back before the start offset, and would bring the records back: see `restore_start_offset`.
+        let epochs_changed = self.view_mut().epochs.truncate_from_start(start);
+        if epochs_changed || moved.as_ref().is_some_and(|moved| moved.epochs_changed) {
             self.write_epochs(&mut writer)?;
         }
         drop(writer);
