@@ -30,3 +30,12 @@ groups:
         annotations:
           summary: "Consumers cannot read old records of {{ $labels.topic }} from {{ $labels.instance }}."
           description: The broker's log has the server's reason, or the name of a damaged object.
+
+      - alert: TieredSegmentsHaveNoOwner
+        expr: sordini_remote_unowned_bytes > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The bucket has segments of a topic that is unknown or not tiered."
+          description: They may be the only copy of their records. `sordini tiered verify` lists them.

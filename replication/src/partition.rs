@@ -13,10 +13,11 @@ pub mod leading;
 pub mod marker;
 mod positions;
 pub mod readers;
+mod resuming;
 
 use std::sync::{
     Arc, Mutex, MutexGuard,
-    atomic::{AtomicI32, AtomicI64, Ordering},
+    atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering},
 };
 
 use arc_swap::{ArcSwap, Guard};
@@ -277,6 +278,8 @@ pub struct Partition {
     flush_messages: AtomicI64,
     /// As the leader, this process may have acknowledged records below this offset before they were replicated (`acks=1`).
     acknowledged_end: AtomicI64,
+    /// See [`resuming`].
+    is_held: AtomicBool,
     readers: Readers,
 }
 
@@ -298,6 +301,7 @@ impl Partition {
             durable_start: AtomicI64::new(home.log.start_offset()),
             flush_messages: AtomicI64::new(home.log.config().flush_messages),
             acknowledged_end: AtomicI64::new(0),
+            is_held: AtomicBool::new(false),
             home: ArcSwap::from_pointee(home),
             leadership: ArcSwap::from_pointee(leadership),
             role: Mutex::new(Role::Follower),
@@ -371,6 +375,9 @@ impl Partition {
         // The lock keeps a move between directories from replacing the log and losing the new configuration.
         let role = self.lock();
         self.log().set_config(config.log.clone());
+        if config.log.tiering.is_none() {
+            self.release();
+        }
         (self.flush_messages).store(config.log.flush_messages, Ordering::Relaxed);
         self.leadership.store(Arc::new(Leadership {
             min_insync_replicas: config.min_insync_replicas,
@@ -601,11 +608,13 @@ impl Partition {
         source: Source,
     ) -> Result<Guard<Arc<Leadership>>, Error> {
         let may_follower_serve = source == Source::AnyReplica && leadership.leader_epoch != CLOSED;
-        if leadership.leader == self.node_id || may_follower_serve {
-            return Ok(leadership);
-        }
+        let leader = match leadership.leader == self.node_id {
+            true if self.is_held() => NO_LEADER,
+            false if !may_follower_serve => leadership.leader,
+            _ => return Ok(leadership),
+        };
         Err(Error::NotLeader {
-            leader: leadership.leader,
+            leader,
             epoch: leadership.leader_epoch,
         })
     }
@@ -626,6 +635,9 @@ impl Partition {
         }
         let Leadership { replicas, isr, .. } = leadership;
         let epoch_start = log.end_offset();
+        if 0 < epoch_start || leadership.leader_epoch == 0 {
+            self.release();
+        }
         // Another broker may have led in a missed epoch, and the followers may have truncated their logs.
         let epoch_before = self.leadership().leader_epoch;
         let has_missed_epoch = 1 < leadership.leader_epoch.saturating_sub(epoch_before);

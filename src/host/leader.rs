@@ -121,6 +121,35 @@ impl Leader<'_> {
         if let Some(partition) = self.local()? {
             return read(&partition, offset, max_bytes, Source::Leader).await;
         }
+        self.fetch_at(Route::Leader(self), offset, max_bytes).await
+    }
+
+    /// As [`Self::fetch`], from another broker. REPLICA_NOT_AVAILABLE unless it is in the ISR.
+    pub(crate) async fn fetch_from(
+        &self,
+        follower: i32,
+        offset: i64,
+        max_bytes: i32,
+    ) -> Result<Vec<Batch>, ErrorCode> {
+        let image = self.host.image();
+        match image
+            .partition(&self.topic, self.index)
+            .is_some_and(|it| it.isr.contains(&follower))
+        {
+            true => {
+                self.fetch_at(Route::Broker(follower), offset, max_bytes)
+                    .await
+            }
+            false => Err(ErrorCode::ReplicaNotAvailable),
+        }
+    }
+
+    async fn fetch_at(
+        &self,
+        route: Route<'_>,
+        offset: i64,
+        max_bytes: i32,
+    ) -> Result<Vec<Batch>, ErrorCode> {
         let partition = FetchPartition::default()
             .with_partition(self.index)
             .with_current_leader_epoch(self.leader_epoch)
@@ -130,7 +159,7 @@ impl Leader<'_> {
             .with_topic(self.name())
             .with_partitions(vec![partition]);
         let request = FetchRequest::default().with_topics(vec![topic]);
-        let response = self.call(&request).await?;
+        let response = self.host.router().call(route, &request).await?;
         let results = response.responses.into_iter().flat_map(|it| it.partitions);
         batches(only(results, |it| it.error_code)?.records)
     }
@@ -152,6 +181,14 @@ impl Leader<'_> {
         match partition.knows_end() {
             true => Ok(partition.high_watermark()),
             false => Err(ErrorCode::OffsetNotAvailable),
+        }
+    }
+
+    /// The log end offset. The records above the high watermark may be committed at any later time.
+    pub(crate) async fn log_end_offset(&self) -> Result<i64, ErrorCode> {
+        match self.local()? {
+            Some(partition) => Ok(partition.log().end_offset()),
+            None => self.list_offset(self.host.node_id(), LATEST).await,
         }
     }
 

@@ -480,6 +480,8 @@ metrics! {
         "The local size of a led tiered partition against local.retention.bytes.";
     REMOTE_READS = "sordini_remote_reads_pending", Gauge, Count;
         "Reads from remote storage that run or wait.";
+    REMOTE_UNOWNED_BYTES = "sordini_remote_unowned_bytes", Gauge, Bytes;
+        "Remote segments that are kept although their topic is unknown or not tiered.";
     REMOTE_CACHE_BYTES = "sordini_remote_cache_bytes", Gauge, Bytes;
         "Memory of the cache of remote data, downloads included.";
 

@@ -10,9 +10,11 @@
 //! - A record is committed before the step that it announces.
 //! - A log is copied as far as an unbroken chain of its own remote segments reaches from the local start offset. That offset is
 //!   computed from the index each time, and is not stored. Local retention deletes nothing above it.
+//! - An object is deleted only for a recorded reason: its topic was deleted or its tiering turned off (`sweeping`), retention or
+//!   DeleteRecords has passed it (`tiered::retention`), or its copy has failed (`tiered::deletion`). What is merely unknown stays, because
+//!   the metadata may be an old copy.
 //! - The log start offset is on disk before a remote segment is deleted. Otherwise a leader raises it only on evidence: the record of a
-//!   deletion, or a bucket without earlier objects. If metadata is lost, the objects stay until the start offset has passed them.
-//! - A stale image deletes nothing. A broker treats a topic as deleted only after a write through the quorum has reached its own image.
+//!   deletion, or a bucket without earlier objects.
 //! - A fetcher passes OFFSET_MOVED_TO_TIERED_STORAGE to another task. A ListOffsets by time delays the later requests of its
 //!   connection.
 
@@ -27,11 +29,13 @@ mod metadata;
 mod offsets;
 mod pending;
 mod reading;
+mod replicas;
+mod resuming;
 pub(crate) mod stats;
 mod sweeping;
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeMap, HashMap, HashSet},
     fmt,
     ops::ControlFlow,
     path::{Path, PathBuf},
@@ -41,7 +45,10 @@ use std::{
 use arc_swap::ArcSwap;
 use config::TieringConfig;
 use network::task;
-use replication::partition::{self, Partition};
+use replication::{
+    cluster::ClusterImage,
+    partition::{self, Partition},
+};
 use storage::log::Log;
 use tiered::{
     bucket::{self, Bucket},
@@ -51,6 +58,7 @@ use tiered::{
 };
 use tokio::sync::Semaphore;
 use tracing::{error, warn};
+use uuid::Uuid;
 
 use self::{limits::Limits, metadata::ReplayedIndex, pending::PendingReads, stats::Stats};
 pub(crate) use self::{offsets::offset_for_timestamp, pending::Wanted, reading::RemoteRecords};
@@ -70,7 +78,7 @@ const INDEX_DIR: &str = "remote-log-index-cache/0_AAAAAAAAAAAAAAAAAAAAAA.sordini
 const INDEX_THREADS: usize = 8;
 
 /// The bucket is searched for objects without metadata in one of this many rounds, because that lists all objects of a partition.
-const ROUNDS_BETWEEN_SWEEPS: u64 = 1000;
+const ROUNDS_BETWEEN_LISTINGS: u64 = 1000;
 
 /// The part of a broker's state that belongs to tiered storage.
 pub(crate) struct RemoteStorage {
@@ -85,6 +93,10 @@ pub(crate) struct RemoteStorage {
     pending: PendingReads,
     limits: Limits,
     running: Mutex<HashSet<Task>>,
+    /// For each replica, the offset below which this broker has found the copies of its local segments in the bucket.
+    found_ends: Mutex<HashMap<PartitionId, i64>>,
+    /// By topic id, the size of the segments that are kept although their topic is unknown or not tiered.
+    unowned_bytes: Mutex<BTreeMap<Uuid, u64>>,
     stats: Stats,
     /// Separate from the host's throttle, which an unreachable bucket would fill.
     log_throttle: LogThrottle,
@@ -102,10 +114,10 @@ pub(crate) struct Tiering {
 enum Task {
     Lead(PartitionId),
     Follow(PartitionId),
-    SweepObjects(PartitionId),
-    RetainLocally,
+    Retain(PartitionId),
+    FindUnknownObjects(PartitionId),
     ReadMetadata,
-    DeleteAbandoned,
+    DeleteUntiered,
 }
 
 /// Why a step failed. It is tried again in the next round, or with the client's next request.
@@ -132,6 +144,8 @@ impl RemoteStorage {
             pending: PendingReads::default(),
             limits: Limits::new(config),
             running: Mutex::default(),
+            found_ends: Mutex::default(),
+            unowned_bytes: Mutex::default(),
             stats: Stats::default(),
             log_throttle: LogThrottle::default(),
             fixed_config: config.clone(),
@@ -144,6 +158,11 @@ impl RemoteStorage {
 
     pub(crate) fn stats(&self) -> &Stats {
         &self.stats
+    }
+
+    /// Of the metadata partitions that this broker leads.
+    pub(crate) fn unowned_bytes(&self) -> u64 {
+        lock(&self.unowned_bytes).values().sum()
     }
 
     pub(crate) fn cached_bytes(&self) -> u64 {
@@ -179,22 +198,52 @@ impl Tiering {
                 error!(target: LOG, "tiered storage cannot be used yet, and no local segment is deleted until it can: {err}");
             }
         });
-        self.spawn(Task::RetainLocally, Self::retain_locally);
+        self.host.spawn(self.clone().retain_locally());
+        self.host.spawn(self.clone().follow_images());
         for round in 1.. {
             self.remote.pending.forget_unclaimed();
             self.forget_stats();
             self.spawn(Task::ReadMetadata, Self::sweep);
             for partition in self.host.partitions().all() {
-                if self.leads_tiered(&partition) {
+                if self.leads_tiered(&partition) || waits(&partition) {
                     let id = id_of(&partition);
-                    if round % ROUNDS_BETWEEN_SWEEPS == 0 {
+                    if round % ROUNDS_BETWEEN_LISTINGS == 0 {
                         let partition = Arc::clone(&partition);
-                        self.spawn(Task::SweepObjects(id), |it| it.sweep_objects(partition));
+                        self.spawn(Task::FindUnknownObjects(id), |it| {
+                            it.find_unknown_objects(partition)
+                        });
                     }
                     self.spawn(Task::Lead(id), |tiering| tiering.lead(partition));
                 }
             }
             tokio::time::sleep(self.remote.fixed_config.task_interval).await;
+        }
+    }
+
+    /// Starts the work that must not wait for the next round. Never returns.
+    async fn follow_images(self) {
+        let partitions = self.host.partitions();
+        let mut before = Arc::new(ClusterImage::empty(""));
+        loop {
+            partitions.applied(before.offset + 1).await;
+            let Some(image) = partitions.applied_image() else {
+                return;
+            };
+            if image.has_tiering_ended_since(&before) {
+                self.spawn(Task::ReadMetadata, Self::sweep);
+            }
+            let changed = image.topics_changed_since(&before);
+            for topic in changed
+                .iter()
+                .filter_map(|it| partitions.topic_by_id(it.id))
+            {
+                for partition in topic.iter().filter(|it| waits(it)).cloned() {
+                    self.spawn(Task::Lead(id_of(&partition)), |tiering| {
+                        tiering.lead(partition)
+                    });
+                }
+            }
+            before = image;
         }
     }
 
@@ -299,6 +348,11 @@ pub(crate) fn id_of(partition: &Partition) -> PartitionId {
         topic_id, index, ..
     } = *partition.name();
     PartitionId { topic_id, index }
+}
+
+/// Whether this broker leads the partition, and refuses its requests until it has looked for remote segments.
+fn waits(partition: &Partition) -> bool {
+    partition.is_held() && partition.leads_empty().is_some()
 }
 
 fn lineage_of(log: &Log) -> Lineage {

@@ -3,6 +3,7 @@
 //! A test writes through a [`partition::Partition`], which remembers the records. `Cluster::check` compares them with what a client
 //! reads and with the bucket.
 
+mod backups;
 mod check;
 mod cluster;
 mod console;

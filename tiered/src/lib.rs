@@ -7,6 +7,8 @@
 
 pub mod bucket;
 pub mod copying;
+#[doc(hidden)]
+pub mod deletion;
 pub mod index;
 pub mod lineage;
 pub mod metadata;

@@ -33,9 +33,6 @@ impl Retention<'_> {
         if segment.end_offset < self.start_offset {
             return ControlFlow::Continue(true);
         }
-        if !self.lineage.has(segment) {
-            return ControlFlow::Continue(self.is_unreachable(segment));
-        }
         let Config {
             retention_ms,
             retention_bytes,
@@ -45,25 +42,16 @@ impl Retention<'_> {
         let left = self.size_bytes.saturating_sub(segment.size_bytes);
         let is_old =
             0 <= retention_ms && retention_ms < self.now.saturating_sub(segment.max_timestamp_ms);
+        if !self.lineage.has(segment) {
+            // Its history has lost an election, or this log has replaced a lost one. It may be the only copy of its records.
+            return ControlFlow::Continue(delete && is_old);
+        }
         let is_excess = u64::try_from(retention_bytes).is_ok_and(|keep| keep <= left);
         if !(delete && (is_old || is_excess) && segment.end_offset < self.high_watermark) {
             return ControlFlow::Break(());
         }
         (self.start_offset, self.size_bytes) = (segment.next_offset(), left);
         ControlFlow::Continue(true)
-    }
-
-    /// A history that lost may reach beyond the log's end, where the start offset never comes. Its epochs are passed sooner or later.
-    fn is_unreachable(&self, segment: &Segment) -> bool {
-        // Epochs that were lost from the disk are not epochs that have passed.
-        let first = self
-            .lineage
-            .epochs
-            .first()
-            .filter(|first| first.1 <= self.start_offset);
-        first
-            .zip(segment.epochs.last())
-            .is_some_and(|(first, last)| last.0 < first.0)
     }
 }
 
@@ -139,19 +127,14 @@ mod tests {
     }
 
     #[test]
-    fn a_losing_segment_never_moves_the_start_and_goes_when_its_epoch_is_passed() {
+    fn a_losing_segment_never_moves_the_start_and_goes_only_when_it_has_expired() {
         let losing = [segment(&[(0, 10)], 60)];
+        let log = lineage(&[(0, 0), (1, 10)], 45);
+        assert_eq!(check(&log, &losing, 0, (40, 0)), (vec![], 0));
+        assert_eq!(check(&log, &losing, 0, (39, 0)), (vec![60], 0));
+        // An empty log has replaced the one that the segment is from.
         assert_eq!(
-            check(&lineage(&[(0, 0), (1, 10)], 45), &losing, 0, (0, 0)),
-            (vec![], 0)
-        );
-        assert_eq!(
-            check(&lineage(&[(1, 12)], 45), &losing, 12, (-1, -1)),
-            (vec![60], 12)
-        );
-        // The same epochs, but because the checkpoint was lost.
-        assert_eq!(
-            check(&lineage(&[(1, 12)], 45), &losing, 0, (-1, -1)),
+            check(&lineage(&[(1, 0)], 0), &losing, 0, (-1, -1)),
             (vec![], 0)
         );
     }

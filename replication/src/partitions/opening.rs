@@ -64,6 +64,7 @@ impl Opening {
             Ok(Some(home)) => {
                 let partition =
                     Partition::new(name.clone(), node_id, home, config.rules, leadership, now);
+                partition.hold_if_empty();
                 Slot::Here(Arc::new(partition))
             }
             Ok(None) => {

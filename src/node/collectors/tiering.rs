@@ -45,6 +45,11 @@ pub(super) fn scrape(broker: &Arc<Broker>, to: &mut Scrape<'_>) {
     let all: Vec<Gauges> = topics.into_values().flatten().collect();
     scrape_series(&[], remote.stats().counts(""), &all, to);
     to.gauge(&list::REMOTE_READS, &[], tiering.running_reads() as f64);
+    to.gauge(
+        &list::REMOTE_UNOWNED_BYTES,
+        &[],
+        remote.unowned_bytes() as f64,
+    );
     to.gauge(&list::REMOTE_CACHE_BYTES, &[], remote.cached_bytes() as f64);
 }
 

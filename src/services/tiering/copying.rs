@@ -1,6 +1,8 @@
 //! The copy of one segment: COPY_SEGMENT_STARTED, the upload, COPY_SEGMENT_FINISHED.
 //!
-//! The first record is written before any object, so that every object has metadata. The next round deletes a failed copy.
+//! The first record is written before any object, so that every object has metadata. A copy that fails before its
+//! COPY_SEGMENT_FINISHED is sent gets DELETE_SEGMENT_STARTED, and the next round deletes it. One whose outcome is unknown is left to
+//! [`tiered::deletion`].
 
 use std::{slice, sync::Arc};
 
@@ -8,7 +10,7 @@ use network::clock;
 use replication::partition::Partition;
 use storage::log::{LocalSegment, SegmentFiles};
 use tiered::{
-    bucket::Upload,
+    bucket::{self, Upload},
     lineage::Lineage,
     segment::{Segment, State},
 };
@@ -87,13 +89,30 @@ impl Tiering {
             return Err(Error::Unavailable(why));
         }
         self.record_start(&segment).await?;
-        self.remote
+        let uploaded = match self
+            .remote
             .bucket
-            .upload(&segment, upload_of(files))
+            .upload_checked(&segment, upload_of(&files))
+            .await
+        {
+            Err(bucket::Error::Damaged(damage)) => {
+                self.upload_from_follower(partition, &segment, upload_of(&files), &damage)
+                    .await
+            }
+            uploaded => uploaded.map_err(Error::from),
+        };
+        // If this broker has become a follower, it may have truncated the file during the upload.
+        if let Err(err) = check_wanted().and(uploaded) {
+            self.check(
+                "delete a failed copy",
+                partition,
+                self.abandon(&segment).await,
+            );
+            return Err(err);
+        }
+        self.record(slice::from_ref(&segment), State::CopyFinished)
             .await?;
-        // If this broker has become a follower, it may have truncated the file during the upload. Another leader may also have deleted the
-        // segment meanwhile, and would not delete objects that arrived later.
-        if check_wanted().is_err() || !self.finish(&segment).await? {
+        if self.state_of(&segment).await? != Some(State::CopyFinished) {
             self.remote.bucket.delete(&segment).await?;
             return Err(Error::Superseded);
         }
@@ -108,26 +127,27 @@ impl Tiering {
         Ok(())
     }
 
-    /// Writes COPY_SEGMENT_FINISHED, and returns whether the segment has reached that state.
-    async fn finish(&self, segment: &Segment) -> Result<bool, Error> {
-        let index = self
-            .record(slice::from_ref(segment), State::CopyFinished)
-            .await?;
-        let (partition, id) = (segment.partition, segment.id);
-        let known = self
-            .blocking(move || Ok(index.segment(partition, id)?))
-            .await?;
-        Ok(known.is_some_and(|it| it.state == State::CopyFinished))
+    /// Has a copy deleted for which this process has sent no COPY_SEGMENT_FINISHED.
+    async fn abandon(&self, segment: &Segment) -> Result<(), Error> {
+        match self.state_of(segment).await? {
+            Some(State::CopyStarted) => {
+                self.record(slice::from_ref(segment), State::DeleteStarted)
+                    .await
+            }
+            // Another broker deletes the segment, and misses the objects that have arrived later.
+            None | Some(State::DeleteStarted) => Ok(self.remote.bucket.delete(segment).await?),
+            Some(State::CopyFinished | State::DeleteFinished) => Ok(()),
+        }
     }
 }
 
-fn upload_of(files: SegmentFiles) -> Upload {
+fn upload_of(files: &SegmentFiles) -> Upload {
     Upload {
-        log: files.log,
-        offset_index: files.offset_index,
-        time_index: files.time_index,
-        txn_index: files.txn_index,
-        producer_snapshot: files.state.producer_snapshot,
-        leader_epochs: files.state.leader_epochs,
+        log: Arc::clone(&files.log),
+        offset_index: files.offset_index.clone(),
+        time_index: files.time_index.clone(),
+        txn_index: files.txn_index.clone(),
+        producer_snapshot: files.state.producer_snapshot.clone(),
+        leader_epochs: files.state.leader_epochs.clone(),
     }
 }

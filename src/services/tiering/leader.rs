@@ -7,6 +7,7 @@ use replication::partition::{Isolation, Partition};
 use storage::log::{LocalSegment, Log};
 use tiered::{
     copying,
+    deletion::{self, Verdict},
     index::Index,
     lineage::Lineage,
     retention::Retention,
@@ -15,7 +16,7 @@ use tiered::{
 
 use super::{
     Error, Tiering, copied_end, deleting, id_of, lineage_of, mending::raise_start_offset,
-    stats::Gauges,
+    stats::Gauges, stop_if,
 };
 
 /// The most segments that a round copies, so that retention runs in between.
@@ -28,8 +29,10 @@ const FAILED_COPIES_MAX: usize = 8;
 struct Plan {
     leader_epoch: i32,
     lineage: Lineage,
-    /// Finished segments that have expired, and interrupted copies and deletions.
+    /// Segments that have expired, and those whose deletion has begun.
     to_delete: Vec<Segment>,
+    /// Unfinished copies that others have replaced. They are deleted unless they have a manifest.
+    replaced: Vec<Segment>,
     /// How many of `to_delete` are failed copies that must be repeated.
     failed_copies: usize,
     to_copy: Vec<LocalSegment>,
@@ -39,16 +42,27 @@ struct Plan {
 impl Tiering {
     /// Runs rounds until one has nothing to do, or fails.
     pub(super) async fn lead(self, partition: Arc<Partition>) {
+        let resumed = self.resume(&partition).await;
+        self.check("go on after the remote segments", &partition, resumed);
         while self.round(&partition).await {}
     }
 
     /// Returns whether the round has copied or deleted segments.
     async fn round(&self, partition: &Arc<Partition>) -> bool {
         let planned = self.plan(partition).await;
-        let Some(plan) = self.check("look for segments to copy or delete", partition, planned)
+        let Some(mut plan) = self.check("look for segments to copy or delete", partition, planned)
         else {
             return false;
         };
+        for segment in plan.replaced.drain(..) {
+            match self.remote.bucket.has_manifest(&segment).await {
+                Ok(true) => (),
+                Ok(false) => plan.to_delete.push(segment),
+                // The next round asks again.
+                Err(_) => break,
+            }
+        }
+        plan.to_delete.truncate(deleting::BATCH_MAX);
         let deleted = self.delete(&plan.to_delete).await;
         let is_deleted = self
             .check("delete remote segments", partition, deleted)
@@ -87,9 +101,9 @@ impl Tiering {
         };
         self.repair_start_offset(&index, partition, leader_epoch)
             .await?;
-        let (partition, node_id) = (Arc::clone(partition), self.host.node_id());
+        let partition = Arc::clone(partition);
         let plan = self
-            .blocking(move || plan(&index, &partition, leader_epoch, node_id))
+            .blocking(move || plan(&index, &partition, leader_epoch))
             .await?;
         self.remote.stats.set(id, plan.gauges);
         Ok(plan)
@@ -155,34 +169,24 @@ impl Backlog {
 }
 
 /// Plans a round. Raises the log start offset, durably, before the round deletes segments below it. Blocks.
-fn plan(
-    index: &Index,
-    partition: &Arc<Partition>,
-    leader_epoch: i32,
-    node_id: i32,
-) -> Result<Plan, Error> {
+fn plan(index: &Index, partition: &Arc<Partition>, leader_epoch: i32) -> Result<Plan, Error> {
     let (id, log) = (id_of(partition), partition.log());
     let backlog = Backlog::of(index, partition, &log)?;
-    let Backlog {
-        lineage,
-        copied_end,
-        ..
-    } = &backlog;
+    let (lineage, config, start_offset) = (&backlog.lineage, log.config(), log.start_offset());
 
-    // Another broker's copy may still be running, because this broker may be a stale leader.
-    let is_abandoned = |it: &Segment| {
-        let is_needless = it.end_offset < *copied_end && !lineage.is_before(it);
-        it.state == State::DeleteStarted || it.broker_id == node_id || is_needless
-    };
-    let mut to_delete = index.unfinished(id)?;
-    to_delete.retain(is_abandoned);
-    to_delete.truncate(deleting::BATCH_MAX);
+    let (mut to_delete, mut replaced) = (Vec::new(), Vec::new());
+    for segment in index.unfinished(id)? {
+        match verdict(index, lineage, start_offset, &segment)? {
+            Verdict::Keep => (),
+            Verdict::Delete => to_delete.push(segment),
+            Verdict::DeleteUnlessItHasManifest => replaced.push(segment),
+        }
+    }
     let failed_copies = to_delete
         .iter()
-        .filter(|it| *copied_end <= it.end_offset)
+        .filter(|it| backlog.copied_end <= it.end_offset)
         .count();
 
-    let (config, start_offset) = (log.config(), log.start_offset());
     let estimate = backlog.gauges.remote_bytes;
     let remote_bytes = match u64::try_from(config.retention_bytes) {
         // The estimate includes segments of other lineages and segments below the start offset. A scan gives the exact size.
@@ -223,10 +227,32 @@ fn plan(
         leader_epoch,
         lineage: backlog.lineage,
         to_delete,
+        replaced,
         failed_copies,
         to_copy: backlog.due,
         gauges,
     })
+}
+
+fn verdict(
+    index: &Index,
+    lineage: &Lineage,
+    start_offset: i64,
+    unfinished: &Segment,
+) -> Result<Verdict, Error> {
+    let mut copied_end = unfinished.start_offset.max(start_offset);
+    if unfinished.state == State::CopyStarted {
+        index.scan(unfinished.partition, copied_end, |segment| {
+            copied_end = lineage.extend(copied_end, &segment);
+            stop_if(unfinished.end_offset < copied_end)
+        })?;
+    }
+    Ok(deletion::of_unfinished(
+        unfinished,
+        lineage,
+        start_offset,
+        copied_end,
+    ))
 }
 
 fn size_of(

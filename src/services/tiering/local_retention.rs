@@ -1,14 +1,19 @@
 //! Local retention: leaders and followers delete copied segments from their disks.
 //!
-//! The index is brought up to date first. Copies may have been deleted since the last round, while the topic was not tiered.
+//! A copy counts only after this broker has found it in its own store, which may not be the leader's. Each pass looks for the new copies,
+//! so that they can still leave the disk when the bucket is away.
 
-use std::sync::Arc;
+use std::{collections::HashSet, ops::ControlFlow, sync::Arc};
 
 use network::clock;
 use replication::partition::Partition;
-use tiered::index::Index;
+use tiered::{
+    index::Index,
+    segment::{Segment, State},
+};
 
-use super::{Error, Tiering, copied_end, id_of, lineage_of};
+use super::{Error, Task, Tiering, copied_end, id_of, lineage_of};
+use crate::process::lock;
 
 impl Tiering {
     /// Applies local retention every `log.retention.check.interval.ms`. Never returns.
@@ -18,33 +23,77 @@ impl Tiering {
             tokio::time::sleep(interval).await;
             let mut tiered = self.host.partitions().all();
             tiered.retain(|it| it.log().config().tiering.is_some());
-            if tiered.is_empty() {
-                continue;
-            }
-            // The leaders' rounds already log metadata that cannot be read.
-            let Ok((index, read)) = self.read_all().await else {
-                continue;
-            };
-            tiered.retain(|it| {
-                self.metadata_partition(id_of(it))
-                    .is_ok_and(|at| read.contains(&at))
-            });
+            let ids: HashSet<_> = tiered.iter().map(|it| id_of(it)).collect();
+            lock(&self.remote.found_ends).retain(|id, _| ids.contains(id));
             for partition in tiered {
-                let (index, retained) = (Arc::clone(&index), Arc::clone(&partition));
-                let outcome = self.blocking(move || retain(&index, &retained)).await;
-                self.check("apply local retention", &partition, outcome);
+                self.spawn(Task::Retain(id_of(&partition)), |tiering| async move {
+                    let retained = tiering.retain(&partition).await;
+                    tiering.check("apply local retention", &partition, retained);
+                });
             }
         }
     }
-}
 
-fn retain(index: &Index, partition: &Partition) -> Result<usize, Error> {
-    let log = partition.log();
-    let end = copied_end(
-        index,
-        id_of(partition),
-        &lineage_of(&log),
-        log.local_start_offset(),
-    )?;
-    Ok(partition.retain_copied(end, clock::now())?)
+    /// Advances the offset below which the partition's copies were found in the bucket.
+    async fn find_copies(&self, index: Arc<Index>, partition: &Partition) -> Result<(), Error> {
+        let (id, log) = (id_of(partition), partition.log());
+        let mut end = self.found_end(partition).max(log.local_start_offset());
+        let chain = move || {
+            let (lineage, mut copies) = (lineage_of(&log), Vec::new());
+            index.scan(id, end, |segment| {
+                let extended = lineage.extend(end, &segment);
+                copies.extend(Some(segment).filter(|_| end < extended));
+                end = extended;
+                ControlFlow::Continue(())
+            })?;
+            Ok(copies)
+        };
+        for copy in self.blocking(chain).await? {
+            if !self.remote.bucket.has_manifest(&copy).await? {
+                return Err(self.why_missing(&copy).await?);
+            }
+            lock(&self.remote.found_ends).insert(id, copy.next_offset());
+        }
+        Ok(())
+    }
+
+    async fn why_missing(&self, copy: &Segment) -> Result<Error, Error> {
+        if self.state_of(copy).await? != Some(State::CopyFinished) {
+            return Ok(Error::Superseded);
+        }
+        Ok(Error::Damaged(format!(
+            "this broker's store lacks the segment at offset {} that broker {} has copied. All brokers need the same rsm.config.storage.* \
+             and rsm.config.key.prefix, and nothing else may delete objects",
+            copy.start_offset, copy.broker_id
+        )))
+    }
+
+    async fn retain(&self, partition: &Arc<Partition>) -> Result<usize, Error> {
+        let id = id_of(partition);
+        let mut index = self.current_index(id).await?;
+        let found = self.find_copies(Arc::clone(&index), partition).await;
+        self.check(
+            "find the copy of a local segment, which stays on the disk",
+            partition,
+            found,
+        );
+        if self.host.image().tiering_end(id.topic_id).is_some() {
+            // The deletion of a copy may have been written while the topic was not tiered, and not be committed yet.
+            index = self.settled_index(id).await?;
+        }
+        let (found_end, partition) = (self.found_end(partition), Arc::clone(partition));
+        let retain = move || {
+            let log = partition.log();
+            let end = copied_end(&index, id, &lineage_of(&log), log.local_start_offset())?;
+            Ok(partition.retain_copied(end.min(found_end), clock::now())?)
+        };
+        self.blocking(retain).await
+    }
+
+    fn found_end(&self, partition: &Partition) -> i64 {
+        lock(&self.remote.found_ends)
+            .get(&id_of(partition))
+            .copied()
+            .unwrap_or(0)
+    }
 }

@@ -59,7 +59,7 @@ impl Tiering {
         if first <= start {
             return Ok(());
         }
-        if summary.is_none_or(|it| it.deleted_end <= start) {
+        if summary.is_none_or(|it| it.deleted_end < first) {
             let topic = &partition.name().topic;
             let earlier = self
                 .remote

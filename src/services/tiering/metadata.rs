@@ -75,6 +75,26 @@ impl Tiering {
             .await
     }
 
+    /// As [`Self::current_index`], and waits for the records that were written but not committed before the call.
+    pub(super) async fn settled_index(&self, id: PartitionId) -> Result<Arc<Index>, Error> {
+        self.retry(|| async {
+            let leader = self.host.leader(TOPIC, self.metadata_partition(id)?)?;
+            match leader.log_end_offset().await? <= leader.end_offset().await? {
+                true => self.read_to_end(leader.index, Some(Instant::now())).await,
+                false => Err(ErrorCode::OffsetNotAvailable.into()),
+            }
+        })
+        .await
+    }
+
+    /// The committed state of a segment. `None` if it is unknown, or its deletion has finished.
+    pub(super) async fn state_of(&self, segment: &Segment) -> Result<Option<State>, Error> {
+        let (partition, id) = (segment.partition, segment.id);
+        let index = self.current_index(partition).await?;
+        self.blocking(move || Ok(index.segment(partition, id)?.map(|it| it.state)))
+            .await
+    }
+
     /// The index, after at least one complete read of the partition's metadata. It may be stale.
     pub(super) async fn loaded_index(&self, id: PartitionId) -> Result<Arc<Index>, Error> {
         self.retry(|| async { self.read_to_end(self.metadata_partition(id)?, None).await })
@@ -106,17 +126,13 @@ impl Tiering {
     }
 
     /// Commits the new state of segments of one partition, and reads it back. The index drops a change that is not allowed.
-    pub(super) async fn record(
-        &self,
-        segments: &[Segment],
-        state: State,
-    ) -> Result<Arc<Index>, Error> {
+    pub(super) async fn record(&self, segments: &[Segment], state: State) -> Result<(), Error> {
         let Some(first) = segments.first() else {
-            return Ok(self.remote.index());
+            return Ok(());
         };
         let values = self.updates(segments, state);
         self.retry(|| self.write(first.partition, &values)).await?;
-        self.current_index(first.partition).await
+        self.current_index(first.partition).await.map(drop)
     }
 
     /// As [`Self::record`], without retries: for a decision that must not take effect much later.

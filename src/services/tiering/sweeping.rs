@@ -1,70 +1,89 @@
-//! The deletion of remote data that no log refers to.
+//! The remote data that no log refers to.
 //!
 //! The segments of a topic that is deleted, or no longer tiered, are deleted by the leader of their metadata partition. That needs no
-//! replica of the topic, so it does not matter which brokers were down at the time.
+//! replica of the topic, so it does not matter which brokers were down at the time. The broker must have replayed the record that says so
+//! ([`TieringEnd`]). It writes DELETE_SEGMENT_STARTED for all segments at once, and that is the reason from then on.
+//!
+//! Whatever else has no owner is reported, and stays until an operator removes it.
 
-use std::{collections::HashSet, ops::ControlFlow, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashSet},
+    ops::ControlFlow,
+    sync::Arc,
+};
 
 use replication::{
-    cluster::ClusterImage, controller::restore::keeps_remote_segments, partition::Partition,
+    cluster::{ClusterImage, TieringEnd},
+    controller::restore::keeps_remote_segments,
+    partition::Partition,
     partitions::is_tiered,
 };
+use storage::properties::encode_uuid;
 use tiered::{
     index::{Index, Summary},
     metadata::TOPIC,
     segment::{PartitionId, Segment, State},
 };
-use tracing::info;
+use tracing::{info, warn};
 use uuid::Uuid;
 
-use super::{Error, Task, Tiering, copied_end, deleting::BATCH_MAX, id_of, lineage_of, stop_if};
+use super::{Error, Task, Tiering, deleting::BATCH_MAX, id_of, stop_if};
+use crate::process::lock;
 
 const LOG: &str = "sordini::broker::tiering::sweeping";
 
 impl Tiering {
-    /// Brings the index up to date, and deletes abandoned segments.
+    /// Brings the index up to date, and deletes the segments of topics whose tiering has ended.
     pub(super) async fn sweep(self) {
-        let abandoned = self.abandoned().await;
-        let abandoned = abandoned
-            .inspect_err(|err| self.report("read the metadata of remote segments", TOPIC, 0, err));
+        let untiered = match self.untiered().await {
+            Ok(untiered) => untiered,
+            Err(err) => return self.report("read the metadata of remote segments", TOPIC, 0, &err),
+        };
+        let mut unowned = Vec::new();
+        for summary in &untiered {
+            let left = self.start_deletion(summary.partition).await;
+            unowned.extend(self.check_sweep(summary, left).flatten());
+        }
+        self.report_unowned(&unowned);
         // The deletion can take hours, and the index must stay up to date meanwhile.
-        self.spawn(Task::DeleteAbandoned, |tiering| {
-            tiering.delete_all(abandoned.unwrap_or_default())
-        });
-    }
-
-    async fn delete_all(self, abandoned: Vec<Summary>) {
-        for summary in abandoned {
-            if let Err(err) = self.delete_abandoned(&summary).await {
-                let action =
-                    "delete the remote segments of a topic that is deleted or no longer tiered";
-                self.report(action, &summary.topic, summary.partition.index, &err);
+        self.spawn(Task::DeleteUntiered, |tiering| async move {
+            for summary in untiered {
+                let deleted = tiering.finish_deletion(&summary).await;
+                tiering.check_sweep(&summary, deleted);
             }
-        }
-    }
-
-    /// Deletes a partition's objects that have no metadata. A former leader may have uploaded them after their segment was deleted.
-    pub(super) async fn sweep_objects(self, partition: Arc<Partition>) {
-        let swept = self.delete_unknown_of(&partition).await;
-        self.check("delete objects without metadata", &partition, swept);
-    }
-
-    async fn delete_unknown_of(&self, partition: &Partition) -> Result<(), Error> {
-        let (id, log) = (id_of(partition), partition.log());
-        let index = self.current_index(id).await?;
-        let copied = self.blocking(move || {
-            let local_start = log.local_start_offset();
-            let end = copied_end(&index, id, &lineage_of(&log), log.start_offset())?;
-            // After a loss of metadata, unknown objects may be the only copy of their records.
-            Ok((local_start <= end).then_some(end))
         });
-        match copied.await? {
-            Some(end) => self.delete_unknown(&partition.name().topic, id, end).await,
-            None => Ok(()),
+    }
+
+    /// Reports a partition's objects that have no metadata.
+    pub(super) async fn find_unknown_objects(self, partition: Arc<Partition>) {
+        let find = async {
+            let id = id_of(&partition);
+            let known = self.segment_ids(id).await?;
+            let is_unknown = |_, segment_id| !known.contains(&segment_id);
+            let mut objects = self
+                .remote
+                .bucket
+                .list(&partition.name().topic, id, is_unknown)
+                .await?;
+            // A copy is recorded before its objects exist, so metadata that is read after the listing covers all objects in use.
+            let known = self.segment_ids(id).await?;
+            objects.retain(|it| !known.contains(&it.segment_id));
+            Ok(objects.pop())
+        };
+        if let Some(Some(object)) =
+            self.check("look for objects without metadata", &partition, find.await)
+        {
+            warn!(
+                target: LOG,
+                partition = %partition.name(),
+                %object,
+                "the bucket has objects without metadata, which are kept: `sordini tiered verify` lists them"
+            );
         }
     }
 
-    async fn abandoned(&self) -> Result<Vec<Summary>, Error> {
+    /// The partitions whose topics are unknown or not tiered, among those whose metadata partition this broker leads.
+    async fn untiered(&self) -> Result<Vec<Summary>, Error> {
         let (index, read) = self.read_all().await?;
         let mut summaries = self.blocking(move || Ok(index.summaries()?)).await?;
         let image = self.host.image();
@@ -75,75 +94,107 @@ impl Tiering {
                     .is_some_and(|it| it.leader == self.host.node_id())
         };
         summaries.retain(|it| {
-            self.is_abandoned(&image, it.partition)
+            !has_tiered(&image, it.partition)
                 && self.metadata_partition(it.partition).is_ok_and(is_led)
         });
         Ok(summaries)
     }
 
-    async fn delete_abandoned(&self, summary: &Summary) -> Result<(), Error> {
+    /// Writes DELETE_SEGMENT_STARTED for the segments that a record allows to delete. Returns the summary if finished ones remain.
+    async fn start_deletion(&self, id: PartitionId) -> Result<Option<Summary>, Error> {
+        let mut from = 0;
+        while let Some(end) = self.recorded_end(&self.host.image(), id) {
+            let index = self.current_index(id).await?;
+            let is_due = move |it: &Segment| it.state != State::DeleteStarted && ends(end, it);
+            let segments = self
+                .blocking(move || next_batch(&index, id, from, is_due))
+                .await?;
+            let Some(last) = segments.last() else {
+                break;
+            };
+            from = last.end_offset;
+            // A topic that is tiered again relies on its segments, and this broker may not know that yet.
+            if end != TieringEnd::Deleted
+                && self.recorded_end(&*self.current_image().await?, id) != Some(end)
+            {
+                return Err(Error::Superseded);
+            }
+            self.record_at_once(id, &segments, State::DeleteStarted)
+                .await?;
+        }
+        let index = self.remote.index();
+        let summary = self.blocking(move || Ok(index.summary(id)?)).await?;
+        Ok(summary.filter(|it| 0 < it.finished_count))
+    }
+
+    async fn finish_deletion(&self, summary: &Summary) -> Result<(), Error> {
         let id = summary.partition;
         loop {
-            let index = self.current_index(id).await?;
-            let mut segments = self.blocking(move || oldest(&index, id)).await?;
-            self.start_deletion(id, &segments).await?;
-            segments
-                .iter_mut()
-                .for_each(|it| it.state = State::DeleteStarted);
-            let is_last = segments.len() < BATCH_MAX;
-            // Do this before the last segments go: as long as one remains, the next sweep repeats the work after a crash.
-            if is_last && self.host.image().topic_by_id(id.topic_id).is_none() {
-                self.delete_unknown(&summary.topic, id, i64::MAX).await?;
+            let index = self.remote.index();
+            let mut segments = self.blocking(move || Ok(index.unfinished(id)?)).await?;
+            segments.retain(|it| it.state == State::DeleteStarted);
+            if segments.is_empty() {
+                break;
             }
-            self.delete(&segments).await?;
-            if is_last {
-                return Ok(());
+            for batch in segments.chunks(BATCH_MAX) {
+                self.delete(batch).await?;
             }
         }
-    }
-
-    /// Writes DELETE_SEGMENT_STARTED, before tiering can be turned on again and a leader relies on the segments.
-    async fn start_deletion(&self, id: PartitionId, segments: &[Segment]) -> Result<(), Error> {
-        let new = segments
-            .iter()
-            .filter(|it| it.state != State::DeleteStarted);
-        let new: Vec<Segment> = new.cloned().collect();
-        if new.is_empty() {
-            return Ok(());
-        }
-        // Check against the latest image: the segments may belong to a topic that this broker does not know yet.
-        match self.is_abandoned(&*self.current_image().await?, id) {
-            true => self.record_at_once(id, &new, State::DeleteStarted).await,
-            false => Err(Error::Superseded),
-        }
-    }
-
-    /// Deletes the partition's objects that begin below `end` and have no metadata.
-    async fn delete_unknown(&self, topic: &str, id: PartitionId, end: i64) -> Result<(), Error> {
-        let known = self.segment_ids(id).await?;
-        let is_unknown =
-            |start_offset, segment_id| start_offset < end && !known.contains(&segment_id);
-        let objects = self.remote.bucket.list(topic, id, is_unknown).await?;
-        if objects.is_empty() {
-            return Ok(());
-        }
-        // A copy is recorded before its objects exist, so metadata that is read after the listing covers all objects in use. It must come
-        // from the current leader of the metadata partition.
-        self.current_image().await?;
-        let known = self.segment_ids(id).await?;
-        for object in objects.iter().filter(|it| !known.contains(&it.segment_id)) {
-            self.remote.bucket.delete_object(object).await?;
-            info!(target: LOG, %object, "deleted an object without metadata");
+        if self.recorded_end(&self.host.image(), id) == Some(TieringEnd::Deleted) {
+            // A former leader may have uploaded these after their segment was deleted.
+            for object in self
+                .remote
+                .bucket
+                .list(&summary.topic, id, |_, _| true)
+                .await?
+            {
+                self.remote.bucket.delete_object(&object).await?;
+                info!(target: LOG, %object, "deleted an object of a deleted topic");
+            }
         }
         Ok(())
     }
 
-    fn is_abandoned(&self, image: &ClusterImage, id: PartitionId) -> bool {
-        // The configuration lags the image by a moment, and a recovery changes the setting in the same image that lacks the topics.
+    /// The record that allows the deletion of a partition's segments now.
+    fn recorded_end(&self, image: &ClusterImage, id: PartitionId) -> Option<TieringEnd> {
+        // The configuration lags the image by a moment.
         let is_kept =
             keeps_remote_segments(image) || self.host.config().keeps_abandoned_remote_segments();
-        let topic = image.topic_by_id(id.topic_id);
-        !is_kept && topic.is_none_or(|topic| !is_tiered(image, topic))
+        image
+            .tiering_end(id.topic_id)
+            .filter(|_| !is_kept && !has_tiered(image, id))
+    }
+
+    /// Sets the gauge, and logs each topic once.
+    fn report_unowned(&self, unowned: &[Summary]) {
+        let mut topics = BTreeMap::<Uuid, u64>::new();
+        let mut reported = lock(&self.remote.unowned_bytes);
+        for Summary {
+            partition,
+            topic,
+            finished_bytes,
+            ..
+        } in unowned
+        {
+            let id = partition.topic_id;
+            if !reported.contains_key(&id) && !topics.contains_key(&id) {
+                warn!(
+                    target: LOG,
+                    topic,
+                    topic_id = encode_uuid(id),
+                    "the bucket has segments of a topic that is unknown or not tiered, which are kept: `sordini tiered verify` lists them"
+                );
+            }
+            *topics.entry(id).or_default() += finished_bytes;
+        }
+        *reported = topics;
+    }
+
+    fn check_sweep<T>(&self, summary: &Summary, outcome: Result<T, Error>) -> Option<T> {
+        let action = "delete the remote segments of a topic that is deleted or no longer tiered";
+        outcome
+            .inspect_err(|err| self.report(action, &summary.topic, summary.partition.index, err))
+            .ok()
     }
 
     async fn current_image(&self) -> Result<Arc<ClusterImage>, Error> {
@@ -165,10 +216,30 @@ impl Tiering {
     }
 }
 
-fn oldest(index: &Index, id: PartitionId) -> Result<Vec<Segment>, Error> {
+fn has_tiered(image: &ClusterImage, id: PartitionId) -> bool {
+    image
+        .topic_by_id(id.topic_id)
+        .is_some_and(|topic| is_tiered(image, topic))
+}
+
+/// Whether the record is about this segment. In restored metadata, tiering may be off although later segments exist.
+fn ends(end: TieringEnd, segment: &Segment) -> bool {
+    match end {
+        TieringEnd::Deleted => true,
+        TieringEnd::Disabled(time) => segment.event_timestamp_ms <= time,
+    }
+}
+
+/// At most [`BATCH_MAX`] of the segments that end at or after `from`.
+fn next_batch(
+    index: &Index,
+    id: PartitionId,
+    from: i64,
+    is_due: impl Fn(&Segment) -> bool,
+) -> Result<Vec<Segment>, Error> {
     let mut segments = Vec::new();
-    index.scan(id, 0, |segment| {
-        segments.push(segment);
+    index.scan(id, from, |segment| {
+        segments.extend(Some(segment).filter(&is_due));
         stop_if(segments.len() == BATCH_MAX)
     })?;
     Ok(segments)

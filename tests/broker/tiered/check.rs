@@ -11,7 +11,7 @@ use storage::properties::encode_uuid;
 use tiered::{metadata::TOPIC as METADATA_TOPIC, segment::State};
 
 use super::{
-    cluster::{Cluster, METADATA_PARTITIONS, WITNESS, files_under},
+    cluster::{Cluster, WITNESS, files_under},
     partition::{COMMITTED, EARLIEST, LATEST, Partition, Record, UNCOMMITTED, without_padding},
     until_equal,
 };
@@ -33,6 +33,7 @@ pub(super) struct RemoteSegment {
     pub(super) start_offset: i64,
     pub(super) next_offset: i64,
     pub(super) is_finished: bool,
+    is_being_deleted: bool,
     /// The key of its objects, without their suffix.
     pub(super) name: String,
 }
@@ -74,6 +75,9 @@ impl Cluster {
             let segments = self.remote_segments("t");
             segments
                 .iter()
+                .filter(|it| {
+                    !(self.is_whole_but_unfinished(it) && start_offsets.contains(&it.start_offset))
+                })
                 .map(|it| (it.start_offset, it.is_finished))
                 .collect()
         };
@@ -87,11 +91,19 @@ impl Cluster {
     pub(super) fn until_bucket_is_tidy(&self) {
         let difference = || {
             let segments = self.remote_segments("t");
-            let finished = segments.iter().filter(|it| it.is_finished);
+            let finished = segments
+                .iter()
+                .filter(|it| it.is_finished || self.is_whole_but_unfinished(it));
             let keys = finished.flat_map(|it| SUFFIXES.map(|suffix| it.key(suffix)));
             &keys.collect::<BTreeSet<_>>() ^ &self.objects()
         };
         until_equal(difference, BTreeSet::new());
+    }
+
+    /// Such a copy stays until retention passes it. Its broker has ended between the manifest and COPY_SEGMENT_FINISHED.
+    fn is_whole_but_unfinished(&self, segment: &RemoteSegment) -> bool {
+        let exists = |suffix: &&str| self.path_of(&segment.key(suffix)).exists();
+        !segment.is_finished && !segment.is_being_deleted && SUFFIXES.iter().all(exists)
     }
 
     /// The keys of all objects, except those of witnesses.
@@ -118,6 +130,7 @@ impl Cluster {
                         start_offset,
                         next_offset: it.end_offset + 1,
                         is_finished: false,
+                        is_being_deleted: false,
                         name: format!("{dir}/{start_offset:020}-{}", encode_uuid(id.id)),
                     };
                     if of.name == topic {
@@ -135,6 +148,7 @@ impl Cluster {
         }
         segments.retain(|_, (segment, state)| {
             segment.is_finished = *state == State::CopyFinished as i8;
+            segment.is_being_deleted = *state == State::DeleteStarted as i8;
             *state != State::DeleteFinished as i8
         });
         let mut segments: Vec<_> = segments.into_values().map(|it| it.0).collect();
@@ -144,8 +158,12 @@ impl Cluster {
 
     /// All records of the metadata topic.
     pub(super) fn metadata(&self) -> Vec<RemoteLogRecord> {
-        let partitions = (0..METADATA_PARTITIONS).map(|index| self.metadata_in(index));
-        partitions.flatten().collect()
+        let topic = self.describe(*self.running.first().unwrap(), METADATA_TOPIC);
+        assert_eq!(topic.error_code, 0);
+        let partitions = topic.partitions.iter();
+        partitions
+            .flat_map(|it| self.metadata_in(it.partition_index))
+            .collect()
     }
 
     fn metadata_in(&self, index: i32) -> Vec<RemoteLogRecord> {

@@ -40,6 +40,9 @@ pub(super) const METADATA_PARTITIONS: i32 = 2;
 pub(super) const ACCESS_KEY: &str = "key-of-the-test";
 pub(super) const SECRET_KEY: &str = "secret-of-the-test";
 
+/// The bucket is searched for objects without metadata once in 1,000 rounds.
+pub(super) const FAST_ROUNDS: &str = "remote.log.manager.task.interval.ms=2";
+
 /// The topics of [`Cluster::pass_rounds`] begin with this.
 pub(super) const WITNESS: &str = "witness";
 

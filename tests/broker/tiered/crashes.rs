@@ -11,7 +11,7 @@ use super::{
 };
 
 #[test]
-fn a_copy_that_is_killed_at_any_step_is_deleted_and_made_again() {
+fn a_copy_that_is_killed_at_any_step_is_made_again() {
     let mut cluster = Cluster::one_with_s3(&[]);
     let mut t = cluster.create(&[]);
     let mut copied = Vec::new();
@@ -29,6 +29,10 @@ fn a_copy_that_is_killed_at_any_step_is_deleted_and_made_again() {
         cluster.until_bucket_has(&copied);
     }
     cluster.check(&mut t, 0);
+    // Only the last copy has got its manifest.
+    assert_eq!(cluster.remote_segments("t").len(), copied.len() + 1);
+    t.delete_records(t.end);
+    cluster.until_bucket_has(&[]);
 }
 
 #[test]

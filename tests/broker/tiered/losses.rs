@@ -1,6 +1,10 @@
 //! Files, objects and metadata that are lost or damaged. None of that gives a client wrong records, or deletes more.
 
-use std::{fs, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
 
 use hyper::Method;
 use protocol::error::ErrorCode;
@@ -8,15 +12,14 @@ use tiered::metadata::TOPIC as METADATA_TOPIC;
 
 use super::{
     check::{INDEXES, LOG, MANIFEST},
-    cluster::{Cluster, files_under},
-    partition::{EARLIEST, Partition, UNCOMMITTED},
+    cluster::{Cluster, FAST_ROUNDS, LOCAL_LIMIT, NO_LOCAL_LIMIT, TOPIC, files_under},
+    partition::{EARLIEST, UNCOMMITTED},
     s3::Fault,
     until, until_equal,
 };
 use crate::tools::run;
 
-/// The bucket is searched for objects without metadata once in 1,000 rounds.
-const FAST_ROUNDS: &str = "remote.log.manager.task.interval.ms=2";
+const NO_COPIES: (&str, &str) = ("remote.log.copy.disable", "true");
 
 const EPOCHS: &str = "leader-epoch-checkpoint";
 
@@ -165,27 +168,32 @@ fn a_damaged_object_is_an_error_for_the_client_and_is_named_in_the_log() {
 }
 
 #[test]
-fn objects_without_metadata_are_deleted_and_foreign_objects_are_not() {
+fn objects_without_metadata_are_reported_and_go_only_with_their_topic() {
     let cluster = Cluster::one(&[FAST_ROUNDS]);
     let mut t = cluster.create_offloaded(2);
-    let dir = remote_dir(&cluster, &t);
+    let segment = cluster.remote_segments("t").remove(0);
+    let (dir, _) = segment.name.rsplit_once('/').unwrap();
     let (topic, _) = dir.split_once('/').unwrap();
     let unknown = format!("{:020}-{UNKNOWN_ID}{LOG}", 0);
-    for key in [
+    let foreign = BTreeSet::from([
         format!("{dir}/notes.txt"),
         format!("{dir}/{unknown}.backup"),
         format!("{dir}/backup/{unknown}"),
         format!("{topic}/01/{unknown}"),
         // A topic of another cluster that shares the bucket.
         format!("t-{UNKNOWN_ID}/0/{unknown}"),
-    ] {
-        fs::create_dir_all(cluster.path_of(&key).parent().unwrap()).unwrap();
-        fs::write(cluster.path_of(&key), "foreign").unwrap();
+    ]);
+    for key in foreign.iter().chain([&format!("{dir}/{unknown}")]) {
+        fs::create_dir_all(cluster.path_of(key).parent().unwrap()).unwrap();
+        fs::write(cluster.path_of(key), "unknown").unwrap();
     }
     let objects = cluster.objects();
-    until_swept(&cluster, &t);
-    assert_eq!(cluster.objects(), objects);
+    cluster.nodes.until_told(&[1], &unknown);
     cluster.check(&mut t, 0);
+    assert_eq!(cluster.objects(), objects);
+
+    cluster.delete_topic("t");
+    until_equal(|| cluster.objects(), foreign);
 }
 
 #[test]
@@ -199,9 +207,7 @@ fn a_lost_metadata_topic_deletes_no_object() {
     cluster.start(1);
     cluster.offload(&mut t, 1);
 
-    let mut other = cluster.create_on("other", &[1], &[]);
-    cluster.offload(&mut other, 1);
-    until_swept(&cluster, &other);
+    cluster.nodes.until_told(&[1], "objects without metadata");
     assert!(objects.is_subset(&cluster.objects()));
     assert_eq!(t.offset(EARLIEST), 0);
     assert_eq!(t.error_at(0), Some(ErrorCode::OffsetOutOfRange));
@@ -232,17 +238,67 @@ fn a_log_that_loses_its_metadata_and_its_epochs_keeps_its_start_and_its_objects(
     assert!(objects.is_subset(&cluster.objects()));
 }
 
-/// Adds an object without metadata to the partition, and returns when the broker has deleted it.
-#[track_caller]
-fn until_swept(cluster: &Cluster, partition: &Partition) {
-    let dir = remote_dir(cluster, partition);
-    let path = cluster.path_of(&format!("{dir}/{:020}-{UNKNOWN_ID}{LOG}", 0));
-    fs::write(&path, "late").unwrap();
-    until(|| !path.exists());
+#[test]
+fn a_segment_that_is_damaged_on_the_leader_is_copied_from_a_follower() {
+    let mut cluster = Cluster::three(&[]);
+    let mut t = cluster.create_on("t", &[1, 2], &[NO_COPIES, NO_LOCAL_LIMIT]);
+    t.write_segments(2);
+    // The CRC covers neither the base offset nor the leader epoch.
+    flip_bit(&cluster.log_dir(1, &t), 0, 800);
+    flip_bit(&cluster.log_dir(1, &t), 6, 558 + 15);
+    cluster.stop(2);
+    until(|| {
+        cluster
+            .alter(TOPIC, "t", &[(NO_COPIES.0, "false"), LOCAL_LIMIT])
+            .is_ok()
+    });
     cluster.pass_rounds(1);
+    assert_eq!(cluster.local_segments(1, &t), [0, 6, 12]);
+
+    cluster.start(2);
+    cluster.until_offloaded(&t);
+    cluster.check(&mut t, 0);
+    cluster.until_bucket_has(&[0, 6]);
 }
 
-fn remote_dir(cluster: &Cluster, partition: &Partition) -> String {
-    let segment = cluster.remote_segments(partition.topic).remove(0);
-    segment.name.rsplit_once('/').unwrap().0.to_owned()
+#[test]
+fn a_segment_that_no_replica_has_whole_does_not_stop_the_copies() {
+    let cluster = Cluster::one(&[]);
+    let mut t = cluster.create(&[NO_COPIES, NO_LOCAL_LIMIT]);
+    t.write_segments(2);
+    flip_bit(&cluster.log_dir(1, &t), 0, 800);
+    cluster.configure(&[(NO_COPIES.0, "false"), LOCAL_LIMIT]);
+    cluster.until_offloaded(&t);
+    cluster.nodes.until_told(&[1], "damaged on every replica");
+    assert_eq!(
+        [0, 4, 6].map(|at| t.error_at(at)),
+        [None, Some(ErrorCode::CorruptMessage), None]
+    );
+}
+
+#[test]
+fn a_replica_with_another_store_keeps_its_segments() {
+    let mut cluster = Cluster::three(&[]);
+    let other = tempfile::tempdir().unwrap();
+    cluster.settings.push(format!(
+        "rsm.config.storage.root={}",
+        other.path().display()
+    ));
+    cluster.restart(2);
+    cluster.until_in_sync();
+    let mut t = cluster.create_on("t", &[1, 2], &[]);
+    t.write_segments(2);
+    until_equal(|| cluster.local_segments(1, &t), vec![12]);
+    cluster.pass_rounds(2);
+    assert_eq!(cluster.local_segments(2, &t), [0, 6, 12]);
+    cluster
+        .nodes
+        .until_told(&[2], "All brokers need the same rsm.config.storage.*");
+}
+
+fn flip_bit(log_dir: &Path, base_offset: i64, position: usize) {
+    let path = log_dir.join(format!("{base_offset:020}.log"));
+    let mut content = fs::read(&path).unwrap();
+    content[position] ^= 1;
+    fs::write(path, content).unwrap();
 }

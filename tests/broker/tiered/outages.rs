@@ -172,9 +172,10 @@ fn read_committed_downloads_nothing_of_later_segments_if_nothing_was_aborted() {
     cluster.offload(&mut t, 2);
     let mut request = t.fetch_request(0).with_isolation_level(COMMITTED);
     request.topics[0].partitions[0].partition_max_bytes = 1;
+    let before = cluster.s3().keys_of(&Method::GET).len();
     assert_eq!(records_of(&t.fetch_records(&request)).0, t.records[..2]);
     // The read-ahead may reach the second segment.
-    let downloads = cluster.s3().keys_of(&Method::GET);
+    let downloads = cluster.s3().keys_of(&Method::GET).split_off(before);
     for segment in &cluster.remote_segments("t")[2..] {
         let is_of_segment = |key: &String| key.starts_with(&segment.name);
         assert!(!downloads.iter().any(is_of_segment), "{downloads:?}");

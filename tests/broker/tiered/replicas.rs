@@ -8,6 +8,7 @@ use kafka_protocol::messages::{
     create_partitions_request::CreatePartitionsTopic,
     describe_configs_request::DescribeConfigsResource,
 };
+use nix::sys::signal::Signal;
 use protocol::error::ErrorCode;
 use tiered::metadata::TOPIC as METADATA_TOPIC;
 
@@ -124,6 +125,40 @@ fn a_former_leaders_upload_that_ends_late_leaves_no_object() {
     cluster.s3().heal();
     cluster.pass_rounds(1);
     cluster.until_bucket_has(&[0]);
+    cluster.check(&mut t, 0);
+}
+
+#[test]
+fn a_copy_whose_last_record_commits_after_the_leader_has_given_up_stays() {
+    let settings = [
+        "rlmm.config.remote.log.metadata.topic.num.partitions=1",
+        "rlmm.config.remote.log.metadata.topic.replication.factor=2",
+        "rlmm.config.remote.log.metadata.consume.wait.ms=2000",
+    ];
+    let cluster = Cluster::new(3, &settings).with_s3().started();
+    let metadata = cluster.describe(1, METADATA_TOPIC).partitions.remove(0);
+    let leader = metadata.leader_id.0;
+    let follower = metadata
+        .replica_nodes
+        .iter()
+        .find(|it| it.0 != leader)
+        .unwrap()
+        .0;
+    let mut t = cluster.create_on("t", &[leader], &[]);
+    cluster.s3().fail(Fault::HoldResponse, |it| {
+        it.method == Method::PUT && it.key.ends_with(MANIFEST)
+    });
+    t.write_segments(1);
+    until(|| 0 < cluster.s3().held());
+    let copy = cluster.remote_segments("t").remove(0);
+    cluster.nodes.signal(follower, Signal::SIGSTOP);
+    cluster.s3().heal();
+    until(|| 2.0 <= cluster.metric(leader, "remotecopyerrors_total"));
+
+    cluster.nodes.signal(follower, Signal::SIGCONT);
+    cluster.until_in_sync();
+    cluster.pass_rounds(leader);
+    assert!(cluster.objects().contains(&copy.key(LOG)));
     cluster.check(&mut t, 0);
 }
 

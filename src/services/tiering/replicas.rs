@@ -1,0 +1,93 @@
+//! The copy of a segment that is damaged on the leader's disk. Its batches are taken from a follower.
+//!
+//! Replicas have the same bytes, so the leader's indexes fit.
+
+use bytes::Bytes;
+use futures_util::{Stream, TryStreamExt, stream};
+use protocol::error::ErrorCode;
+use replication::partition::Partition;
+use tiered::{
+    bucket::{self, IndexFiles, Upload},
+    segment::Segment,
+};
+use tracing::{error, warn};
+
+use super::{Error, Tiering};
+
+const LOG: &str = "sordini::broker::tiering::copying";
+
+const FETCH_MAX_BYTES: i32 = 4 << 20;
+
+impl Tiering {
+    /// `damage` says what is wrong with `local`. It is uploaded as it is only if no replica has a whole segment.
+    pub(super) async fn upload_from_follower(
+        &self,
+        partition: &Partition,
+        segment: &Segment,
+        local: Upload,
+        damage: &str,
+    ) -> Result<(), Error> {
+        let (name, bucket) = (partition.name(), &self.remote.bucket);
+        let indexes = IndexFiles {
+            offset_index: local.offset_index.clone(),
+            time_index: local.time_index.clone(),
+            txn_index: local.txn_index.clone(),
+            producer_snapshot: local.producer_snapshot.clone(),
+            leader_epochs: local.leader_epochs.clone(),
+        };
+        let mut followers = partition.leadership().replicas.clone();
+        followers.retain(|id| *id != self.host.node_id());
+        let mut unavailable = None;
+        for follower in followers {
+            match bucket
+                .upload_stream(segment, indexes.clone(), self.batches_of(follower, segment))
+                .await
+            {
+                Ok(()) => {
+                    warn!(target: LOG, partition = %name, follower, "a local segment is damaged, so a follower's was copied: {damage}");
+                    return Ok(());
+                }
+                Err(bucket::Error::Damaged(_)) => (),
+                Err(bucket::Error::Unavailable(why)) => unavailable = Some(why),
+            }
+        }
+        if let Some(why) = unavailable {
+            return Err(Error::Unavailable(format!(
+                "{damage}, and a follower's segment could not be copied in its place: {why}"
+            )));
+        }
+        // Its other records are still good, and the disk would fill behind it.
+        bucket.upload(segment, local).await?;
+        error!(target: LOG, partition = %name, "a segment is damaged on every replica, and was copied as it is: {damage}");
+        Ok(())
+    }
+
+    /// The segment's batches, as a consumer gets them from this follower. It must be in the ISR, so that they are of this log's history.
+    fn batches_of<'a>(
+        &'a self,
+        follower: i32,
+        segment: &'a Segment,
+    ) -> impl Stream<Item = Result<Bytes, bucket::Error>> + Send + 'a {
+        let fetches = stream::try_unfold(segment.start_offset, move |offset| async move {
+            if segment.end_offset < offset {
+                return Ok(None);
+            }
+            let leader = self.host.leader(&segment.topic, segment.partition.index)?;
+            let mut batches = leader.fetch_from(follower, offset, FETCH_MAX_BYTES).await?;
+            batches.retain(|it| it.header().base_offset <= segment.end_offset);
+            let next_offset = batches.last().map(|it| it.header().next_offset());
+            let next_offset = next_offset
+                .filter(|next| offset < *next)
+                .ok_or(ErrorCode::OffsetNotAvailable)?;
+            let pieces = batches.into_iter().map(|it| Ok(it.bytes().clone()));
+            Ok::<_, ErrorCode>(Some((stream::iter(pieces), next_offset)))
+        });
+        fetches.try_flatten().map_err(move |code: ErrorCode| {
+            let why = format!("the fetch from broker {follower} failed: {code:?}");
+            match code {
+                ErrorCode::CorruptMessage => bucket::Error::Damaged(why),
+                _ => bucket::Error::Unavailable(why),
+            }
+        })
+    }
+}
