@@ -1,11 +1,12 @@
 //! The bucket that holds remote segments, in the layout of Aiven's plug-in for Apache Kafka.
 //!
 //! A segment is three objects: its records, its indexes, and a manifest that is written last. Objects never change, because
-//! each attempt to copy a segment has its own id. Every request has a timeout, and every future may be dropped anywhere.
+//! each attempt to copy a segment has its own id. A request times out without progress, and every future may be dropped anywhere.
 
 mod batches;
 mod blocks;
 mod cache;
+mod checksum;
 mod credentials;
 mod cursors;
 mod indexes;
@@ -120,13 +121,18 @@ impl Bucket {
     /// Tries the endpoint, the credentials and the bucket's name with one listing. Writes nothing.
     ///
     /// # Errors
-    /// The server's reason, and the setting to look at.
+    /// The server's reason, and the setting to look at. Also for a storage class that cannot be read at once.
     pub async fn check(&self) -> Result<(), Error> {
+        if let Some(why) = self.0.settings.refused_class() {
+            return Err(Error::Unavailable(format!(
+                "the bucket cannot be used: {why}"
+            )));
+        }
         self.0.store.check(&self.0.layout.unused_directory()).await
     }
 
     /// Copies the first `segment.size_bytes` of the log, without looking at its batches, and the other files. All is durable
-    /// when this returns. An upload holds 15 MiB of the log in memory, outside of the cache's bound.
+    /// and verified when this returns. An upload holds 15 MiB of the log in memory, outside of the cache's bound.
     ///
     /// # Errors
     /// [`Error::Unavailable`], also if the local file is short or unreadable. [`Self::delete`] removes what is left.

@@ -213,3 +213,11 @@ fn credentials_are_neither_described_nor_logged() {
         assert!(!has_secret, "{line}");
     }
 }
+
+#[test]
+fn a_topic_with_the_longest_name_is_copied_to_a_directory() {
+    let cluster = Cluster::one(&[]);
+    let mut t = cluster.create_on("t".repeat(249).leak(), &[1], &[]);
+    cluster.offload(&mut t, 2);
+    assert_eq!(t.read(0, UNCOMMITTED), t.written(0, UNCOMMITTED));
+}

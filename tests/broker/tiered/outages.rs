@@ -80,6 +80,32 @@ fn a_broker_starts_without_its_bucket_and_keeps_even_expired_segments() {
 }
 
 #[test]
+fn a_broker_with_an_archive_class_starts_and_copies_nothing() {
+    let cluster = Cluster::one_with_s3(&["rsm.config.storage.s3.storage.class=GLACIER"]);
+    cluster
+        .nodes
+        .until_told(&[1], "GLACIER cannot be read without a restore");
+    let mut t = cluster.create(&[]);
+    t.write_segments(2);
+    until(|| 1.0 < cluster.metric(1, "remotecopyerrors_total"));
+    assert_eq!(cluster.local_segments(1, &t), [0, 6, 12]);
+    assert_eq!(cluster.s3().keys_of(&Method::PUT), [""; 0]);
+}
+
+#[test]
+fn a_404_of_a_gateway_is_no_corruption_and_finishes_no_deletion() {
+    check_outage_of_s3(Fault::NotFound);
+    let cluster = Cluster::one_with_s3(&[]);
+    cluster.create_offloaded(2);
+    cluster.s3().fail(Fault::NotFound, |_| true);
+    cluster.delete_topic("t");
+    until(|| 20 < cluster.s3().keys_of(&Method::DELETE).len());
+    assert_eq!(cluster.metadata().len(), 2 * 3);
+    cluster.s3().heal();
+    cluster.until_bucket_has(&[]);
+}
+
+#[test]
 fn failed_copies_do_not_count_as_size() {
     let cluster = Cluster::one_with_s3(&[]);
     let size = (3 * SEGMENT_BYTES + BATCH_BYTES).to_string();

@@ -38,6 +38,8 @@ pub(super) enum Fault {
     Disconnect,
     /// Responds with this status and this error code of S3.
     Refuse(u16, &'static str),
+    /// Responds with the status 404 and no body, as a gateway without a route does.
+    NotFound,
     Delay(Duration),
     /// The request takes effect after [`S3::heal`], if its client still waits.
     HoldRequest,
@@ -103,7 +105,7 @@ impl S3 {
         self.state.rule.receiver_count()
     }
 
-    /// The keys of all requests so far that have this method.
+    /// The keys of all requests so far that have this method, except for those by which an upload verifies its objects.
     pub(super) fn keys_of(&self, method: &Method) -> Vec<String> {
         let requests = self.state.requests.lock().unwrap();
         let chosen = requests.iter().filter(|it| it.method == method);
@@ -124,11 +126,14 @@ impl State {
             method: head.method,
             key: key.trim_start_matches('/').to_owned(),
         };
-        self.requests.lock().unwrap().push(request.clone());
+        if !head.headers.contains_key("cache-control") {
+            self.requests.lock().unwrap().push(request.clone());
+        }
         let fault = self.fault_of(&request);
         match fault {
             Some(Fault::Disconnect) => return Err(io::ErrorKind::ConnectionAborted.into()),
             Some(Fault::Refuse(status, code)) => return Ok(error(status, code)),
+            Some(Fault::NotFound) => return Ok(response(404, "")),
             Some(Fault::Delay(delay)) => tokio::time::sleep(delay).await,
             Some(Fault::HoldRequest) => self.until_healed().await,
             Some(Fault::HoldResponse) | None => (),

@@ -158,30 +158,24 @@ impl Cache {
         }
     }
 
-    /// Readers get room in the order of their calls.
+    /// Readers get room in the order of their calls. The timeout begins again whenever a download ends.
     async fn reserve(&self, size: usize) -> Result<OwnedSemaphorePermit, Error> {
         let acquire = Arc::clone(&self.room).acquire_many_owned(self.units_of(size));
         // A task that has used up its budget would take that for a full cache, and evict everything.
         let mut acquire = pin!(unconstrained(acquire));
-        let evict_or_wait = async {
-            loop {
-                let settled = self.settled.notified();
-                if let Some(room) = acquire.as_mut().now_or_never() {
-                    return room;
-                }
-                if !self.state().evict(None) {
-                    tokio::select! {
-                        room = &mut acquire => return room,
-                        () = settled => {}
-                    }
+        let full =
+            || Error::Unavailable("the cache is full of downloads that do not finish".into());
+        loop {
+            let settled = self.settled.notified();
+            if let Some(room) = acquire.as_mut().now_or_never() {
+                return room.map_err(|_| full());
+            }
+            if !self.state().evict(None) {
+                tokio::select! {
+                    room = &mut acquire => return room.map_err(|_| full()),
+                    settled = timeout(self.timeout, settled) => settled.map_err(|_| full())?,
                 }
             }
-        };
-        match timeout(self.timeout, evict_or_wait).await {
-            Ok(Ok(room)) => Ok(room),
-            _ => Err(Error::Unavailable(
-                "the cache is full of downloads that do not finish".into(),
-            )),
         }
     }
 

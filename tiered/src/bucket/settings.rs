@@ -228,16 +228,29 @@ impl Settings {
         self.number(UPLOAD_RATE)
     }
 
-    /// The time limit of a request with all its retries. At most a day.
+    /// How long a request with all its retries may go without progress. At most a day.
     pub fn call_timeout(&self) -> Duration {
         let default = self.number(ATTEMPT_TIMEOUT).unwrap_or(0).max(60_000);
         Duration::from_millis(self.number(CALL_TIMEOUT).unwrap_or(default).min(86_400_000))
     }
 
-    /// The time limit of one attempt of a request.
+    /// How long one attempt of a request may go without progress.
     pub fn attempt_timeout(&self) -> Duration {
         let timeout = Duration::from_millis(self.number(ATTEMPT_TIMEOUT).unwrap_or(30_000));
         timeout.min(self.call_timeout())
+    }
+
+    /// Why nothing may be uploaded. [`Self::parse`] accepts such a class, so that the broker starts and serves its local logs.
+    pub(super) fn refused_class(&self) -> Option<String> {
+        let class = self
+            .text(S3_STORAGE_CLASS)
+            .filter(|_| self.kind == Kind::S3)?;
+        let is_archive = ["GLACIER", "DEEP_ARCHIVE"].contains(&&*class.to_ascii_uppercase());
+        is_archive.then(|| {
+            format!(
+                "objects of the storage class {class} cannot be read without a restore (set rsm.config.{S3_STORAGE_CLASS} to a class such as STANDARD_IA or GLACIER_IR)"
+            )
+        })
     }
 
     pub(super) fn text(&self, key: &str) -> Option<&str> {

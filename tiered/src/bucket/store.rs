@@ -1,18 +1,24 @@
-//! Requests to the store, each with a timeout and with errors for the operator.
+//! Requests to the store, each with a timeout for its progress and with errors for the operator.
 
 #[cfg(feature = "stores")]
 mod cloud;
 mod directory;
+mod progress;
 
 use std::{fmt, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{TryStreamExt, future::BoxFuture, stream::BoxStream};
-use tokio::{runtime::Handle, sync::Semaphore, time::timeout};
+use tokio::{
+    runtime::Handle,
+    sync::{Semaphore, SemaphorePermit},
+};
 
-use self::directory::Directory;
+use self::{directory::Directory, progress::Progress};
 use super::{
-    Error, Settings, in_memory,
+    Error, Settings,
+    checksum::{Checksum, Digest},
+    in_memory,
     names::Name,
     settings::{Kind, ROOT},
 };
@@ -27,6 +33,8 @@ pub(super) struct Store {
     backend: Box<dyn Backend>,
     deadline: Deadline,
     transfers: Semaphore,
+    /// Of all downloads together.
+    downloads: Progress,
 }
 
 /// A download's memory, in units of [`TRANSFER_BYTES`].
@@ -58,6 +66,9 @@ trait Backend: Send + Sync {
     fn setting(&self) -> &'static str;
     /// `range` is not empty. `None` is the whole object.
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> Request<'a, Download>;
+    fn size<'a>(&'a self, key: &'a str) -> Request<'a, u64>;
+    /// Reads an object that should have `size` bytes, past every cache that can be bypassed. Notes its progress.
+    fn digest<'a>(&'a self, key: &'a str, size: u64) -> Request<'a, Digest>;
     fn put<'a>(&'a self, key: &'a str, pieces: Vec<Bytes>) -> Request<'a, ()>;
     fn multipart<'a>(&'a self, key: &'a str) -> Request<'a, Box<dyn Parts>>;
     fn delete<'a>(&'a self, key: &'a str) -> Request<'a, ()>;
@@ -67,10 +78,11 @@ trait Backend: Send + Sync {
     fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), Failure>>;
 }
 
+/// A request returns the checksum that the store has computed for the part or for the object, if it reports one.
 trait Parts: Send {
     /// Parts are in the order of these calls, and may be sent side by side.
-    fn put(&mut self, part: Bytes) -> Request<'static, ()>;
-    fn complete(&mut self) -> Request<'_, ()>;
+    fn put(&mut self, part: Bytes) -> Request<'static, Option<Checksum>>;
+    fn complete(&mut self) -> Request<'_, Option<Checksum>>;
     fn abort(&mut self) -> Request<'_, ()>;
 }
 
@@ -91,9 +103,10 @@ impl Store {
     /// Downloads together take at most `transfer_bytes` outside of the cache.
     pub(super) fn open(settings: &Settings, transfer_bytes: u64) -> Result<Store, Error> {
         let backend: Box<dyn Backend> = match settings.kind {
-            Kind::Directory if crate::IS_BUILT => {
-                Box::new(Directory::new(settings.text(ROOT).unwrap_or_default()))
-            }
+            Kind::Directory if crate::IS_BUILT => Box::new(Directory::new(
+                settings.text(ROOT).unwrap_or_default(),
+                settings.attempt_timeout(),
+            )),
             #[cfg(feature = "stores")]
             _ => Box::new(cloud::Cloud::open(settings).map_err(Error::Unavailable)?),
             #[cfg(not(feature = "stores"))]
@@ -110,6 +123,7 @@ impl Store {
                 setting: backend.setting(),
             },
             backend,
+            downloads: Progress::new(),
             transfers: Semaphore::new(in_memory(transfers)),
         })
     }
@@ -137,11 +151,12 @@ impl Store {
 
     /// An object of at most `size_max` bytes.
     pub(super) async fn whole(&self, name: &Name, size_max: u64) -> Result<Vec<u8>, Error> {
+        let _transfer = self.turn(name, Transfer::Plain).await?;
         let request = async {
-            let _transfer = self.transfers.acquire().await;
             let mut download = self.backend.get(name.key(), None).await?;
             let mut bytes = Vec::new();
             while let Some(piece) = download.body.try_next().await? {
+                self.note_download();
                 if (bytes.len() + piece.len()) as u64 > size_max {
                     return Err(Failure::Damaged(format!("it has over {size_max} bytes")));
                 }
@@ -184,8 +199,8 @@ impl Store {
             return Ok(());
         }
         let mut missing = range.end - range.start;
+        let _transfer = self.turn(name, transfer).await?;
         let request = async {
-            let _transfer = self.transfers.acquire_many(transfer as u32).await;
             let mut download = self.backend.get(name.key(), Some(range)).await?;
             if download.object_size != object_size {
                 return Err(Failure::Damaged(format!(
@@ -195,6 +210,7 @@ impl Store {
             }
             let wrong_size = || Failure::Other("the response is not as long as its range".into());
             while let Some(piece) = download.body.try_next().await? {
+                self.note_download();
                 let rest = missing.checked_sub(piece.len() as u64);
                 missing = rest.ok_or_else(wrong_size)?;
                 if let Err(err) = sink(piece) {
@@ -204,6 +220,43 @@ impl Store {
             (missing == 0).then_some(Ok(())).ok_or_else(wrong_size)
         };
         self.deadline.read(name, request).await?
+    }
+
+    /// Waits for a download's memory, as long as other downloads make progress.
+    async fn turn(&self, name: &Name, transfer: Transfer) -> Result<SemaphorePermit<'_>, Error> {
+        let permit = self.transfers.acquire_many(transfer as u32);
+        match self.downloads.watch(self.deadline.timeout, permit).await {
+            Some(Ok(permit)) => Ok(permit),
+            _ => Err(Error::Unavailable(format!(
+                "cannot read {name}: {}",
+                self.deadline.timed_out()
+            ))),
+        }
+    }
+
+    fn note_download(&self) {
+        Progress::current().note();
+        self.downloads.note();
+    }
+
+    /// Compares an object with what was written. The download's memory counts as the upload's.
+    pub(super) async fn read_back(&self, name: &Name, written: &Digest) -> Result<(), Error> {
+        let request = async {
+            let read = self.backend.digest(name.key(), written.size()).await?;
+            check_size(read.size(), written.size())?;
+            match read.checksum() == written.checksum() {
+                true => Ok(()),
+                false => Err(Failure::Damaged(
+                    "it was read back with other bytes than were written".into(),
+                )),
+            }
+        };
+        self.deadline.other("verify", name, request).await
+    }
+
+    pub(super) async fn confirm_size(&self, name: &Name, size: u64) -> Result<(), Error> {
+        let request = async { check_size(self.backend.size(name.key()).await?, size) };
+        self.deadline.other("verify", name, request).await
     }
 
     pub(super) async fn put(&self, name: &Name, pieces: Vec<Bytes>) -> Result<(), Error> {
@@ -264,18 +317,21 @@ impl Store {
 }
 
 impl Multipart {
-    pub(super) fn put(&mut self, part: Bytes) -> BoxFuture<'static, Result<(), Error>> {
+    pub(super) fn put(
+        &mut self,
+        part: Bytes,
+    ) -> BoxFuture<'static, Result<Option<Checksum>, Error>> {
         let parts = self.parts.as_mut().expect("only `complete` takes them");
         let (request, name, deadline) = (parts.put(part), Arc::clone(&self.name), self.deadline);
         Box::pin(async move { deadline.other("write", &name, request).await })
     }
 
-    pub(super) async fn complete(mut self) -> Result<(), Error> {
+    pub(super) async fn complete(mut self) -> Result<Option<Checksum>, Error> {
         let parts = self.parts.as_mut().expect("only `complete` takes them");
         let request = parts.complete();
-        self.deadline.other("write", &self.name, request).await?;
+        let checksum = self.deadline.other("write", &self.name, request).await?;
         self.parts = None;
-        Ok(())
+        Ok(checksum)
     }
 }
 
@@ -321,10 +377,21 @@ impl Deadline {
         self,
         request: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        timeout(self.timeout, request).await.unwrap_or_else(|_| {
-            let why = format!("timed out after {} ms", self.timeout.as_millis());
-            Err(Failure::Other(with_hint(&why, self.setting)))
-        })
+        let result = progress::limit(self.timeout, request).await;
+        result.unwrap_or_else(|| Err(Failure::Other(self.timed_out())))
+    }
+
+    fn timed_out(self) -> String {
+        with_hint(&progress::timed_out(self.timeout), self.setting)
+    }
+}
+
+fn check_size(found: u64, written: u64) -> Result<(), Failure> {
+    match found == written {
+        true => Ok(()),
+        false => Err(Failure::Damaged(format!(
+            "it has {found} bytes, and {written} were written"
+        ))),
     }
 }
 

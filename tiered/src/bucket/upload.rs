@@ -1,6 +1,11 @@
 //! The upload of a segment.
+//!
+//! The local segment is deleted after this, so an upload succeeds only if all three objects are known to be whole. A store may ignore
+//! a checksum that it is sent, or repeat it unchecked. Each object is therefore read back, except for a log in parts whose checksum
+//! the store has computed itself: for each part (GCS, Azure), or for the whole object (S3).
 
 use std::{
+    mem,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -13,7 +18,13 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{Error, IndexFiles, Shared, batches::Checker, in_memory, manifest, names::Name};
+use super::{
+    Error, IndexFiles, Shared,
+    batches::Checker,
+    checksum::Digest,
+    in_memory, manifest,
+    names::{Name, Names},
+};
 use crate::segment::Segment;
 
 /// The smallest part that S3 takes. The largest segment has 410.
@@ -21,6 +32,9 @@ pub(super) const PART_SIZE: u64 = 5 << 20;
 
 /// The parts of one upload that are in memory.
 const PARTS_IN_FLIGHT: usize = 3;
+
+/// A piece of this size stays in the CPU's cache while it is read and checked.
+const PIECE_SIZE: usize = 256 << 10;
 
 /// The rate limit of all uploads together.
 pub(super) struct Pace {
@@ -42,6 +56,8 @@ pub(super) enum Source<'a> {
 struct Reader<'a> {
     source: Source<'a>,
     checker: Option<Checker>,
+    /// Of the parts so far.
+    digest: Digest,
     name: &'a Name,
     pace: &'a Pace,
     position: u64,
@@ -60,6 +76,9 @@ pub(super) async fn upload(
         Some(_) => Error::Unavailable(err.to_string()),
         None => err,
     })?;
+    if let Some(why) = shared.settings.refused_class() {
+        return Err(failed(&names.log, why));
+    }
     let size = segment.size_bytes;
     // Kafka's metadata and the manifest have 31 bits for it.
     if i32::try_from(size).is_err() {
@@ -68,6 +87,7 @@ pub(super) async fn upload(
     let reader = Reader {
         source,
         checker,
+        digest: Digest::new(),
         name: &names.log,
         pace: &shared.pace,
         position: 0,
@@ -82,41 +102,74 @@ pub(super) async fn upload(
         files.txn_index,
     ];
     let manifest = manifest::encode(segment, shared.settings.chunk_bytes(), &indexes);
-    // The local segment is deleted after this, so a copy that reads would refuse must not count.
+    // A copy that reads would refuse must not count.
     if manifest.len() as u64 > manifest::SIZE_MAX {
         return Err(failed(&names.manifest, "it is too large"));
     }
     manifest::Manifest::decode(&manifest, segment).map_err(|why| failed(&names.manifest, why))?;
-    let indexes = indexes.into_iter().flatten().collect();
-    shared.store.put(&names.indexes, indexes).await?;
-    shared.store.put(&names.manifest, vec![manifest]).await
+    let indexes: Vec<Bytes> = indexes.into_iter().flatten().collect();
+    let (store, of_indexes) = (&shared.store, Digest::of(&indexes));
+    store.put(&names.indexes, indexes).await?;
+    store.read_back(&names.indexes, &of_indexes).await?;
+    let of_manifest = Digest::of(&[&manifest]);
+    store.put(&names.manifest, vec![manifest]).await?;
+    let confirmed = confirm(shared, &names, &of_manifest, size, of_indexes.size()).await;
+    if confirmed.is_err() {
+        // A manifest says that its segment is whole. The first error is the one to report.
+        let _ = store.delete(&names.manifest).await;
+    }
+    confirmed
+}
+
+/// The other objects may have been deleted while the copy had no manifest.
+async fn confirm(
+    shared: &Shared,
+    names: &Names,
+    manifest: &Digest,
+    log_size: u64,
+    indexes_size: u64,
+) -> Result<(), Error> {
+    let store = &shared.store;
+    store.read_back(&names.manifest, manifest).await?;
+    store.confirm_size(&names.log, log_size).await?;
+    store.confirm_size(&names.indexes, indexes_size).await
 }
 
 async fn upload_log(shared: &Shared, mut reader: Reader<'_>) -> Result<(), Error> {
     let (name, size) = (reader.name, reader.size);
     if size <= PART_SIZE {
         let whole = reader.next(BytesMut::new()).await?;
-        return shared.store.put(name, vec![whole]).await;
+        shared.store.put(name, vec![whole]).await?;
+        return shared.store.read_back(name, &reader.digest).await;
     }
     let mut multipart = shared.store.multipart(name).await?;
-    let mut in_flight = JoinSet::<Result<Bytes, Error>>::new();
+    let mut in_flight = JoinSet::<Result<(Bytes, bool), Error>>::new();
+    let mut are_parts_verified = true;
     while reader.position < size {
         let mut buffer = BytesMut::new();
         if in_flight.len() == PARTS_IN_FLIGHT
             && let Some(sent) = in_flight.join_next().await
         {
+            let (sent, is_verified) = sent.map_err(|err| failed(name, err))??;
+            are_parts_verified &= is_verified;
             // A new buffer would cost a page fault for each 4 KiB.
-            let sent = sent.map_err(|err| failed(name, err))??;
             buffer = sent.try_into_mut().unwrap_or_default();
         }
         let part = reader.next(buffer).await?;
         let send = multipart.put(part.clone());
-        in_flight.spawn(async move { send.await.map(|()| part) });
+        in_flight.spawn(async move {
+            let is_verified = send.await?.is_some_and(|reported| reported.matches(&part));
+            Ok((part, is_verified))
+        });
     }
     while let Some(sent) = in_flight.join_next().await {
-        sent.map_err(|err| failed(name, err))??;
+        are_parts_verified &= sent.map_err(|err| failed(name, err))??.1;
     }
-    multipart.complete().await
+    let reported = multipart.complete().await?;
+    if are_parts_verified || reported == Some(reader.digest.checksum()) {
+        return Ok(());
+    }
+    shared.store.read_back(name, &reader.digest).await
 }
 
 fn failed(name: &Name, why: impl std::fmt::Display) -> Error {
@@ -153,24 +206,37 @@ impl Reader<'_> {
             }
         };
         let (mut checker, owned_name) = (self.checker.take(), name.clone());
+        let mut digest = mem::replace(&mut self.digest, Digest::new());
         let read = spawn_blocking(move || {
-            if let Some(file) = file {
+            if file.is_some() {
                 buffer.resize(part_size, 0);
-                let read = file.read_at(&mut buffer, position).map_err(|err| {
+            }
+            let mut filled = 0;
+            for piece in buffer.chunks_mut(PIECE_SIZE) {
+                let read = match &file {
+                    Some(file) => file.read_at(piece, position + filled as u64),
+                    None => Ok(piece.len()),
+                };
+                let read = read.map_err(|err| {
                     failed(
                         &owned_name,
                         format!("the local segment cannot be read: {err}"),
                     )
                 })?;
-                buffer.truncate(read);
+                if let Some(checker) = &mut checker {
+                    checker.check(&piece[..read])?;
+                }
+                digest.update(&piece[..read]);
+                filled += read;
+                if read < piece.len() {
+                    break;
+                }
             }
-            if let Some(checker) = &mut checker {
-                checker.check(&buffer)?;
-            }
-            Ok((buffer.freeze(), checker))
+            buffer.truncate(filled);
+            Ok((buffer.freeze(), checker, digest))
         });
         let part;
-        (part, self.checker) = read.await.map_err(|err| failed(name, err))??;
+        (part, self.checker, self.digest) = read.await.map_err(|err| failed(name, err))??;
         if part.len() == part_size && !is_too_long {
             return Ok(part);
         }

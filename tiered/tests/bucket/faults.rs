@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use tiered::bucket::Bucket;
 
 use crate::{
-    MIB, damaged,
+    MIB, clouds, damaged,
+    link::Link,
     mock::{Fault, Mock},
     s3,
     sample::{START, Sample},
@@ -96,6 +97,7 @@ async fn a_refusal_names_the_reason_and_the_setting_and_is_no_damage() {
             Fault::Respond(404, "<html>Not here</html>".into()),
             ["Not here", ENDPOINT],
         ),
+        (Fault::Respond(404, String::new()), ["404", ENDPOINT]),
         (Fault::Close, ["connection", ENDPOINT]),
     ] {
         mock.rule(move |_| Some(fault.clone()));
@@ -127,6 +129,7 @@ async fn passing_faults_are_retried() {
     let mut faults = vec![Fault::error(503, "SlowDown", ""), Fault::Close];
     mock.rule(move |_| faults.pop());
     sample.upload(&bucket).await.unwrap();
+    mock.state().requests.clear();
     let mut cut = Some(Fault::Cut);
     mock.rule(move |request| cut.take_if(|_| request.is("GET", ".log")));
     sample.verify(&bucket).await;
@@ -200,4 +203,83 @@ async fn a_range_beyond_a_short_object_is_damage() {
             &[&name, "manifest says"],
         );
     }
+}
+
+#[tokio::test]
+async fn a_404_without_a_body_means_missing_only_if_a_listing_agrees() {
+    let (mock, sample) = (Mock::start().await, Sample::even(3, 10));
+    let segment = &sample.segment;
+    let not_found = || Fault::Respond(404, String::new());
+    for bucket in clouds(&mock.url) {
+        mock.state().objects.extend(sample.as_of_the_plug_in(None));
+        for is_listing_served in [false, true] {
+            mock.rule(move |it| {
+                (!is_listing_served || it.query("prefix").is_none()).then(not_found)
+            });
+            unavailable(sample.consume(&bucket, 1).await.1, &["404"]);
+            unavailable(bucket.has_manifest(segment).await, &["404"]);
+            unavailable(bucket.delete(segment).await, &["404"]);
+        }
+        mock.state().objects.clear();
+        mock.rule(move |it| (it.method != "POST" && it.query("prefix").is_none()).then(not_found));
+        damaged(sample.consume(&bucket, 1).await.1, &["missing"]);
+        assert_eq!(bucket.has_manifest(segment).await, Ok(false));
+        bucket.delete(segment).await.unwrap();
+    }
+}
+
+/// Both timeouts are a second.
+fn impatient(endpoint: &str) -> Bucket {
+    let keys = [
+        ("storage.s3.api.call.timeout", "1000"),
+        ("fetch.chunk.cache.size", "33554432"),
+    ];
+    s3(endpoint, &keys)
+}
+
+#[tokio::test]
+async fn uploads_that_share_a_slow_link_outlast_the_timeouts() {
+    let mock = Mock::start().await;
+    mock.state().checksums = crate::mock::Checksums::Computed;
+    let link = Link::to(&mock.url, Some(12 << 20)).await;
+    let bucket = impatient(&link.url);
+    let samples = [5, 5, 5, 5, 4, 2].map(|count| Sample::even(count, MIB));
+    let uploads = samples.iter().map(|sample| sample.upload(&bucket));
+    futures_util::future::try_join_all(uploads).await.unwrap();
+    assert_eq!(mock.state().count("PUT", ".log"), 4 * 2 + 2);
+}
+
+/// The cache allows four downloads at once, so most wait for their turn.
+#[tokio::test]
+async fn downloads_that_share_a_slow_link_outlast_the_timeouts() {
+    let mock = Mock::start().await;
+    let link = Link::to(&mock.url, Some(2 << 20)).await;
+    let bucket = impatient(&link.url);
+    let samples = [(); 8].map(|()| Sample::even(1, 900_000));
+    for sample in &samples {
+        mock.state().objects.extend(sample.as_of_the_plug_in(None));
+    }
+    futures_util::future::join_all(samples.iter().map(|sample| sample.verify(&bucket))).await;
+}
+
+#[tokio::test]
+async fn a_large_upload_to_a_hanging_bucket_times_out() {
+    let mock = Mock::start().await;
+    mock.rule(|_| Some(Fault::Hold));
+    let bucket = s3(&mock.url, &[("storage.s3.api.call.timeout", "100")]);
+    let uploaded = Sample::even(2, MIB).upload(&bucket).await;
+    unavailable(uploaded, &["timed out", ENDPOINT]);
+}
+
+/// With the time for buffers, the first attempt would outlast the call.
+#[tokio::test]
+async fn a_hanging_part_that_others_have_overtaken_is_sent_again_after_one_timeout() {
+    let (mock, sample) = (Mock::start().await, Sample::even(31, MIB));
+    let keys = [
+        ("storage.s3.api.call.attempt.timeout", "2000"),
+        ("storage.s3.api.call.timeout", "20000"),
+    ];
+    let mut hold = Some(Fault::Hold);
+    mock.rule(move |request| hold.take_if(|_| request.query("partNumber") == Some("1")));
+    sample.upload(&s3(&mock.url, &keys)).await.unwrap();
 }

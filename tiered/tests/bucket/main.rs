@@ -5,12 +5,14 @@ mod cache;
 mod clouds;
 mod damage;
 mod faults;
+mod link;
 mod mock;
 mod objects;
 mod reads;
 mod sample;
 mod seaweedfs;
 mod settings;
+mod uploads;
 
 use std::{collections::BTreeMap, fmt::Debug, path::Path};
 
@@ -44,6 +46,21 @@ fn s3(endpoint: &str, more: Keys<'_>) -> Bucket {
         ("storage.aws.secret.access.key", "testtest"),
     ];
     open(&keys, more)
+}
+
+/// S3, GCS and Azure at one mock.
+fn clouds(endpoint: &str) -> [Bucket; 3] {
+    let gcs = [
+        ("storage.gcs.bucket.name", "tiered"),
+        ("storage.gcs.endpoint.url", endpoint),
+        ("storage.gcs.credentials.default", "false"),
+    ];
+    let azure = [
+        ("storage.azure.container.name", "tiered"),
+        ("storage.azure.endpoint.url", endpoint),
+        ("storage.azure.sas.token", "sig=sesame"),
+    ];
+    [s3(endpoint, &[]), open(&gcs, &[]), open(&azure, &[])]
 }
 
 #[track_caller]

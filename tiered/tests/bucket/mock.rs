@@ -8,6 +8,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -32,9 +33,21 @@ pub(crate) struct State {
     pub(crate) requests: Vec<Request>,
     /// Of the objects' contents.
     pub(crate) sent_bytes: usize,
+    pub(crate) checksums: Checksums,
     rule: Option<Rule>,
     /// How often the rule has been replaced.
     generation: usize,
+}
+
+/// What the responses to uploads report. The mock never refuses an upload for its checksum.
+#[derive(Default, Clone, Copy, PartialEq)]
+pub(crate) enum Checksums {
+    #[default]
+    None,
+    /// The request's own.
+    Repeated,
+    /// Those of the received bytes, in the forms of all three stores.
+    Computed,
 }
 
 #[derive(Debug, Clone)]
@@ -147,6 +160,9 @@ impl Mock {
                 body.len()
             );
             stream.write_all(head.as_bytes()).await?;
+            if request.method == "HEAD" {
+                continue;
+            }
             let (first, second) = body.split_at(body.len() / 2);
             stream.write_all(first).await?;
             match fault {
@@ -198,9 +214,14 @@ impl State {
         let part = request.query("partNumber").or(request.query("blockid"));
         let is_upload = request.query("uploadId").is_some();
         let text = || String::from_utf8(body.to_vec()).unwrap();
+        let (headers, name) = (self.checksum_headers(request, &body), key.clone());
         match (request.method.as_str(), request.query("comp"), part) {
             ("GET", ..) if key.is_empty() => return self.list(request),
             ("GET", ..) => return self.get(&key, request.header("range")),
+            ("HEAD", ..) => {
+                let object = self.objects.get(&key).cloned();
+                return object.map_or_else(no_such_key, |object| Response::new(200, object));
+            }
             ("PUT", _, Some(part)) => {
                 self.uploads
                     .entry(key)
@@ -216,7 +237,35 @@ impl State {
             _ if self.objects.remove(&key).is_none() => return no_such_key(),
             _ => {}
         }
-        Response::new(200, "<Result><UploadId>1</UploadId><ETag>1</ETag></Result>")
+        let mut fields = format!("<Key>{name}</Key><UploadId>1</UploadId><ETag>1</ETag>");
+        if self.checksums == Checksums::Computed
+            && request.method == "POST"
+            && is_upload
+            && !request.header("x-amz-date").is_empty()
+        {
+            let crc = STANDARD.encode(crc64(&self.objects[&name]).to_be_bytes());
+            fields += &format!("<ChecksumCRC64NVME>{crc}</ChecksumCRC64NVME>");
+        }
+        let mut response = Response::new(200, format!("<Result>{fields}</Result>"));
+        response.headers = headers;
+        response
+    }
+
+    fn checksum_headers(&self, request: &Request, body: &[u8]) -> String {
+        let sent = request.header("x-amz-checksum-crc64nvme");
+        match self.checksums {
+            Checksums::None => String::new(),
+            _ if !sent.is_empty() => format!("x-amz-checksum-crc64nvme: {sent}\r\n"),
+            Checksums::Repeated => String::new(),
+            Checksums::Computed if request.query("sig").is_some() => {
+                let crc = STANDARD.encode(crc64(body).to_le_bytes());
+                format!("x-ms-content-crc64: {crc}\r\n")
+            }
+            Checksums::Computed => {
+                let crc = STANDARD.encode(crc32c::crc32c(body).to_be_bytes());
+                format!("x-goog-hash: md5=AAAA\r\nx-goog-hash: crc32c={crc}\r\n")
+            }
+        }
     }
 
     fn get(&mut self, key: &str, range: &str) -> Response {
@@ -313,6 +362,10 @@ impl Response {
             body: body.into(),
         }
     }
+}
+
+fn crc64(bytes: &[u8]) -> u64 {
+    crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Nvme, bytes)
 }
 
 fn no_such_key() -> Response {

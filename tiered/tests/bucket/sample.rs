@@ -153,7 +153,8 @@ impl Sample {
 
     pub(crate) fn name(&self, suffix: &str) -> String {
         let id = encode_uuid(self.segment.id);
-        format!("my-topic.a-AAAAAAAAAAAAAAAAAAAAAQ/7/00000000000000001000-{id}.{suffix}")
+        let topic = &self.segment.topic;
+        format!("{topic}-AAAAAAAAAAAAAAAAAAAAAQ/7/00000000000000001000-{id}.{suffix}")
     }
 
     /// What [`Bucket::read`] must return.

@@ -11,7 +11,7 @@ use std::{
 
 use tempfile::tempdir;
 
-use crate::{MIB, s3, sample::Sample, unavailable};
+use crate::{MIB, link::Link, s3, sample::Sample, unavailable, uploads::check_flips};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/seaweedfs");
 
@@ -69,7 +69,12 @@ async fn seaweedfs_serves_every_call_and_its_refusals_name_a_setting() {
         let bucket = s3(&endpoint, &keys);
         Sample::even(5, 100).round_trip(&bucket).await;
         Sample::even(11, MIB).round_trip(&bucket).await;
+        let link = Link::to(&endpoint, None).await;
+        check_flips(&link, &s3(&link.url, &keys)).await;
     }
+    let mut sample = Sample::even(6, MIB);
+    sample.segment.topic = "SlowDown".into();
+    sample.round_trip(&s3(&endpoint, &[])).await;
 
     let sample = Sample::even(1, 1);
     for (key, value, reason) in [

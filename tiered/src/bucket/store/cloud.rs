@@ -4,6 +4,7 @@
 //! shortened and without the secrets that we know.
 
 mod http;
+mod sender;
 
 use std::{error::Error as _, ops::Range, sync::Arc, time::Duration};
 
@@ -22,11 +23,14 @@ use object_store::{
     path::Path,
 };
 
-use super::{Backend, Download, Failure, Parts, Request};
+use self::sender::Sender;
+use super::{Backend, Download, Failure, Parts, Request, check_size};
 use crate::bucket::{
     Settings,
+    checksum::{Checksum, Digest},
     credentials::{Access, full},
     settings::{self as key, Kind},
+    upload::PART_SIZE,
 };
 
 /// The characters of a server's reason that are shown.
@@ -37,6 +41,12 @@ const WORD_MAX: usize = 60;
 
 /// How the library's text for a response with an error begins.
 const STATUS: &str = "Server returned non-2xx status code: ";
+
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+const IDLE_CONNECTIONS_MAX: usize = 16;
+
+/// The range of one request of a verification. The library resumes a broken download only within the call's timeout.
+const READ_BACK_SIZE: u64 = 8 * PART_SIZE;
 
 pub(super) struct Cloud {
     store: Box<dyn Client>,
@@ -92,6 +102,51 @@ impl Cloud {
         let sent = future::ready(Path::parse(key).map(send).map_err(Into::into));
         Box::pin(sent.try_flatten().map_err(self.explainer.explain()))
     }
+
+    /// As [`Self::request`], for an object that may be missing.
+    ///
+    /// A 404 without a body comes from a gateway that has lost its route, but also from some stores. A listing tells which it is.
+    async fn request_existing<T, F>(
+        &self,
+        key: &str,
+        send: impl FnOnce(Path) -> F,
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let path = Path::parse(key).map_err(|err| self.explainer.failure(&err.into()))?;
+        let err = match send(path).await {
+            Ok(done) => return Ok(done),
+            Err(err) if is_bare_404(&err) => err,
+            Err(err) => return Err(self.explainer.failure(&err)),
+        };
+        // The library leaves a blob of Azure out if its name is the whole prefix.
+        let (end, _) = key.char_indices().next_back().unwrap_or_default();
+        let mut objects = self.list_all(&key[..end]);
+        while let Some((listed, _)) = objects.try_next().await? {
+            if listed == key {
+                return Err(self.explainer.failure(&err));
+            }
+        }
+        Err(Failure::Missing)
+    }
+
+    async fn download(&self, key: &str, options: GetOptions) -> Result<Download, Failure> {
+        let get = |path| async move { self.store.get_opts(&path, options).await };
+        let result = self.request_existing(key, get).await?;
+        let object_size = result.meta.size;
+        let body = result
+            .into_stream()
+            .map_err(self.explainer.explain())
+            .boxed();
+        Ok(Download { object_size, body })
+    }
+}
+
+fn uncached() -> GetOptions {
+    let mut options = GetOptions::new();
+    options.extensions.insert(http::Uncached);
+    options
 }
 
 fn build(settings: &Settings, access: &Access) -> object_store::Result<Box<dyn Client>> {
@@ -99,14 +154,23 @@ fn build(settings: &Settings, access: &Access) -> object_store::Result<Box<dyn C
     let mut urls = ["endpoint", "base_url"].into_iter();
     let is_plain = urls.any(|it| has(it) && access.options[it].starts_with("http://"));
     let mut logins = ["role_arn", "tenant_id", "application_credentials"].into_iter();
-    let client = ClientOptions::new()
+    let options = sender::Options {
         // Plain HTTP is used only where the operator has written it.
-        .with_allow_http(is_plain)
+        allows_http: is_plain,
         // The library fails on a machine without certificates, even if it will need none.
-        .with_no_system_certificates(is_plain && !logins.any(has))
-        .with_timeout(settings.attempt_timeout())
-        .with_pool_idle_timeout(Duration::from_secs(15))
-        .with_pool_max_idle_per_host(16);
+        needs_no_certificates: is_plain && !logins.any(has),
+        allows_invalid_certificates: has("allow_invalid_certificates"),
+        attempt_timeout: settings.attempt_timeout(),
+    };
+    let client = ClientOptions::new()
+        .with_allow_http(options.allows_http)
+        .with_no_system_certificates(options.needs_no_certificates)
+        // The read timeout begins again with each piece of a response.
+        .with_timeout_disabled()
+        .with_read_timeout(options.attempt_timeout)
+        .with_pool_idle_timeout(IDLE_TIMEOUT)
+        .with_pool_max_idle_per_host(IDLE_CONNECTIONS_MAX);
+    let connector = http::Connector(Arc::new(Sender::new(options)));
     // Callers try again themselves, so a bucket that is away is reported within seconds.
     let retry = RetryConfig {
         backoff: BackoffConfig::default(),
@@ -116,7 +180,7 @@ fn build(settings: &Settings, access: &Access) -> object_store::Result<Box<dyn C
     macro_rules! configured {
         ($builder:expr) => {{
             let builder = $builder.with_client_options(client).with_retry(retry);
-            let mut builder = builder.with_http_connector(http::Connector);
+            let mut builder = builder.with_http_connector(connector);
             for (option, value) in &access.options {
                 builder = builder.with_config(option.parse()?, value);
             }
@@ -137,13 +201,30 @@ impl Backend for Cloud {
     }
 
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> Request<'a, Download> {
-        self.request(key, |path| async move {
-            let options = GetOptions::new().with_range(range);
-            let result = self.store.get_opts(&path, options).await?;
-            let object_size = result.meta.size;
-            let body = result.into_stream().map_err(self.explainer.explain());
-            let body = body.boxed();
-            Ok(Download { object_size, body })
+        Box::pin(self.download(key, GetOptions::new().with_range(range)))
+    }
+
+    fn size<'a>(&'a self, key: &'a str) -> Request<'a, u64> {
+        let head = self.download(key, uncached().with_head(true));
+        Box::pin(head.map_ok(|it| it.object_size))
+    }
+
+    fn digest<'a>(&'a self, key: &'a str, size: u64) -> Request<'a, Digest> {
+        Box::pin(async move {
+            let mut digest = Digest::new();
+            for index in 0..size.div_ceil(READ_BACK_SIZE).max(1) {
+                let range = index * READ_BACK_SIZE..size.min((index + 1) * READ_BACK_SIZE);
+                // An empty object has no range, and the response to a request without one is cut at 16 MiB.
+                let options = uncached().with_range((size > PART_SIZE).then_some(range));
+                let mut download = self.download(key, options).await?;
+                check_size(download.object_size, size)?;
+                while digest.size() <= size
+                    && let Some(piece) = download.body.try_next().await?
+                {
+                    digest.update(&piece);
+                }
+            }
+            Ok(digest)
         })
     }
 
@@ -165,7 +246,8 @@ impl Backend for Cloud {
     }
 
     fn delete<'a>(&'a self, key: &'a str) -> Request<'a, ()> {
-        self.request(key, |path| async move { self.store.delete(&path).await })
+        let delete = move |path| async move { self.store.delete(&path).await };
+        Box::pin(self.request_existing(key, delete))
     }
 
     fn list(&self, directory: &str) -> BoxStream<'static, Result<String, Failure>> {
@@ -204,13 +286,13 @@ impl Backend for Cloud {
 }
 
 impl Parts for CloudParts {
-    fn put(&mut self, part: Bytes) -> Request<'static, ()> {
-        let sent = self.upload.put_part(part.into());
+    fn put(&mut self, part: Bytes) -> Request<'static, Option<Checksum>> {
+        let sent = http::reported_checksum(self.upload.put_part(part.into()));
         Box::pin(sent.map_err(self.explainer.explain()))
     }
 
-    fn complete(&mut self) -> Request<'_, ()> {
-        let sent = self.upload.complete().map_ok(drop);
+    fn complete(&mut self) -> Request<'_, Option<Checksum>> {
+        let sent = http::reported_checksum(self.upload.complete());
         Box::pin(sent.map_err(self.explainer.explain()))
     }
 
@@ -261,7 +343,7 @@ impl Explainer {
         let has_no_bucket = ["NoSuchBucket", "ContainerNotFound"].contains(&code)
             || cause.contains("container does not exist");
         // Any web server has a page for 404, and that says nothing about the object.
-        let has_no_object = ["NoSuchKey", "BlobNotFound"].contains(&code) || body.is_empty();
+        let has_no_object = ["NoSuchKey", "BlobNotFound"].contains(&code);
         if is_not_found && has_no_object && !has_no_bucket {
             return Failure::Missing;
         }
@@ -271,10 +353,10 @@ impl Explainer {
         let is_s3 = self.kind == Kind::S3;
         let hint = if has_no_bucket || code == "InvalidBucketName" {
             full(self.bucket_setting)
-        } else if is_s3 && cause.contains("region") {
-            full(key::S3_REGION)
-        } else if is_s3 && code == "InvalidStorageClass" {
+        } else if is_s3 && ["InvalidStorageClass", "InvalidObjectState"].contains(&code) {
             full(key::S3_STORAGE_CLASS)
+        } else if is_s3 && self.cause(err).contains("region") {
+            full(key::S3_REGION)
         } else if is_s3 && code != "BadDigest" && is_about_checksums(status, body) {
             full(key::S3_LEGACY_CHECKSUM)
         } else if status.starts_with("401") || status.starts_with("403") || code.contains("Token") {
@@ -301,6 +383,14 @@ impl Explainer {
         let secrets = self.secrets.iter().filter(|secret| !secret.is_empty());
         secrets.fold(cause, |text, secret| text.replace(secret, "[hidden]"))
     }
+}
+
+/// Azure's response to a deletion has a reason, and no body.
+fn is_bare_404(err: &object_store::Error) -> bool {
+    let cause = innermost(err);
+    let response = cause.strip_prefix(STATUS).unwrap_or_default();
+    let body = response.split_once(": ").map_or("", |(_, body)| body);
+    matches!(err, object_store::Error::NotFound { .. }) && body.trim().is_empty()
 }
 
 fn innermost(err: &object_store::Error) -> String {

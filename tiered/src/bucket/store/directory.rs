@@ -3,6 +3,8 @@
 //! The directory must exist, as a bucket must: while it is away, no object counts as missing and none is written in its place.
 //! A file is written under its final name. Nothing reads it before the copy is finished, and after a crash it is deleted like
 //! any other object, which a temporary file would not be.
+//!
+//! A part of a key that is too long for a file name, as with a topic name of over 232 characters, becomes nested directories.
 
 use std::{
     fs::{self, File},
@@ -11,6 +13,7 @@ use std::{
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -20,8 +23,17 @@ use futures_util::{
 };
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
-use super::{Backend, Download, Failure, Parts, Request, with_hint};
-use crate::bucket::{blocks::BLOCK_SIZE, in_memory, settings::ROOT};
+use super::{
+    Backend, Download, Failure, Parts, Request,
+    progress::{Progress, buffer_time},
+    with_hint,
+};
+use crate::bucket::{
+    blocks::BLOCK_SIZE,
+    checksum::{Checksum, Digest},
+    in_memory,
+    settings::ROOT,
+};
 
 /// A network file system that hangs keeps its threads, and the broker needs the rest for its logs.
 const THREADS_MAX: usize = 64;
@@ -29,9 +41,25 @@ const THREADS_MAX: usize = 64;
 /// The names that a thread lists at a time.
 const PAGE: usize = 1000;
 
+/// The most bytes in a file name, on the usual file systems.
+const NAME_MAX: usize = 255;
+
+/// A longer name is cut after this many bytes, or after the character that they end in.
+const NAME_CUT: usize = 200;
+
+/// Ends the name of a directory that holds the rest of a name.
+const CONTINUED: &str = "~~";
+
+/// The bytes that one read of a verification takes.
+const READ_BACK_SIZE: usize = 1 << 20;
+
+/// Direct I/O needs a buffer whose address is a multiple of the device's block size.
+const ALIGNMENT: usize = 4096;
+
 #[derive(Clone)]
 pub(super) struct Directory {
     root: Arc<Path>,
+    attempt_timeout: Duration,
     threads: Arc<Semaphore>,
 }
 
@@ -42,16 +70,25 @@ struct OpenFile {
     size: u64,
 }
 
-/// A recursive listing. Directories are named by the beginning of their keys, which is empty or ends with `/`.
+/// A file that is read back. Direct I/O bypasses the page cache, which would only return what was written.
+struct ReadBack {
+    path: PathBuf,
+    file: File,
+    buffer: Vec<u8>,
+    digest: Digest,
+}
+
+/// A recursive listing. Each directory comes with the beginning that its keys share.
 struct Walk {
     prefix: String,
-    unread: Vec<String>,
+    unread: Vec<(String, PathBuf)>,
     open: Option<(String, fs::ReadDir)>,
 }
 
 impl Directory {
-    pub(super) fn new(root: &str) -> Directory {
+    pub(super) fn new(root: &str, attempt_timeout: Duration) -> Directory {
         Directory {
+            attempt_timeout,
             root: Path::new(root).into(),
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
         }
@@ -62,7 +99,7 @@ impl Directory {
         &self,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> Request<'static, T> {
-        let Directory { root, threads } = self.clone();
+        let Directory { root, threads, .. } = self.clone();
         Box::pin(async move {
             let thread = threads.acquire_owned().await;
             let done = spawn_blocking(move || {
@@ -75,6 +112,22 @@ impl Directory {
             done.await.map_err(|err| Failure::Other(err.to_string()))?
         })
     }
+
+    /// As [`Self::run`], for writing `size` bytes. The kernel does not show how far an fsync has come.
+    fn write<T: Send + 'static>(
+        &self,
+        size: usize,
+        work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> Request<'static, T> {
+        let (time, written) = (
+            buffer_time(size as u64, self.attempt_timeout),
+            self.run(work),
+        );
+        Box::pin(async move {
+            Progress::current().allow(time);
+            written.await
+        })
+    }
 }
 
 impl Backend for Directory {
@@ -84,7 +137,7 @@ impl Backend for Directory {
 
     /// The body's pieces are blocks, which the cache keeps as they are.
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> Request<'a, Download> {
-        let path = self.root.join(key);
+        let path = path_of(&self.root, key);
         let open = self.run(move |_| {
             let file = File::open(path)?;
             Ok((file.metadata()?.len(), Arc::new(file)))
@@ -107,9 +160,30 @@ impl Backend for Directory {
         })
     }
 
+    fn size<'a>(&'a self, key: &'a str) -> Request<'a, u64> {
+        let path = path_of(&self.root, key);
+        // NFS asks its server when a file is opened, and may answer a bare stat from its cache.
+        self.run(move |_| Ok(File::open(path)?.metadata()?.len()))
+    }
+
+    fn digest<'a>(&'a self, key: &'a str, size: u64) -> Request<'a, Digest> {
+        let path = path_of(&self.root, key);
+        Box::pin(async move {
+            let mut file = self.run(move |_| ReadBack::open(path)).await?;
+            loop {
+                let read;
+                (read, file) = self.run(move |_| Ok((file.read()?, file))).await?;
+                Progress::current().note();
+                if read == 0 || file.digest.size() > size {
+                    return Ok(file.digest);
+                }
+            }
+        })
+    }
+
     fn put<'a>(&'a self, key: &'a str, pieces: Vec<Bytes>) -> Request<'a, ()> {
-        let path = self.root.join(key);
-        self.run(move |root| {
+        let path = path_of(&self.root, key);
+        self.write(pieces.iter().map(Bytes::len).sum(), move |root| {
             let mut file = create(root, &path)?;
             pieces.iter().try_for_each(|piece| file.write_all(piece))?;
             sync(root, &path, &file)
@@ -117,7 +191,7 @@ impl Backend for Directory {
     }
 
     fn multipart<'a>(&'a self, key: &'a str) -> Request<'a, Box<dyn Parts>> {
-        let (directory, path) = (self.clone(), self.root.join(key));
+        let (directory, path) = (self.clone(), path_of(&self.root, key));
         self.run(move |root| {
             Ok(Box::new(OpenFile {
                 directory,
@@ -129,12 +203,12 @@ impl Backend for Directory {
     }
 
     fn delete<'a>(&'a self, key: &'a str) -> Request<'a, ()> {
-        let path = self.root.join(key);
+        let path = path_of(&self.root, key);
         self.run(move |root| remove(root, &path))
     }
 
     fn list(&self, directory: &str) -> BoxStream<'static, Result<String, Failure>> {
-        let (this, path) = (self.clone(), self.root.join(directory));
+        let (this, path) = (self.clone(), path_of(&self.root, directory));
         let pages = stream::try_unfold(None, move |entries: Option<fs::ReadDir>| {
             let path = path.clone();
             this.run(move |root| {
@@ -158,7 +232,7 @@ impl Backend for Directory {
         let first = prefix.rfind('/').map_or("", |end| &prefix[..=end]);
         let walk = Walk {
             prefix: prefix.to_owned(),
-            unread: vec![first.to_owned()],
+            unread: vec![(first.to_owned(), path_of(&self.root, first))],
             open: None,
         };
         let pages = stream::try_unfold(walk, |mut walk| {
@@ -172,24 +246,61 @@ impl Backend for Directory {
 }
 
 impl Parts for OpenFile {
-    fn put(&mut self, part: Bytes) -> Request<'static, ()> {
+    fn put(&mut self, part: Bytes) -> Request<'static, Option<Checksum>> {
         let (file, position) = (Arc::clone(&self.file), self.size);
         self.size += part.len() as u64;
-        self.directory.run(move |_| {
+        self.directory.write(part.len(), move |_| {
             file.write_all_at(&part, position)?;
             // One fsync of a whole segment could outlast the timeout, and would stall the logs on the same disk.
-            file.sync_data()
+            file.sync_data().map(|()| None)
         })
     }
 
-    fn complete(&mut self) -> Request<'_, ()> {
+    fn complete(&mut self) -> Request<'_, Option<Checksum>> {
         let (path, file) = (self.path.clone(), Arc::clone(&self.file));
-        self.directory.run(move |root| sync(root, &path, &file))
+        self.directory
+            .run(move |root| sync(root, &path, &file).map(|()| None))
     }
 
     fn abort(&mut self) -> Request<'_, ()> {
         let path = self.path.clone();
         self.directory.run(move |root| remove(root, &path))
+    }
+}
+
+impl ReadBack {
+    fn open(path: PathBuf) -> io::Result<ReadBack> {
+        let mut options = File::options();
+        #[cfg(target_os = "linux")]
+        std::os::unix::fs::OpenOptionsExt::custom_flags(&mut options, nix::libc::O_DIRECT);
+        // Not every file system has direct I/O.
+        let file = options
+            .read(true)
+            .open(&path)
+            .or_else(|_| File::open(&path))?;
+        Ok(ReadBack {
+            path,
+            file,
+            buffer: vec![0; READ_BACK_SIZE + ALIGNMENT],
+            digest: Digest::new(),
+        })
+    }
+
+    /// Adds the next piece to the digest, and returns its size.
+    fn read(&mut self) -> io::Result<usize> {
+        let address = self.buffer.as_ptr().addr();
+        let buffer =
+            &mut self.buffer[address.next_multiple_of(ALIGNMENT) - address..][..READ_BACK_SIZE];
+        let read = match self.file.read_at(buffer, self.digest.size()) {
+            // Direct I/O has refused the alignment, as it may at the file's end.
+            Err(err) if err.kind() == ErrorKind::InvalidInput => {
+                self.file = File::open(&self.path)?;
+                self.file.read_at(buffer, self.digest.size())?
+            }
+            read => read?,
+        };
+        self.digest.update(&buffer[..read]);
+        Ok(read)
     }
 }
 
@@ -200,10 +311,10 @@ impl Walk {
         let mut page = Vec::new();
         for _ in 0..PAGE {
             let Some((directory, entries)) = &mut self.open else {
-                let Some(directory) = self.unread.pop() else {
+                let Some((directory, path)) = self.unread.pop() else {
                     return Ok((!page.is_empty()).then_some(page));
                 };
-                match fs::read_dir(root.join(&directory)) {
+                match fs::read_dir(path) {
                     Err(err) if is_deleted(&err) => {}
                     // A mount point has such a directory, and only root may read it.
                     Err(_) if directory == "lost+found/" => {}
@@ -215,18 +326,42 @@ impl Walk {
                 self.open = None;
                 continue;
             };
-            let key = format!("{directory}{}", entry.file_name().to_string_lossy());
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if let Some(head) = name
+                .strip_suffix(CONTINUED)
+                .filter(|it| it.len() >= NAME_CUT)
+            {
+                self.unread
+                    .push((format!("{directory}{head}"), entry.path()));
+                continue;
+            }
+            let key = format!("{directory}{name}");
             if !key.starts_with(&self.prefix) {
                 continue;
             }
             match fs::metadata(entry.path()) {
                 Err(err) if is_deleted(&err) => {}
-                Ok(found) if found.is_dir() => self.unread.push(key + "/"),
+                Ok(found) if found.is_dir() => self.unread.push((key + "/", entry.path())),
                 found => page.push((key, found?.len())),
             }
         }
         Ok(Some(page))
     }
+}
+
+fn path_of(root: &Path, key: &str) -> PathBuf {
+    let mut path = root.to_owned();
+    for mut name in key.split('/').filter(|name| !name.is_empty()) {
+        while name.len() > NAME_MAX
+            && let Some((head, rest)) =
+                (NAME_CUT..NAME_MAX).find_map(|at| name.split_at_checked(at))
+        {
+            path.push(format!("{head}{CONTINUED}"));
+            name = rest;
+        }
+        path.push(name);
+    }
+    path
 }
 
 /// Creates the file and its directories, but never the root.
@@ -263,4 +398,28 @@ fn remove(root: &Path, path: &Path) -> io::Result<()> {
 fn parents_below<'a>(root: &'a Path, path: &'a Path) -> impl Iterator<Item = &'a Path> {
     let parents = path.ancestors().skip(1);
     parents.take_while(move |parent| *parent != root)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_recursive_listing_gives_long_keys_as_they_were_written() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = Directory::new(root.path().to_str().unwrap(), Duration::from_secs(60));
+        let long = format!("p/a{}/0/x", "é".repeat(300));
+        let keys = ["p/ab/0/x", &long, "p/b/0/x", "q"];
+        for key in keys {
+            assert!(directory.put(key, vec!["123".into()]).await.is_ok());
+        }
+        for prefix in ["", "p", "p/", "p/a", "p/ab/", "r/", &long[..403], &long] {
+            let listed = directory.list_all(prefix).try_collect::<Vec<_>>().await;
+            let mut listed = listed.ok().unwrap();
+            listed.sort();
+            let expected = keys.iter().filter(|key| key.starts_with(prefix));
+            let expected: Vec<_> = expected.map(|key| (key.to_string(), 3)).collect();
+            assert_eq!(listed, expected, "{prefix}");
+        }
+    }
 }

@@ -1,5 +1,9 @@
-//! The library's HTTP client, with a limit on the responses that the library reads into memory whole.
+//! The library's HTTP client, with what the library lacks: a limit on the responses that it reads into memory whole, the progress of
+//! transfers, and the checksums that a store reports.
 
+use std::{cell::Cell, sync::Arc};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
@@ -10,22 +14,53 @@ use object_store::{
         HttpService, ReqwestConnector,
     },
 };
+use reqwest::{
+    Method,
+    header::{CACHE_CONTROL, HeaderMap, HeaderValue},
+};
+
+use super::{
+    element,
+    sender::{PIECE_SIZE, Sender},
+};
+use crate::bucket::{checksum::Checksum, store::progress::Progress};
 
 /// Azure's pages of 5,000 names are the largest: about 4 MiB.
 const SUCCESS_BYTES_MAX: usize = 16 << 20;
 
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
-#[derive(Debug)]
-pub(super) struct Connector;
+tokio::task_local! {
+    /// Of the last response. The library returns nothing of the response to a part.
+    static REPORTED: Cell<Option<Checksum>>;
+}
 
 #[derive(Debug)]
-struct Limited(HttpClient);
+pub(super) struct Connector(pub(super) Arc<Sender>);
+
+/// The extension of a request that a caching proxy must pass on.
+#[derive(Clone)]
+pub(super) struct Uncached;
+
+#[derive(Debug)]
+struct Limited {
+    client: HttpClient,
+    sender: Arc<Sender>,
+}
+
+/// Runs a request that writes, and returns the checksum that the store has computed.
+pub(super) async fn reported_checksum<T>(
+    request: impl Future<Output = object_store::Result<T>>,
+) -> object_store::Result<Option<Checksum>> {
+    let reported = async { request.await.map(|_| REPORTED.with(Cell::get)) };
+    REPORTED.scope(Cell::new(None), reported).await
+}
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let client = ReqwestConnector::default().connect(options)?;
-        Ok(HttpClient::new(Limited(client)))
+        let sender = Arc::clone(&self.0);
+        Ok(HttpClient::new(Limited { client, sender }))
     }
 }
 
@@ -33,7 +68,7 @@ impl HttpService for Limited {
     // The signature that `async_trait` makes of an `async fn`.
     fn call<'a, 'b>(
         &'a self,
-        request: HttpRequest,
+        mut request: HttpRequest,
     ) -> BoxFuture<'b, Result<HttpResponse, HttpError>>
     where
         'a: 'b,
@@ -41,19 +76,81 @@ impl HttpService for Limited {
     {
         Box::pin(async move {
             let is_range = request.headers().contains_key("range");
-            let response = self.0.execute(request).await?;
+            let query = request.uri().query().unwrap_or_default();
+            let is_completion = request.method() == Method::POST && query.contains("uploadId=");
+            if request.extensions().get::<Uncached>().is_some() {
+                // No store needs this header in the signature.
+                request
+                    .headers_mut()
+                    .insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+            }
+            let response = match request.method() == Method::PUT
+                && request.body().content_length() > PIECE_SIZE
+            {
+                true => self.sender.send(request).await?,
+                false => self.client.execute(request).await?,
+            };
+            let is_success = response.status().is_success();
+            report(computed_checksum(response.headers()));
             let mut room = match response.status().as_u16() {
                 // A range is streamed, and its reader knows its size.
                 206 if is_range => usize::MAX,
                 200..300 => SUCCESS_BYTES_MAX,
                 _ => ERROR_BYTES_MAX,
             };
-            let limit = |body: HttpResponseBody| {
-                body.map_frame(move |frame| frame.map_data(|data| cut(data, &mut room)))
-            };
-            Ok(response.map(limit).map(HttpResponseBody::new))
+            let progress = Progress::current();
+            let (head, body) = response.into_parts();
+            let mut body = HttpResponseBody::new(body.map_frame(move |frame| {
+                // Neither errors nor a response without an end keep a call alive.
+                if is_success && room > 0 {
+                    progress.note();
+                }
+                frame.map_data(|data| cut(data, &mut room))
+            }));
+            if is_completion && is_success {
+                body = completion(&String::from_utf8_lossy(&body.bytes().await?)).into();
+            }
+            Ok(HttpResponse::from_parts(head, body))
         })
     }
+}
+
+fn report(checksum: Option<Checksum>) {
+    // Outside of `reported_checksum`, nobody needs it.
+    let _ = REPORTED.try_with(|reported| reported.set(checksum));
+}
+
+/// The checksum of a request's body, by GCS or Azure. S3's header is no proof: the request has it too, and a server may just repeat it.
+fn computed_checksum(headers: &HeaderMap) -> Option<Checksum> {
+    if let Some(crc) = headers.get("x-ms-content-crc64") {
+        return Some(Checksum::Crc64(u64::from_le_bytes(decoded(
+            crc.to_str().ok()?,
+        )?)));
+    }
+    let lists = headers.get_all("x-goog-hash").iter();
+    let mut hashes = lists
+        .filter_map(|it| it.to_str().ok())
+        .flat_map(|it| it.split(','));
+    let crc = hashes.find_map(|hash| hash.trim().strip_prefix("crc32c="))?;
+    Some(Checksum::Crc32c(u32::from_be_bytes(decoded(crc)?)))
+}
+
+/// Reports the checksum in the response that completes an upload, and returns the body for the library.
+///
+/// S3 may send an error with the status 200. The library finds it by two words, which the object's key in a success may hold too.
+fn completion(body: &str) -> String {
+    let crc = element(body, "ChecksumCRC64NVME").and_then(decoded);
+    report(crc.map(|crc| Checksum::Crc64(u64::from_be_bytes(crc))));
+    match body.contains("<Error") {
+        true => body.to_owned(),
+        false => body
+            .replace("SlowDown", "Slow&#68;own")
+            .replace("InternalError", "Internal&#69;rror"),
+    }
+}
+
+fn decoded<const N: usize>(base64: &str) -> Option<[u8; N]> {
+    STANDARD.decode(base64).ok()?.try_into().ok()
 }
 
 /// The part of `data` that fits into `room`, which shrinks by it.

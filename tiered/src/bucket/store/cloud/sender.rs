@@ -1,0 +1,154 @@
+//! Large requests, which time out only without progress.
+//!
+//! The library's client does not show how much of a body it has sent, so these requests have a client of their own.
+
+use std::{
+    convert::Infallible,
+    io,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use http_body_util::BodyExt;
+use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody};
+use tokio::time::{Instant, sleep_until};
+
+use crate::bucket::{
+    store::progress::{Progress, buffer_time, timed_out},
+    upload::PART_SIZE,
+};
+
+/// The unit in which progress is seen. A request with a smaller body is not large.
+pub(super) const PIECE_SIZE: usize = 128 << 10;
+
+/// The options that the library's client has too.
+#[derive(Debug)]
+pub(super) struct Options {
+    pub(super) allows_http: bool,
+    pub(super) needs_no_certificates: bool,
+    pub(super) allows_invalid_certificates: bool,
+    pub(super) attempt_timeout: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Sender {
+    options: Options,
+    /// Built for the first request, because it loads the system's certificates.
+    client: OnceLock<reqwest::Client>,
+    /// The latest start of a whole part that has arrived.
+    overtaker: Mutex<Instant>,
+}
+
+/// How much of a body the connection has taken, and when it took the last piece.
+#[derive(Clone, Copy)]
+struct Taken {
+    size: u64,
+    at: Instant,
+}
+
+impl Sender {
+    pub(super) fn new(options: Options) -> Sender {
+        Sender {
+            options,
+            client: OnceLock::new(),
+            overtaker: Mutex::new(Instant::now()),
+        }
+    }
+
+    pub(super) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (client, timeout) = (self.client().map_err(failed)?, self.options.attempt_timeout);
+        let (head, mut body) = request.into_parts();
+        let size = body.content_length() as u64;
+        let mut pieces: Vec<Bytes> = Vec::new();
+        while let Some(frame) = body.frame().await {
+            let data = frame?.into_data().unwrap_or_default();
+            pieces.extend(data.chunks(PIECE_SIZE).map(|it| data.slice_ref(it)));
+        }
+        let (start, call) = (Instant::now(), Progress::current());
+        let taken = Arc::new(Mutex::new(Taken { size: 0, at: start }));
+        let pieces = stream::iter(pieces).map({
+            let (taken, call) = (Arc::clone(&taken), call.clone());
+            move |piece| {
+                let mut taken = lock(&taken);
+                taken.size += piece.len() as u64;
+                taken.at = Instant::now();
+                call.allow(buffer_time(taken.size, timeout));
+                Ok::<_, Infallible>(piece)
+            }
+        });
+        let request = client.request(head.method, head.uri.to_string());
+        let request = request
+            .headers(head.headers)
+            .body(reqwest::Body::wrap_stream(pieces));
+        let response = tokio::select! {
+            biased;
+            response = request.send() => response,
+            () = self.until_stalled(&taken) => {
+                let cause = io::Error::new(io::ErrorKind::TimedOut, timed_out(timeout));
+                return Err(HttpError::new(HttpErrorKind::Timeout, cause));
+            }
+        };
+        call.note();
+        let response = response.map_err(failed)?;
+        if size >= PART_SIZE && response.status().is_success() {
+            let mut overtaker = lock(&self.overtaker);
+            *overtaker = start.max(*overtaker);
+        }
+        let mut converted = HttpResponse::new(Bytes::new().into());
+        *converted.status_mut() = response.status();
+        *converted.headers_mut() = response.headers().clone();
+        *converted.body_mut() =
+            HttpResponseBody::new(reqwest::Body::from(response).map_err(failed));
+        Ok(converted)
+    }
+
+    async fn until_stalled(&self, taken: &Mutex<Taken>) {
+        let timeout = self.options.attempt_timeout;
+        loop {
+            let Taken { size, at } = *lock(taken);
+            let mut deadline = at + timeout;
+            // If a whole part has passed since, the link is not what holds this request up.
+            if *lock(&self.overtaker) <= at {
+                deadline += buffer_time(size, timeout);
+            }
+            if deadline <= Instant::now() {
+                return;
+            }
+            sleep_until(deadline.min(Instant::now() + timeout / 4)).await;
+        }
+    }
+
+    fn client(&self) -> reqwest::Result<&reqwest::Client> {
+        if let Some(client) = self.client.get() {
+            return Ok(client);
+        }
+        let mut builder = reqwest::Client::builder()
+            .user_agent(concat!("sordini/", env!("CARGO_PKG_VERSION")))
+            .http1_only()
+            .https_only(!self.options.allows_http)
+            .danger_accept_invalid_certs(self.options.allows_invalid_certificates)
+            .connect_timeout(Duration::from_secs(5))
+            .pool_idle_timeout(super::IDLE_TIMEOUT)
+            .pool_max_idle_per_host(super::IDLE_CONNECTIONS_MAX);
+        if self.options.needs_no_certificates {
+            builder = builder.tls_certs_only([]);
+        }
+        let client = builder.build()?;
+        Ok(self.client.get_or_init(|| client))
+    }
+}
+
+/// The library retries an interrupted request if it is idempotent, as every upload is. The URL may hold a secret.
+fn failed(err: reqwest::Error) -> HttpError {
+    let kind = match err.is_builder() {
+        true => HttpErrorKind::Unknown,
+        false => HttpErrorKind::Interrupted,
+    };
+    HttpError::new(kind, err.without_url())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
