@@ -66,6 +66,7 @@ pub(crate) mod fetch;
 pub(crate) mod fetch_metadata;
 pub(crate) mod fetch_snapshot;
 pub(crate) mod find_coordinator;
+mod guards;
 pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;

@@ -60,6 +60,8 @@ const LOOKS: u32 = 8;
 
 pub(crate) struct ActiveController {
     node_id: i32,
+    /// The configuration at startup, without dynamic changes.
+    fixed_config: Config,
     controller: Controller,
     session_timeout: Duration,
     /// The inter-broker listener by this node's file, and how connections to it are secured. Brokers' files may name another.
@@ -90,6 +92,7 @@ impl ActiveController {
         let timeout_ms = i64::try_from(session_timeout.as_millis()).unwrap_or(i64::MAX);
         Self {
             node_id: config.node_id,
+            fixed_config: config.clone(),
             controller,
             session_timeout,
             brokers: (config.inter_broker_listener_name.clone(), security),
@@ -145,10 +148,10 @@ impl ActiveController {
                 .begin(broker, image.offset, clock::steady_now());
         }
         info!(broker = id, epoch, "a broker has registered");
-        if let Some(topics) = internal_topics::unreplicated(&image) {
+        if let Some(topics) = internal_topics::unreplicated(&self.fixed_config, &image) {
             self.complain(format!(
-                "the cluster has several brokers, but only one replica of {topics}: groups and transactions depend on a single broker. \
-                 `sordini reassign-partitions` adds replicas"
+                "the cluster has several brokers, but only one replica of {topics}: the cluster's own state depends on a single \
+                 disk. `sordini reassign-partitions` adds replicas"
             ));
         }
         Ok(epoch)

@@ -58,6 +58,8 @@ CHANGES = ("remote.storage.enable=false", "cleanup.policy=compact", "retention.m
 KNOWN = {
     # Else a broker's log.retention.bytes would delete metadata.
     f"describe {METADATA_TOPIC}, retention.bytes": (None, "-1"),
+    # Else a power cut could lose the record of a copy whose local segment is deleted.
+    f"describe {METADATA_TOPIC}, flush.messages": (None, "1"),
     # All remote segments are deleted. Apache Kafka remembers the last offset that it has copied.
     f"transactions, offset, {LATEST_TIERED}, offset": (809, -1),
 }

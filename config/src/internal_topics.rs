@@ -10,6 +10,7 @@ use protocol::topic_name;
 use crate::{Config, Refused, topic::Resolved};
 
 const POLICY: &str = "cleanup.policy";
+const FLUSH: &str = "flush.messages";
 const UNCLEAN: &str = "unclean.leader.election.enable";
 
 type Values = BTreeMap<String, String>;
@@ -76,6 +77,13 @@ impl Config {
             .is_none_or(|topic| topic.allows(change))
     }
 
+    /// The message for a request, if the topic `name` refuses `change`.
+    #[doc(hidden)]
+    pub fn topic_refuses(&self, name: &str, change: TopicChange) -> Option<&'static str> {
+        let topic = self.internal_topic(name)?;
+        (!topic.allows(change)).then(|| topic.why_not(change))
+    }
+
     /// The role of the topic `name`, if it has one.
     pub fn state_topic(&self, name: &str) -> Option<StateTopic> {
         match self.internal_topic(name)? {
@@ -94,20 +102,54 @@ impl InternalTopic {
             // Brokers, those of Apache Kafka too, write `__remote_log_metadata` by Produce.
             Produce { by_admin_client } => [by_admin_client, true,  false],
             AddToTransaction            => [false,           false, false],
-            DeleteRecords               => [false,           true,  false],
-            Delete                      => [true,            true,  false],
+            // `allows_while_unused` and `is_rebuilt_from_bucket` name the exceptions to these three.
+            DeleteRecords               => [false,           false, false],
+            Delete                      => [true,            false, false],
+            ElectUncleanly              => [true,            false, false],
             AddPartitions               => [true,            false, false],
             // Brokers load these topics from their own disks. Apache Kafka accepts the setting, and ignores it.
             Tier                        => [false,           false, false],
             // The last two may have inherited a retention from the broker.
             ApplyRetention              => [true,            false, false],
-            ElectUncleanly              => [true,            true,  false],
             WriteDeadLetters            => [false,           false, false],
         };
         match self {
             Self::Offsets | Self::Transactions | Self::ShareState => coordinators,
             Self::RemoteLogMetadata => remote_log_metadata,
             Self::Schemas => schemas,
+        }
+    }
+
+    /// Whether a change that [`Self::allows`] refuses is allowed while the topic describes no remote segment.
+    pub fn allows_while_unused(self, change: TopicChange) -> bool {
+        self == Self::RemoteLogMetadata
+            && matches!(change, TopicChange::Delete | TopicChange::DeleteRecords)
+    }
+
+    /// Whether `sordini tiered rebuild` can write lost records again. An operator may then force an election as a last resort.
+    pub fn is_rebuilt_from_bucket(self) -> bool {
+        self == Self::RemoteLogMetadata
+    }
+
+    /// The message for a request whose change is refused.
+    pub fn why_not(self, change: TopicChange) -> &'static str {
+        match (self, change) {
+            (Self::RemoteLogMetadata, TopicChange::AddPartitions) => {
+                "The number of this topic's partitions decides where a remote segment's metadata is, and cannot change."
+            }
+            (Self::RemoteLogMetadata, _) => {
+                "Segments in remote storage cannot be read without this topic. Delete the tiered topics first, and wait until their \
+                 segments are deleted."
+            }
+            (Self::Schemas, TopicChange::AddPartitions) => {
+                "The schema registry's topic has one partition."
+            }
+            (Self::Schemas, _) => {
+                "This topic holds the schemas of the schema registry, which is on."
+            }
+            (Self::Offsets | Self::Transactions | Self::ShareState, _) => {
+                "This topic holds the state of the brokers' coordinators."
+            }
         }
     }
 
@@ -140,12 +182,18 @@ impl InternalTopic {
                 (POLICY, "delete")
             }
             Self::Schemas if policy != ["compact"] && is_new(POLICY) => (POLICY, "compact"),
-            Self::Schemas if topic.boolean(UNCLEAN) && is_changed(UNCLEAN) => (UNCLEAN, "false"),
+            // Apache Kafka's brokers create the topic without this key too.
+            Self::RemoteLogMetadata if topic.long(FLUSH) != 1 && is_changed(FLUSH) => (FLUSH, "1"),
+            Self::RemoteLogMetadata | Self::Schemas
+                if topic.boolean(UNCLEAN) && is_changed(UNCLEAN) =>
+            {
+                (UNCLEAN, "false")
+            }
             _ => return Ok(()),
         };
         let why = match self {
             Self::Schemas => "the id of a lost schema would be given to another one",
-            _ => "without its oldest records, the segments in remote storage cannot be found",
+            _ => "if it loses records, segments in remote storage cannot be found",
         };
         Err(Refused::InvalidConfig(format!(
             "{name} must have {key}={safe}: {why}."
@@ -156,11 +204,10 @@ impl InternalTopic {
 impl StateTopic {
     /// The message for a request that adds partitions.
     pub fn why_partitions_are_fixed(self) -> &'static str {
-        match self {
-            Self::RemoteLogMetadata => {
-                "The number of this topic's partitions decides where a remote segment's metadata is, and cannot change."
-            }
-            Self::Schemas => "The schema registry's topic has one partition.",
-        }
+        let topic = match self {
+            Self::RemoteLogMetadata => InternalTopic::RemoteLogMetadata,
+            Self::Schemas => InternalTopic::Schemas,
+        };
+        topic.why_not(TopicChange::AddPartitions)
     }
 }

@@ -49,13 +49,11 @@ pub(crate) async fn handle(
     let mut fixed = Vec::new();
     once.retain(|topic| {
         let config = broker.fixed_config();
-        if config.topic_allows(&topic.name, TopicChange::AddPartitions) {
+        let Some(why) = config.topic_refuses(&topic.name, TopicChange::AddPartitions) else {
             return true;
-        }
-        fixed.extend(config.state_topic(&topic.name).map(|it| {
-            let refusal = Refusal::invalid_request(it.why_partitions_are_fixed());
-            result(topic.name.clone(), Some(&refusal.into()))
-        }));
+        };
+        let refusal = Refusal::invalid_request(why);
+        fixed.push(result(topic.name.clone(), Some(&refusal.into())));
         false
     });
     let mut limit = Mutations::new(broker, ctx, QUOTAS);

@@ -5,15 +5,15 @@
 //! - The new start is on disk before the client is answered. Apache Kafka writes it once a minute, and a
 //!   broker that is killed before has the deleted records again.
 //! - A topic that is only compacted keeps the newest record of each key for good: POLICY_VIOLATION. The
-//!   coordinators' topics are not for clients to cut.
+//!   coordinators' topics are not for clients to cut, nor is `__remote_log_metadata` while it is [in use](super::guards).
 //! - The client is answered when all replicas on living brokers have the new start on disk, or with REQUEST_TIMED_OUT.
 //! - The files go when whole segments are below the new start, at the next round of retention.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use config::TopicChange;
 use kafka_protocol::messages::{
-    DeleteRecordsRequest, DeleteRecordsResponse,
+    DeleteRecordsRequest, DeleteRecordsResponse, TopicName,
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
     delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
 };
@@ -21,6 +21,7 @@ use network::task;
 use replication::partition::{Partition, checkpoint_start_offsets};
 use security::acl::Operation;
 
+use super::guards;
 use crate::{
     broker::Broker,
     request::{Context, Error},
@@ -44,9 +45,10 @@ pub(crate) async fn handle(
     let deadline =
         ctx.received_at + Duration::from_millis(u64::try_from(req.timeout_ms).unwrap_or(0));
     let asked = Arc::new(req.topics);
+    let guarded = guarded_topics(broker, ctx, &asked, req.timeout_ms).await;
     let deleted = {
         let (broker, ctx, asked) = (Arc::clone(broker), ctx.clone(), Arc::clone(&asked));
-        task::spawn_blocking(move || delete_all(&broker, &ctx, &asked))
+        task::spawn_blocking(move || delete_all(&broker, &ctx, &asked, &guarded))
     };
     // It only fails when the broker stops: then there is no outcome.
     let deleted = deleted.await.unwrap_or_default();
@@ -77,15 +79,38 @@ pub(crate) async fn handle(
     DeleteRecordsResponse::default().with_topics(topics.collect())
 }
 
+/// For each internal topic of the request, whether it refuses the deletion.
+async fn guarded_topics(
+    broker: &Broker,
+    ctx: &Context,
+    topics: &[DeleteRecordsTopic],
+    timeout_ms: i32,
+) -> HashMap<TopicName, bool> {
+    const CHANGE: TopicChange = TopicChange::DeleteRecords;
+    let mut guarded = HashMap::new();
+    for DeleteRecordsTopic { name, .. } in topics {
+        if !broker.fixed_config().topic_allows(name, CHANGE) && !guarded.contains_key(name) {
+            // A client without permission causes no read of the topic.
+            let is_refused = !ctx.access.sees_topic(name)
+                || guards::refusal(broker, ctx, name, CHANGE, timeout_ms)
+                    .await
+                    .is_some();
+            guarded.insert(name.clone(), is_refused);
+        }
+    }
+    guarded
+}
+
 /// Deletes here what is asked for, in the order of the request. Waits for the disk.
 fn delete_all(
     broker: &Broker,
     ctx: &Context,
     topics: &[DeleteRecordsTopic],
+    guarded: &HashMap<TopicName, bool>,
 ) -> Vec<Result<Deleted, Error>> {
     let partitions = topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
-        partitions.map(|asked| delete(broker, ctx, &topic.name, asked))
+        partitions.map(|asked| delete(broker, ctx, &topic.name, asked, guarded))
     });
     let deleted: Vec<Result<Deleted, Error>> = partitions.collect();
     let changed = deleted.iter().flatten();
@@ -105,14 +130,12 @@ fn delete_all(
 fn delete(
     broker: &Broker,
     ctx: &Context,
-    topic: &str,
+    topic: &TopicName,
     asked: &DeleteRecordsPartition,
+    guarded: &HashMap<TopicName, bool>,
 ) -> Result<Deleted, Error> {
     let partition = broker.partition_for(ctx, Operation::DELETE, topic, asked.partition_index)?;
-    if !broker
-        .fixed_config()
-        .topic_allows(topic, TopicChange::DeleteRecords)
-    {
+    if guarded.get(topic) == Some(&true) {
         return Err(Error::InternalTopic);
     }
     if !partition.log().config().delete {

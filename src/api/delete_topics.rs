@@ -3,7 +3,8 @@
 //! - A topic that is named twice in a request, in whatever way, is refused and stays.
 //! - The answer is sent when the deletion is in the metadata log and this broker serves the topic no
 //!   more; its files go after `file.delete.delay.ms`.
-//! - `delete.topic.enable=false` refuses everything. The topic of a schema registry that is on is refused in any case.
+//! - `delete.topic.enable=false` refuses everything. The topic of a schema registry that is on is refused in any case, and
+//!   `__remote_log_metadata` while it is [in use](super::guards).
 //!
 //! Versions: v5 error message, v6 topic ids (KIP-516).
 
@@ -22,7 +23,7 @@ use replication::{
 use security::acl::Operation;
 use uuid::Uuid;
 
-use super::mutations::Mutations;
+use super::{guards, mutations::Mutations};
 use crate::{
     broker::Broker,
     request::{Context, Error},
@@ -74,20 +75,20 @@ pub(crate) async fn handle(
         }
         let known = image.topic_by_id(topic.id).map(|topic| &*topic.name);
         let name = topic.name.as_deref().map(|name| &**name).or(known);
-        let is_guarded = |name| {
-            !broker
-                .fixed_config()
-                .topic_allows(name, TopicChange::Delete)
-        };
         let allowed = name.filter(|_| !may_all);
         let allowed = allowed.map_or(Ok(()), |name| ctx.access.topic(Operation::DELETE, name));
         match allowed {
-            Ok(()) if name.is_some_and(is_guarded) => {
-                let why = "This topic holds the schemas of the schema registry, which is on.";
-                let refusal = Refusal::new(Reason::InvalidRequest, why).into();
-                results.push(result(topic.name, topic.id, Err(&refusal)));
+            Ok(()) => {
+                let name = name.unwrap_or_default();
+                match guards::refusal(broker, ctx, name, TopicChange::Delete, req.timeout_ms).await
+                {
+                    Some(why) => {
+                        let refusal = Refusal::new(Reason::InvalidRequest, why).into();
+                        results.push(result(topic.name, topic.id, Err(&refusal)));
+                    }
+                    None => targets.push(topic),
+                }
             }
-            Ok(()) => targets.push(topic),
             Err(forbidden) => {
                 // Who may see the topic is told its name.
                 let seen = known.filter(|name| ctx.access.sees_topic(name));

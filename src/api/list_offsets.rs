@@ -19,7 +19,8 @@
 //! request is one: INVALID_REQUEST for it.
 //!
 //! In a tiered log, -3 looks at the local segments only. A look-up in remote storage ends with REQUEST_TIMED_OUT after the request's
-//! timeout (v10, KIP-1075), or else after `remote.list.offsets.request.timeout.ms`.
+//! timeout (v10, KIP-1075), or else after `remote.list.offsets.request.timeout.ms`. The look-ups by time of one request run side by
+//! side, `remote.log.reader.threads` at a time.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -32,6 +33,7 @@ use network::task;
 use replication::partition::{Isolation, Partition};
 use security::acl::Operation;
 use storage::log::TimestampOffset;
+use tokio::task::JoinSet;
 
 use super::producer_state;
 use crate::{
@@ -58,6 +60,15 @@ const NOT_AVAILABLE: i16 = 5;
 /// First version that tells the leader epoch of what was found.
 const LEADER_EPOCHS: i16 = 4;
 
+/// A look-up by time that may wait for the bucket.
+struct RemoteLookup {
+    /// The positions of its topic and its partition in the response.
+    place: (usize, usize),
+    partition: Arc<Partition>,
+    wanted: ListOffsetsPartition,
+    timeout_ms: i32,
+}
+
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
@@ -68,11 +79,12 @@ pub(crate) async fn handle(
         READ_COMMITTED => Isolation::ReadCommitted,
         _ => Isolation::ReadUncommitted,
     };
-    let mut seen = HashSet::new();
+    let (mut seen, mut remote) = (HashSet::new(), Vec::new());
     let mut topics = Vec::with_capacity(req.topics.len());
     for topic in req.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in topic.partitions {
+            let index = wanted.partition_index;
             let found = if seen.insert((topic.name.clone(), wanted.partition_index)) {
                 match broker.partition_for(
                     ctx,
@@ -81,10 +93,23 @@ pub(crate) async fn handle(
                     wanted.partition_index,
                 ) {
                     Ok(partition) => {
-                        let finding = find(broker, &partition, ctx, &wanted, isolation);
                         match remote_timeout_ms(broker, &partition, &wanted, req.timeout_ms) {
-                            Some(timeout_ms) => ctx.within(timeout_ms, finding).await.flatten(),
-                            None => finding.await,
+                            Some(timeout_ms) if may_need_bucket(&partition, &wanted) => {
+                                let place = (topics.len(), partitions.len());
+                                remote.push(RemoteLookup {
+                                    place,
+                                    partition,
+                                    wanted,
+                                    timeout_ms,
+                                });
+                                // This stays only if the look-up's task is cancelled.
+                                Err(Error::ShuttingDown)
+                            }
+                            Some(timeout_ms) => {
+                                let finding = find(broker, &partition, ctx, &wanted, isolation);
+                                ctx.within(timeout_ms, finding).await.flatten()
+                            }
+                            None => find(broker, &partition, ctx, &wanted, isolation).await,
                         }
                     }
                     Err(err) => Err(err),
@@ -92,7 +117,7 @@ pub(crate) async fn handle(
             } else {
                 Err(Error::DuplicatePartition)
             };
-            partitions.push(respond(ctx.version, wanted.partition_index, found));
+            partitions.push(respond(ctx.version, index, found));
         }
         if !partitions.is_empty() {
             topics.push(
@@ -102,7 +127,49 @@ pub(crate) async fn handle(
             );
         }
     }
+    if !remote.is_empty() {
+        find_remote(broker, ctx, isolation, remote, &mut topics).await;
+    }
     ListOffsetsResponse::default().with_topics(topics)
+}
+
+fn may_need_bucket(partition: &Partition, wanted: &ListOffsetsPartition) -> bool {
+    let log = partition.log();
+    0 <= wanted.timestamp && log.start_offset() < log.local_start_offset()
+}
+
+/// Puts the results of the look-ups into `topics`. It starts no more tasks than there are readers, so that a large request takes turns
+/// with fetches.
+async fn find_remote(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    isolation: Isolation,
+    lookups: Vec<RemoteLookup>,
+    topics: &mut [ListOffsetsTopicResponse],
+) {
+    let readers = broker
+        .tiering()
+        .map_or(1, |tiering| tiering.setting(|it| it.reader_threads).max(1));
+    let (mut lookups, mut running) = (lookups.into_iter(), JoinSet::new());
+    loop {
+        for lookup in lookups.by_ref().take(readers - running.len()) {
+            let (broker, ctx) = (Arc::clone(broker), ctx.clone());
+            running.spawn(async move {
+                let finding = find(&broker, &lookup.partition, &ctx, &lookup.wanted, isolation);
+                let found = ctx.within(lookup.timeout_ms, finding).await.flatten();
+                (
+                    lookup.place,
+                    respond(ctx.version, lookup.wanted.partition_index, found),
+                )
+            });
+        }
+        let Some(done) = running.join_next().await else {
+            return;
+        };
+        if let Ok(((topic, partition), response)) = done {
+            topics[topic].partitions[partition] = response;
+        }
+    }
 }
 
 /// First version that knows the special timestamp; later ones do not exist.

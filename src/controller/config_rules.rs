@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
-use config::{Config, Kind, Refused, TopicChange};
+use config::{Config, InternalTopic, Kind, Refused, TopicChange};
 use replication::{
     cluster::{Resource, ResourceKind},
     controller::config::ConfigRules,
@@ -78,5 +78,10 @@ impl ConfigRules for ConfigValidator {
             .config
             .load()
             .topic_allows(topic, TopicChange::ElectUncleanly)
+    }
+
+    fn is_rebuilt_from_bucket(&self, topic: &str) -> bool {
+        let topic = self.config.load().internal_topic(topic);
+        topic.is_some_and(InternalTopic::is_rebuilt_from_bucket)
     }
 }

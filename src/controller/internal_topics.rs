@@ -104,19 +104,15 @@ pub(crate) fn key_left_out(config: &Config, topic: &NewTopic) -> Option<&'static
     (topic.replication_factor < factor).then_some(key)
 }
 
-/// The names of those that have partitions with one replica, in a cluster that could have more. The first broker of a cluster makes
-/// them so if a client comes before the other brokers.
-pub(crate) fn unreplicated(image: &ClusterImage) -> Option<String> {
-    let has_one_replica = |name: &&str| {
-        let topic = image.topic(name);
-        topic.is_some_and(|topic| topic.partitions.values().any(|it| it.replicas.len() == 1))
-    };
-    let all = [
-        topic_name::OFFSETS,
-        topic_name::TRANSACTIONS,
-        topic_name::SHARE_STATE,
-    ];
-    let names: Vec<&str> = all.into_iter().filter(has_one_replica).collect();
+/// The names of the internal topics that have partitions with one replica, in a cluster that could have more. A node creates them so
+/// while it is the whole cluster.
+pub(crate) fn unreplicated(config: &Config, image: &ClusterImage) -> Option<String> {
+    let topics = image.topics().filter(|topic| {
+        config.internal_topic(&topic.name).is_some()
+            && topic.partitions.values().any(|it| it.replicas.len() == 1)
+    });
+    let mut names: Vec<&str> = topics.map(|topic| &*topic.name).collect();
+    names.sort_unstable();
     (1 < image.brokers.len() && !names.is_empty()).then(|| names.join(", "))
 }
 
@@ -179,6 +175,8 @@ pub(crate) fn new_topic(config: &Config, image: &ClusterImage, name: &str) -> Op
                 factor.unwrap_or(default_factor),
                 &[
                     ("cleanup.policy", &"delete"),
+                    // Replicas delete a local segment once "copy finished" is committed, so a power cut must not take that back.
+                    ("flush.messages", &1),
                     ("min.insync.replicas", &min_isr),
                     ("remote.storage.enable", &false),
                     // A lost record makes a remote segment unreadable.

@@ -25,6 +25,7 @@ pub(crate) fn of_replication(config: &Config, image: &ClusterImage) -> Vec<Strin
         .filter_map(|name| of_factor(config, image, name))
         .chain(of_state_log_min_isr(config, image))
         .chain(of_min_isr(config, image))
+        .chain(of_unsynced_remote_metadata(config, image))
         .collect()
 }
 
@@ -99,6 +100,23 @@ fn of_min_isr(config: &Config, image: &ClusterImage) -> Option<String> {
              `sordini reassign-partitions` adds replicas: {}",
             names.len(),
             listed(&names)
+        )
+    })
+}
+
+/// A replicated `__remote_log_metadata` that was created without `flush.messages=1`. A single replica is synced before it is read.
+fn of_unsynced_remote_metadata(config: &Config, image: &ClusterImage) -> Option<String> {
+    const TOPIC: &str = tiered::metadata::TOPIC;
+    let mut partitions = image.topic(TOPIC)?.partitions.values();
+    let overrides = image
+        .config(ResourceKind::Topic, TOPIC)
+        .cloned()
+        .unwrap_or_default();
+    let is_synced = config.topic(&overrides).log.flush_messages == 1;
+    (!is_synced && partitions.any(|it| 1 < it.replicas.len())).then(|| {
+        format!(
+            "{TOPIC} lacks flush.messages=1, so a power cut can lose the metadata of segments that are only in remote storage. \
+             `sordini configs --topic {TOPIC} --alter --add-config flush.messages=1` changes that"
         )
     })
 }

@@ -21,6 +21,7 @@
 mod copying;
 mod deleting;
 mod follower;
+mod index_home;
 mod leader;
 mod limits;
 mod local_retention;
@@ -134,11 +135,11 @@ pub(crate) enum Error {
 }
 
 impl RemoteStorage {
-    /// Opens the index in `log_dir`. Makes no request to the bucket. Blocks.
+    /// Opens the index in `log_dir`, or else in memory. Makes no request to the bucket. Blocks.
     pub(crate) fn open(config: &TieringConfig, log_dir: &Path) -> Result<Self, Error> {
         Ok(Self {
             bucket: Bucket::open(&config.bucket)?,
-            index: ArcSwap::from_pointee(Index::open(&log_dir.join(INDEX_DIR))?.into()),
+            index: ArcSwap::from_pointee(index_home::open(log_dir)?.into()),
             index_threads: Semaphore::new(INDEX_THREADS),
             index_home: Mutex::new(log_dir.to_owned()),
             pending: PendingReads::default(),

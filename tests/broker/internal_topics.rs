@@ -1,4 +1,6 @@
 //! What clients may do to each internal topic. The coordinators' rows are Apache Kafka's, except that it accepts and ignores tiering.
+//!
+//! `__remote_log_metadata` describes no segment here. `tiered::guards` has the case in which it does.
 
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, CreatePartitionsRequest, DeleteRecordsRequest, DeleteTopicsRequest,

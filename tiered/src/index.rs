@@ -3,6 +3,8 @@
 //! The offset up to which a metadata partition has been read is written together with the rows, and there is no write-ahead
 //! log. After a crash the index is therefore as it was at an earlier offset, and the caller reads on from there.
 //!
+//! While no disk can hold the index, the caller may keep it [in memory](Index::in_memory).
+//!
 //! All calls block.
 
 #[cfg(feature = "stores")]
@@ -40,6 +42,10 @@ const PENDING_MAX: usize = 1 << 20;
 /// This many skipped records are logged. After them, only those whose number is a power of two are.
 const WARNINGS_MAX: u64 = 10;
 
+/// The free space that [`Index::fits_into`] requires beyond what a store needs.
+#[cfg(feature = "stores")]
+const SPARE_BYTES: u64 = 16 << 20;
+
 /// The remote segments of all partitions that the applied records name.
 pub struct Index {
     dir: PathBuf,
@@ -48,6 +54,7 @@ pub struct Index {
     /// The number of records that were skipped. The lock also lets only one call at a time change rows.
     skipped_count: Mutex<u64>,
     is_damaged: AtomicBool,
+    is_in_memory: bool,
 }
 
 enum Slot {
@@ -93,8 +100,11 @@ impl Index {
     /// is replaced by an empty one.
     ///
     /// # Errors
-    /// If the index is open already, if no empty one can be created, or in a build without tiered storage.
+    /// If the index is open already, if its disk is full or failing, or in a build without tiered storage.
     pub fn open(dir: &Path) -> Result<Index, Error> {
+        // The files are kept, because they can be used again when the disk has room.
+        #[cfg(feature = "stores")]
+        rocks::check_disk(dir, 0)?;
         #[cfg(feature = "stores")]
         match rocks::open(dir) {
             Ok(store) => Ok(Index::new(dir, store)),
@@ -106,6 +116,38 @@ impl Index {
         }
         #[cfg(not(feature = "stores"))]
         Index::create(dir)
+    }
+
+    /// Creates an empty index of bounded size that uses no disk. [`Index::rebuild`] tries `dir` again.
+    #[doc(hidden)]
+    pub fn in_memory(dir: &Path) -> Result<Index, Error> {
+        #[cfg(feature = "stores")]
+        return Ok(Index {
+            is_in_memory: true,
+            ..Index::new(dir, rocks::in_memory()?)
+        });
+        #[cfg(not(feature = "stores"))]
+        Index::create(dir)
+    }
+
+    #[doc(hidden)]
+    pub fn is_in_memory(&self) -> bool {
+        self.is_in_memory
+    }
+
+    /// Whether the disk of `dir` can hold these rows with room to spare, so that an index there would not fail again at once.
+    #[doc(hidden)]
+    #[cfg_attr(
+        not(feature = "stores"),
+        allow(unused_variables, reason = "no store can be opened")
+    )]
+    pub fn fits_into(&self, dir: &Path) -> bool {
+        #[cfg(feature = "stores")]
+        return self
+            .with(|store| Ok(store.size_bytes()))
+            .is_ok_and(|size| rocks::check_disk(dir, 2 * size + SPARE_BYTES).is_ok());
+        #[cfg(not(feature = "stores"))]
+        false
     }
 
     /// Whether a call has met corruption or an IO error, or [`Index::rebuild`] was called.
@@ -273,6 +315,7 @@ impl Index {
             slot: RwLock::new(Slot::Open(store)),
             skipped_count: Mutex::new(0),
             is_damaged: AtomicBool::new(false),
+            is_in_memory: false,
         }
     }
 
@@ -299,9 +342,12 @@ impl Index {
     fn with<T>(&self, call: impl FnOnce(&dyn Store) -> Result<T, Error>) -> Result<T, Error> {
         // Waiting is of no use, since a writer closes the store. It would also deadlock a visitor that calls the index.
         match self.slot.try_read().as_deref() {
-            Ok(Slot::Open(store)) => {
-                call(&**store).inspect_err(|_| self.is_damaged.store(true, Ordering::Relaxed))
-            }
+            Ok(Slot::Open(store)) => call(&**store).inspect_err(|err| {
+                // A rebuild would fill the memory again.
+                if *err != memory_is_full() {
+                    self.is_damaged.store(true, Ordering::Relaxed);
+                }
+            }),
             _ => Err(closed()),
         }
     }
@@ -317,4 +363,8 @@ impl fmt::Debug for Index {
 
 fn closed() -> Error {
     Error("it is closed".to_owned())
+}
+
+fn memory_is_full() -> Error {
+    Error("no disk can hold it, and it is too large for memory".to_owned())
 }

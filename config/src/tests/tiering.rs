@@ -365,6 +365,19 @@ fn no_change_of_a_topic_loses_remote_records_by_the_way() {
             "cannot be tiered",
         ),
         (METADATA, "", KAFKAS, ""),
+        (METADATA, KAFKAS, "retention.ms=-1 flush.messages=1", ""),
+        (
+            METADATA,
+            "retention.ms=-1 flush.messages=1",
+            "retention.ms=-1",
+            "must have flush.messages=1",
+        ),
+        (
+            METADATA,
+            KAFKAS,
+            "retention.ms=-1 unclean.leader.election.enable=true",
+            "must have unclean.leader.election.enable=false",
+        ),
         (
             METADATA,
             "",

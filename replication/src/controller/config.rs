@@ -51,6 +51,13 @@ pub trait ConfigRules: Send + Sync {
     fn forbids_unclean_elections(&self, _topic: &str) -> bool {
         false
     }
+
+    /// The exception to [`Self::forbids_unclean_elections`]: the topic describes remote segments, and a tool can write its lost records
+    /// again. An operator may force an election that waits for no broker.
+    #[doc(hidden)]
+    fn is_rebuilt_from_bucket(&self, _topic: &str) -> bool {
+        false
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -21,6 +21,7 @@ use super::{
 use crate::{
     cluster::{LOST_DIRECTORY, PartitionInfo, Topic, UNASSIGNED_DIRECTORY, may_be_online},
     error::{Reason, Refusal},
+    partitions::is_tiered,
 };
 
 /// Which partitions to elect leaders for; `None` for all of them.
@@ -49,7 +50,7 @@ pub fn elect_by(
 ) -> Decision<Vec<Elected>> {
     let mut records = Vec::new();
     let mut elect = |topic: &str, index: i32| {
-        let change = elect_one(scene, election, reports, topic, index)?;
+        let change = elect_one(scene, election, targets, reports, topic, index)?;
         records.push(MetadataRecord::PartitionChange(change));
         Ok(())
     };
@@ -83,6 +84,7 @@ pub fn elect_by(
 fn elect_one(
     scene: &Scene<'_>,
     election: Election,
+    targets: &Targets,
     reports: &Reports,
     name: &str,
     index: i32,
@@ -103,8 +105,9 @@ fn elect_one(
     if needless {
         return Err(Refusal::bare(Reason::ElectionNotNeeded));
     }
-    if election == Election::Unclean && scene.rules.forbids_unclean_elections(name) {
-        let why = format!("{name} must not lose records, so it has no unclean elections.");
+    if election == Election::Unclean
+        && let Some(why) = why_not_unclean(scene, targets, name, partition)
+    {
         return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
     }
     let change = Change::of(scene, topic, index, partition);
@@ -124,6 +127,39 @@ fn elect_one(
             Election::Unclean | Election::Online => Reason::EligibleLeadersNotAvailable,
         })
     })
+}
+
+/// The reason why an operator may not force an election of this partition of the topic `name`.
+fn why_not_unclean(
+    scene: &Scene<'_>,
+    targets: &Targets,
+    name: &str,
+    partition: &PartitionInfo,
+) -> Option<String> {
+    if !scene.rules.forbids_unclean_elections(name) {
+        return None;
+    }
+    if !scene.rules.is_rebuilt_from_bucket(name) {
+        return Some(format!(
+            "{name} must not lose records, so it has no unclean elections."
+        ));
+    }
+    let image = scene.image;
+    if !image.topics().any(|topic| is_tiered(image, topic)) {
+        return None;
+    }
+    let is_away = |id: &i32| image.brokers.contains_key(id) && !image.is_active(*id);
+    let away: Vec<i32> = partition.replicas.iter().copied().filter(is_away).collect();
+    let advice = match targets {
+        _ if !away.is_empty() => format!(
+            "The brokers {away:?} may have them: start these, or unregister those that will not return."
+        ),
+        None => "Name the partition to force its election.".to_owned(),
+        Some(_) => return None,
+    };
+    Some(format!(
+        "Segments in remote storage cannot be read if {name} loses records. {advice} After a forced election, run `sordini tiered rebuild`."
+    ))
 }
 
 /// Leaders for the partitions that have none and may now be led by `broker`, which is coming up.

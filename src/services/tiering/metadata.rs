@@ -22,7 +22,7 @@ use tiered::{
 };
 use tracing::warn;
 
-use super::{Error, INDEX_DIR, Tiering};
+use super::{Error, Tiering};
 use crate::{
     host::{
         leader::Leader,
@@ -104,6 +104,7 @@ impl Tiering {
     /// Reads all metadata partitions that have a leader, and saves the index. Returns it with the partitions that were read to their end.
     pub(super) async fn read_all(&self) -> Result<(Arc<Index>, Vec<i32>), Error> {
         let count = self.retry(|| self.create_topic()).await?;
+        self.move_index_to_disk().await;
         let (index, since) = (self.remote.index(), Some(Instant::now()));
         let mut read = Vec::new();
         for partition in 0..count {
@@ -115,6 +116,20 @@ impl Tiering {
         let saved = Arc::clone(&index);
         self.blocking(move || Ok(saved.flush()?)).await?;
         Ok((index, read))
+    }
+
+    /// Whether the metadata topic describes any segment. `None` if the readable part describes none, and another part is unreadable.
+    pub(crate) async fn has_segments(&self) -> Option<bool> {
+        let (index, read) = self.read_all().await.ok()?;
+        let summaries = self.blocking(move || Ok(index.summaries()?)).await.ok()?;
+        let is_current = |id| {
+            self.metadata_partition(id)
+                .is_ok_and(|at| read.contains(&at))
+        };
+        if summaries.iter().any(|it| is_current(it.partition)) {
+            return Some(true);
+        }
+        (read.len() == self.host.image().topic(TOPIC)?.partitions.len()).then_some(false)
     }
 
     /// Commits a new segment, and reads it back.
@@ -218,33 +233,6 @@ impl Tiering {
             return read.and(Err(ErrorCode::OffsetNotAvailable.into()));
         }
         read.map(|()| replica.index)
-    }
-
-    /// Replaces `old` with an empty index, unless another task has done so.
-    async fn rebuild(&self, old: Arc<Index>) {
-        let remote = Arc::clone(&self.remote);
-        let directories = self.host.partitions().directories().to_vec();
-        let rebuilt = self.blocking(move || {
-            let mut home = lock(&remote.index_home);
-            if !Arc::ptr_eq(&remote.index(), &old) {
-                return Ok(());
-            }
-            let mut new = old.rebuild();
-            // Its disk may have failed, and the partitions on the others need an index.
-            for other in directories.iter().filter(|it| !it.is_offline()) {
-                if new.is_err() && other.path() != *home {
-                    new = Index::open(&other.path().join(INDEX_DIR));
-                    if new.is_ok() {
-                        other.path().clone_into(&mut home);
-                    }
-                }
-            }
-            remote.index.store(Arc::new(new?.into()));
-            Ok(())
-        });
-        if let Err(err) = rebuilt.await {
-            self.report("replace the index of remote segments", TOPIC, 0, &err);
-        }
     }
 
     /// Repeats an attempt until `rlmm.config.remote.log.metadata.consume.wait.ms` has passed.

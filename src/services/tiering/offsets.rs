@@ -1,8 +1,15 @@
 //! Offset lookups that need remote storage: by timestamp, and the first offset that is not copied.
 
+use std::ops::Range;
+
 use network::task;
 use replication::partition::{self, Partition};
 use storage::log::TimestampOffset;
+use tiered::{
+    index::Index,
+    lineage::Lineage,
+    segment::{PartitionId, Segment},
+};
 
 use super::{Error, Tiering, copied_end, id_of, lineage_of, stop_if};
 use crate::request::Error as RequestError;
@@ -52,7 +59,8 @@ impl Tiering {
         self.blocking(find).await
     }
 
-    /// Finds the first record below `local_start` whose timestamp is at least `timestamp`.
+    /// Finds the first record below `local_start` whose timestamp is at least `timestamp`. Fails if an offset before that record has no
+    /// remote segment, because the missing records may have a match.
     async fn search(
         &self,
         partition: &Partition,
@@ -60,37 +68,62 @@ impl Tiering {
         local_start: i64,
     ) -> Result<Option<TimestampOffset>, Error> {
         let (id, log) = (id_of(partition), partition.log());
-        let mut from = log.start_offset();
+        let (mut from, mut is_at_gap) = (log.start_offset(), false);
         while from < local_start {
             let lineage = self.lineage_from(partition, from).await?;
-            let index = self.loaded_index(id).await?;
-            let next = self.blocking(move || {
-                let mut next = None;
-                index.scan(id, from, |segment| {
-                    let shared = lineage.shared(&segment);
-                    let offsets = shared.start.max(from)..shared.end.min(local_start);
-                    next = (timestamp <= segment.max_timestamp_ms && !offsets.is_empty())
-                        .then_some((segment, offsets));
-                    stop_if(next.is_some())
-                })?;
-                Ok(next)
-            });
-            let Some((segment, offsets)) = next.await? else {
-                break;
+            let index = match is_at_gap {
+                true => self.current_index(id).await?,
+                false => self.loaded_index(id).await?,
             };
-            from = offsets.end;
-            let readers = &self.remote.limits.readers;
-            let _reader = readers.enter(|| self.setting(|it| it.reader_threads)).await;
-            // The segment may have no match, because its newest record may lie below the start offset.
-            if let Some(found) = self
-                .remote
-                .bucket
-                .find_timestamp(&segment, timestamp, offsets)
-                .await?
-            {
-                return Ok(Some(found));
+            let scan = move || next_candidate(&index, id, &lineage, timestamp, from..local_start);
+            let (mut next, candidate) = self.blocking(scan).await?;
+            if let Some((segment, end)) = candidate {
+                let readers = &self.remote.limits.readers;
+                let _reader = readers.enter(|| self.setting(|it| it.reader_threads)).await;
+                let bucket = &self.remote.bucket;
+                // The segment may have no match, because its newest record may lie below the start offset.
+                if let Some(found) = bucket
+                    .find_timestamp(&segment, timestamp, next..end)
+                    .await?
+                {
+                    return Ok(Some(found));
+                }
+                next = end;
             }
+            // Retention may have deleted segments meanwhile.
+            next = next.max(log.start_offset());
+            if next == from && is_at_gap {
+                return match log.config().tiering {
+                    // Clients retry this error, and the metadata may be rebuilt.
+                    Some(_) => Err(Error::Unavailable(Error::NoSegment(from).to_string())),
+                    None => Ok(None),
+                };
+            }
+            (from, is_at_gap) = (next, next == from);
         }
         Ok(None)
     }
+}
+
+/// Passes the unbroken chain of segments that begins with `offsets` and is older than `timestamp`. Returns the offset at which it ends.
+/// If a segment continues it within `offsets`, also returns that segment and the end of its part of them. Blocks.
+fn next_candidate(
+    index: &Index,
+    id: PartitionId,
+    lineage: &Lineage,
+    timestamp: i64,
+    offsets: Range<i64>,
+) -> Result<(i64, Option<(Segment, i64)>), Error> {
+    let (mut next, mut candidate) = (offsets.start, None);
+    index.scan(id, next, |segment| {
+        let shared = lineage.shared(&segment);
+        if shared.contains(&next) {
+            match timestamp <= segment.max_timestamp_ms {
+                true => candidate = Some((segment, shared.end.min(offsets.end))),
+                false => next = shared.end,
+            }
+        }
+        stop_if(candidate.is_some() || offsets.end <= next)
+    })?;
+    Ok((next, candidate))
 }

@@ -385,6 +385,15 @@ impl Cluster {
         self.nodes.home(id).join("data/remote-log-index-cache")
     }
 
+    /// Removes the logs of the metadata topic and the index from a node that does not run.
+    pub(super) fn lose_remote_metadata(&self, id: i32) {
+        for index in 0..METADATA_PARTITIONS {
+            let name = format!("data/{METADATA_TOPIC}-{index}");
+            fs::remove_dir_all(self.nodes.home(id).join(name)).unwrap();
+        }
+        fs::remove_dir_all(self.index_dir(id)).unwrap();
+    }
+
     /// The value of a metric of the topic `t`. The prefix of Apache Kafka's metrics of topics may be left out.
     pub(super) fn metric(&self, id: i32, name: &str) -> f64 {
         let (text, series) = (

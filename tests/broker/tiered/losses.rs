@@ -8,7 +8,6 @@ use std::{
 
 use hyper::Method;
 use protocol::error::ErrorCode;
-use tiered::metadata::TOPIC as METADATA_TOPIC;
 
 use super::{
     check::{INDEXES, LOG, MANIFEST},
@@ -201,9 +200,8 @@ fn a_lost_metadata_topic_deletes_no_object() {
     let mut cluster = Cluster::one(&[FAST_ROUNDS]);
     let mut t = cluster.create_offloaded(3);
     let objects = cluster.objects();
-    cluster.delete_topic(METADATA_TOPIC);
     cluster.stop(1);
-    fs::remove_dir_all(cluster.index_dir(1)).unwrap();
+    cluster.lose_remote_metadata(1);
     cluster.start(1);
     cluster.offload(&mut t, 1);
 
@@ -227,9 +225,8 @@ fn a_log_that_loses_its_metadata_and_its_epochs_keeps_its_start_and_its_objects(
     let mut cluster = Cluster::one(&[]);
     let mut t = cluster.create_offloaded(3);
     let objects = cluster.objects();
-    cluster.delete_topic(METADATA_TOPIC);
     cluster.stop(1);
-    fs::remove_dir_all(cluster.index_dir(1)).unwrap();
+    cluster.lose_remote_metadata(1);
     fs::remove_file(cluster.log_dir(1, &t).join(EPOCHS)).unwrap();
     cluster.start(1);
     cluster.offload(&mut t, 1);

@@ -1,9 +1,11 @@
 //! Each kind of client reads a tiered topic as it reads any other.
 
 use bytes::BytesMut;
+use hyper::Method;
 use kafka_protocol::{
     messages::{
-        FetchRequest, GroupId, ListOffsetsResponse, ShareFetchRequest, ShareGroupHeartbeatRequest,
+        FetchRequest, GroupId, ListOffsetsRequest, ListOffsetsResponse, ShareFetchRequest,
+        ShareGroupHeartbeatRequest,
         share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic},
     },
     protocol::{Decodable, Encodable},
@@ -16,6 +18,7 @@ use super::{
         BATCH_BYTES, COMMITTED, EARLIEST, EARLIEST_LOCAL, HOUR_MS, LATEST, LATEST_TIERED,
         Partition, Record, UNCOMMITTED, records_of, size_of, without_padding,
     },
+    s3::Fault,
     until, until_equal,
 };
 use crate::common::{
@@ -306,4 +309,49 @@ fn consume_shared(cluster: &Cluster, t: &Partition, configs: &[(&str, &str)]) ->
         consumed.last() == t.records.last()
     });
     consumed
+}
+
+#[test]
+fn look_ups_by_time_run_side_by_side_within_the_limit_of_the_readers() {
+    const READERS: usize = 4;
+    let mut cluster = Cluster::one_with_s3(&[&format!("remote.log.reader.threads={READERS}")]);
+    let mut partitions: [Partition; 10] = cluster.create_partitions();
+    partitions.iter_mut().for_each(|it| it.write_segments(2));
+    partitions.iter().for_each(|it| cluster.until_offloaded(it));
+    // Empties the cache.
+    cluster.restart(1);
+    let mut request = partitions[0]
+        .list_offsets_request(0)
+        .with_timeout_ms(600_000);
+    request.topics[0].partitions.clear();
+    for partition in &mut partitions {
+        assert_eq!(partition.offset(EARLIEST), 0);
+        let mut one = partition.list_offsets_request(partition.time_of(partition.index.into()));
+        request.topics[0]
+            .partitions
+            .append(&mut one.topics[0].partitions);
+    }
+    cluster.s3().fail(Fault::HoldRequest, |it| {
+        it.method == Method::GET && !it.key.is_empty()
+    });
+    let mut client = cluster.client();
+    client.send(10, &request);
+    until_equal(|| cluster.s3().held(), READERS);
+    cluster.pass_rounds(1);
+    assert_eq!(cluster.s3().held(), READERS);
+
+    cluster.s3().heal();
+    let found = client
+        .receive::<ListOffsetsRequest>(10)
+        .topics
+        .remove(0)
+        .partitions;
+    let found: Vec<_> = found
+        .iter()
+        .map(|it| (it.partition_index, it.error_code, it.offset))
+        .collect();
+    assert_eq!(
+        found,
+        Vec::from_iter((0..10).map(|index| (index, 0, i64::from(index))))
+    );
 }

@@ -291,6 +291,8 @@ fn the_metadata_topic_is_replicated_never_expires_and_keeps_its_partition_count(
     }
     for (key, value, refused) in [
         ("min.insync.replicas", "2", None),
+        ("flush.messages", "1", Some("2")),
+        ("unclean.leader.election.enable", "false", Some("true")),
         ("retention.ms", "-1", Some("86400000")),
         ("retention.bytes", "-1", Some("1000000")),
         ("cleanup.policy", "delete", Some("compact")),

@@ -1,14 +1,23 @@
 //! The index's rows in RocksDB.
 //!
 //! Only options that RocksDB 7.8 has are used, so that the library of Debian 12 can be linked.
+//!
+//! That library has assertions, and aborts the process when it appends to its own `LOG` file after a failed write. So it logs only the
+//! lines with which a store opens, and a store is opened only after a trial write has succeeded.
 
-use std::{fs, io, ops::ControlFlow, path::Path};
+use std::{
+    fs,
+    io::{self, Write},
+    ops::ControlFlow,
+    path::Path,
+};
 
 use bytes::Bytes;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, IteratorMode, LogLevel,
-    Options, PrefixRange, ReadOptions, WriteBatch,
+    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, Env, IteratorMode,
+    LogLevel, Options, PrefixRange, ReadOptions, WriteBatch,
 };
+use storage::disk;
 
 use super::{
     Error,
@@ -28,31 +37,86 @@ const WRITE_BUFFER_BYTES: usize = 8 << 20;
 
 const OPEN_FILES_MAX: i32 = 32;
 
+/// The store writes nothing while its disk has less free space. Both write buffers fit into it.
+const FREE_BYTES_MIN: u64 = 2 * WRITE_BUFFER_BYTES as u64;
+
+/// More than RocksDB writes to its `LOG` file when a store opens.
+const TRIAL_BYTES: usize = 64 << 10;
+
+/// A store in memory refuses writes when its compressed tables have this size.
+const MEMORY_BYTES_MAX: u64 = 256 << 20;
+
+struct Rocks {
+    db: DB,
+    is_in_memory: bool,
+}
+
 /// Opens the store, and creates it if there is none.
 pub(super) fn open(dir: &Path) -> Result<Box<dyn Store>, Error> {
+    check_disk(dir, 0)?;
     let db = DB::open(&options(), dir).map_err(failed)?;
     match db.get(VERSION_KEY).map_err(failed)? {
         Some(version) if version == VERSION => {}
         None if db.iterator(IteratorMode::Start).next().is_none() => {
-            Store::write(
-                &db,
-                vec![(VERSION_KEY.to_vec(), Some(Bytes::from_static(VERSION)))],
-            )?;
+            let mut batch = WriteBatch::default();
+            batch.put(VERSION_KEY, VERSION);
+            db.write_without_wal(batch).map_err(failed)?;
         }
         _ => return Err(Error("its format has another version".to_owned())),
     }
-    Ok(Box::new(db))
+    Ok(Box::new(Rocks {
+        db,
+        is_in_memory: false,
+    }))
+}
+
+/// Creates an empty store that uses no disk.
+pub(super) fn in_memory() -> Result<Box<dyn Store>, Error> {
+    let mut options = options();
+    options.set_env(&Env::mem_env().map_err(failed)?);
+    let db = DB::open(&options, "/index").map_err(failed)?;
+    Ok(Box::new(Rocks {
+        db,
+        is_in_memory: true,
+    }))
+}
+
+/// Checks that files can be written in `dir`, and that there is room for a store of `size_bytes`. Creates `dir`.
+pub(super) fn check_disk(dir: &Path, size_bytes: u64) -> Result<(), Error> {
+    let cannot_write = |err| Error(format!("cannot write in {}: {err}", dir.display()));
+    fs::create_dir_all(dir).map_err(cannot_write)?;
+    check_space(dir, size_bytes)?;
+    let path = dir.join("TRIAL");
+    let written =
+        fs::File::create(&path).and_then(|mut file| file.write_all(&vec![0; TRIAL_BYTES]));
+    written.and(fs::remove_file(&path)).map_err(cannot_write)
+}
+
+fn check_space(dir: &Path, size_bytes: u64) -> Result<(), Error> {
+    match disk::real().space(dir) {
+        // Some network file systems report no size.
+        Ok(space) if 0 < space.total && space.usable < FREE_BYTES_MIN + size_bytes => {
+            Err(Error(format!(
+                "the disk with {} has only {} free bytes",
+                dir.display(),
+                space.usable
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Creates an empty store in the place of whatever `dir` holds.
 pub(super) fn create(dir: &Path) -> Result<Box<dyn Store>, Error> {
+    // A store that has filled its disk would fill it again.
+    let space = check_space(dir, 0);
     // `CURRENT` goes first: without it, RocksDB ignores the files that a crash in here leaves behind.
     let _ = fs::remove_file(dir.join("CURRENT"));
     match fs::remove_dir_all(dir) {
         Err(err) if err.kind() != io::ErrorKind::NotFound => {
             Err(Error(format!("cannot remove {}: {err}", dir.display())))
         }
-        _ => open(dir),
+        _ => space.and_then(|()| open(dir)),
     }
 }
 
@@ -93,7 +157,7 @@ fn options() -> Options {
     options.set_max_manifest_file_size(1 << 20);
     options.set_manifest_preallocation_size(64 << 10);
 
-    options.set_log_level(LogLevel::Warn);
+    options.set_log_level(LogLevel::Header);
     options.set_max_log_file_size(1 << 20);
     options.set_keep_log_file_num(2);
     options.set_stats_dump_period_sec(0);
@@ -101,14 +165,19 @@ fn options() -> Options {
     options
 }
 
-impl Store for DB {
+impl Store for Rocks {
     fn snapshot(&self) -> Box<dyn Snapshot + '_> {
-        Box::new(DB::snapshot(self))
+        Box::new(self.db.snapshot())
     }
 
     fn write(&self, mut writes: Writes) -> Result<(), Error> {
         if writes.is_empty() {
             return Ok(());
+        }
+        match self.is_in_memory {
+            true if MEMORY_BYTES_MAX <= self.size_bytes() => return Err(super::memory_is_full()),
+            true => {}
+            false => check_space(self.db.path(), 0)?,
         }
         // The write buffer is a skip list, which searches from the place of the last insertion.
         writes.sort_unstable_by(|a, b| a.0.cmp(&b.0));
@@ -119,11 +188,19 @@ impl Store for DB {
                 None => batch.delete(key),
             }
         }
-        self.write_without_wal(batch).map_err(failed)
+        self.db.write_without_wal(batch).map_err(failed)
     }
 
     fn flush(&self) -> Result<(), Error> {
-        DB::flush(self).map_err(failed)
+        match self.is_in_memory {
+            true => Ok(()),
+            false => self.db.flush().map_err(failed),
+        }
+    }
+
+    fn size_bytes(&self) -> u64 {
+        let size = self.db.property_int_value("rocksdb.total-sst-files-size");
+        size.ok().flatten().unwrap_or(0)
     }
 }
 

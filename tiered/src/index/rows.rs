@@ -36,6 +36,11 @@ pub(super) trait Store: Send + Sync {
     /// Writes all or nothing.
     fn write(&self, writes: Writes) -> Result<(), Error>;
     fn flush(&self) -> Result<(), Error>;
+    /// The size of the rows that have left the write buffers.
+    #[cfg(feature = "stores")]
+    fn size_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// The rows of a [`Store`] at one moment.

@@ -241,3 +241,18 @@ fn an_open_index_is_left_alone_until_it_is_closed() {
     assert!(first.rebuild().is_err());
     assert_eq!(segment_count(&Index::open(&dir).unwrap()), Ok(3));
 }
+
+/// The rows exceed the write buffers, so that tables are written too.
+#[test]
+fn an_index_in_memory_writes_no_file() {
+    let root = tempdir().unwrap();
+    let dir = root.path().join("index");
+    let index = Index::in_memory(&dir).unwrap();
+    copy(&index, 0..100_000).unwrap();
+    index.flush().unwrap();
+    assert_eq!(index.summary(PARTITION).unwrap().unwrap().count, 100_000);
+    assert_eq!(scanned(&index, PARTITION, 0).unwrap().len(), 100_000);
+    assert!(0 < index.with(|store| Ok(store.size_bytes())).unwrap());
+    assert!(!dir.exists());
+    assert!(index.fits_into(&dir) && !index.rebuild().unwrap().is_in_memory());
+}
