@@ -39,7 +39,7 @@ use std::{
     collections::{BTreeMap, HashMap, HashSet},
     fmt,
     ops::ControlFlow,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Mutex},
 };
 
@@ -89,8 +89,8 @@ pub(crate) struct RemoteStorage {
     /// Replaced when it is damaged.
     index: ArcSwap<ReplayedIndex>,
     index_threads: Semaphore,
-    /// The log directory that has the index. The lock keeps a second task from destroying an index that was just rebuilt.
-    index_home: Mutex<PathBuf>,
+    /// The lock keeps a second task from destroying an index that was just rebuilt.
+    index_home: Mutex<index_home::Home>,
     pending: PendingReads,
     limits: Limits,
     running: Mutex<HashSet<Task>>,
@@ -141,7 +141,7 @@ impl RemoteStorage {
             bucket: Bucket::open(&config.bucket)?,
             index: ArcSwap::from_pointee(index_home::open(log_dir)?.into()),
             index_threads: Semaphore::new(INDEX_THREADS),
-            index_home: Mutex::new(log_dir.to_owned()),
+            index_home: Mutex::new(index_home::Home::new(log_dir)),
             pending: PendingReads::default(),
             limits: Limits::new(config),
             running: Mutex::default(),

@@ -2,12 +2,13 @@
 //!
 //! The index is a cache, so its disk never stops the broker. Local retention needs the index in order to free a full disk.
 
-use std::{path::Path, sync::Arc};
-
-use tiered::{
-    index::{self, Index},
-    metadata::TOPIC,
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, Instant},
 };
+
+use tiered::{index::Index, metadata::TOPIC};
 use tracing::{info, warn};
 
 use super::{Error, INDEX_DIR, Tiering};
@@ -15,9 +16,44 @@ use crate::process::lock;
 
 const LOG: &str = "sordini::broker::tiering";
 
+/// An index that fails twice within this time leaves its disk, and stays in memory for at least this time.
+const FAILURE_PAUSE: Duration = Duration::from_secs(60);
+
+pub(super) struct Home {
+    /// The log directory that has the index, or that had it last.
+    log_dir: PathBuf,
+    damaged_at: Option<Instant>,
+    /// When a disk that accepts writes last failed to hold the index.
+    given_up_at: Option<Instant>,
+}
+
+impl Home {
+    pub(super) fn new(log_dir: &Path) -> Self {
+        Self {
+            log_dir: log_dir.to_owned(),
+            damaged_at: None,
+            given_up_at: None,
+        }
+    }
+
+    /// An empty index in the place of `old`, unless that place keeps failing. Blocks.
+    fn rebuild(&mut self, old: &Index) -> Result<Index, Error> {
+        let fails_again = old.is_damaged() && is_recent(self.damaged_at.replace(Instant::now()));
+        let new = old.rebuild()?;
+        if fails_again {
+            self.given_up_at = Some(Instant::now());
+            return Err(Error::Unavailable(format!(
+                "the index of remote segments keeps failing in {}",
+                self.log_dir.display()
+            )));
+        }
+        Ok(new)
+    }
+}
+
 /// Opens the index in `log_dir`, or else in memory. Blocks.
 pub(super) fn open(log_dir: &Path) -> Result<Index, Error> {
-    Index::open(&log_dir.join(INDEX_DIR)).or_else(|err| in_memory(log_dir, &err))
+    Index::open(&log_dir.join(INDEX_DIR)).or_else(|err| in_memory(log_dir, &err.into()))
 }
 
 impl Tiering {
@@ -30,18 +66,18 @@ impl Tiering {
             if !Arc::ptr_eq(&remote.index(), &old) {
                 return Ok(());
             }
-            let mut new = old.rebuild();
+            let mut new = home.rebuild(&old);
             // Its disk may have failed, and the partitions on the others need an index.
             for other in directories.iter().filter(|it| !it.is_offline()) {
                 if new.is_err()
-                    && other.path() != *home
+                    && other.path() != home.log_dir
                     && let Ok(index) = Index::open(&other.path().join(INDEX_DIR))
                 {
-                    other.path().clone_into(&mut home);
+                    other.path().clone_into(&mut home.log_dir);
                     new = Ok(index);
                 }
             }
-            let new = new.or_else(|err| in_memory(&home, &err))?;
+            let new = new.or_else(|err| in_memory(&home.log_dir, &err))?;
             remote.index.store(Arc::new(new.into()));
             Ok(())
         });
@@ -60,16 +96,20 @@ impl Tiering {
         let moved = self.blocking(move || {
             let mut home = lock(&remote.index_home);
             let old = remote.index();
+            if is_recent(home.given_up_at) {
+                return Ok(());
+            }
             let mut online = directories.iter().filter(|it| !it.is_offline());
             let fitting = online.find(|it| old.is_in_memory() && old.fits_into(&it.path().join(INDEX_DIR)));
             let Some(log_dir) = fitting.map(|it| it.path()) else {
                 return Ok(());
             };
-            let new = Index::open(&log_dir.join(INDEX_DIR))?;
+            let new = Index::open(&log_dir.join(INDEX_DIR));
+            let new = new.inspect_err(|_| home.given_up_at = Some(Instant::now()))?;
             // A task that still has the old index must fail, because no record is applied to that any more.
             old.close()?;
             remote.index.store(Arc::new(new.into()));
-            log_dir.clone_into(&mut home);
+            log_dir.clone_into(&mut home.log_dir);
             info!(target: LOG, dir = %log_dir.display(), "the index of remote segments is on a disk again");
             Ok(())
         });
@@ -84,8 +124,12 @@ impl Tiering {
     }
 }
 
-fn in_memory(log_dir: &Path, cause: &index::Error) -> Result<Index, Error> {
+fn in_memory(log_dir: &Path, cause: &Error) -> Result<Index, Error> {
     let index = Index::in_memory(&log_dir.join(INDEX_DIR))?;
     warn!(target: LOG, "{cause}. It is kept in memory until a log directory can hold it");
     Ok(index)
+}
+
+fn is_recent(time: Option<Instant>) -> bool {
+    time.is_some_and(|it| it.elapsed() < FAILURE_PAUSE)
 }

@@ -87,8 +87,10 @@ pub(super) fn check_disk(dir: &Path, size_bytes: u64) -> Result<(), Error> {
     fs::create_dir_all(dir).map_err(cannot_write)?;
     check_space(dir, size_bytes)?;
     let path = dir.join("TRIAL");
-    let written =
-        fs::File::create(&path).and_then(|mut file| file.write_all(&vec![0; TRIAL_BYTES]));
+    let written = fs::File::create(&path).and_then(|mut file| {
+        file.write_all(&vec![0; TRIAL_BYTES])?;
+        file.sync_data()
+    });
     written.and(fs::remove_file(&path)).map_err(cannot_write)
 }
 
