@@ -86,7 +86,8 @@ pub(crate) fn read_epochs(disk: &dyn Disk, path: &Path) -> io::Result<Vec<(i32, 
     parse_epochs(&content)
 }
 
-pub(crate) fn parse_epochs(content: &[u8]) -> io::Result<Vec<(i32, i64)>> {
+#[doc(hidden)]
+pub fn parse_epochs(content: &[u8]) -> io::Result<Vec<(i32, i64)>> {
     // Not synced each time it is replaced: a power cut may leave the first digits of a last offset.
     if !content.ends_with(b"\n") {
         return Err(malformed());
@@ -97,7 +98,8 @@ pub(crate) fn parse_epochs(content: &[u8]) -> io::Result<Vec<(i32, i64)>> {
     })
 }
 
-pub(crate) fn render_epochs(epochs: &[(i32, i64)]) -> Vec<u8> {
+#[doc(hidden)]
+pub fn render_epochs(epochs: &[(i32, i64)]) -> Vec<u8> {
     render(
         epochs
             .iter()

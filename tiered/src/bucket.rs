@@ -25,6 +25,8 @@ use futures_util::{Stream, StreamExt};
 use storage::{aborted::Aborted, disk::File, log::TimestampOffset};
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use self::inventory::Listed;
 pub use self::settings::{Invalid, Settings};
 use self::{
     batches::Checker,

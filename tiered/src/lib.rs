@@ -12,6 +12,8 @@ pub mod deletion;
 pub mod index;
 pub mod lineage;
 pub mod metadata;
+#[doc(hidden)]
+pub mod restoring;
 pub mod retention;
 pub mod segment;
 

@@ -2,6 +2,8 @@
 //!
 //! The bytes are Apache Kafka's, so brokers of both kinds share the topic. Records are written without a key.
 
+mod catalog;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -15,6 +17,8 @@ use protocol::{
 };
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use self::catalog::Catalog;
 use crate::segment::{PartitionId, Segment, State};
 
 pub const TOPIC: &str = "__remote_log_metadata";

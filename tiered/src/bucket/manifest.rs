@@ -22,6 +22,9 @@ const CHUNK_COUNT_MAX: usize = 1 << 18;
 /// The largest index file that is read. A producer snapshot of this size has over 5 million producers.
 const INDEX_SIZE_MAX: u64 = 256 << 20;
 
+/// No log reaches this offset. It leaves room for the offsets behind a described segment.
+const OFFSET_MAX: i64 = 1 << 62;
+
 /// The files in the `.indexes` object, in their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum IndexFile {
@@ -102,6 +105,58 @@ struct StoredMetadata {
 #[derive(Deserialize)]
 struct StoredId {
     id: String,
+}
+
+/// The fields that repeat the segment's metadata. Reads do not need them.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Description {
+    chunk_index: ChunkIndex,
+    remote_log_segment_metadata: DescribedSegment,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct DescribedSegment {
+    start_offset: i64,
+    end_offset: i64,
+    max_timestamp_ms: i64,
+    broker_id: i32,
+    event_timestamp_ms: i64,
+    segment_leader_epochs: BTreeMap<i32, i64>,
+}
+
+/// The segment that a manifest describes. `named` has the fields that are in the manifest's name. Fails as [`Manifest::decode`] does.
+pub(super) fn describe(bytes: &[u8], named: &Segment) -> Result<(Segment, Manifest), String> {
+    let description: Description = serde_json::from_slice(bytes).map_err(|err| {
+        format!(
+            "it does not describe its segment, at column {}",
+            err.column()
+        )
+    })?;
+    let stored = description.remote_log_segment_metadata;
+    let mut segment = Segment {
+        end_offset: stored.end_offset,
+        broker_id: stored.broker_id,
+        max_timestamp_ms: stored.max_timestamp_ms,
+        event_timestamp_ms: stored.event_timestamp_ms,
+        epochs: stored.segment_leader_epochs.into_iter().collect(),
+        size_bytes: description.chunk_index.original_file_size.into(),
+        ..named.clone()
+    };
+    let manifest = Manifest::decode(bytes, &segment)?;
+    segment.txn_index_empty = manifest.file(IndexFile::Aborted).range.is_empty();
+    let (start, end) = (stored.start_offset, stored.end_offset);
+    if start != named.start_offset || !(start..OFFSET_MAX).contains(&end) {
+        return Err(format!("it gives the segment the offsets {start} to {end}"));
+    }
+    if segment.epoch_at(end).is_none() || !segment.epochs.is_sorted_by_key(|it| it.1) {
+        return Err("its leader epochs are invalid".into());
+    }
+    if i32::try_from(segment.size_bytes).is_err() {
+        return Err(format!("it gives the segment {} bytes", segment.size_bytes));
+    }
+    Ok((segment, manifest))
 }
 
 /// The manifest of a plain log. `files` are in the order of [`IndexFile`].

@@ -6,6 +6,8 @@
 
 use std::fmt;
 
+use bytes::Bytes;
+use protocol::topic_name;
 use storage::properties::{decode_uuid, encode_uuid};
 use uuid::Uuid;
 
@@ -14,6 +16,9 @@ use super::{
     settings::{KEY_PREFIX, KEY_PREFIX_MASK, is_object_name},
 };
 use crate::segment::{PartitionId, Segment};
+
+/// The length of an encoded topic id.
+const ID_SIZE: usize = 22;
 
 const SUFFIXES: [&str; 3] = ["log", "indexes", "rsm-manifest"];
 
@@ -70,6 +75,10 @@ impl Layout {
         })
     }
 
+    pub(super) fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
     pub(super) fn directory(&self, topic: &str, partition: PartitionId) -> Result<Name, Error> {
         self.name(&self.prefix, &directory(topic, partition))
             .checked()
@@ -85,6 +94,12 @@ impl Layout {
             key: format!("{prefix}{rest}"),
             masked_size: if self.is_masked { prefix.len() } else { 0 },
         }
+    }
+}
+
+impl Names {
+    pub(super) fn all(&self) -> [&Name; 3] {
+        [&self.log, &self.indexes, &self.manifest]
     }
 }
 
@@ -135,6 +150,34 @@ pub(super) fn parse(file: &str) -> Option<(i64, Uuid)> {
     (is_offset && SUFFIXES.contains(&suffix)).then_some(parsed)
 }
 
+/// The topic, the partition and the last part of an object's name that lacks the key prefix.
+pub(super) fn parse_directory(key: &str) -> Option<(&str, PartitionId, &str)> {
+    let (topic_and_id, rest) = key.split_once('/')?;
+    let (index, file) = rest.split_once('/')?;
+    // An id may have dashes too.
+    let (topic, id) = topic_and_id.split_at_checked(topic_and_id.len().checked_sub(ID_SIZE)?)?;
+    let topic = topic
+        .strip_suffix('-')
+        .filter(|it| topic_name::check(it).is_ok())?;
+    let partition = PartitionId {
+        topic_id: decode_uuid(id)?,
+        index: index.parse().ok().filter(|it| 0 <= *it)?,
+    };
+    Some((topic, partition, file))
+}
+
+/// The plug-in's custom metadata that overrides only the prefix.
+pub(super) fn custom_prefix(prefix: &str) -> Bytes {
+    let mut field = Vec::new();
+    put_varint(&mut field, prefix.len() + 1);
+    field.extend_from_slice(prefix.as_bytes());
+    let mut bytes = Vec::new();
+    for number in [1, PREFIX_TAG, field.len()] {
+        put_varint(&mut bytes, number);
+    }
+    [bytes, field].concat().into()
+}
+
 fn directory(topic: &str, partition: PartitionId) -> String {
     let topic_id = encode_uuid(partition.topic_id);
     format!("{topic}-{topic_id}/{}", partition.index)
@@ -151,6 +194,14 @@ fn custom_field(mut bytes: &[u8], wanted: usize) -> Option<&str> {
         }
     }
     None
+}
+
+fn put_varint(bytes: &mut Vec<u8>, mut value: usize) {
+    while 0x80 <= value {
+        bytes.push(value.to_le_bytes()[0] | 0x80);
+        value >>= 7;
+    }
+    bytes.push(value.to_le_bytes()[0]);
 }
 
 fn varint(bytes: &mut &[u8]) -> Option<usize> {

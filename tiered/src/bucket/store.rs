@@ -298,7 +298,6 @@ impl Store {
     }
 
     /// Visits the key and the size of every object whose key begins with `prefix`, in no order, while `visit` returns true.
-    #[allow(dead_code)]
     pub(super) async fn list_all(
         &self,
         prefix: &str,

@@ -1,0 +1,52 @@
+//! All segments that the metadata topic describes, in memory (pure).
+//!
+//! A broker's index forgets a segment when its deletion finishes. The catalog remembers the id, so that the objects of a deleted segment
+//! are not taken for objects whose metadata was lost.
+
+use std::collections::{HashMap, HashSet};
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::Change;
+use crate::segment::{Segment, State};
+
+#[derive(Debug, Default)]
+pub struct Catalog {
+    segments: HashMap<Uuid, Segment>,
+    deleted: HashSet<Uuid>,
+}
+
+impl Catalog {
+    /// Applies the value of a record. As in a broker, an unreadable record or a forbidden change of state has no effect.
+    pub fn apply(&mut self, value: Bytes) {
+        let Ok(Some(change)) = Change::decode(value) else {
+            return;
+        };
+        let (_, id) = change.subject();
+        // The deletion counts even if the record that started the copy is lost.
+        if let Change::Update(update) = &change
+            && matches!(update.state, State::DeleteStarted | State::DeleteFinished)
+        {
+            self.deleted.insert(id);
+        }
+        let mut known = self.segments.remove(&id);
+        let _ = change.apply(&mut known);
+        self.segments.extend(known.map(|segment| (id, segment)));
+    }
+
+    /// `None` also after the segment's deletion has finished.
+    pub fn segment(&self, id: Uuid) -> Option<&Segment> {
+        self.segments.get(&id)
+    }
+
+    /// In no order.
+    pub fn segments(&self) -> impl Iterator<Item = &Segment> {
+        self.segments.values()
+    }
+
+    /// Whether a record has started or finished the segment's deletion.
+    pub fn is_deleted(&self, id: Uuid) -> bool {
+        self.deleted.contains(&id)
+    }
+}
