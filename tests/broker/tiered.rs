@@ -19,5 +19,6 @@ mod reading;
 mod replicas;
 mod retention;
 mod s3;
+mod tool;
 
 use crate::common::wait::{until, until_equal};

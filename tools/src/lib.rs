@@ -40,6 +40,7 @@ mod share_groups;
 mod storage;
 mod streams_groups;
 mod table;
+mod tiered;
 mod topic_filter;
 mod topics;
 mod transactions;
@@ -52,6 +53,10 @@ use client::{Client, Settings, registry::Registry};
 use console::Console;
 #[doc(hidden)]
 pub use metadata::Options as MetadataOptions;
+use tokio::runtime::Builder;
+
+#[doc(hidden)]
+pub use self::tiered::Options as TieredOptions;
 
 #[derive(Debug, Subcommand)]
 pub enum Tool {
@@ -166,6 +171,14 @@ struct Manner {
     refusal_is_success: bool,
 }
 
+/// The manner of a tool that Kafka does not have.
+const PLAIN: Manner = Manner {
+    prefix: "",
+    stream: Stream::Err,
+    before_own_refusals: false,
+    refusal_is_success: false,
+};
+
 #[derive(Debug, Clone, Copy)]
 enum Stream {
     Out,
@@ -247,39 +260,51 @@ pub fn failure_code(name: &str) -> u8 {
 
 /// Runs a tool to its end.
 pub fn run(tool: Tool) -> ExitCode {
-    let mut console = Console::new();
-    let manner = tool.manner();
-    let name = tool.name();
+    let (manner, name) = (tool.manner(), tool.name());
     // One thread leaves the other cores to a broker that is being measured.
-    let runtime = match tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-    {
+    let runtime = Builder::new_current_thread();
+    run_on(runtime, &manner, name, async |console| {
+        dispatch(tool, console).await
+    })
+}
+
+/// Runs `sordini tiered` to its end.
+#[doc(hidden)]
+pub fn run_tiered(options: TieredOptions) -> ExitCode {
+    // Downloads and uploads run as tasks of their own.
+    let runtime = Builder::new_multi_thread();
+    run_on(runtime, &PLAIN, "tiered", async |console| {
+        tiered::run(options, console).await
+    })
+}
+
+fn run_on(
+    mut runtime: Builder,
+    manner: &Manner,
+    name: &str,
+    tool: impl AsyncFnOnce(&mut Console) -> Result<(), Failure>,
+) -> ExitCode {
+    let mut console = Console::new();
+    let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,
         Err(err) => {
             console.error(&format!("cannot start: {err}"));
             return ExitCode::from(failure_code(name));
         }
     };
-    let result = runtime.block_on(dispatch(tool, &mut console));
+    let result = runtime.block_on(tool(&mut console));
     // A thread that waits for standard input or for a name server must not hold up the end.
     runtime.shutdown_background();
     let result = result.and_then(|()| console.flush());
-    conclude(result, &manner, name, &mut console)
+    conclude(result, manner, name, &mut console)
 }
 
 /// Runs `sordini metadata` to its end.
 #[doc(hidden)]
 pub fn run_metadata(options: MetadataOptions) -> ExitCode {
     let mut console = Console::new();
-    let manner = Manner {
-        prefix: "",
-        stream: Stream::Err,
-        before_own_refusals: false,
-        refusal_is_success: false,
-    };
     let result = metadata::run(options, &mut console).and_then(|()| console.flush());
-    conclude(result, &manner, "metadata", &mut console)
+    conclude(result, &PLAIN, "metadata", &mut console)
 }
 
 async fn dispatch(tool: Tool, console: &mut Console) -> Result<(), Failure> {

@@ -1,0 +1,171 @@
+//! `sordini tiered`: the checks and repairs of tiered storage, and the restore of a topic from the bucket.
+//!
+//! The tool is an ordinary client of the cluster and of the bucket. It keeps no state, so every command can be interrupted and repeated.
+//!
+//! Every command lists the bucket before it reads the metadata. A broker records a copy before it writes the first object, so a listed
+//! object without metadata is no copy in progress.
+
+mod clean;
+mod cluster;
+mod progress;
+mod rebuild;
+mod restore;
+mod survey;
+mod verify;
+
+use std::{ops::Range, path::PathBuf};
+
+use ::storage::properties::decode_uuid;
+use ::tiered::bucket::{self, Bucket, Listed};
+use clap::{Args, Subcommand};
+use config::{Config, Sources, TieringConfig};
+use uuid::Uuid;
+
+use self::{cluster::Cluster, progress::Progress};
+use crate::{Connection, Failure, console::Console};
+
+const CLIENT_ID: &str = "sordini-tiered";
+
+const ENABLE: &str = "remote.log.storage.system.enable";
+
+/// The exit code of a command that ran to its end, and found or left a problem. 1 means that the command failed.
+const PROBLEMS: u8 = 3;
+
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  no problem was found, or all is done; without --execute, all can be done
+  1  the command failed, and can be repeated
+  3  the command ran to its end, and names problems that remain";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub struct Options {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Compare the metadata with the bucket, and name missing, damaged and unknown objects. Changes nothing
+    #[command(after_help = EXIT_CODES)]
+    Verify(verify::Options),
+    /// Write lost metadata again from the bucket, for topics that exist
+    #[command(after_help = EXIT_CODES)]
+    Rebuild(rebuild::Options),
+    /// Create a topic from the objects of an old one, which are only read
+    #[command(after_help = EXIT_CODES)]
+    Restore(restore::Options),
+    /// Delete objects that belong to no tiered topic
+    #[command(after_help = EXIT_CODES)]
+    Clean(clean::Options),
+}
+
+/// The options of all commands.
+#[derive(Debug, Args)]
+struct Common {
+    #[command(flatten)]
+    connection: Connection,
+    /// How many segments are read, copied or deleted at a time
+    #[arg(long, value_name = "count", default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=64))]
+    concurrency: u8,
+    /// A broker's file, for the store and its credentials. KAFKA_* variables apply as they do for a broker
+    #[arg(value_name = "server.properties")]
+    file: Option<PathBuf>,
+}
+
+/// The cluster and its bucket.
+struct Session<'a> {
+    cluster: Cluster,
+    bucket: Bucket,
+    config: TieringConfig,
+    progress: Progress<'a>,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    match options.action {
+        Action::Verify(options) => verify::run(options, console).await,
+        Action::Rebuild(options) => rebuild::run(options, console).await,
+        Action::Restore(options) => restore::run(options, console).await,
+        Action::Clean(options) => clean::run(options, console).await,
+    }
+}
+
+impl Common {
+    /// `topic` limits the survey of the cluster.
+    async fn open<'a>(
+        &self,
+        topic: Option<&str>,
+        console: &'a mut Console,
+    ) -> Result<Session<'a>, Failure> {
+        self.connection.servers()?;
+        if let Some(topic) = topic {
+            check_name(topic)?;
+        }
+        let (bucket, config) =
+            open_bucket(&Sources::of_process(self.file.clone(), Vec::new())).await?;
+        let client = self.connection.open(CLIENT_ID, console).await?;
+        Ok(Session {
+            cluster: Cluster::new(client, topic),
+            bucket,
+            config,
+            progress: Progress::new(console, self.concurrency.into()),
+        })
+    }
+}
+
+async fn open_bucket(sources: &Sources) -> Result<(Bucket, TieringConfig), Failure> {
+    let config = Config::load(sources)
+        .map_err(|err| Failure::Refused(err.to_string().replace('\n', "; ")))?;
+    let config = config.tiering.ok_or_else(|| {
+        Failure::Usage(format!(
+            "No store is configured. Name the server.properties of a broker that has {ENABLE}=true, or set its KAFKA_* variables."
+        ))
+    })?;
+    let bucket = Bucket::open(&config.bucket).map_err(store_failure)?;
+    bucket.check().await.map_err(store_failure)?;
+    Ok((bucket, config))
+}
+
+/// The distinct topic names of a listing.
+fn topic_names(listed: &[Listed]) -> impl Iterator<Item = &str> {
+    let topics = listed.chunk_by(|a, b| a.topic() == b.topic());
+    topics.map(|segments| segments[0].topic())
+}
+
+/// Separates damage, which is a result, from a failure of the store, which ends the command.
+fn or_damage<T>(result: Result<T, bucket::Error>) -> Result<Result<T, String>, bucket::Error> {
+    match result {
+        Err(bucket::Error::Damaged(why)) => Ok(Err(why)),
+        result => result.map(Ok),
+    }
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
+fn store_failure(err: bucket::Error) -> Failure {
+    Failure::Refused(format!("The store failed: {err}"))
+}
+
+fn conclude(problem_count: usize) -> Result<(), Failure> {
+    match problem_count {
+        0 => Ok(()),
+        _ => Err(Failure::Said(PROBLEMS)),
+    }
+}
+
+fn check_name(topic: &str) -> Result<(), Failure> {
+    let checked = protocol::topic_name::check(topic);
+    checked.map_err(|_| Failure::Usage(format!("\"{topic}\" is not a valid topic name.")))
+}
+
+fn topic_id(text: &str) -> Result<Uuid, &'static str> {
+    decode_uuid(text)
+        .ok_or("a topic id has 22 characters, as at the end of the topic's directory in the bucket")
+}
+
+fn offsets(range: &Range<i64>) -> String {
+    format!("offsets {} to {}", range.start, range.end - 1)
+}
+
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

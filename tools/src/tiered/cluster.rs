@@ -1,0 +1,497 @@
+//! The requests to the cluster: topics, offsets, and the records of `__remote_log_metadata`.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use bytes::Bytes;
+use client::{
+    Client, EARLIEST, Error, LATEST, Refusal, leaderless, refused, topic_name, unknown_partition,
+};
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, FetchRequest, MetadataRequest, ProduceRequest,
+    describe_configs_request::DescribeConfigsResource,
+    fetch_request::{FetchPartition, FetchTopic},
+    metadata_request::MetadataRequestTopic,
+    produce_request::{PartitionProduceData, TopicProduceData},
+};
+use network::clock;
+use protocol::{
+    batch::{Batch, Builder},
+    error::ErrorCode,
+};
+use tiered::{
+    metadata::{self, TOPIC},
+    segment::{PartitionId, Segment, State},
+};
+
+use super::{
+    ENABLE,
+    progress::Progress,
+    survey::{Bounds, Survey, Topic},
+};
+use crate::Failure;
+
+pub(super) const TOPIC_RESOURCE: i8 = 2;
+
+pub(super) const TIERED: (&str, &str) = ("remote.storage.enable", "true");
+
+/// Makes a topic refuse every write. Followers do not check the size of batches.
+pub(super) const NO_WRITES: (&str, &str) = ("max.message.bytes", "0");
+
+const EARLIEST_LOCAL: i64 = -4;
+
+/// The size at which a batch of metadata is sent: well below the default `max.message.bytes`.
+const BATCH_SIZE: usize = 256 << 10;
+
+const FETCH_SIZE: i32 = 4 << 20;
+
+/// The largest decompressed batch of metadata.
+const RECORDS_SIZE_MAX: usize = 64 << 20;
+
+pub(super) struct Cluster {
+    pub(super) client: Client,
+    pub(super) survey: Survey,
+    /// The metadata topic, as it was first seen.
+    metadata_topic: Option<Topic>,
+    /// The next offset to read, by metadata partition.
+    positions: HashMap<i32, i64>,
+}
+
+impl Cluster {
+    pub(super) fn new(client: Client, only: Option<&str>) -> Self {
+        Self {
+            client,
+            survey: Survey {
+                only: only.map(str::to_owned),
+                ..Survey::default()
+            },
+            metadata_topic: None,
+            positions: HashMap::new(),
+        }
+    }
+
+    /// Brings the survey up to date. `listed` names the topics that have objects.
+    ///
+    /// The order of the requests keeps a running cluster from showing a gap. A copy is recorded before the local start offset passes it,
+    /// and the log start offset passes a segment before its deletion is recorded.
+    pub(super) async fn refresh(
+        &mut self,
+        listed: impl Iterator<Item = &str>,
+        progress: &mut Progress<'_>,
+    ) -> Result<(), Failure> {
+        self.read_metadata(progress).await?;
+        let described = self.survey.catalog.segments().map(|it| it.topic.as_str());
+        let mut remote: BTreeSet<&str> = described.collect();
+        remote.extend(listed.map(|name| -> &str { name }));
+        let remote: BTreeSet<String> = remote.into_iter().map(str::to_owned).collect();
+        let names = match &self.survey.only {
+            Some(only) => BTreeSet::from([only.clone()]),
+            None => {
+                let all = self.client.metadata(None).await?.topics.into_iter();
+                let all = all.filter_map(|it| Some(it.name?.to_string()));
+                all.chain(remote.iter().cloned()).collect()
+            }
+        };
+        self.survey.topics = self.topics(None, &names).await?;
+        let mut topics = self.survey.topics.clone();
+        topics.retain(|name, it| it.is_tiered || remote.contains(name));
+        let local_starts = self.offsets(&topics, EARLIEST_LOCAL).await?;
+        let ends = self.offsets(&topics, LATEST).await?;
+        self.read_metadata(progress).await?;
+        let starts = self.offsets(&topics, EARLIEST).await?;
+        let bounds = starts.into_iter().filter_map(|(id, start)| {
+            let (local_start, end) = (*local_starts.get(&id)?, *ends.get(&id)?);
+            Some((
+                id,
+                Bounds {
+                    start,
+                    local_start,
+                    end,
+                },
+            ))
+        });
+        self.survey.bounds = bounds.collect();
+        Ok(())
+    }
+
+    /// Fails unless every broker sees these topics as the survey does. A broker that lags may not know a new or newly tiered topic.
+    pub(super) async fn confirm(&mut self, names: &BTreeSet<String>) -> Result<(), Failure> {
+        for broker in self.client.brokers().await?.into_keys() {
+            let theirs = self.topics(Some(broker), names).await?;
+            let differs = |name: &&String| theirs.get(*name) != self.survey.topics.get(*name);
+            if let Some(name) = names.iter().find(differs) {
+                return Err(Failure::Refused(format!(
+                    "The brokers disagree about the topic {name}, or it has just changed. Repeat the command."
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn until_all_brokers_allow_writes(
+        &mut self,
+        name: &str,
+    ) -> Result<(), Failure> {
+        let names = BTreeSet::from([name.to_owned()]);
+        let check = async |client: &mut Client| {
+            for broker in client.brokers().await?.into_keys() {
+                if topics(client, Some(broker), &names)
+                    .await?
+                    .values()
+                    .any(|it| it.is_being_restored)
+                {
+                    let why = format!(
+                        "The topic {name} is restored, but broker {broker} still refuses writes to it."
+                    );
+                    return Err(Refusal::new(ErrorCode::RequestTimedOut, why).into());
+                }
+            }
+            Ok(())
+        };
+        Ok(self.retry(check).await?)
+    }
+
+    /// Fails if the survey is limited to a name that neither the cluster, its metadata nor the bucket knows.
+    pub(super) fn check_topic_is_known(&self, has_objects: bool) -> Result<(), Failure> {
+        let survey = &self.survey;
+        match &survey.only {
+            Some(name)
+                if !has_objects && survey.topics.is_empty() && survey.segments().is_empty() =>
+            {
+                Err(Failure::Refused(format!(
+                    "Neither the cluster nor the bucket has a topic {name}."
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Commits the segments as finished, the newest of each partition first: the leader of an empty log begins behind the newest that it sees.
+    pub(super) async fn record_finished(
+        &mut self,
+        mut segments: Vec<&Segment>,
+        progress: &mut Progress<'_>,
+    ) -> Result<(), Failure> {
+        segments.sort_by_key(|it| (it.partition, -it.end_offset));
+        // Both records are in one batch, so no leader sees an unfinished copy. Brokers ignore the first for a segment that they know.
+        let values = |it: &Segment| {
+            let finished = metadata::updated(it, State::CopyFinished, it.broker_id, clock::now());
+            vec![metadata::started(it), finished]
+        };
+        let mut done = 0;
+        let on_written = |count| {
+            done += count;
+            progress.step("Writing metadata", done, segments.len());
+        };
+        self.write(&segments, values, on_written).await
+    }
+
+    /// Commits a step of the segments' deletion.
+    pub(super) async fn record(
+        &mut self,
+        segments: &[&Segment],
+        state: State,
+    ) -> Result<(), Failure> {
+        let values = |it: &Segment| vec![metadata::updated(it, state, it.broker_id, clock::now())];
+        self.write(segments, values, drop).await
+    }
+
+    async fn write(
+        &mut self,
+        segments: &[&Segment],
+        values: impl Fn(&Segment) -> Vec<Bytes>,
+        mut on_written: impl FnMut(usize),
+    ) -> Result<(), Failure> {
+        let partition_count = self.metadata_topic().await?.partition_count;
+        let mut by_partition: BTreeMap<i32, Vec<&Segment>> = BTreeMap::new();
+        for segment in segments {
+            let index = metadata::partition_of(segment.partition, partition_count);
+            by_partition.entry(index).or_default().push(segment);
+        }
+        for (index, segments) in by_partition {
+            let mut segments = segments.into_iter();
+            loop {
+                let (mut builder, mut count) = (Builder::new(), 0);
+                while builder.size() < BATCH_SIZE
+                    && let Some(segment) = segments.next()
+                {
+                    for value in values(segment) {
+                        builder.push(clock::now(), None, Some(&value), &[]);
+                    }
+                    count += 1;
+                }
+                let Some(batch) = builder.build() else { break };
+                // A repeated record changes nothing, so a batch may be sent twice.
+                let written = self
+                    .retry(async |client| produce(client, index, &batch).await)
+                    .await;
+                written.map_err(|err| metadata_failure("write to", index, &err))?;
+                on_written(count);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads all that was committed before the call into the catalog.
+    async fn read_metadata(&mut self, progress: &mut Progress<'_>) -> Result<(), Failure> {
+        let topic = self.metadata_topic().await?;
+        let mut bounds = Vec::new();
+        for time in [EARLIEST, LATEST] {
+            let wanted = topic
+                .partitions()
+                .map(|it| ((TOPIC.to_owned(), it.index), time))
+                .collect();
+            bounds.push(
+                self.retry(async |client| client.list_offsets(&wanted).await)
+                    .await?,
+            );
+        }
+        for (((_, index), start), end) in bounds[0].iter().zip(bounds[1].values()) {
+            let failed = |err: Error| metadata_failure("read", *index, &err);
+            let [start, end] =
+                [start, end].map(|it| it.clone().map(|it| it.offset).map_err(Error::Refused));
+            let (start, end) = (start.map_err(failed)?, end.map_err(failed)?);
+            let mut offset = self.positions.get(index).copied().unwrap_or(start);
+            if end < offset {
+                return Err(changed());
+            }
+            while offset < end {
+                let batches = self
+                    .retry(async |client| fetch(client, *index, offset).await)
+                    .await;
+                for batch in batches.map_err(failed)? {
+                    offset = batch.header().next_offset();
+                    self.apply(&batch)
+                        .map_err(|err| metadata_failure("read", *index, &err))?;
+                }
+                progress.tell(|| format!("Reading {TOPIC}-{index}: offset {offset} of {end}"));
+            }
+            self.positions.insert(*index, offset);
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, batch: &Batch) -> Result<(), protocol::batch::BatchError> {
+        if !batch.header().is_control() {
+            for record in Batch::parse_checked(batch.bytes().clone())?.records(RECORDS_SIZE_MAX)? {
+                if let Some(value) = record?.value {
+                    self.survey.catalog.apply(value);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn metadata_topic(&mut self) -> Result<Topic, Failure> {
+        let names = BTreeSet::from([TOPIC.to_owned()]);
+        let topic = self.topics(None, &names).await?.remove(TOPIC).ok_or_else(|| {
+            Failure::Refused(format!(
+                "The cluster has no topic {TOPIC}. Brokers create it soon after they start with {ENABLE}=true."
+            ))
+        })?;
+        match *self.metadata_topic.get_or_insert(topic) == topic {
+            true => Ok(topic),
+            false => Err(changed()),
+        }
+    }
+
+    /// Those of the topics that exist, according to one broker or to any.
+    ///
+    /// They are requested by name. A request for all topics would omit those that the principal may not describe, as if they were deleted.
+    async fn topics(
+        &mut self,
+        broker: Option<i32>,
+        names: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, Topic>, Failure> {
+        Ok(self
+            .retry(async |client| topics(client, broker, names).await)
+            .await?)
+    }
+
+    /// The offsets of the partitions whose leaders respond.
+    async fn offsets(
+        &mut self,
+        topics: &BTreeMap<String, Topic>,
+        time: i64,
+    ) -> Result<HashMap<PartitionId, i64>, Failure> {
+        let partitions = topics.iter().flat_map(|(name, topic)| {
+            topic
+                .partitions()
+                .map(|it| ((name.clone(), it.index), time))
+        });
+        let wanted: BTreeMap<_, _> = partitions.collect();
+        let list = async |client: &mut Client| {
+            let mut wanted = wanted.clone();
+            client.take_leaderless(&mut wanted).await?;
+            client.list_offsets(&wanted).await
+        };
+        let offsets = self
+            .retry(list)
+            .await?
+            .into_iter()
+            .filter_map(|((name, index), listed)| {
+                let topic_id = topics.get(&name)?.id;
+                Some((
+                    PartitionId { topic_id, index },
+                    listed.ok().filter(|it| 0 <= it.offset)?.offset,
+                ))
+            });
+        Ok(offsets.collect())
+    }
+
+    /// Repeats an attempt after transient errors, for up to `default.api.timeout.ms`.
+    pub(super) async fn retry<T>(
+        &mut self,
+        attempt: impl AsyncFn(&mut Client) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.client.begin_operation();
+        loop {
+            match attempt(&mut self.client).await {
+                Err(err) if err.is_retriable() && self.client.pause().await => {}
+                result => return result,
+            }
+        }
+    }
+}
+
+async fn topics(
+    client: &mut Client,
+    broker: Option<i32>,
+    names: &BTreeSet<String>,
+) -> Result<BTreeMap<String, Topic>, Error> {
+    let named = |name: &String| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+    let request = MetadataRequest::default()
+        .with_topics(Some(names.iter().map(named).collect()))
+        .with_allow_auto_topic_creation(false);
+    let response = match broker {
+        Some(broker) => client.at(broker, 12, &request).await?,
+        None => client.any(12, &request).await?,
+    };
+    let mut topics = BTreeMap::new();
+    for topic in response.topics {
+        let name = topic.name.unwrap_or_default().to_string();
+        if topic.error_code != ErrorCode::UnknownTopicOrPartition.code() {
+            refused(topic.error_code, None).map_err(|err| naming(&name, &err))?;
+            let topic = Topic {
+                id: topic.topic_id,
+                partition_count: topic.partitions.len().try_into().unwrap_or(i32::MAX),
+                is_tiered: false,
+                is_being_restored: false,
+            };
+            topics.insert(name, topic);
+        }
+    }
+    let resources = topics.keys().filter(|name| *name != TOPIC).map(|name| {
+        DescribeConfigsResource::default()
+            .with_resource_type(TOPIC_RESOURCE)
+            .with_resource_name(name.clone().into())
+            .with_configuration_keys(Some(vec![TIERED.0.into(), NO_WRITES.0.into()]))
+    });
+    let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+    if request.resources.is_empty() {
+        return Ok(topics);
+    }
+    let response = match broker {
+        Some(broker) => client.at(broker, 4, &request).await?,
+        None => client.any(4, &request).await?,
+    };
+    for result in response.results {
+        // If the topic was deleted meanwhile, the next attempt sees that.
+        refused(result.error_code, None).map_err(|err| naming(&result.resource_name, &err))?;
+        let has = |(key, value): (&str, &str)| {
+            let mut values = result
+                .configs
+                .iter()
+                .filter(|it| *it.name == *key)
+                .filter_map(|it| it.value.as_ref());
+            values.any(|it| it.trim().eq_ignore_ascii_case(value))
+        };
+        if let Some(topic) = topics.get_mut(&*result.resource_name) {
+            (topic.is_tiered, topic.is_being_restored) =
+                (has(TIERED), has(TIERED) && has(NO_WRITES));
+        }
+    }
+    Ok(topics)
+}
+
+/// At least one batch of a metadata partition, from an offset below its high watermark.
+async fn fetch(client: &mut Client, index: i32, offset: i64) -> Result<Vec<Batch>, Error> {
+    let partition = FetchPartition::default()
+        .with_partition(index)
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(FETCH_SIZE);
+    let topic = FetchTopic::default()
+        .with_topic(topic_name(TOPIC))
+        .with_partitions(vec![partition]);
+    let request = FetchRequest::default()
+        .with_max_bytes(FETCH_SIZE)
+        .with_topics(vec![topic]);
+    let leader = leader(client, index).await?;
+    let response = client.at(leader, 12, &request).await?;
+    refused(response.error_code, None)?;
+    let data = response
+        .responses
+        .into_iter()
+        .flat_map(|it| it.partitions)
+        .next();
+    let data = data.ok_or_else(unknown_partition)?;
+    refused(data.error_code, None)?;
+    let batches = Batch::whole(data.records.unwrap_or_default());
+    let batches =
+        batches.map_err(|err| Refusal::new(ErrorCode::CorruptMessage, err.to_string()))?;
+    match batches
+        .last()
+        .is_some_and(|it| offset <= it.header().last_offset())
+    {
+        true => Ok(batches),
+        false => Err(Refusal::new(
+            ErrorCode::OffsetNotAvailable,
+            format!("The leader returns no record at offset {offset}."),
+        )
+        .into()),
+    }
+}
+
+async fn produce(client: &mut Client, index: i32, batch: &Batch) -> Result<(), Error> {
+    let partition = PartitionProduceData::default()
+        .with_index(index)
+        .with_records(Some(batch.bytes().clone()));
+    let topic = TopicProduceData::default()
+        .with_name(topic_name(TOPIC))
+        .with_partition_data(vec![partition]);
+    let request = ProduceRequest::default()
+        .with_acks(-1)
+        .with_timeout_ms(client.timeout_ms() / 2)
+        .with_topic_data(vec![topic]);
+    let leader = leader(client, index).await?;
+    let response = client.at(leader, 12, &request).await?;
+    let outcome = response
+        .responses
+        .iter()
+        .flat_map(|it| &it.partition_responses)
+        .next();
+    let outcome = outcome.ok_or_else(unknown_partition)?;
+    Ok(refused(outcome.error_code, outcome.error_message.as_ref())?)
+}
+
+async fn leader(client: &mut Client, index: i32) -> Result<i32, Error> {
+    let leaders = client.leaders(&[TOPIC]).await?;
+    let leader = leaders.get(&(TOPIC.to_owned(), index)).copied();
+    Ok(leader.filter(|it| 0 <= *it).ok_or_else(leaderless)?)
+}
+
+fn naming(topic: &str, refusal: &Refusal) -> Refusal {
+    Refusal::new(
+        refusal.code,
+        format!("Cannot describe the topic {topic}: {refusal}"),
+    )
+}
+
+fn metadata_failure(action: &str, index: i32, err: &dyn std::fmt::Display) -> Failure {
+    Failure::Refused(format!("Cannot {action} {TOPIC}-{index}: {err}"))
+}
+
+fn changed() -> Failure {
+    Failure::Refused(format!(
+        "{TOPIC} has lost records or was replaced while it was read. Repeat the command."
+    ))
+}

@@ -1,0 +1,207 @@
+//! `sordini tiered rebuild`: lost metadata, written again from the manifests.
+//!
+//! Segments of a history that lost an unclean election get metadata too. Brokers tell them apart by their epochs, as they did before.
+
+use std::collections::HashSet;
+
+use clap::Args;
+use tiered::{
+    bucket::Listed,
+    segment::{Segment, State},
+};
+
+use super::{
+    Common, Session, conclude, counted, offsets, or_damage,
+    survey::{Copies, Survey, offsets_of},
+    topic_names,
+};
+use crate::{Failure, console::Console};
+
+#[derive(Debug, Args)]
+pub(super) struct Options {
+    #[command(flatten)]
+    common: Common,
+    /// Only this topic
+    #[arg(long, value_name = "name")]
+    topic: Option<String>,
+    /// Look under an earlier rsm.config.key.prefix, and record it as the segments' custom metadata
+    #[arg(long, value_name = "prefix")]
+    key_prefix: Option<String>,
+    /// Write the metadata. Without this, the command only shows what it would do
+    #[arg(long)]
+    execute: bool,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    let topic = options.topic.as_deref();
+    let Session {
+        mut cluster,
+        bucket,
+        mut progress,
+        ..
+    } = options.common.open(topic, console).await?;
+    let listed = progress
+        .list(&bucket, options.key_prefix.as_deref(), topic)
+        .await?;
+    cluster.refresh(topic_names(&listed), &mut progress).await?;
+    cluster.check_topic_is_known(!listed.is_empty())?;
+
+    let (lost, mut problems) = without_metadata(&cluster.survey, &listed);
+    let describe = async |it: &&Listed| or_damage(bucket.describe(it).await);
+    let described = progress.each("Reading manifests", &lost, describe).await?;
+    let mut segments = Vec::new();
+    for (listed, described) in lost.iter().zip(described) {
+        match described {
+            Ok(segment) => segments.push(segment),
+            Err(why) => problems.push(format!(
+                "SKIPPED {}-{}: {why}",
+                listed.topic(),
+                listed.partition().index
+            )),
+        }
+    }
+    // No broker has vouched for these objects, so all of their bytes are checked.
+    let unfinished = needed_unfinished(&cluster.survey, &listed);
+    let check = async |it: &&Segment| or_damage(bucket.check_contents(it).await);
+    let checked = progress
+        .each("Checking unfinished copies", &unfinished, check)
+        .await?;
+    for (segment, checked) in unfinished.into_iter().zip(checked) {
+        match checked {
+            Ok(()) => segments.push(segment.clone()),
+            Err(why) => problems.push(format!(
+                "SKIPPED {}-{}: {why}",
+                segment.topic, segment.partition.index
+            )),
+        }
+    }
+
+    cluster.refresh(topic_names(&listed), &mut progress).await?;
+    let bounds = &cluster.survey.bounds;
+    let is_expired = |it: &&Segment| {
+        bounds
+            .get(&it.partition)
+            .is_some_and(|bounds| it.end_offset < bounds.start)
+    };
+    let expired_count = segments.iter().filter(is_expired).count();
+    if 0 < expired_count {
+        progress.line(&format!(
+            "Left out {} below the log start offset.",
+            counted(expired_count, "segment")
+        ))?;
+    }
+    segments.retain(|it| is_wanted(&cluster.survey, it));
+    segments.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    for line in summary(&segments).iter().chain(&problems) {
+        progress.line(line)?;
+    }
+    let count = counted(segments.len(), "segment");
+    if segments.is_empty() {
+        progress.line("There is no metadata to write.")?;
+    } else if options.execute {
+        cluster
+            .record_finished(segments.iter().collect(), &mut progress)
+            .await?;
+        progress.line(&format!("Wrote the metadata of {count}."))?;
+    } else {
+        progress.line(&format!(
+            "Nothing was changed. Add --execute to write the metadata of {count}."
+        ))?;
+    }
+    conclude(problems.len())
+}
+
+/// The listed segments of the cluster's topics that no record mentions, and a line for each partition that cannot get its own.
+fn without_metadata<'a>(survey: &Survey, listed: &'a [Listed]) -> (Vec<&'a Listed>, Vec<String>) {
+    let (mut lost, mut problems) = (Vec::new(), Vec::new());
+    for it in listed {
+        let Some(topic) = survey.topic(it.topic(), it.partition()) else {
+            continue;
+        };
+        if survey.catalog.segment(it.id()).is_some() || survey.catalog.is_deleted(it.id()) {
+            continue;
+        }
+        let why = if !topic.is_tiered {
+            "the topic is not tiered. `sordini tiered restore --as` copies its segments to a new topic"
+        } else if topic.is_being_restored {
+            "the topic is being restored. Repeat `sordini tiered restore`"
+        } else if !survey.bounds.contains_key(&it.partition()) {
+            "the partition does not exist, or has no leader"
+        } else {
+            lost.push(it);
+            continue;
+        };
+        problems.push(format!(
+            "SKIPPED {}-{}: {why}",
+            it.topic(),
+            it.partition().index
+        ));
+    }
+    problems.dedup();
+    (lost, problems)
+}
+
+/// The unfinished copies with offsets that neither the leader's disk nor a finished segment has.
+fn needed_unfinished<'a>(survey: &'a Survey, listed: &[Listed]) -> Vec<&'a Segment> {
+    let complete: HashSet<_> = listed
+        .iter()
+        .filter(|it| it.is_complete())
+        .map(Listed::id)
+        .collect();
+    let finished = survey.segments_in_use().into_iter();
+    // Custom metadata may name objects outside of the listing.
+    let copies = Copies::new(
+        finished.filter(|it| complete.contains(&it.id) || it.custom_metadata.is_some()),
+    );
+    let mut segments = survey.segments();
+    segments.retain(|it| {
+        let not_local = survey
+            .bounds
+            .get(&it.partition)
+            .map(|bounds| bounds.not_local(&offsets_of(it)));
+        let mut not_local = not_local.into_iter().flatten();
+        it.state == State::CopyStarted
+            && is_wanted(survey, it)
+            && not_local.any(|range| !copies.gaps(it.partition, &range).is_empty())
+    });
+    segments
+}
+
+fn is_wanted(survey: &Survey, segment: &Segment) -> bool {
+    let (known, bounds) = (
+        survey.catalog.segment(segment.id),
+        survey.bounds.get(&segment.partition),
+    );
+    survey.is_tiered(segment)
+        && known.is_none_or(|it| it.state == State::CopyStarted)
+        && !survey.catalog.is_deleted(segment.id)
+        && bounds.is_some_and(|it| it.start <= segment.end_offset)
+}
+
+/// A line for each partition. `segments` are sorted by partition.
+fn summary(segments: &[Segment]) -> Vec<String> {
+    let line = |all: &[Segment]| {
+        let start = all.iter().map(|it| it.start_offset).min().unwrap_or(0);
+        let end = all.iter().map(Segment::next_offset).max().unwrap_or(0);
+        let (name, index, count) = (
+            &all[0].topic,
+            all[0].partition.index,
+            counted(all.len(), "segment"),
+        );
+        match all
+            .iter()
+            .filter(|it| it.state == State::CopyStarted)
+            .count()
+        {
+            0 => format!("{name}-{index}: {count}, {}", offsets(&(start..end))),
+            unfinished => format!(
+                "{name}-{index}: {count}, {}; the copy of {unfinished} was not finished",
+                offsets(&(start..end))
+            ),
+        }
+    };
+    segments
+        .chunk_by(|a, b| a.partition == b.partition)
+        .map(line)
+        .collect()
+}

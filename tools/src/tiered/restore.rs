@@ -1,0 +1,493 @@
+//! `sordini tiered restore`: a new topic from the objects of an old one.
+//!
+//! ```text
+//! create the topic, closed to writes -> copy all objects -> write their metadata -> wait for the leaders -> allow writes
+//! ```
+//!
+//! The old objects are only read. The copies lie under the new topic's id, so a cluster that still uses the old ones is not affected.
+//!
+//! A repeated command finds its step in the cluster. Without metadata it plans again, keeps the copies that fit and deletes the others. Once
+//! any metadata exists, a leader may have begun behind it, and the new topic's own objects are the plan.
+
+mod source;
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use clap::Args;
+use client::{refused, topic_name};
+use config::Sources;
+use futures_util::{TryStreamExt, stream};
+use kafka_protocol::messages::{
+    CreateTopicsRequest, IncrementalAlterConfigsRequest,
+    create_topics_request::{CreatableTopic, CreatableTopicConfig},
+    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+};
+use tiered::{
+    bucket::{self, Bucket, Listed},
+    restoring::{self, Content, Restored, Target},
+    segment::Segment,
+};
+use uuid::Uuid;
+
+use self::source::Plan;
+use super::{
+    Common, ENABLE, Session, check_name,
+    cluster::{NO_WRITES, TIERED, TOPIC_RESOURCE},
+    conclude, counted, open_bucket,
+    survey::{Survey, Topic},
+    topic_id,
+};
+use crate::{Failure, console::Console};
+
+/// The cluster's default retention must not delete the old records as soon as they are there.
+const CONFIGS: [(&str, &str); 5] = [
+    TIERED,
+    NO_WRITES,
+    ("cleanup.policy", "delete"),
+    ("retention.ms", "-1"),
+    ("retention.bytes", "-1"),
+];
+
+/// The operation of IncrementalAlterConfigs that removes a key.
+const DELETE: i8 = 1;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The leaders get this long to begin behind their segments, and some of their rounds besides.
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(120);
+const BEGIN_ROUNDS: u32 = 4;
+
+#[derive(Debug, Args)]
+pub(super) struct Options {
+    #[command(flatten)]
+    common: Common,
+    /// The name of the topic in the bucket
+    #[arg(long, value_name = "name")]
+    topic: String,
+    /// Its id, if the bucket has several topics of that name
+    #[arg(long, value_name = "id", value_parser = topic_id, allow_hyphen_values = true)]
+    topic_id: Option<Uuid>,
+    /// The name of the new topic, if it differs
+    #[arg(long = "as", value_name = "name")]
+    new_name: Option<String>,
+    /// The number of partitions. The default is the highest partition in the bucket plus 1
+    #[arg(long, value_name = "count", value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    /// The number of replicas. The default is the cluster's
+    #[arg(long, value_name = "count", value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// A file with the rsm.config.* keys of the old cluster, if its store or key prefix differs. KAFKA_* variables do not apply to it
+    #[arg(long, value_name = "file")]
+    source_config: Option<PathBuf>,
+    /// Download and check all segments first, and leave out the damaged ones
+    #[arg(long)]
+    read_records: bool,
+    /// Create and fill the topic. Without this, the command only shows what it would do
+    #[arg(long)]
+    execute: bool,
+}
+
+/// How far an earlier command has come.
+#[derive(Debug, Clone, Copy)]
+enum Stage {
+    NoTopic,
+    Copying(Topic),
+    Recording(Topic),
+    Complete,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    check_name(&options.topic)?;
+    let name = options.new_name.as_deref().unwrap_or(&options.topic);
+    let mut session = options.common.open(Some(name), console).await?;
+    let source = options.source(&session).await?;
+    let listed = session
+        .progress
+        .list(&source, None, Some(&options.topic))
+        .await?;
+    refresh(&mut session).await?;
+    let existing = session.cluster.survey.topics.get(name).map(|it| it.id);
+    let listed = source::of_one_topic(listed, &options, existing)?;
+
+    let (topic, segments, problem_count) = match stage(&session.cluster.survey, name, &listed)? {
+        Stage::Complete => {
+            return session
+                .progress
+                .line(&format!("The topic {name} is restored already."));
+        }
+        Stage::Recording(topic) => {
+            session.progress.line(&format!(
+                "All segments of {name} are copied, and the topic still refuses writes."
+            ))?;
+            if !options.execute {
+                return session
+                    .progress
+                    .line("Nothing was changed. Add --execute to complete the restore.");
+            }
+            (topic, copied_segments(&mut session, name, topic).await?, 0)
+        }
+        stage => {
+            let existing = match stage {
+                Stage::Copying(topic) => Some(topic),
+                _ => None,
+            };
+            let plan = Plan::read(
+                &source,
+                &listed,
+                options.read_records,
+                &mut session.progress,
+            )
+            .await?;
+            let partition_count =
+                plan.partition_count(existing.map(|it| it.partition_count).or(options.partitions))?;
+            for line in plan.preview(name, partition_count) {
+                session.progress.line(&line)?;
+            }
+            if existing.is_none() {
+                create(&mut session, name, partition_count, &options).await?;
+            }
+            if !options.execute {
+                session
+                    .progress
+                    .line("Nothing was changed. Add --execute to restore the topic.")?;
+                return conclude(plan.problem_count());
+            }
+            let topic = until_empty_and_closed(&mut session, name).await?;
+            (
+                topic,
+                copy_all(&mut session, &source, &plan, name, topic).await?,
+                plan.problem_count(),
+            )
+        }
+    };
+    record(&mut session, name, topic, &segments).await?;
+    allow_writes(&mut session, name).await?;
+    session.progress.line(&format!(
+        "Restored the topic {name}. It accepts writes, and has no retention limit."
+    ))?;
+    conclude(problem_count)
+}
+
+impl Options {
+    /// A bucket of its own even for the same store, so that its cache holds only the source.
+    async fn source(&self, session: &Session<'_>) -> Result<Bucket, Failure> {
+        let Some(file) = &self.source_config else {
+            return Bucket::open(&session.config.bucket).map_err(super::store_failure);
+        };
+        let sources = Sources {
+            file: Some(file.clone()),
+            environment: Vec::new(),
+            overrides: vec![(ENABLE.to_owned(), "true".to_owned())],
+        };
+        Ok(open_bucket(&sources).await?.0)
+    }
+}
+
+fn stage(survey: &Survey, name: &str, source: &[Listed]) -> Result<Stage, Failure> {
+    let Some(&topic) = survey.topics.get(name) else {
+        return Ok(Stage::NoTopic);
+    };
+    let origins: HashSet<u64> = source
+        .iter()
+        .map(|it| restoring::origin(it.id(), Uuid::nil()))
+        .collect();
+    let mut segments = survey.segments();
+    segments.retain(|it| it.partition.topic_id == topic.id);
+    let has_copies = segments
+        .iter()
+        .any(|it| origins.contains(&restoring::origin(it.id, topic.id)));
+    let is_empty = topic
+        .partitions()
+        .all(|id| survey.bounds.get(&id).is_none_or(|it| it.end == 0));
+    match (topic.is_being_restored, has_copies) {
+        (true, true) => Ok(Stage::Recording(topic)),
+        (true, false) if is_empty && segments.is_empty() => Ok(Stage::Copying(topic)),
+        (false, true) => Ok(Stage::Complete),
+        _ => Err(exists(name)),
+    }
+}
+
+fn exists(name: &str) -> Failure {
+    Failure::Refused(format!(
+        "The cluster has a topic {name} already. Choose another name with --as. If only its metadata is lost, use `sordini tiered rebuild`."
+    ))
+}
+
+async fn refresh(session: &mut Session<'_>) -> Result<(), Failure> {
+    session
+        .cluster
+        .refresh(std::iter::empty(), &mut session.progress)
+        .await
+}
+
+/// Without `--execute`, the cluster only validates the request.
+async fn create(
+    session: &mut Session<'_>,
+    name: &str,
+    partition_count: i32,
+    options: &Options,
+) -> Result<(), Failure> {
+    let configs = CONFIGS.map(|(key, value)| {
+        CreatableTopicConfig::default()
+            .with_name(key.into())
+            .with_value(Some(value.into()))
+    });
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(name))
+        .with_num_partitions(partition_count)
+        .with_replication_factor(options.replication_factor.unwrap_or(-1))
+        .with_configs(configs.into());
+    let client = &mut session.cluster.client;
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_validate_only(!options.execute)
+        .with_timeout_ms(client.timeout_ms());
+    for topic in client.any(7, &request).await?.topics {
+        let created = refused(topic.error_code, topic.error_message.as_ref());
+        created
+            .map_err(|why| Failure::Refused(format!("Cannot create the topic {name}: {why}")))?;
+    }
+    Ok(())
+}
+
+/// Waits until each partition of the new topic has a leader, and checks that none has a record.
+async fn until_empty_and_closed(session: &mut Session<'_>, name: &str) -> Result<Topic, Failure> {
+    let deadline = Instant::now() + BEGIN_TIMEOUT;
+    loop {
+        refresh(session).await?;
+        let survey = &session.cluster.survey;
+        if let Some(&topic) = survey.topics.get(name)
+            && let Some(bounds) = topic
+                .partitions()
+                .map(|id| survey.bounds.get(&id))
+                .collect::<Option<Vec<_>>>()
+        {
+            return match topic.is_being_restored && bounds.iter().all(|it| it.end == 0) {
+                true => Ok(topic),
+                false => Err(exists(name)),
+            };
+        }
+        if deadline < Instant::now() {
+            return Err(Failure::Refused(format!(
+                "A partition of {name} has no leader. Repeat the command when it has one."
+            )));
+        }
+        session
+            .progress
+            .tell(|| format!("Waiting for the leaders of {name}"));
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Makes the new topic's objects exactly those of the plan, and returns their segments.
+async fn copy_all(
+    session: &mut Session<'_>,
+    source: &Bucket,
+    plan: &Plan,
+    name: &str,
+    topic: Topic,
+) -> Result<Vec<Segment>, Failure> {
+    let target = Target {
+        topic: name,
+        topic_id: topic.id,
+    };
+    let mut wanted: Vec<Restored<'_>> = plan
+        .chains
+        .values()
+        .flat_map(|it| restoring::restored(it, target))
+        .collect();
+    // The retention of a cluster that still runs deletes the oldest segments first.
+    wanted.sort_by_key(|it| it.segment.max_timestamp_ms);
+    let earlier = objects_of(session, name, topic).await?;
+    let by_id: HashMap<_, _> = earlier.iter().map(|it| (it.id(), it)).collect();
+    let Session {
+        bucket, progress, ..
+    } = session;
+    let copy_once = async |restored: &Restored<'_>| {
+        if let Some(listed) = by_id
+            .get(&restored.segment.id)
+            .filter(|it| it.is_complete())
+            && let Ok(segment) = super::or_damage(bucket.describe(listed).await)?
+        {
+            return Ok(segment);
+        }
+        copy(source, bucket, restored)
+            .await
+            .map_err(source::advised)
+    };
+    let segments = progress.each("Copying", &wanted, copy_once).await?;
+
+    // Another command may have come further meanwhile, and its objects must then stay.
+    if until_empty_and_closed(session, name).await? != topic
+        || session
+            .cluster
+            .survey
+            .segments()
+            .iter()
+            .any(|it| it.partition.topic_id == topic.id)
+    {
+        return Err(Failure::Refused(format!(
+            "The topic {name} has changed meanwhile. Repeat the command."
+        )));
+    }
+    let ids: HashSet<Uuid> = segments.iter().map(|it| it.id).collect();
+    let stale: Vec<&Listed> = earlier
+        .iter()
+        .filter(|it| !ids.contains(&it.id()))
+        .collect();
+    let delete = async |it: &&Listed| session.bucket.delete_listed(it).await;
+    session
+        .progress
+        .each("Deleting copies of an earlier attempt", &stale, delete)
+        .await?;
+    Ok(segments)
+}
+
+async fn copy(
+    source: &Bucket,
+    target: &Bucket,
+    restored: &Restored<'_>,
+) -> Result<Segment, bucket::Error> {
+    let mut segment = restored.segment.clone();
+    match &restored.content {
+        Content::Markers { batches, .. } => {
+            let log = stream::iter([Ok(batches.clone())]);
+            target
+                .upload_stream(&segment, restored.index_files(None), log)
+                .await?;
+        }
+        Content::Copy(link) => {
+            // A damaged transaction index would show aborted records. The plug-in's manifest has no checksum for it.
+            source.aborted(&link.source).await?;
+            let files = restored.index_files(Some(source.index_files(&link.source).await?));
+            let batches = || source.batches(&link.source, link.next_offset);
+            if link.is_cut() {
+                let add = |size, piece: bytes::Bytes| async move { Ok(size + piece.len() as u64) };
+                segment.size_bytes = batches().try_fold(0, add).await?;
+            }
+            target
+                .upload_stream(
+                    &segment,
+                    files,
+                    batches().map_ok(restoring::with_first_epoch),
+                )
+                .await?;
+        }
+    }
+    Ok(segment)
+}
+
+async fn copied_segments(
+    session: &mut Session<'_>,
+    name: &str,
+    topic: Topic,
+) -> Result<Vec<Segment>, Failure> {
+    let listed = objects_of(session, name, topic).await?;
+    let describe = async |it: &Listed| session.bucket.describe(it).await;
+    session
+        .progress
+        .each("Reading manifests", &listed, describe)
+        .await
+}
+
+async fn objects_of(
+    session: &mut Session<'_>,
+    name: &str,
+    topic: Topic,
+) -> Result<Vec<Listed>, Failure> {
+    let mut listed = session
+        .progress
+        .list(&session.bucket, None, Some(name))
+        .await?;
+    listed.retain(|it| it.partition().topic_id == topic.id);
+    Ok(listed)
+}
+
+/// Writes the metadata that is not there yet, and waits until each partition ends behind its segments.
+async fn record(
+    session: &mut Session<'_>,
+    name: &str,
+    topic: Topic,
+    segments: &[Segment],
+) -> Result<(), Failure> {
+    let catalog = &session.cluster.survey.catalog;
+    let missing = segments
+        .iter()
+        .filter(|it| catalog.segment(it.id).is_none() && !catalog.is_deleted(it.id));
+    let missing = missing.collect();
+    session
+        .cluster
+        .record_finished(missing, &mut session.progress)
+        .await?;
+
+    let mut ends = BTreeMap::new();
+    for segment in segments {
+        let end = ends.entry(segment.partition).or_insert(0);
+        *end = segment.next_offset().max(*end);
+    }
+    let (started, timeout) = (
+        Instant::now(),
+        session
+            .config
+            .task_interval
+            .saturating_mul(BEGIN_ROUNDS)
+            .saturating_add(BEGIN_TIMEOUT),
+    );
+    loop {
+        refresh(session).await?;
+        let survey = &session.cluster.survey;
+        if survey.topics.get(name) != Some(&topic) {
+            return Err(Failure::Refused(format!(
+                "The topic {name} has changed meanwhile. Repeat the command."
+            )));
+        }
+        // The high watermark reaches the end only when the ISR has followed.
+        ends.retain(|id, end| {
+            survey
+                .bounds
+                .get(id)
+                .is_none_or(|it| (it.local_start, it.end) != (*end, *end))
+        });
+        let Some((waiting, _)) = ends.first_key_value() else {
+            return Ok(());
+        };
+        if timeout < started.elapsed() {
+            return Err(Failure::Refused(format!(
+                "{name}-{} has not begun behind its segments, and the topic still refuses writes. Check that the brokers use the same store as \
+                 this command, look at the leader's log, and repeat the command.",
+                waiting.index
+            )));
+        }
+        session.progress.tell(|| {
+            format!(
+                "Waiting for the next round of the leaders: {} left",
+                counted(ends.len(), "partition")
+            )
+        });
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn allow_writes(session: &mut Session<'_>, name: &str) -> Result<(), Failure> {
+    let config = AlterableConfig::default()
+        .with_name(NO_WRITES.0.into())
+        .with_config_operation(DELETE);
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(TOPIC_RESOURCE)
+        .with_resource_name(name.to_owned().into())
+        .with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let alter = async |client: &mut client::Client| {
+        for outcome in client.any(1, &request).await?.responses {
+            refused(outcome.error_code, outcome.error_message.as_ref())?;
+        }
+        Ok(())
+    };
+    session.cluster.retry(alter).await?;
+    // Producers do not retry MESSAGE_TOO_LARGE, so every broker must know of the change before they start.
+    session.cluster.until_all_brokers_allow_writes(name).await
+}

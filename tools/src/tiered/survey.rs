@@ -1,0 +1,162 @@
+//! The cluster's topics, offsets and remote segments, as the commands judge them (pure).
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Range,
+};
+
+use tiered::{
+    metadata::Catalog,
+    segment::{PartitionId, Segment, State},
+};
+use uuid::Uuid;
+
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    /// By name.
+    pub(super) topics: BTreeMap<String, Topic>,
+    /// Lacks the partitions without a leader, and the untiered topics without objects or segments.
+    pub(super) bounds: HashMap<PartitionId, Bounds>,
+    /// Has the segments of all topics, even if the survey is limited to one.
+    pub(super) catalog: Catalog,
+    /// The one topic name that is surveyed.
+    pub(super) only: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Topic {
+    pub(super) id: Uuid,
+    pub(super) partition_count: i32,
+    pub(super) is_tiered: bool,
+    /// The topic is tiered and refuses every write, as it does until its restore is complete.
+    pub(super) is_being_restored: bool,
+}
+
+/// The offsets of a leader's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Bounds {
+    pub(super) start: i64,
+    pub(super) local_start: i64,
+    pub(super) end: i64,
+}
+
+/// Segments by partition, for look-ups by offset.
+pub(super) struct Copies<'a>(HashMap<PartitionId, Vec<Entry<'a>>>);
+
+/// Entries ascend by start offset.
+struct Entry<'a> {
+    segment: &'a Segment,
+    /// The highest next offset of this segment and the ones before it.
+    reach: i64,
+}
+
+impl Survey {
+    /// The cluster's topic with this name and this id.
+    pub(super) fn topic(&self, name: &str, partition: PartitionId) -> Option<&Topic> {
+        self.topics
+            .get(name)
+            .filter(|it| it.id == partition.topic_id)
+    }
+
+    pub(super) fn is_tiered(&self, segment: &Segment) -> bool {
+        self.topic(&segment.topic, segment.partition)
+            .is_some_and(|it| it.is_tiered)
+    }
+
+    /// The segments of the surveyed topic names, by topic, partition and start offset.
+    pub(super) fn segments(&self) -> Vec<&Segment> {
+        let is_surveyed = |it: &&Segment| self.only.as_ref().is_none_or(|only| *only == it.topic);
+        let mut segments: Vec<&Segment> = self.catalog.segments().filter(is_surveyed).collect();
+        segments.sort_unstable_by_key(|it| (&it.topic, it.partition, it.start_offset, it.id));
+        segments
+    }
+
+    /// Whether consumers can get records from the segment.
+    pub(super) fn is_in_use(&self, segment: &Segment) -> bool {
+        let start = self.bounds.get(&segment.partition).map_or(0, |it| it.start);
+        segment.state == State::CopyFinished
+            && self.is_tiered(segment)
+            && start <= segment.end_offset
+    }
+
+    pub(super) fn segments_in_use(&self) -> Vec<&Segment> {
+        let mut segments = self.segments();
+        segments.retain(|it| self.is_in_use(it));
+        segments
+    }
+}
+
+impl Topic {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        let topic_id = self.id;
+        (0..self.partition_count).map(move |index| PartitionId { topic_id, index })
+    }
+}
+
+impl Bounds {
+    /// Those of `offsets` that are neither below the log start offset nor on the leader's disk.
+    pub(super) fn not_local(
+        &self,
+        offsets: &Range<i64>,
+    ) -> impl Iterator<Item = Range<i64>> + use<> {
+        let start = offsets.start.max(self.start);
+        let parts = [
+            start..offsets.end.min(self.local_start),
+            start.max(self.end)..offsets.end,
+        ];
+        parts.into_iter().filter(|it| !it.is_empty())
+    }
+}
+
+impl<'a> Copies<'a> {
+    /// `segments` are in the order of [`Survey::segments`].
+    pub(super) fn new(segments: impl IntoIterator<Item = &'a Segment>) -> Self {
+        let mut partitions: HashMap<PartitionId, Vec<Entry<'a>>> = HashMap::new();
+        for segment in segments {
+            let entries = partitions.entry(segment.partition).or_default();
+            let reach = entries
+                .last()
+                .map_or(0, |it| it.reach)
+                .max(segment.next_offset());
+            entries.push(Entry { segment, reach });
+        }
+        Self(partitions)
+    }
+
+    /// The segments with any of these offsets, by start offset.
+    pub(super) fn overlapping(
+        &self,
+        partition: PartitionId,
+        offsets: &Range<i64>,
+    ) -> impl Iterator<Item = &'a Segment> {
+        let Range { start, end } = *offsets;
+        let entries = self.0.get(&partition).map_or(&[][..], Vec::as_slice);
+        let entries = &entries[entries.partition_point(|it| it.reach <= start)..];
+        let segments = entries.iter().map(|it| it.segment);
+        let segments = segments.take_while(move |it| it.start_offset < end);
+        segments.filter(move |it| start <= it.end_offset)
+    }
+
+    pub(super) fn gaps(&self, partition: PartitionId, offsets: &Range<i64>) -> Vec<Range<i64>> {
+        gaps(self.overlapping(partition, offsets), offsets)
+    }
+}
+
+/// Those of `offsets` that none of the segments has. The segments overlap `offsets`, and ascend by start offset.
+pub(super) fn gaps<'a>(
+    segments: impl Iterator<Item = &'a Segment>,
+    offsets: &Range<i64>,
+) -> Vec<Range<i64>> {
+    let (mut gaps, mut end) = (Vec::new(), offsets.start);
+    for segment in segments {
+        gaps.push(end..segment.start_offset);
+        end = end.max(segment.next_offset());
+    }
+    gaps.push(end..offsets.end);
+    gaps.retain(|gap| !gap.is_empty());
+    gaps
+}
+
+pub(super) fn offsets_of(segment: &Segment) -> Range<i64> {
+    segment.start_offset..segment.next_offset()
+}

@@ -1,0 +1,179 @@
+//! `sordini tiered verify`: the comparison of the metadata with the bucket.
+//!
+//! The cluster goes on copying and deleting. So the metadata is read again after the objects, and only findings that still hold are printed.
+
+use std::collections::{BTreeMap, HashMap};
+
+use clap::Args;
+use storage::properties::encode_uuid;
+use tiered::{
+    bucket::Listed,
+    segment::{Segment, State},
+};
+
+use super::{
+    Common, Session, conclude, counted, offsets, or_damage,
+    survey::{Copies, Survey, offsets_of},
+    topic_names,
+};
+use crate::{Failure, console::Console};
+
+#[derive(Debug, Args)]
+pub(super) struct Options {
+    #[command(flatten)]
+    common: Common,
+    /// Only this topic
+    #[arg(long, value_name = "name")]
+    topic: Option<String>,
+    /// Download and check all batches and indexes, and not only the manifests and the objects' sizes
+    #[arg(long)]
+    read_records: bool,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    let topic = options.topic.as_deref();
+    let Session {
+        mut cluster,
+        bucket,
+        mut progress,
+        ..
+    } = options.common.open(topic, console).await?;
+    let listed = progress.list(&bucket, None, topic).await?;
+    cluster.refresh(topic_names(&listed), &mut progress).await?;
+    cluster.check_topic_is_known(!listed.is_empty())?;
+
+    let by_id: HashMap<_, _> = listed.iter().map(|it| (it.id(), it)).collect();
+    let in_use = cluster.survey.segments_in_use();
+    let check = async |segment: &&Segment| {
+        let mut checked = bucket
+            .check_objects(segment, by_id.get(&segment.id).copied())
+            .await;
+        if checked.is_ok() && options.read_records {
+            checked = bucket.check_contents(segment).await;
+        }
+        Ok(or_damage(checked)?.err().map(|why| (segment.id, why)))
+    };
+    let checked = progress.each("Checking", &in_use, check).await?;
+    cluster.refresh(topic_names(&listed), &mut progress).await?;
+
+    let survey = &cluster.survey;
+    let mut problems = Vec::new();
+    for (id, why) in checked.iter().flatten() {
+        if let Some(it) = survey
+            .catalog
+            .segment(*id)
+            .filter(|it| survey.is_in_use(it))
+        {
+            problems.push(format!(
+                "DAMAGED {}-{}, {}: {why}",
+                it.topic,
+                it.partition.index,
+                offsets(&offsets_of(it))
+            ));
+        }
+    }
+    let unknown = listed.iter().filter(|it| is_unknown(survey, it));
+    let (deleted, mut unknown): (Vec<_>, Vec<_>) =
+        unknown.partition(|it| survey.catalog.is_deleted(it.id()));
+    // Their deletion may have finished after the listing.
+    let remaining = async |it: &&Listed| bucket.still_has(it).await;
+    let remains = progress
+        .each("Looking for deleted objects", &deleted, remaining)
+        .await?;
+    unknown.extend(
+        deleted
+            .iter()
+            .zip(remains)
+            .filter_map(|(it, remains)| remains.then_some(*it)),
+    );
+    problems.extend(unknown.iter().map(|it| {
+        format!(
+            "UNKNOWN {}-{}: no metadata describes {it}",
+            it.topic(),
+            it.partition().index
+        )
+    }));
+    problems.extend(partition_problems(survey));
+
+    for line in problems.iter().chain(&notes(survey, &listed)) {
+        progress.line(line)?;
+    }
+    progress.line(&format!(
+        "Checked {}, and found {}.",
+        counted(checked.len(), "segment"),
+        counted(problems.len(), "problem")
+    ))?;
+    if !unknown.is_empty() {
+        progress.line("`sordini tiered rebuild` writes lost metadata again. After that, `sordini tiered clean` deletes the objects that are still unknown.")?;
+    }
+    conclude(problems.len())
+}
+
+/// Whether the objects lie under one of the cluster's topics, and lack metadata.
+fn is_unknown(survey: &Survey, listed: &Listed) -> bool {
+    let topic = survey.topic(listed.topic(), listed.partition());
+    topic.is_some_and(|it| !it.is_being_restored) && survey.catalog.segment(listed.id()).is_none()
+}
+
+fn partition_problems(survey: &Survey) -> Vec<String> {
+    let copies = Copies::new(survey.segments_in_use());
+    let mut problems = Vec::new();
+    for (name, topic) in survey.topics.iter().filter(|(_, it)| it.is_tiered) {
+        if topic.is_being_restored {
+            problems.push(format!("RESTORING {name}: the topic refuses writes until `sordini tiered restore` has completed"));
+            continue;
+        }
+        for id in topic.partitions() {
+            let Some(bounds) = survey.bounds.get(&id) else {
+                problems.push(format!(
+                    "OFFLINE {name}-{}: no leader tells its offsets, so gaps cannot be found",
+                    id.index
+                ));
+                continue;
+            };
+            let gaps = copies.gaps(id, &(bounds.start..bounds.local_start));
+            problems.extend(gaps.iter().map(|gap| {
+                format!(
+                    "GAP {name}-{}: no segment in the metadata has the {}",
+                    id.index,
+                    offsets(gap)
+                )
+            }));
+        }
+    }
+    problems
+}
+
+/// Segments of no tiered topic are no problem: the brokers may be about to delete them, or another cluster may own them.
+fn notes(survey: &Survey, listed: &[Listed]) -> Vec<String> {
+    let mut counts: BTreeMap<_, usize> = BTreeMap::new();
+    for it in survey.segments() {
+        let why = match survey.topic(&it.topic, it.partition) {
+            None => "in the metadata, and the cluster has no such topic",
+            Some(topic) if !topic.is_tiered => "in the metadata, and the topic is not tiered",
+            Some(_) if it.state == State::CopyStarted => "whose copy is not finished",
+            Some(_) => continue,
+        };
+        *counts
+            .entry((it.topic.as_str(), it.partition.topic_id, why))
+            .or_default() += 1;
+    }
+    for it in listed {
+        let is_known =
+            survey.catalog.segment(it.id()).is_some() || survey.catalog.is_deleted(it.id());
+        if !is_known && survey.topic(it.topic(), it.partition()).is_none() {
+            let why = "in the bucket, of a deleted topic or of another cluster";
+            *counts
+                .entry((it.topic(), it.partition().topic_id, why))
+                .or_default() += 1;
+        }
+    }
+    let note = |((name, id, why), count)| {
+        format!(
+            "NOTE {name} with the id {}: {} {why}",
+            encode_uuid(id),
+            counted(count, "segment")
+        )
+    };
+    counts.into_iter().map(note).collect()
+}
