@@ -2,6 +2,7 @@
 
 /// A checksum that a store has computed from the bytes that it received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(not(feature = "stores"), expect(dead_code))]
 pub(super) enum Checksum {
     Crc32c(u32),
     /// CRC-64/NVME.
