@@ -135,7 +135,9 @@ fn a_copy_whose_last_record_commits_after_the_leader_has_given_up_stays() {
         "rlmm.config.remote.log.metadata.topic.replication.factor=2",
         "rlmm.config.remote.log.metadata.consume.wait.ms=2000",
     ];
-    let cluster = Cluster::new(3, &settings).with_s3().started();
+    let mut cluster = Cluster::new(3, &settings).with_s3();
+    cluster.nodes.has_default_timeouts = true;
+    let cluster = cluster.started();
     let metadata = cluster.describe(1, METADATA_TOPIC).partitions.remove(0);
     let leader = metadata.leader_id.0;
     let follower = metadata
@@ -144,6 +146,7 @@ fn a_copy_whose_last_record_commits_after_the_leader_has_given_up_stays() {
         .find(|it| it.0 != leader)
         .unwrap()
         .0;
+    silence::until_witnessed(&cluster.nodes, follower);
     let mut t = cluster.create_on("t", &[leader], &[]);
     cluster.s3().fail(Fault::HoldResponse, |it| {
         it.method == Method::PUT && it.key.ends_with(MANIFEST)
