@@ -637,9 +637,9 @@ impl Cluster {
     /// Writes one batch to the metadata partition of this segment.
     fn append_metadata(&self, segment: &Segment, values: &[Bytes]) {
         let mut batch = Builder::new();
-        values
-            .iter()
-            .for_each(|it| _ = batch.push(0, None, Some(it), &[]));
+        for value in values {
+            batch.push(0, None, Some(value), &[]);
+        }
         let index = metadata::partition_of(segment.partition, METADATA_PARTITIONS);
         Partition::new(self.bootstrap(), METADATA_TOPIC, index)
             .produce(batch.build().unwrap().bytes().clone(), None);
