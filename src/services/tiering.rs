@@ -14,7 +14,7 @@
 //!   DeleteRecords has passed it (`tiered::retention`), or its copy has failed (`tiered::deletion`). What is merely unknown stays, because
 //!   the metadata may be an old copy.
 //! - The log start offset is on disk before a remote segment is deleted. Otherwise a leader raises it only on evidence: the record of a
-//!   deletion, or a bucket without earlier objects.
+//!   deletion, or leader epochs that begin later together with a bucket without earlier objects.
 //! - A fetcher passes OFFSET_MOVED_TO_TIERED_STORAGE to another task. A ListOffsets by time delays the later requests of its
 //!   connection.
 
@@ -25,11 +25,11 @@ mod index_home;
 mod leader;
 mod limits;
 mod local_retention;
-mod mending;
 mod metadata;
 mod offsets;
 mod pending;
 mod reading;
+mod repair;
 mod replicas;
 mod resuming;
 pub(crate) mod stats;
@@ -62,7 +62,7 @@ use tracing::{error, warn};
 use uuid::Uuid;
 
 use self::{limits::Limits, metadata::ReplayedIndex, pending::PendingReads, stats::Stats};
-pub(crate) use self::{offsets::offset_for_timestamp, pending::Wanted, reading::RemoteRecords};
+pub(crate) use self::{offsets::offset_for_timestamp, pending::RemoteRead, reading::RemoteRecords};
 use crate::{
     host::Host,
     process::{lock, log_throttle::LogThrottle},

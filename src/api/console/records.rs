@@ -37,7 +37,7 @@ use crate::{
     request::{Context, Error},
     services::{
         registry::{Readable, Unreadable},
-        tiering::{RemoteRecords, Wanted, offset_for_timestamp},
+        tiering::{RemoteRead, RemoteRecords, offset_for_timestamp},
     },
 };
 
@@ -234,7 +234,7 @@ impl Step {
         offset: i64,
     ) -> Result<Option<RemoteRecords>, Error> {
         let tiering = self.broker.tiering().ok_or(Error::RemoteUnavailable)?;
-        let wanted = Wanted {
+        let wanted = RemoteRead {
             offset,
             max_bytes: READ_SIZE,
             // It lists the aborted transactions. Remote segments have no open ones.

@@ -7,13 +7,13 @@ use replication::partition::{Isolation, Partition};
 use crate::{
     broker::{Broker, fetch_sessions::FetchPosition},
     request::Error,
-    services::tiering::{RemoteRecords, Tiering, Wanted},
+    services::tiering::{RemoteRead, RemoteRecords, Tiering},
 };
 
 pub(super) struct Remote {
     tiering: Tiering,
     partition: Arc<Partition>,
-    wanted: Wanted,
+    wanted: RemoteRead,
     /// The records that fit into the response, and the offset after them. `None` while they are being read.
     found: Option<(RemoteRecords, i64)>,
 }
@@ -29,7 +29,7 @@ impl Remote {
         isolation: Isolation,
     ) -> Result<Self, Error> {
         let tiering = broker.tiering().ok_or(Error::RemoteUnavailable)?;
-        let wanted = Wanted {
+        let wanted = RemoteRead {
             offset: position.offset,
             // The next response may have more room than this one.
             max_bytes: usize::try_from(position.max_bytes).unwrap_or(0),

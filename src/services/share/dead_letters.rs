@@ -25,7 +25,7 @@ use tracing::{debug, warn};
 
 use self::letter::{Letters, Originals};
 use super::{Share, Shares, batches::Content, partition::archiving::Undeliverable, store};
-use crate::{host::leader::Leader, request::Error, services::tiering::Wanted};
+use crate::{host::leader::Leader, request::Error, services::tiering::RemoteRead};
 
 const LOG: &str = "sordini::share::dead_letters";
 
@@ -197,7 +197,7 @@ async fn read(shares: &Arc<Shares>, share: &Share, offset: i64) -> Option<Origin
         .read(offset, 1, true, (isolation, Source::Leader), clock::now());
     let content = match read.map_err(Error::from) {
         Err(err) if err.is_not_local() => {
-            let wanted = Wanted {
+            let wanted = RemoteRead {
                 offset,
                 max_bytes: 1,
                 isolation,

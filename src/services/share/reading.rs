@@ -13,7 +13,7 @@ use super::{
     partition::{Acquired, Range, Read, RecordLimits},
     rules,
 };
-use crate::{request::Error, services::tiering::Wanted};
+use crate::{request::Error, services::tiering::RemoteRead};
 
 /// The limits of a member's fetch from one partition.
 #[derive(Debug, Clone, Copy)]
@@ -78,7 +78,7 @@ impl Share {
         let record_size = self.record_size.load(Relaxed);
         let size = read_size(limits.wanted.records_max, record_size, limits.max_bytes);
         let size = size.min(limits.room_bytes);
-        let wanted = Wanted {
+        let wanted = RemoteRead {
             offset: from,
             max_bytes: size,
             isolation,
@@ -123,7 +123,7 @@ impl Share {
     async fn read(
         &self,
         shares: &Arc<Shares>,
-        wanted: Wanted,
+        wanted: RemoteRead,
         limits: Limits,
     ) -> Result<Option<(Batches, Vec<Aborted>)>, Error> {
         let reader = (wanted.isolation, Source::Leader);
@@ -158,7 +158,7 @@ impl Share {
     fn read_remote(
         &self,
         shares: &Arc<Shares>,
-        wanted: Wanted,
+        wanted: RemoteRead,
         limits: Limits,
     ) -> Result<Option<(Batches, Vec<Aborted>)>, Error> {
         let tiering = shares.tiering.as_ref().ok_or(Error::RemoteUnavailable)?;

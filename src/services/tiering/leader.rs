@@ -15,7 +15,7 @@ use tiered::{
 };
 
 use super::{
-    Error, Tiering, copied_end, deleting, id_of, lineage_of, mending::raise_start_offset,
+    Error, Tiering, copied_end, deleting, id_of, lineage_of, repair::raise_start_offset,
     stats::Gauges, stop_if,
 };
 

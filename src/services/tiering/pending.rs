@@ -22,7 +22,7 @@ const UNCLAIMED_MAX: Duration = Duration::from_secs(2);
 
 /// The parameters of a client's read of one partition.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Wanted {
+pub(crate) struct RemoteRead {
     pub(crate) offset: i64,
     /// The first batch may be larger.
     pub(crate) max_bytes: usize,
@@ -63,7 +63,7 @@ impl Tiering {
     pub(crate) fn poll_read(
         &self,
         partition: &Arc<Partition>,
-        wanted: Wanted,
+        wanted: RemoteRead,
     ) -> Result<Option<RemoteRecords>, Error> {
         let key = key(partition, wanted);
         let mut reads = lock(&self.remote.pending.0);
@@ -93,7 +93,7 @@ impl Tiering {
     pub(crate) fn claim(
         &self,
         partition: &Arc<Partition>,
-        wanted: Wanted,
+        wanted: RemoteRead,
         next_offset: Option<i64>,
     ) {
         let (key, mut reads) = (key(partition, wanted), lock(&self.remote.pending.0));
@@ -107,7 +107,7 @@ impl Tiering {
         {
             // Read-ahead may use half of the limit. The other half is for reads that a client waits for.
             let pending_max = self.remote.fixed_config.reader_max_pending_tasks / 2;
-            self.begin_read(partition, Wanted { offset, ..wanted }, pending_max);
+            self.begin_read(partition, RemoteRead { offset, ..wanted }, pending_max);
         }
     }
 
@@ -120,7 +120,7 @@ impl Tiering {
             .count()
     }
 
-    fn begin_read(&self, partition: &Arc<Partition>, wanted: Wanted, pending_max: usize) {
+    fn begin_read(&self, partition: &Arc<Partition>, wanted: RemoteRead, pending_max: usize) {
         let (pending, key) = (&self.remote.pending, key(partition, wanted));
         if pending_max <= pending.len() {
             pending.forget_unclaimed();
@@ -140,7 +140,7 @@ impl Tiering {
     }
 }
 
-fn key(partition: &Partition, wanted: Wanted) -> Key {
+fn key(partition: &Partition, wanted: RemoteRead) -> Key {
     Key {
         partition: id_of(partition),
         leader_epoch: partition.leadership().leader_epoch,

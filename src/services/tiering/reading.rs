@@ -13,7 +13,7 @@ use tiered::{
     segment::{PartitionId, Segment},
 };
 
-use super::{Error, Tiering, Wanted, id_of, lineage_of, stats::Operation, stop_if};
+use super::{Error, RemoteRead, Tiering, id_of, lineage_of, stats::Operation, stop_if};
 
 /// The size limit of a read, unless the first batch is larger. It bounds the memory of pending reads.
 const READ_MAX_BYTES: usize = 1 << 20;
@@ -51,7 +51,7 @@ impl Tiering {
     pub(crate) async fn read(
         &self,
         partition: &Arc<Partition>,
-        wanted: Wanted,
+        wanted: RemoteRead,
     ) -> Result<RemoteRecords, Error> {
         let limits = &self.remote.limits;
         let _reader = limits
@@ -87,7 +87,7 @@ impl Tiering {
     async fn read_remote(
         &self,
         partition: &Arc<Partition>,
-        wanted: Wanted,
+        wanted: RemoteRead,
     ) -> Result<RemoteRecords, Error> {
         let max_bytes = wanted.max_bytes.min(READ_MAX_BYTES);
         let end = partition.end_for(wanted.isolation, clock::now())?;

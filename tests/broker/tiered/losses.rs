@@ -236,6 +236,20 @@ fn a_log_that_loses_its_metadata_and_its_epochs_keeps_its_start_and_its_objects(
 }
 
 #[test]
+fn a_log_that_loses_its_metadata_and_gets_the_wrong_store_keeps_its_start() {
+    let mut cluster = Cluster::one(&[]);
+    let mut t = cluster.create_offloaded(3);
+    cluster
+        .settings
+        .push("rsm.config.key.prefix=wrong/".to_owned());
+    cluster.stop(1);
+    cluster.lose_remote_metadata(1);
+    cluster.start(1);
+    cluster.pass_rounds(1);
+    assert_eq!(t.offset(EARLIEST), 0);
+}
+
+#[test]
 fn a_segment_that_is_damaged_on_the_leader_is_copied_from_a_follower() {
     let mut cluster = Cluster::three(&[]);
     let mut t = cluster.create_on("t", &[1, 2], &[NO_COPIES, NO_LOCAL_LIMIT]);

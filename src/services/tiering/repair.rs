@@ -54,8 +54,11 @@ impl Tiering {
         if start == log.local_start_offset() {
             return Ok(());
         }
-        let find = move || Ok((first_offset(&index, id, &log)?, index.summary(id)?));
-        let (first, summary) = self.blocking(find).await?;
+        let find = move || {
+            let first = first_offset(&index, id, &log)?;
+            Ok((first, lineage_of(&log).start_offset(), index.summary(id)?))
+        };
+        let (first, epochs_start, summary) = self.blocking(find).await?;
         if first <= start {
             return Ok(());
         }
@@ -65,8 +68,9 @@ impl Tiering {
                 .remote
                 .bucket
                 .list(topic, id, |offset, _| offset < first);
-            // The round continues. Only reads of the missing offsets fail.
-            if !earlier.await.is_ok_and(|objects| objects.is_empty()) {
+            // The store may be the wrong one, so the log's own epochs must agree. Otherwise the round continues, and only reads of the
+            // missing offsets fail.
+            if epochs_start < first || !earlier.await.is_ok_and(|objects| objects.is_empty()) {
                 self.report(
                     "find the log's oldest records",
                     topic,
