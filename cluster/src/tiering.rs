@@ -38,7 +38,8 @@ impl ClusterImage {
     }
 
     /// The topic's `remote.storage.enable`, if it is set.
-    pub(crate) fn enables_tiering(&self, topic: &str) -> Option<bool> {
+    #[doc(hidden)]
+    pub fn enables_tiering(&self, topic: &str) -> Option<bool> {
         let value = self.config(ResourceKind::Topic, topic)?.get(ENABLE)?;
         Some(value.trim().eq_ignore_ascii_case("true"))
     }

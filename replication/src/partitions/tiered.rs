@@ -90,8 +90,5 @@ impl Partitions {
 
 /// Whether the topic has `remote.storage.enable=true`. Apache Kafka accepts that for a coordinator's topic, and ignores it.
 pub fn is_tiered(image: &ClusterImage, topic: &Topic) -> bool {
-    let configs = image.config(ResourceKind::Topic, &topic.name);
-    let value = configs.and_then(|configs| configs.get(ENABLE));
-    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
-        && !topic_name::is_internal(&topic.name)
+    image.enables_tiering(&topic.name) == Some(true) && !topic_name::is_internal(&topic.name)
 }
