@@ -112,8 +112,8 @@ impl Tiering {
         }
         self.record(slice::from_ref(&segment), State::CopyFinished)
             .await?;
+        // Replicas may have relied on the copy by now, so only the broker that has recorded its deletion deletes it.
         if self.state_of(&segment).await? != Some(State::CopyFinished) {
-            self.remote.bucket.delete(&segment).await?;
             return Err(Error::Superseded);
         }
         info!(
