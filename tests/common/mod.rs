@@ -8,6 +8,7 @@ pub(crate) mod nodes;
 pub(crate) mod peers;
 pub(crate) mod requests;
 pub(crate) mod roaming;
+pub(crate) mod small_disk;
 pub(crate) mod wait;
 
 use std::{

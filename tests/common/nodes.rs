@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::{
+        Arc,
         atomic::{AtomicU8, Ordering::Relaxed},
         mpsc,
     },
@@ -32,6 +33,7 @@ use tempfile::TempDir;
 use super::{
     Client,
     roaming::Bootstrap,
+    small_disk::SmallDisk,
     topic_name,
     wait::{becomes_true, poll},
 };
@@ -58,8 +60,8 @@ static NETWORKS: AtomicU8 = AtomicU8::new(0);
 pub(crate) const BROKER: i32 = 4;
 
 /// The log directory with the metadata, and the second one.
-const METADATA: &str = "data";
-const SECOND: &str = "more";
+pub(crate) const METADATA: &str = "data";
+pub(crate) const SECOND: &str = "more";
 
 /// Nodes 1 to 3, and 4 if a test starts it.
 pub(crate) struct Nodes {
@@ -79,6 +81,8 @@ pub(crate) struct Nodes {
     /// Of clients, and of controllers.
     addresses: BTreeMap<i32, [SocketAddr; 2]>,
     nodes: BTreeMap<i32, Process>,
+    /// Last, so that they are unmounted after the nodes have exited.
+    disks: Vec<Arc<SmallDisk>>,
 }
 
 struct Process(Child);
@@ -95,6 +99,8 @@ impl Drop for Process {
 impl Drop for Nodes {
     fn drop(&mut self) {
         const LINES: usize = 40;
+        // A node that writes to a frozen disk cannot be killed.
+        self.disks.iter().for_each(|disk| disk.thaw());
         if !thread::panicking() {
             return;
         }
@@ -133,11 +139,40 @@ impl Nodes {
             dirs: (1..=BROKER).map(dir).collect(),
             addresses: (1..=BROKER).map(free).collect(),
             nodes: BTreeMap::new(),
+            disks: Vec::new(),
         }
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = i32> + use<> {
         1..=3
+    }
+
+    /// Puts a node's log directory, [`METADATA`] or [`SECOND`], on a new small disk. Call it before the node's first start. `None` if
+    /// the machine has no such disks.
+    pub(crate) fn small_disk(
+        &mut self,
+        id: i32,
+        name: &str,
+        size_bytes: u64,
+    ) -> Option<Arc<SmallDisk>> {
+        let disk = Arc::new(SmallDisk::new(size_bytes)?);
+        self.put_on(id, name, &disk);
+        Some(disk)
+    }
+
+    /// As [`Self::small_disk`], for directories that share a disk. The path in `log.dirs` is a symbolic link to the disk.
+    pub(crate) fn put_on(&mut self, id: i32, name: &str, disk: &Arc<SmallDisk>) {
+        let target = disk.path().join(format!("{name}-{id}"));
+        fs::create_dir(&target).expect("a directory");
+        std::os::unix::fs::symlink(target, self.home(id).join(name)).expect("a link");
+        self.has_two_directories |= name == SECOND;
+        self.disks.push(Arc::clone(disk));
+    }
+
+    /// Has the node's process not exited?
+    pub(crate) fn runs(&mut self, id: i32) -> bool {
+        let process = self.nodes.get_mut(&id);
+        process.is_some_and(|it| matches!(it.0.try_wait(), Ok(None)))
     }
 
     pub(crate) fn start_all(&mut self) {

@@ -1,0 +1,177 @@
+//! A small file system that a test can fill and freeze: a real ext4 on a loop file of its own.
+//!
+//! It needs the right to mount. A guard process thaws and unmounts it when its standard input closes, so a killed test leaves
+//! nothing frozen or mounted.
+
+use std::{
+    fs::{self, File},
+    io::{ErrorKind, Write},
+    os::unix::{fs::MetadataExt, process::CommandExt},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+};
+
+use nix::{
+    fcntl::posix_fallocate,
+    sys::{
+        stat::{major, minor},
+        statvfs::statvfs,
+    },
+    unistd::syncfs,
+};
+use tempfile::TempDir;
+
+const BLOCK_SIZE: u64 = 4096;
+const IMAGE: &str = "image";
+
+/// Holds the files of another program.
+const FOREIGN: &str = "foreign";
+
+/// `$1` is the mount point, and `$2` the loop file. The unmount is lazy, because a killed test's nodes may still have open files.
+const GUARD: &str = r#"
+read -r _
+if mountpoint -q "$1"; then fsfreeze --unfreeze "$1"; umount --lazy "$1"; fi
+rm -f "$2"
+rmdir "$1" "${1%/*}"
+"#;
+
+pub(crate) struct SmallDisk {
+    path: PathBuf,
+    guard: Child,
+    /// Holds the loop file and the mount point.
+    home: TempDir,
+}
+
+impl SmallDisk {
+    /// A file system on a device of this size, of which its journal and its inodes take a part. `None`, with a printed reason,
+    /// if the machine does not allow it.
+    pub(crate) fn new(size_bytes: u64) -> Option<Self> {
+        let mounted = Self::mount(size_bytes);
+        mounted
+            .inspect_err(|why| eprintln!("SKIPPED: no small file system: {why}"))
+            .ok()
+    }
+
+    fn mount(size_bytes: u64) -> Result<Self, String> {
+        let home = tempfile::tempdir().expect("a directory");
+        let (image, path) = (home.path().join(IMAGE), home.path().join("disk"));
+        let sized = File::create(&image).and_then(|file| file.set_len(size_bytes));
+        sized.expect("a loop file");
+        fs::create_dir(&path).expect("a mount point");
+        // No blocks are reserved for root, who runs these tests.
+        let options = ["-q", "-m0", "-b4096", "-i8192"];
+        run(Command::new("mkfs.ext4").args(options).arg(&image))?;
+        let guard = Command::new("sh")
+            .args(["-c", GUARD, "guard"])
+            .args([&path, &image])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            // A signal to the test's process group must not reach it.
+            .process_group(0)
+            .spawn()
+            .map_err(|err| format!("sh: {err}"))?;
+        let disk = Self { path, guard, home };
+        run(Command::new("mount")
+            .args(["-t", "ext4", "-o", "loop"])
+            .args([&image, &disk.path]))?;
+        fs::create_dir(disk.path.join(FOREIGN)).expect("a directory");
+        Ok(disk)
+    }
+
+    /// The mount point. Put a log directory below it: the root has `lost+found`.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn total_bytes(&self) -> u64 {
+        let stat = statvfs(&self.path).expect("it is mounted");
+        stat.blocks() * stat.fragment_size()
+    }
+
+    pub(crate) fn usable_bytes(&self) -> u64 {
+        let stat = statvfs(&self.path).expect("it is mounted");
+        stat.blocks_available() * stat.fragment_size()
+    }
+
+    /// Another program takes every free block.
+    pub(crate) fn fill(&self) {
+        self.fill_until(0);
+        // The last blocks, and those that ext4 has held back for delayed allocations.
+        let mut file = self.foreign_file();
+        for _ in 0..2 {
+            let full = loop {
+                if let Err(err) = file.write_all(&[1; 4096]) {
+                    break err;
+                }
+            };
+            assert_eq!(full.kind(), ErrorKind::StorageFull);
+            syncfs(&file).expect("it is written");
+        }
+    }
+
+    /// Another program takes all but about so many bytes, at once.
+    pub(crate) fn fill_until(&self, usable_bytes: u64) {
+        let file = self.foreign_file();
+        let size = self.usable_bytes().saturating_sub(usable_bytes) / BLOCK_SIZE * BLOCK_SIZE;
+        // It may get less: a node writes meanwhile, and the file's extents need blocks too.
+        let _ = posix_fallocate(&file, 0, size.cast_signed());
+    }
+
+    /// The other program removes its files.
+    pub(crate) fn unfill(&self) {
+        for entry in fs::read_dir(self.path.join(FOREIGN)).expect("a directory") {
+            fs::remove_file(entry.expect("an entry").path()).expect("it was there");
+        }
+    }
+
+    /// Every write to the file system blocks, until [`Self::thaw`]. A process that is blocked so cannot even be killed.
+    pub(crate) fn freeze(&self) {
+        // A freeze of any other file system could hang the machine.
+        assert!(self.is_own_mount(), "{:?} is not mounted", self.path);
+        run(Command::new("fsfreeze").arg("--freeze").arg(&self.path)).expect("it freezes");
+    }
+
+    /// Does nothing unless the file system is frozen.
+    pub(crate) fn thaw(&self) {
+        if self.is_own_mount() {
+            let _ = run(Command::new("fsfreeze").arg("--unfreeze").arg(&self.path));
+        }
+    }
+
+    /// Is the path on a loop device whose file is ours?
+    fn is_own_mount(&self) -> bool {
+        let backing = fs::metadata(&self.path).and_then(|meta| {
+            let (major, minor) = (major(meta.dev()), minor(meta.dev()));
+            fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/loop/backing_file"))
+        });
+        match (backing, self.home.path().join(IMAGE).canonicalize()) {
+            (Ok(backing), Ok(image)) => Path::new(backing.trim_end()) == image,
+            _ => false,
+        }
+    }
+
+    fn foreign_file(&self) -> File {
+        let file = tempfile::NamedTempFile::new_in(self.path.join(FOREIGN));
+        file.expect("an inode").keep().expect("it stays").0
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        // Closes the guard's standard input first.
+        let _ = self.guard.wait();
+    }
+}
+
+fn run(command: &mut Command) -> Result<(), String> {
+    let program = command.get_program().display().to_string();
+    match command.stdin(Stdio::null()).output() {
+        Ok(output) if output.status.success() => Ok(()),
+        Ok(output) => Err(format!(
+            "{program}: {}",
+            String::from_utf8_lossy(&output.stderr).trim()
+        )),
+        Err(err) => Err(format!("{program}: {err}")),
+    }
+}
