@@ -5,6 +5,7 @@
 //! and removes logs, so it runs where it may wait for the disk.
 
 mod applying;
+mod deleted;
 mod index;
 mod opening;
 mod pace;
@@ -30,6 +31,7 @@ use tracing::{error, warn};
 use uuid::Uuid;
 
 use self::{
+    deleted::Doomed,
     index::{Index, Slot},
     recovery::Noted,
     relocation::Relocations,
@@ -65,6 +67,8 @@ pub struct Partitions {
     config_of: Box<ConfigOf>,
     index: ArcSwap<Index>,
     state: Mutex<Applied>,
+    /// Renamed logs whose files wait for their removal.
+    doomed: Mutex<Vec<Doomed>>,
     /// The newest image that was applied.
     applied: watch::Sender<Option<Arc<ClusterImage>>>,
     /// The newest image that partitions were told of. Held while they are told.
@@ -96,14 +100,6 @@ struct Applied {
     /// Logs that were there at the start and that no image has named yet: name to directory, and to
     /// two when a stop came between the two renames of a [move](relocation).
     unclaimed: HashMap<String, Vec<Arc<Directory>>>,
-    /// Renamed logs whose files may go at a time (ms).
-    doomed: Vec<Doomed>,
-}
-
-struct Doomed {
-    at: i64,
-    directory: Arc<Directory>,
-    name: String,
 }
 
 impl fmt::Debug for Partitions {
@@ -127,6 +123,7 @@ impl Partitions {
         now: i64,
     ) -> Result<Self, storage::error::Error> {
         let mut state = Applied::default();
+        let mut doomed = Vec::new();
         for directory in &directories {
             for Found { name, state: found } in directory.logs()? {
                 match found {
@@ -137,11 +134,7 @@ impl Partitions {
                     }
                     // A stop came between the rename and the removal, or before a copy was whole.
                     State::Deleted | State::Future => {
-                        state.doomed.push(Doomed {
-                            at: now,
-                            directory: Arc::clone(directory),
-                            name,
-                        });
+                        doomed.push(Doomed::new(directory, name, now, 0));
                     }
                     State::Stray => {
                         let dir = directory.path().display();
@@ -164,6 +157,7 @@ impl Partitions {
             config_of,
             index: ArcSwap::default(),
             state: Mutex::new(state),
+            doomed: Mutex::new(doomed),
             applied: watch::Sender::default(),
             told: Mutex::new(ClusterImage::empty("")),
             relocations: Relocations::default(),
@@ -352,35 +346,6 @@ impl Partitions {
             };
             if let Err(err) = directory.write_committed(current) {
                 error!(%err, "cannot write the high watermarks");
-            }
-        }
-    }
-
-    /// Removes the files of deleted logs whose time has come. Blocks.
-    pub fn remove_doomed(&self, now: i64) {
-        let due: Vec<Doomed> = {
-            let mut state = self.lock();
-            let (due, rest) = std::mem::take(&mut state.doomed)
-                .into_iter()
-                .partition(|doomed| doomed.at <= now);
-            state.doomed = rest;
-            due
-        };
-        for directory in &self.directories {
-            let here = due
-                .iter()
-                .filter(|it| Arc::ptr_eq(&it.directory, directory));
-            let mut here = here.peekable();
-            if here.peek().is_some()
-                && let Err(err) = directory.sync_names()
-            {
-                error!(%err, "cannot remove deleted logs");
-                continue;
-            }
-            for Doomed { name, .. } in here {
-                if let Err(err) = directory.remove(name) {
-                    error!(name, %err, "cannot remove a deleted log");
-                }
             }
         }
     }

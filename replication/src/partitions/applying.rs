@@ -84,7 +84,7 @@ impl Partitions {
         for partition in closed {
             match image.has_jumped_since(&previous) {
                 true => keep_as_stray(&partition),
-                false => set_aside_deleted(&mut state, &partition, now),
+                false => self.doom(set_aside_deleted(&partition, now)),
             }
         }
         for topic in &changed {
@@ -111,7 +111,7 @@ impl Partitions {
                     .entry(name.topic_id)
                     .or_default()
                     .push((name.index, slot));
-                state.doomed.extend(doomed);
+                self.doom(doomed);
             }
             for topic in &changed {
                 index.extend(topic, opened_of.remove(&topic.id).unwrap_or_default());
@@ -543,17 +543,16 @@ fn keep_as_stray(partition: &Partition) {
 }
 
 /// Renames the log of a partition that is closed. Its files go when `file.delete.delay.ms` is over.
-fn set_aside_deleted(state: &mut Applied, partition: &Partition, now: i64) {
+fn set_aside_deleted(partition: &Partition, now: i64) -> Option<Doomed> {
     let home = partition.home();
     let delay = home.log.config().file_delete_delay_ms;
     let name = partition.name().to_string();
     match home.directory.rename(&home.log, &name, State::Deleted) {
-        Ok(name) => state.doomed.push(Doomed {
-            at: now.saturating_add(delay),
-            directory: Arc::clone(&home.directory),
-            name,
-        }),
-        Err(err) => error!(name, %err, "cannot rename the log of a deleted partition"),
+        Ok(name) => Some(Doomed::new(&home.directory, name, now, delay)),
+        Err(err) => {
+            error!(name, %err, "cannot rename the log of a deleted partition");
+            None
+        }
     }
 }
 

@@ -128,11 +128,12 @@ impl Opening {
         match renamed {
             Ok((State::Deleted, renamed)) => {
                 info!(name, %dir, "deleted a log that an unfinished move between directories has left");
-                Some(Doomed {
-                    at: now.saturating_add(self.config.log.file_delete_delay_ms),
-                    directory: Arc::clone(other),
-                    name: renamed,
-                })
+                Some(Doomed::new(
+                    other,
+                    renamed,
+                    now,
+                    self.config.log.file_delete_delay_ms,
+                ))
             }
             Ok((_, renamed)) => {
                 warn!(name, %dir, renamed, "another log directory has this partition too; this log is renamed and kept");

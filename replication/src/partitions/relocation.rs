@@ -241,13 +241,12 @@ impl Partitions {
         };
         // The high watermark belongs in another directory's checkpoint now.
         *lock(&self.checkpointed) = Checkpointed::default();
-        let mut state = self.lock();
+        let state = self.lock();
         match renamed {
-            Ok(doomed) => state.doomed.push(Doomed {
-                at: clock().saturating_add(left.log.config().file_delete_delay_ms),
-                directory: Arc::clone(&left.directory),
-                name: doomed,
-            }),
+            Ok(doomed) => {
+                let delay = left.log.config().file_delete_delay_ms;
+                self.doom([Doomed::new(&left.directory, doomed, clock(), delay)]);
+            }
             Err(err) => {
                 let dir = left.directory.path().display();
                 error!(partition = name, %dir, %err, "cannot delete the log that has been moved away");

@@ -88,6 +88,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini_replication::partition::following",
     "sordini_replication::partitions",
     "sordini_replication::partitions::applying",
+    "sordini_replication::partitions::deleted",
     "sordini_replication::partitions::opening",
     "sordini_replication::partitions::recovery",
     "sordini_replication::partitions::relocation",
