@@ -10,6 +10,7 @@ mod collectors;
 mod console;
 mod health;
 mod running;
+mod space;
 mod start;
 
 pub use self::{

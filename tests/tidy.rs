@@ -473,7 +473,9 @@ fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
         .map(|metric| metric.name)
         .collect();
     let dashboard = read(&root().join("grafana/dashboards/sordini.json"));
-    let queries = dashboard + &read(&root().join("prometheus/tiered-alerts.yml"));
+    let alerts =
+        ["disk", "tiered"].map(|it| read(&root().join(format!("prometheus/{it}-alerts.yml"))));
+    let queries = dashboard + &alerts.concat();
     let words = queries.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let asked = words.filter(|word| {
         let mut prefixes = ["kafka_", "sordini_", "process_"].iter();

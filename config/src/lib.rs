@@ -187,6 +187,8 @@ pub struct Config {
     pub log_cleaner_threads: usize,
     pub log_flush_offset_checkpoint_interval: Duration,
     pub log_flush_start_offset_checkpoint_interval: Duration,
+    /// `sordini.log.dir.reserve.bytes`; `None` leaves it to the size of each file system.
+    pub log_dir_reserve_bytes: Option<u64>,
     pub log_retention_check_interval: Duration,
     pub num_recovery_threads_per_data_dir: usize,
     pub producer_id_expiration_ms: i64,
@@ -416,6 +418,7 @@ impl Config {
                 .duration("log.flush.offset.checkpoint.interval.ms"),
             log_flush_start_offset_checkpoint_interval: read
                 .duration("log.flush.start.offset.checkpoint.interval.ms"),
+            log_dir_reserve_bytes: u64::try_from(read.long("sordini.log.dir.reserve.bytes")).ok(),
             log_retention_check_interval: read.duration("log.retention.check.interval.ms"),
             num_recovery_threads_per_data_dir: read.size("num.recovery.threads.per.data.dir"),
             producer_id_expiration_ms: read.long("producer.id.expiration.ms"),

@@ -100,6 +100,8 @@ struct Applied {
     /// Logs that were there at the start and that no image has named yet: name to directory, and to
     /// two when a stop came between the two renames of a [move](relocation).
     unclaimed: HashMap<String, Vec<Arc<Directory>>>,
+    /// The next image, which may be the last one again, tries to begin the logs that are missing.
+    retries_lost: bool,
 }
 
 impl fmt::Debug for Partitions {

@@ -37,5 +37,6 @@ pub mod follower;
 pub mod leader;
 pub mod sender;
 mod starts;
+mod starved;
 
 pub use cluster::throttle;

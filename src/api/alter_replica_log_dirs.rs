@@ -3,6 +3,7 @@
 //! - The answer only says that the move has begun. The replica is copied in the background and keeps
 //!   serving; DescribeLogDirs shows how far the copy is.
 //! - Who names the directory the replica is in calls off a move that is under way.
+//! - A replica that would take the directory below its reserve is refused with KAFKA_STORAGE_ERROR.
 //! - The directory is looked at before the partition: an unknown one is LOG_DIR_NOT_FOUND for whatever is
 //!   to be moved there.
 
@@ -17,6 +18,7 @@ use kafka_protocol::messages::{
 use network::clock;
 use security::acl::Operation;
 use storage::directory::Directory;
+use tracing::warn;
 
 use super::merge::merged;
 use crate::{
@@ -81,6 +83,18 @@ fn relocate(
     let partition = broker.partition(topic, index)?;
     if broker.image().has_cordoned(broker.node_id(), to.id()) {
         return Err(Error::CordonedLogDir);
+    }
+    if !broker.partitions().has_room_to_relocate(&partition, to) {
+        // The response has no field for a message.
+        warn!(
+            partition = %partition.name(),
+            dir = %to.path().display(),
+            size_bytes = partition.log().size(),
+            "a move is refused, because the log directory has no room for the replica"
+        );
+        return Err(Error::Partition(
+            storage::error::Error::no_room(to.path()).into(),
+        ));
     }
     broker
         .partitions()

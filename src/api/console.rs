@@ -51,6 +51,7 @@ pub(crate) async fn handle(
         reports::records::Scan => records::scan,
         reports::connections::Connections => connections::handle,
         reports::events::Events => events::handle,
+        reports::status::FullDirectories => status::full_directories,
         reports::status::Status => status::handle,
         reports::topics::DiskUsage => disk_usage::handle,
         reports::topics::Logs => topics::logs,

@@ -2,6 +2,7 @@
 //!
 //! - Every directory is answered, whatever partitions were asked for (none, or null for all): this is also
 //!   how clients learn where a replica could be moved to. Partitions that are not here are left out.
+//! - The free space is the last measurement, less what the broker has written since. The request never waits for a disk.
 //! - A directory that has failed is answered with KAFKA_STORAGE_ERROR and nothing in it.
 //! - A replica that is on its way to another directory is in both; in the new one it is a "future" replica,
 //!   and its lag is what has still to be copied.
@@ -123,10 +124,10 @@ fn asked_for(topics: Vec<DescribableLogDirTopic>) -> HashMap<String, HashSet<i32
 
 /// `replicas` are in the order of the answer.
 fn describe(directory: &Arc<Directory>, replicas: &[Replica]) -> DescribeLogDirsResult {
-    let space = match directory.space() {
-        Ok(space) if !directory.is_offline() => space,
-        _ => return failed(directory.path()),
-    };
+    if directory.is_offline() {
+        return failed(directory.path());
+    }
+    let space = directory.known_space();
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     for replica in replicas
         .iter()
@@ -148,8 +149,8 @@ fn describe(directory: &Arc<Directory>, replicas: &[Replica]) -> DescribeLogDirs
     }
     DescribeLogDirsResult {
         topics,
-        total_bytes: saturated(space.total),
-        usable_bytes: saturated(space.usable),
+        total_bytes: space.map_or(-1, |it| saturated(it.total)),
+        usable_bytes: space.map_or(-1, |it| saturated(it.usable)),
         log_dir: shown(directory.path()),
         ..DescribeLogDirsResult::default()
     }

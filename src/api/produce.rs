@@ -6,6 +6,7 @@
 //! - With `flush.messages=1` the response also waits until the batch is on disk. With `acks=0` the next request waits for that.
 //! - A broker that may have lost its leadership without knowing it waits for the high watermark with `acks=1` too.
 //! - An error with `acks=0` closes the connection, as in Apache Kafka, so that the client refreshes its metadata.
+//! - A partition whose disk is down to its reserve gets KAFKA_STORAGE_ERROR with a message. A retry of a batch that is in the log succeeds.
 //! - If a request names a partition twice, only the last batch is appended, and the response has the partition once.
 //! - The first batch of a transaction in a partition is verified with the transaction coordinator. The connection serves no later request
 //!   until the coordinator has responded.

@@ -5,6 +5,7 @@
 //! - A log that cannot be compacted (a damaged batch, say) is left alone until the next start and shown in
 //!   `uncleanable-partitions-count`; the others go on.
 //! - A log that is deleted or moved to another directory meanwhile is let go of at once.
+//! - A compaction starts only if the disk has room for the copy of a segment, and ends if that room goes.
 //! - Before each buffer, a compaction waits for the rate limit. It ends there if the broker stops.
 
 use std::{
@@ -22,7 +23,7 @@ use network::{clock, task};
 use replication::partition::{Home, Partition};
 use storage::{
     compaction::{Compacted, Dirty, Flow, Settings},
-    directory::Directory,
+    directory::{Directory, space::Purpose},
     error::Error,
 };
 use tokio::task::JoinSet;
@@ -72,6 +73,8 @@ pub(crate) struct Cleaner {
 struct State {
     in_progress: BTreeSet<Place>,
     uncleanable: BTreeMap<Place, u64>,
+    /// The logs that were due at the last look, and whose copies did not fit.
+    without_room: BTreeSet<Place>,
     looked: Instant,
     stopped: bool,
     seen: Seen,
@@ -128,6 +131,7 @@ impl Default for Cleaner {
             state: Mutex::new(State {
                 in_progress: BTreeSet::new(),
                 uncleanable: BTreeMap::new(),
+                without_room: BTreeSet::new(),
                 looked: now,
                 stopped: false,
                 seen: Seen::default(),
@@ -208,7 +212,7 @@ impl Cleaner {
     fn next(&self, broker: &Broker) -> Option<Job> {
         let now = clock::now();
         let mut seen = Seen::default();
-        let mut known = BTreeSet::new();
+        let (mut known, mut without_room) = (BTreeSet::new(), BTreeSet::new());
         let mut dirtiest: Option<Job> = None;
         let moving = broker.partitions().relocations();
         for partition in broker.partitions().all() {
@@ -239,9 +243,18 @@ impl Cleaner {
             seen.max_dirty_ratio = seen.max_dirty_ratio.max(dirty.ratio());
             seen.max_delay_ms = seen.max_delay_ms.max(dirty.overdue_ms);
             let dirtier = |job: &Job| job.dirty.ratio() < dirty.ratio();
-            if dirty.is_due(config.min_cleanable_dirty_ratio)
-                && dirtiest.as_ref().is_none_or(dirtier)
-            {
+            if !dirty.is_due(config.min_cleanable_dirty_ratio) {
+                continue;
+            }
+            // One segment is copied at a time, and a disk that is low removes the replaced ones at once.
+            let copy_bytes =
+                (dirty.clean_bytes + dirty.dirty_bytes).min(config.segment_bytes.into());
+            if !has_room(&home, copy_bytes) {
+                if !self.state().without_room.contains(&place) {
+                    warn!(target: LOG, log = place.name, copy_bytes, "compaction waits until the disk has room for its copy");
+                }
+                without_room.insert(place);
+            } else if dirtiest.as_ref().is_none_or(dirtier) {
                 dirtiest = Some(Job {
                     place,
                     partition,
@@ -252,6 +265,7 @@ impl Cleaner {
         }
         let mut state = self.state();
         state.uncleanable.retain(|place, _| known.contains(place));
+        state.without_room = without_room;
         state.looked = Instant::now();
         state.seen.max_dirty_ratio = seen.max_dirty_ratio;
         state.seen.max_delay_ms = seen.max_delay_ms;
@@ -278,6 +292,7 @@ impl Cleaner {
         let done = panic::catch_unwind(AssertUnwindSafe(&mut compact));
         let turn = match done {
             Ok(Ok(done)) => self.finished(job, &done, started.elapsed()),
+            Ok(Err(err)) if err.is_no_room() => Turn::InVain,
             Ok(Err(err)) => {
                 self.failed(job.place.clone(), &err, job.dirty.dirty_bytes);
                 Turn::Done
@@ -353,7 +368,7 @@ impl Cleaner {
     fn pace(&self, broker: &Broker, job: &Job, bytes: usize) -> Flow {
         let mut bytes = bytes as f64;
         loop {
-            if broker.is_stopping() || job.is_off(broker) {
+            if broker.is_stopping() || job.is_off(broker) || !has_room(&job.home, 0) {
                 return Flow::Stop;
             }
             let rate = broker.config().log_cleaner_io_max_bytes_per_second.max(1.0);
@@ -408,6 +423,11 @@ impl Job {
                 .iter()
                 .any(|moving| Arc::ptr_eq(moving.partition(), &self.partition))
     }
+}
+
+fn has_room(home: &Home, copy_bytes: u64) -> bool {
+    let purpose = Purpose::Compact(home.log.class());
+    home.directory.fits(purpose, copy_bytes)
 }
 
 /// Memory is for all threads together.

@@ -202,6 +202,8 @@ metrics! {
     THROTTLE_TIME = "sordini_quota_throttle_seconds_total", Counter, Seconds;
         "How long these clients were told to wait.";
 
+    PRODUCER_ID_COUNT = "kafka_server_replicamanager_produceridcount", Gauge, Count;
+        "Producer ids in memory, added up over the partitions on this broker. After a start, a partition loads its ids at its first use.";
     PARTITION_COUNT = "kafka_server_replicamanager_partitioncount", Gauge, Count;
         "Partitions on this broker.";
     LEADER_COUNT = "kafka_server_replicamanager_leadercount", Gauge, Count;
@@ -282,6 +284,14 @@ metrics! {
         "1 where a log directory takes no new partitions, 0 where it does.";
     LOG_DIRECTORY_OFFLINE = "kafka_log_logmanager_logdirectoryoffline", Gauge, Count;
         "1 where a log directory has failed, 0 where it works.";
+    LOG_DIRECTORY_TOTAL_BYTES = "sordini_log_directory_total_bytes", Gauge, Bytes;
+        "The size of a directory's file system.";
+    LOG_DIRECTORY_USABLE_BYTES = "sordini_log_directory_usable_bytes", Gauge, Bytes;
+        "The free space of a directory's file system, including the reserve.";
+    LOG_DIRECTORY_RESERVE_BYTES = "sordini_log_directory_reserve_bytes", Gauge, Bytes;
+        "The free space below which a directory refuses producers.";
+    LOG_DIRECTORY_FULL = "sordini_log_directory_full", Gauge, Count;
+        "1 where a directory refuses producers for lack of space, 0 where it does not.";
 
     ACTIVE_CONTROLLER_COUNT = "kafka_controller_kafkacontroller_activecontrollercount", Gauge, Count;
         "1 on the active controller, 0 elsewhere.";

@@ -9,6 +9,7 @@ mod quorum;
 mod quotas;
 mod registry;
 mod shares;
+pub(super) mod space;
 mod stalls;
 mod tiering;
 mod transactions;
@@ -141,6 +142,12 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
         }
     }
     to.gauge(&list::PARTITION_COUNT, &[], partitions.len() as f64);
+    let producers = partitions.iter().map(|it| it.log().producer_count());
+    to.gauge(
+        &list::PRODUCER_ID_COUNT,
+        &[],
+        producers.sum::<usize>() as f64,
+    );
     // Dashboards take the number of these series for the number of brokers.
     if broker.config().is_broker {
         to.gauge(&list::LEADER_COUNT, &[], led as f64);

@@ -55,6 +55,7 @@ use self::{
 use super::{
     Running, background, collectors,
     health::{Health, Phase},
+    space,
 };
 use crate::{
     broker::{
@@ -103,6 +104,8 @@ pub fn start_on(disk: Arc<dyn Disk>, config: Config) -> Starting {
 async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartError> {
     let now = clock::now();
     metadata_dir::stay_in_log_dirs(&*disk, &mut config);
+    let spaces = space::open(disk, &config);
+    let disk: Arc<dyn Disk> = spaces.clone();
     let certificates = Certificates::open(&config)?;
     let bound = async {
         Ok((
@@ -260,10 +263,12 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     }
     // The next steps can take long: the controllers may lack a majority, and logs may need recovery.
     collectors::register(&broker);
+    collectors::space::register(broker.metrics(), &spaces);
     tokio::select! {
         joined = join_cluster(&broker, registration, &health, &mut tasks) => joined?,
         why = broker.failure() => return Err(StartError::Failed(why)),
     }
+    tasks.extend(space::watch(&broker, &spaces));
     tasks.extend(serve(&broker, listen(listeners, broker.fixed_config())?));
     tasks.push(serve_added(&broker, added));
     let registry_address = registry.as_ref().map(|(port, _)| port.address());

@@ -22,6 +22,10 @@ use security::acl::access::Forbidden;
 /// How many record errors a message spells out, as Apache Kafka does.
 const RECORD_ERRORS_SHOWN: usize = 3;
 
+/// It names no path, because a producer need not have the permission to describe log directories.
+const NO_ROOM: &str =
+    "The broker's disk for this partition is full. Writes resume when space is freed.";
+
 #[derive(Debug)]
 pub(crate) enum Error {
     /// `acks` is neither 0, 1 nor -1.
@@ -252,6 +256,9 @@ impl Error {
         if let Self::RemoteUnavailable = self {
             return false;
         }
+        if self.is_no_room() {
+            return false;
+        }
         self.is_damage()
             || matches!(
                 self.code(),
@@ -266,6 +273,11 @@ impl Error {
             self,
             Self::Partition(Storage(storage::error::Error::Corrupt { .. }))
         )
+    }
+
+    /// The disk is full. The broker logs that once, when it begins.
+    pub(crate) fn is_no_room(&self) -> bool {
+        matches!(self, Self::Partition(partition::Error::Storage(err)) if err.is_no_room())
     }
 
     /// The offset is in the log, but only in remote storage.
@@ -314,6 +326,7 @@ impl Error {
                 | Inadmissible::Records(_)
                 | Inadmissible::TooLarge { .. } => None,
             },
+            _ if self.is_no_room() => Some(NO_ROOM.into()),
             Self::Refused(refusal) => refusal.message.clone(),
             Self::Transaction(_, message) => message.clone(),
             Self::SchemaViolations(_) | Self::RegistryUnavailable(_) | Self::ValidationTimedOut => {
@@ -500,7 +513,9 @@ impl fmt::Display for Error {
             }
             Self::ShuttingDown => f.write_str("the broker is shutting down"),
             Self::NotReadYet => f.write_str("the partition has not been read"),
-            Self::Offline => f.write_str("the partition's log directory has failed"),
+            Self::Offline => f.write_str(
+                "the replica is offline: its log directory has failed, or it has no log",
+            ),
             Self::InvalidTransactionTimeout => {
                 f.write_str("the transaction timeout is not allowed")
             }
@@ -522,6 +537,7 @@ impl fmt::Display for Error {
             Self::LogDirNotFound => f.write_str("there is no such log directory"),
             Self::CordonedLogDir => f.write_str("the log directory is cordoned"),
             Self::TimedOut => f.write_str("the request timed out before it was done"),
+            Self::Partition(_) if self.is_no_room() => f.write_str("the partition's disk is full"),
             Self::Partition(err) => write!(f, "{err}"),
             Self::SchemaViolations(faults) => {
                 f.write_str("schema validation has failed")?;

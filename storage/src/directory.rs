@@ -8,6 +8,7 @@
 //! .kafka_cleanshutdown                  there from a clean stop to the next start
 //! .sordini_starting                     the same file, from then until all logs are open
 //! .sordini_registration                 the broker's epoch, and the topics that it syncs at every append
+//! .sordini_ballast                      holds space for the time when another program has filled the disk
 //! recovery-point-offset-checkpoint      below, a log is on the disk
 //! log-start-offset-checkpoint           below, records were deleted by request
 //! replication-offset-checkpoint         high watermarks, for their owner to write and read
@@ -22,6 +23,7 @@
 //! not write only once. For the same reason the next start does not believe what it finds in the page
 //! cache, as it otherwise does if the machine has not been restarted: the note in `.lock` is gone. It
 //! comes back when all logs have been looked at. A file that was deleted on purpose is not a failure.
+//! Neither is an append that finds no room: see `space`.
 //!
 //! `volume` is what its logs have of it; `positions` keeps the checkpoints; `flusher` has the threads that sync.
 
@@ -29,6 +31,8 @@ mod flusher;
 mod names;
 mod positions;
 mod registration;
+#[doc(hidden)]
+pub mod space;
 mod volume;
 
 use std::{
@@ -254,6 +258,24 @@ impl Directory {
         self.volume.done("stat", &self.volume.root, space)
     }
 
+    /// The account of its free space, which answers without a system call. A running node's directories have one.
+    #[doc(hidden)]
+    pub fn file_system(&self) -> Option<&Arc<space::FileSystem>> {
+        self.volume.file_system.as_ref()
+    }
+
+    /// As [`Self::space`], from the last measurement and the writes since. Never waits for the disk.
+    #[doc(hidden)]
+    pub fn known_space(&self) -> Option<Space> {
+        self.file_system()?.space()
+    }
+
+    /// Is there room for `size` more bytes? Never waits for the disk.
+    #[doc(hidden)]
+    pub fn fits(&self, purpose: space::Purpose, size: u64) -> bool {
+        self.file_system().is_none_or(|it| it.fits(purpose, size))
+    }
+
     /// The logs in it, by their directories.
     pub fn logs(&self) -> Result<Vec<Found>, Error> {
         let root = &self.volume.root;
@@ -276,6 +298,7 @@ impl Directory {
             Ok(_) => self.volume.start_of(name, self.shutdown),
             // A log of the same name was deleted, perhaps.
             Err(err) if err.kind() == io::ErrorKind::NotFound => {
+                self.volume.admit_log(name)?;
                 self.volume.forget_on_disk(name)?;
                 let created = self.volume.disk.create_dir(&dir);
                 self.volume.done("create", &dir, created)?;

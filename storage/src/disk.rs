@@ -20,9 +20,11 @@ use std::{
 
 use nix::{
     errno::Errno,
-    fcntl::{PosixFadviseAdvice, posix_fadvise},
+    fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise},
     libc,
 };
+
+use crate::directory::space::{Class, FileSystem};
 
 /// How a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,6 +91,21 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn created(&self, _path: &Path) -> Option<u128> {
         None
     }
+    /// Equal for two paths if they are on the same file system. `None` if that is not known.
+    #[doc(hidden)]
+    fn device(&self, _path: &Path) -> Option<u64> {
+        None
+    }
+    /// The account of the path's free space. Without one, no write is refused before it fails.
+    #[doc(hidden)]
+    fn file_system(&self, _path: &Path) -> Option<Arc<FileSystem>> {
+        None
+    }
+    /// The class of the log with this name, for [`Self::file_system`].
+    #[doc(hidden)]
+    fn class_of(&self, _log: &str) -> Class {
+        Class::Records
+    }
 }
 
 pub trait File: Send + Sync + fmt::Debug {
@@ -98,6 +115,11 @@ pub trait File: Send + Sync + fmt::Debug {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
     /// Cuts the file, or lengthens it with zeros that take no space.
     fn set_size(&self, size: u64) -> io::Result<()>;
+    /// Gives the first `size` bytes their blocks without writing them, and lengthens the file if it is shorter.
+    #[doc(hidden)]
+    fn allocate(&self, _size: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     fn size(&self) -> io::Result<u64>;
     /// The first position from this one on where something may have been written; `None` if nothing was up to the end. What
     /// is reserved or left out reads as zeros.
@@ -223,6 +245,10 @@ impl Disk for RealDisk {
         })
     }
 
+    fn device(&self, path: &Path) -> Option<u64> {
+        Some(fs::metadata(path).ok()?.dev())
+    }
+
     fn created(&self, path: &Path) -> Option<u128> {
         let created = fs::metadata(path).and_then(|it| it.created()).ok()?;
         Some(
@@ -265,6 +291,15 @@ impl File for RealFile {
 
     fn set_size(&self, size: u64) -> io::Result<()> {
         self.0.set_len(size)
+    }
+
+    fn allocate(&self, size: u64) -> io::Result<()> {
+        Ok(fallocate(
+            &self.0,
+            FallocateFlags::empty(),
+            0,
+            offset(size)?,
+        )?)
     }
 
     fn size(&self) -> io::Result<u64> {

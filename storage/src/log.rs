@@ -18,6 +18,7 @@ mod lookup;
 mod pending;
 mod producers;
 mod read;
+mod room;
 mod tiered;
 mod trim;
 mod truncate;
@@ -27,7 +28,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak,
-        atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -39,7 +40,7 @@ pub use self::{
 };
 use crate::{
     config::Config,
-    directory::Volume,
+    directory::{Volume, space::Class},
     disk::Disk,
     epochs::Epochs,
     error::Error,
@@ -59,6 +60,9 @@ pub struct Log {
     place: Arc<Place>,
     /// Dangles unless the log is in a directory.
     own: Weak<Log>,
+    class: Class,
+    /// See [`Log::take_refusal`].
+    has_refused: AtomicBool,
     config: RwLock<Arc<Config>>,
     writer: Mutex<Writer>,
     view: RwLock<View>,
@@ -73,6 +77,8 @@ pub struct Log {
     unflushed: AtomicU64,
     /// How many more writes go into the tail cache. Each read at the end of the log renews it.
     writes_to_cache: AtomicU8,
+    /// The number of producers in the writer's state, for readers that must not wait for its lock.
+    producer_count: AtomicUsize,
     /// Held by whoever compacts.
     compacting: Mutex<()>,
     /// Copies of what recovery has cut off: when they were made (ms), and their names.
@@ -222,6 +228,8 @@ impl Log {
         now: i64,
     ) -> Result<Log, Error> {
         volume.check()?;
+        let name = dir.file_name().unwrap_or_default().to_string_lossy();
+        let class = volume.disk.class_of(&name);
         let place = Arc::new(Place::new(volume, dir));
         let Opened {
             segments,
@@ -264,6 +272,9 @@ impl Log {
         let mut log = Log {
             place,
             own: Weak::new(),
+            class,
+            has_refused: AtomicBool::new(false),
+            producer_count: AtomicUsize::new(0),
             config: RwLock::new(Arc::new(config)),
             writer: Mutex::new(writer),
             view: RwLock::new(View {

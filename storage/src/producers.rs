@@ -189,7 +189,7 @@ pub struct Ongoing {
     pub last_timestamp: i64,
 }
 
-/// The first batch of an unknown producer, while its verification is pending.
+/// The first batch of an unknown producer, while its verification is pending or after it was refused for lack of space.
 #[derive(Debug, Clone, Copy)]
 struct Announced {
     epoch: i16,
@@ -256,7 +256,7 @@ impl Producers {
         self.verification_guard(producer_id, epoch)
     }
 
-    /// Notes a transactional batch before its verification.
+    /// Notes a transactional batch before its verification, or any batch that was refused for lack of space.
     ///
     /// The verification may fail with a retriable error, and then succeed for the next batch in flight. If that batch were appended, the
     /// first could never follow. Kafka keeps the lowest sequence in its `VerificationStateEntry` for the same reason. Producers that bump
@@ -380,7 +380,7 @@ impl Producers {
         now: i64,
     ) -> Option<Completed> {
         let last_offset = base_offset + i64::from(header.last_offset_delta);
-        if header.is_transactional() {
+        if !self.announced.is_empty() {
             self.announced.remove(&header.producer_id);
         }
         if header.is_control() {

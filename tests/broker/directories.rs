@@ -1,6 +1,6 @@
 //! Log directories that fail, while the broker runs and when it starts: what is in them is refused, what
 //! is elsewhere is served, and nothing that was acknowledged is lost. What a client is told is what Apache
-//! Kafka 4.4.0 told when one of its two directories ran full.
+//! Kafka 4.4.0 told when one of its two directories failed.
 
 #[path = "../../storage/tests/storage/faulty.rs"]
 #[allow(dead_code, reason = "a part of it is used here")]
@@ -124,10 +124,9 @@ fn a_directory_that_fails_takes_its_partitions_with_it_and_no_others() {
     let good: Vec<i32> = (0..4).filter(|index| !bad.contains(index)).collect();
     assert_eq!((bad.len(), good.len()), (2, 2));
 
-    machine.faulty.fail_in(0, Fault::Full);
-    // Some of it may still have been written.
-    let full = || produce(&mut broker.client(), bad[0], "too much") == KAFKA_STORAGE_ERROR;
-    until("the disk is full", full);
+    machine.faulty.fail_in(0, Fault::Die);
+    let fails = || produce(&mut broker.client(), bad[0], "lost") == KAFKA_STORAGE_ERROR;
+    until("the disk fails", fails);
     // The other partition on it has not been written to, and is told of all the same.
     until("the directory is given up", || {
         leaders(&mut client, "orders")[&bad[1]].error_code == LEADER_NOT_AVAILABLE
@@ -595,7 +594,7 @@ fn records_deleted_from_many_partitions_cost_one_write_for_each_directory() {
     assert_eq!(deleted(&mut client, 0..20, 1), [(0, 1); 20]);
     assert_eq!(writes() - before, 2);
 
-    machine.faulty.fail_in(0, Fault::Full);
+    machine.faulty.fail_in(0, Fault::Die);
     let codes = deleted(&mut client, 0..20, 2).into_iter().map(|one| one.0);
     let failed = codes.filter(|code| *code == KAFKA_STORAGE_ERROR).count();
     assert_eq!(failed, 10, "those on the disk that fails");
@@ -1006,8 +1005,9 @@ impl Disk for Disks {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
         self.of(path).lock(path)
     }
-    fn space(&self, path: &Path) -> io::Result<Space> {
-        self.of(path).space(path)
+    /// Both disks seem alike, so that partitions are spread evenly.
+    fn space(&self, _path: &Path) -> io::Result<Space> {
+        self.faulty.space(Path::new(FAULTY))
     }
     fn boot_id(&self) -> Option<String> {
         self.faulty.boot_id()

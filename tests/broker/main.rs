@@ -22,6 +22,7 @@ mod dynamic_quorum;
 mod embedding;
 mod failover;
 mod followers;
+mod full_disks;
 mod groups;
 #[cfg(feature = "tiered")]
 mod internal_topics;

@@ -1,6 +1,6 @@
 //! Three nodes, each a broker and a controller, and a series of faults: processes that are killed, asked to end or
-//! frozen, disks that are full, clocks that jump, and a network that is cut, slow, or loses connections. The clients go on during each fault that leaves a
-//! majority, and everything goes on by itself when it is over.
+//! frozen, disks that are full or broken, clocks that jump, and a network that is cut, slow, or loses connections. The clients go on
+//! during each fault that leaves a majority, and everything goes on by itself when it is over.
 
 use std::{
     collections::BTreeMap,
@@ -53,12 +53,22 @@ enum Fault {
     Vanish(Victim),
     /// Its machine loses power and returns at once. The others still have connections that it has forgotten.
     Reboot(Victim),
-    /// It has no space left to write anything.
+    /// Another program takes every free block of its disk. The node keeps running.
     Fill(Victim),
+    /// The same, and the node is killed and starts on the full disk.
+    FillAndRestart(Victim),
+    /// Every write to its disk fails.
+    Break(Victim),
     /// Its clock jumps, and jumps back when the fault is over.
     Jump(Victim),
     KillTwo,
     KillAll,
+}
+
+impl Fault {
+    fn needs_own_disk(&self) -> bool {
+        matches!(self, Self::Fill(_) | Self::FillAndRestart(_))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +79,7 @@ enum Victim {
 }
 
 /// Each happens once, in an order that the seed gives, before one happens again.
-const FAULTS: [Fault; 20] = {
+const FAULTS: [Fault; 23] = {
     use Victim::{ActiveController, Leader};
     [
         Fault::Kill(Leader),
@@ -88,6 +98,9 @@ const FAULTS: [Fault; 20] = {
         Fault::Reset(ActiveController),
         Fault::Fill(Leader),
         Fault::Fill(ActiveController),
+        Fault::FillAndRestart(Leader),
+        Fault::Break(Leader),
+        Fault::Break(ActiveController),
         Fault::Jump(Leader),
         Fault::Jump(ActiveController),
         Fault::KillTwo,
@@ -124,6 +137,12 @@ const PROGRESS: usize = 3;
 #[test]
 fn nothing_is_lost_whatever_happens_to_three_nodes() {
     check(Network::Proxy(Proxy::new()), &FAULTS);
+}
+
+#[test]
+fn nothing_is_lost_when_disks_are_full() {
+    let faults: Vec<Fault> = FAULTS.into_iter().filter(Fault::needs_own_disk).collect();
+    check(Network::Proxy(Proxy::new()), &faults);
 }
 
 #[test]
@@ -167,9 +186,16 @@ fn a_lost_heartbeat_is_repeated_on_a_new_connection() {
 }
 
 fn check(network: Network, faults: &[Fault]) {
+    let mut nodes = Nodes::new(network);
+    let mut faults = faults.to_vec();
+    if faults.iter().any(Fault::needs_own_disk) && !nodes.mount_disks() {
+        faults.retain(|fault| !fault.needs_own_disk());
+    }
+    if faults.is_empty() {
+        return;
+    }
     let run = Run::new(faults.len());
     let mut random = Random::new(run.seed);
-    let mut nodes = Nodes::new(network);
     for id in IDS {
         nodes.start(id, &SETTINGS);
     }
@@ -221,7 +247,7 @@ fn check(network: Network, faults: &[Fault]) {
         let mut left = Vec::new();
         for _ in 0..run.kills {
             if left.is_empty() {
-                left = faults.to_vec();
+                left.clone_from(&faults);
             }
             let next = cluster.random.below(left.len());
             cluster.suffer(left.swap_remove(next));
@@ -292,6 +318,8 @@ impl Cluster<'_> {
             | Fault::Vanish(victim)
             | Fault::Reboot(victim)
             | Fault::Fill(victim)
+            | Fault::FillAndRestart(victim)
+            | Fault::Break(victim)
             | Fault::Jump(victim) => self.find(victim),
             Fault::KillTwo | Fault::KillAll => IDS[self.random.below(IDS.len())],
         };
@@ -333,6 +361,8 @@ impl Cluster<'_> {
                 down.push(victim);
             }
             Fault::Fill(_) => self.nodes.fill_disk(victim),
+            Fault::FillAndRestart(_) => self.nodes.restart_on_full_disk(victim, &SETTINGS),
+            Fault::Break(_) => self.nodes.break_disk(victim),
             Fault::Jump(_) => {
                 let ahead_ms = JUMPS_MS[self.random.below(JUMPS_MS.len())];
                 self.nodes.set_clock(victim, ahead_ms);
@@ -347,7 +377,11 @@ impl Cluster<'_> {
             match fault {
                 Fault::KillTwo | Fault::KillAll => self.pause(),
                 Fault::Reboot(_) => (),
-                Fault::Slow(_) | Fault::Reset(_) | Fault::Jump(_) => self.until_clients_go_on(),
+                Fault::Slow(_)
+                | Fault::Reset(_)
+                | Fault::Jump(_)
+                | Fault::Fill(_)
+                | Fault::FillAndRestart(_) => self.until_clients_go_on(),
                 Fault::Part(_) => {
                     wait("a replica is not in sync", || {
                         are_all(self.shared, &[victim, next], is_in_sync) == Some(false)
@@ -369,8 +403,9 @@ impl Cluster<'_> {
         match fault {
             Fault::Terminate(_) => self.nodes.start(victim, &SETTINGS),
             Fault::Freeze(_) => self.nodes.thaw(victim),
-            Fault::Fill(_) => {
-                self.nodes.clear_disk(victim);
+            Fault::Fill(_) | Fault::FillAndRestart(_) => self.nodes.unfill_disk(victim),
+            Fault::Break(_) => {
+                self.nodes.repair_disk(victim);
                 self.nodes.start(victim, &SETTINGS);
             }
             Fault::Jump(_) => self.nodes.set_clock(victim, 0),

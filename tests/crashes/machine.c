@@ -1,6 +1,6 @@
-/* Stands between the program and the system (LD_PRELOAD), so that a test can fill the program's disk and set its clock.
+/* Stands between the program and the system (LD_PRELOAD), so that a test can break the program's disk and set its clock.
  *
- * MACHINE names a file of 16 bytes: by how many milliseconds the clock is wrong (a 64-bit integer), and whether the disk is full
+ * MACHINE names a file of 16 bytes: by how many milliseconds the clock is wrong (a 64-bit integer), and whether the disk is broken
  * (another one). What the program says on its standard output is always written. */
 
 #define _GNU_SOURCE
@@ -17,7 +17,7 @@
 
 struct machine {
     int64_t wrong_ms;
-    int64_t is_full;
+    int64_t is_broken;
 };
 
 static volatile struct machine *machine;
@@ -50,22 +50,22 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     return failed;
 }
 
-static int finds_no_space(int file) {
+static int fails(int file) {
     struct stat about;
-    if (!machine || !machine->is_full || file <= STDERR_FILENO || fstat(file, &about) || !S_ISREG(about.st_mode))
+    if (!machine || !machine->is_broken || file <= STDERR_FILENO || fstat(file, &about) || !S_ISREG(about.st_mode))
         return 0;
-    errno = ENOSPC;
+    errno = EIO;
     return 1;
 }
 
 ssize_t write(int file, const void *bytes, size_t size) {
-    return finds_no_space(file) ? -1 : syscall(SYS_write, file, bytes, size);
+    return fails(file) ? -1 : syscall(SYS_write, file, bytes, size);
 }
 
 ssize_t pwrite64(int file, const void *bytes, size_t size, off64_t at) {
-    return finds_no_space(file) ? -1 : syscall(SYS_pwrite64, file, bytes, size, at);
+    return fails(file) ? -1 : syscall(SYS_pwrite64, file, bytes, size, at);
 }
 
 ssize_t pwritev(int file, const struct iovec *parts, int count, off_t at) {
-    return finds_no_space(file) ? -1 : syscall(SYS_pwritev, file, parts, count, at, 0);
+    return fails(file) ? -1 : syscall(SYS_pwritev, file, parts, count, at, 0);
 }

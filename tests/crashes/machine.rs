@@ -1,4 +1,4 @@
-//! What a test can change about the machine of a node: its disk may be full, and its clock may be wrong. `machine.c` stands
+//! What a test can change about the machine of a node: its disk may be broken, and its clock may be wrong. `machine.c` stands
 //! between the program and the system for that, which needs no privileges.
 
 use std::{
@@ -27,7 +27,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// One with a right clock and free space. `state` is the file by which it is changed.
+    /// One with a right clock and a disk that works. `state` is the file by which it is changed.
     pub(crate) fn new(library: &Path, state: PathBuf) -> Self {
         let file = File::create(&state).expect("a file");
         let machine = Self {
@@ -36,7 +36,7 @@ impl Machine {
             file,
         };
         machine.set_clock(0);
-        machine.fill_disk(false);
+        machine.break_disk(false);
         machine
     }
 
@@ -50,8 +50,8 @@ impl Machine {
         self.write(ahead_ms, 0);
     }
 
-    pub(crate) fn fill_disk(&self, is_full: bool) {
-        self.write(is_full.into(), 8);
+    pub(crate) fn break_disk(&self, is_broken: bool) {
+        self.write(is_broken.into(), 8);
     }
 
     fn write(&self, value: i64, at: u64) {

@@ -1,6 +1,14 @@
 //! Three processes, each a broker and a controller, that reach each other and their clients through a [`Network`].
 
-use std::{collections::BTreeMap, fs, net::SocketAddr, path::PathBuf, process::Child, thread};
+use std::{
+    collections::BTreeMap,
+    fs,
+    net::SocketAddr,
+    os::unix::fs::symlink,
+    path::PathBuf,
+    process::{Child, Command},
+    thread,
+};
 
 use nix::{
     sys::signal::{self, Signal},
@@ -10,12 +18,18 @@ use tempfile::TempDir;
 
 use crate::{
     check::Place,
+    common::small_disk::SmallDisk,
     machine::{self, Machine},
     network::{Addresses, Network},
     processes, wait,
 };
 
 pub(crate) const IDS: [i32; 3] = [1, 2, 3];
+
+const DISK_BYTES: u64 = 1 << 30;
+
+/// What a node logs when its disk is down to the reserve.
+const FULL: &str = "the disk is full: producers are refused";
 
 /// Time-outs are short, so that the test can wait for the end of many.
 const SETTINGS: &[&str] = &[
@@ -36,6 +50,8 @@ pub(crate) struct Nodes {
     machines: BTreeMap<i32, Machine>,
     addresses: BTreeMap<i32, Addresses>,
     processes: BTreeMap<i32, Child>,
+    /// Empty unless the nodes have disks of their own.
+    disks: BTreeMap<i32, SmallDisk>,
 }
 
 impl Nodes {
@@ -50,7 +66,71 @@ impl Nodes {
             dir,
             addresses: addresses.into(),
             processes: BTreeMap::new(),
+            disks: BTreeMap::new(),
         }
+    }
+
+    /// Gives each node a file system of its own, before its first start. Returns whether the machine allows that.
+    pub(crate) fn mount_disks(&mut self) -> bool {
+        let disks = IDS
+            .into_iter()
+            .map(|id| Some((id, SmallDisk::new(DISK_BYTES)?)));
+        self.disks = disks.collect::<Option<_>>().unwrap_or_default();
+        for (id, disk) in &self.disks {
+            let data = disk.path().join("data");
+            for dir in [&data, &self.dir_of(*id)] {
+                fs::create_dir(dir).expect("a directory");
+            }
+            symlink(data, self.dir_of(*id).join("data")).expect("a link");
+        }
+        !self.disks.is_empty()
+    }
+
+    pub(crate) fn disk(&self, id: i32) -> &SmallDisk {
+        &self.disks[&id]
+    }
+
+    /// Another program takes every free block. Returns when the node has noticed.
+    pub(crate) fn fill_disk(&self, id: i32) {
+        self.until_ballast(id);
+        let before = self.times_full(id);
+        self.disk(id).fill();
+        wait("the node finds its disk full", || {
+            before < self.times_full(id)
+        });
+    }
+
+    /// Kills a node, and starts it on a full disk. Returns when it serves.
+    pub(crate) fn restart_on_full_disk(&mut self, id: i32, settings: &[&str]) {
+        self.until_ballast(id);
+        self.kill(id);
+        let before = self.times_full(id);
+        self.disk(id).fill();
+        self.start(id, settings);
+        wait("the node finds its disk full", || {
+            before < self.times_full(id)
+        });
+    }
+
+    fn until_ballast(&self, id: i32) {
+        let path = self.dir_of(id).join("data/.sordini_ballast");
+        wait("the node has ballast", || {
+            path.metadata().is_ok_and(|it| 4 << 20 <= it.len())
+        });
+    }
+
+    fn times_full(&self, id: i32) -> usize {
+        let log = fs::read_to_string(self.dir_of(id).join("log"));
+        log.expect("a log").matches(FULL).count()
+    }
+
+    /// The other program removes its files. Returns when the node has noticed.
+    pub(crate) fn unfill_disk(&self, id: i32) {
+        self.disk(id).unfill();
+        wait("the node finds room", || {
+            let log = fs::read_to_string(self.dir_of(id).join("log")).expect("a log");
+            log.rfind(FULL) < log.rfind("the disk has room again")
+        });
     }
 
     /// Where clients find the nodes, whether they run or not.
@@ -105,11 +185,11 @@ impl Nodes {
         assert!(ended.success(), "node {id}: {ended}");
     }
 
-    /// Fills the disk of a node. The node cannot go on without its metadata, and ends.
-    pub(crate) fn fill_disk(&mut self, id: i32) {
+    /// Every write of a node fails. The node cannot go on without its metadata, and exits.
+    pub(crate) fn break_disk(&mut self, id: i32) {
         /// The directory with the metadata has failed.
         const DIRECTORY: i32 = 4;
-        self.machines[&id].fill_disk(true);
+        self.machines[&id].break_disk(true);
         let mut process = self.processes.remove(&id).expect("it was started");
         wait("it ends", || {
             process.try_wait().expect("its state").is_some()
@@ -117,16 +197,15 @@ impl Nodes {
         let ended = process.wait().expect("its end");
         assert_eq!(ended.code(), Some(DIRECTORY), "node {id}");
         // What it says of its disk is no fault.
-        let (log, full) = (
+        let (log, broken) = (
             self.dir_of(id).join("log"),
-            self.dir_of(id).join("log.full"),
+            self.dir_of(id).join("log.broken"),
         );
-        fs::rename(log, full).expect("there is a log");
+        fs::rename(log, broken).expect("there is a log");
     }
 
-    /// There is space again.
-    pub(crate) fn clear_disk(&self, id: i32) {
-        self.machines[&id].fill_disk(false);
+    pub(crate) fn repair_disk(&self, id: i32) {
+        self.machines[&id].break_disk(false);
     }
 
     /// Sets the clock of a node ahead by so many milliseconds, or back.
@@ -172,12 +251,22 @@ impl Nodes {
 
 impl Drop for Nodes {
     fn drop(&mut self) {
+        // A node that writes to a frozen disk cannot be killed.
+        self.disks.values().for_each(SmallDisk::thaw);
         for process in self.processes.values_mut() {
             // It may have ended.
             let _ = process.kill();
             let _ = process.wait();
         }
         if thread::panicking() {
+            for (id, disk) in &self.disks {
+                let copy = self.dir_of(*id).join("data.copy");
+                let _ = Command::new("cp")
+                    .arg("-r")
+                    .arg(disk.path().join("data"))
+                    .arg(copy)
+                    .status();
+            }
             self.dir.disable_cleanup(true);
             eprintln!("logs and data: {}", self.dir.path().display());
         }

@@ -65,6 +65,16 @@ pub struct Affected {
     pub named: Vec<(String, i32)>,
 }
 
+/// The paths of the log directories that refuse producers for lack of space. Needs DESCRIBE on the cluster.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct FullDirectories;
+
+impl Query for FullDirectories {
+    const NAME: &'static str = "full-directories";
+    type Report = Vec<String>;
+}
+
 impl Query for Status {
     const NAME: &'static str = "status";
     type Report = NodeStatus;

@@ -31,6 +31,16 @@ pub struct Member {
     pub broker_epoch: i64,
 }
 
+impl Member {
+    /// The broker epoch by which a leader asks to leave the ISR, so that another member leads. Apache Kafka refuses it as stale.
+    #[doc(hidden)]
+    pub const RESIGNING: i64 = i64::MIN;
+
+    fn resigns(&self, leader: i32) -> bool {
+        (self.broker_id, self.broker_epoch) == (leader, Self::RESIGNING)
+    }
+}
+
 /// How a partition stands after a wish was granted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Granted {
@@ -56,7 +66,8 @@ pub fn alter(
     let mut records = Vec::new();
     let mut grant = |wish: &Wish| {
         let (topic, partition) = check(scene.image, broker_id, wish)?;
-        let isr = wish.isr.iter().map(|member| member.broker_id).collect();
+        let staying = wish.isr.iter().filter(|member| !member.resigns(broker_id));
+        let isr = staying.map(|member| member.broker_id).collect();
         let change = leaders::after_wish(scene, topic, wish.index, partition, isr, wish.recovering);
         let mut granted = PartitionInfo::clone(partition);
         if let Some(change) = change {
@@ -115,12 +126,21 @@ fn check<'a>(
     if wish.recovering && (1 < ids.len() || !partition.leader_recovering) {
         return refused(Reason::InvalidRequest);
     }
+    let (resigning, staying): (Vec<&Member>, Vec<&Member>) = wish
+        .isr
+        .iter()
+        .partition(|member| member.resigns(broker_id));
+    // The next leader must have all committed records.
+    let has_successor = !staying.is_empty() && ids.iter().all(|id| partition.isr.contains(id));
+    if !resigning.is_empty() && !has_successor {
+        return refused(Reason::InvalidRequest);
+    }
     let is_eligible = |member: &Member| {
         image.brokers.get(&member.broker_id).is_some_and(|broker| {
             broker.is_active() && [-1, broker.epoch].contains(&member.broker_epoch)
         })
     };
-    if !wish.isr.iter().all(is_eligible) {
+    if !staying.into_iter().all(is_eligible) {
         return refused(Reason::IneligibleReplica);
     }
     Ok((topic, partition))

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use protocol::records::metadata::RegisterControllerRecord;
 use security::acl::{Acl, filter::Filter};
+use storage::directory::space::{Class, Purpose};
 
 use super::{
     Controller, acls, balance,
@@ -24,7 +25,7 @@ use super::{
 };
 use crate::{
     cluster::Resource,
-    error::{Error, Refusal},
+    error::{Error, Reason, Refusal},
     mutex::lock,
 };
 
@@ -34,6 +35,9 @@ impl Controller {
         topics: Vec<NewTopic>,
         validate_only: bool,
     ) -> Result<Vec<Result<Created, Refusal>>, Error> {
+        if let Some(refusal) = self.lack_of_room(topics.iter().map(|it| &*it.name)) {
+            return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
+        }
         let defaults = self.shared.defaults;
         self.propose(move |scene| topics::create(scene, defaults, &topics, validate_only))
             .await
@@ -52,8 +56,22 @@ impl Controller {
         topics: Vec<MorePartitions>,
         validate_only: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
+        if let Some(refusal) = self.lack_of_room(topics.iter().map(|it| &*it.topic)) {
+            return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
+        }
         self.propose(move |scene| topics::create_partitions(scene, &topics, validate_only))
             .await
+    }
+
+    /// Refuses new partitions when most of the reserve of the metadata's disk is used, so that topics can still be deleted. Internal topics
+    /// are exempt.
+    fn lack_of_room<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> Option<Refusal> {
+        let disk = self.shared.log.disk();
+        topics.find(|name| disk.class_of(&format!("{name}-0")) == Class::Records)?;
+        let file_system = disk.file_system(self.shared.log.dir())?;
+        let message = "The disk of the active controller is full. No partition can be created until space is freed.";
+        (!file_system.fits(Purpose::Create, 0))
+            .then(|| Refusal::new(Reason::PolicyViolation, message))
     }
 
     pub async fn create_acls(&self, wanted: Vec<Acl>) -> Result<Vec<Result<(), Refusal>>, Error> {

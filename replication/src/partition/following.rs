@@ -62,6 +62,10 @@ impl Partition {
         self.high_watermark().max(acknowledged)
     }
 
+    pub(crate) fn is_in_isr(&self) -> bool {
+        self.leadership().isr.contains(&self.node_id)
+    }
+
     /// Does no other broker have a replica?
     pub(crate) fn is_alone(&self) -> bool {
         self.leadership().replicas.len() == 1

@@ -42,7 +42,7 @@ impl Partitions {
         if state
             .image
             .as_ref()
-            .is_some_and(|it| image.offset <= it.offset)
+            .is_some_and(|it| image.offset < it.offset + i64::from(!state.retries_lost))
         {
             return;
         }
@@ -58,7 +58,7 @@ impl Partitions {
         }
         let mut changed = image.topics_changed_since(&previous);
         // Whether a lost log may be replaced depends on the other brokers too.
-        if previous.brokers != image.brokers {
+        if std::mem::take(&mut state.retries_lost) || previous.brokers != image.brokers {
             changed.extend(
                 index
                     .with_lost_logs()

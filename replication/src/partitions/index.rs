@@ -22,7 +22,7 @@ pub(super) enum Slot {
     Here(Arc<Partition>),
     /// Its log could not be opened, or its directory has failed.
     Offline,
-    /// Its log was missing at the start, and no empty log may replace it yet.
+    /// Its log was missing at the start, and no empty log may replace it yet. Or it is new, and the disk has no room to begin it.
     Lost,
     /// Its topic is [tiered](super::tiered). These directories have a log of its name.
     Tiered(Vec<Arc<Directory>>),

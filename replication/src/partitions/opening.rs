@@ -71,6 +71,10 @@ impl Opening {
                 error!(partition = %name, "the partition is offline: its log directory has failed, or no directory works");
                 Slot::Offline
             }
+            Err(err) if err.is_no_room() => {
+                warn!(partition = %name, "the new replica is offline until its disk has room for a log");
+                Slot::Lost
+            }
             Err(err) => {
                 error!(partition = %name, %err, "cannot open the partition's log; the partition is offline");
                 Slot::Offline

@@ -8,7 +8,10 @@
 
 use std::sync::Arc;
 
-use storage::directory::Directory;
+use storage::{
+    directory::{Directory, space::Purpose},
+    disk::Space,
+};
 use uuid::Uuid;
 
 use super::{Missing, Partitions};
@@ -112,8 +115,7 @@ impl Partitions {
         self.is_noted_offline(info) && (!self.unusable.is_empty() || any_offline())
     }
 
-    /// Where a new log goes: where the image says, else where the fewest are of those that are not
-    /// cordoned, if there are any.
+    /// Where a new log goes: where the image says, or else the [`best`] directory.
     pub(super) fn choose(
         &self,
         image: &ClusterImage,
@@ -125,15 +127,33 @@ impl Partitions {
             self.directories.iter().position(is_it)
         });
         let at = named.or_else(|| {
-            (0..self.directories.len())
-                .filter(|at| !self.directories[*at].is_offline())
-                .min_by_key(|at| {
-                    let cordoned = image.has_cordoned(self.node_id, self.directories[*at].id());
-                    (cordoned, counts[*at])
-                })
+            let online = self.directories.iter().enumerate();
+            let online = online.filter(|(_, it)| !it.is_offline());
+            let candidates = online.map(|(at, directory)| Candidate {
+                at,
+                is_cordoned: image.has_cordoned(self.node_id, directory.id()),
+                is_full: !directory.fits(Purpose::Produce, 0),
+                space: directory.known_space(),
+                log_count: counts[at],
+            });
+            best(&candidates.collect::<Vec<_>>())
         })?;
         counts[at] += 1;
         Some(Arc::clone(&self.directories[at]))
+    }
+
+    /// Begins the new logs for which there was no room. Blocks.
+    #[doc(hidden)]
+    pub fn begin_postponed(&self, now: i64) {
+        let image = {
+            let mut state = self.lock();
+            state.retries_lost = self.index.load().with_lost_logs().next().is_some();
+            state.image.clone().filter(|_| state.retries_lost)
+        };
+        if let Some(image) = image {
+            self.apply(&image, now);
+            self.attention.notify_one();
+        }
     }
 
     /// How many partitions each directory has.
@@ -142,5 +162,82 @@ impl Partitions {
         directories
             .map(|it| it.open_logs_except(LOG_NAME))
             .collect()
+    }
+}
+
+/// A directory that could take a new log.
+#[derive(Debug, Clone, Copy)]
+struct Candidate {
+    /// Its place in `log.dirs`.
+    at: usize,
+    is_cordoned: bool,
+    is_full: bool,
+    space: Option<Space>,
+    log_count: usize,
+}
+
+impl Candidate {
+    /// The lowest rank is used as long as a directory has it.
+    fn rank(&self) -> (bool, bool, bool) {
+        let is_nearly_full = self.space.is_some_and(|it| it.usable < it.total / 10);
+        (self.is_cordoned, self.is_full, is_nearly_full)
+    }
+}
+
+/// The directory with the most free bytes for each of its logs. Free space within a fifth of the largest counts as equal, so that
+/// similar disks get equal numbers of logs.
+fn best(candidates: &[Candidate]) -> Option<usize> {
+    let rank = candidates.iter().map(Candidate::rank).min()?;
+    let ranked = || candidates.iter().filter(|it| it.rank() == rank);
+    let most = ranked().filter_map(|it| Some(it.space?.usable)).max();
+    let most = most.unwrap_or(0).max(1);
+    let weight = |it: &Candidate| match it.space {
+        Some(space) if space.usable < most - most / 5 => u128::from(space.usable),
+        _ => u128::from(most),
+    };
+    let load = |it: &Candidate, other: &Candidate| (it.log_count as u128 + 1) * weight(other);
+    let best = ranked().min_by(|a, b| load(a, b).cmp(&load(b, a)));
+    best.map(|it| it.at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Places new logs on disks of 1000 bytes, each given by its free bytes and its logs. Returns how many each gets.
+    fn spread<const N: usize>(disks: [(u64, usize); N], new_logs: usize) -> [usize; N] {
+        let mut gains = [0; N];
+        for _ in 0..new_logs {
+            let candidates: [Candidate; N] = std::array::from_fn(|at| Candidate {
+                at,
+                is_cordoned: false,
+                is_full: disks[at].0 < 50,
+                space: Some(Space {
+                    total: 1000,
+                    usable: disks[at].0,
+                }),
+                log_count: disks[at].1 + gains[at],
+            });
+            gains[best(&candidates).unwrap()] += 1;
+        }
+        gains
+    }
+
+    #[test]
+    fn similar_disks_get_equal_numbers_of_logs() {
+        assert_eq!(spread([(850, 0), (1000, 0), (920, 0)], 300), [100; 3]);
+        assert_eq!(spread([(900, 4), (900, 0)], 6), [1, 5]);
+    }
+
+    #[test]
+    fn unequal_disks_get_logs_by_their_free_space() {
+        assert_eq!(spread([(300, 0), (900, 0)], 100), [25, 75]);
+    }
+
+    #[test]
+    fn a_nearly_full_disk_is_the_last_but_one_resort() {
+        assert_eq!(spread([(60, 1), (1000, 4)], 500), [0, 500]);
+        assert_eq!(spread([(40, 0), (60, 100)], 10), [0, 10]);
+        assert_eq!(spread([(0, 0), (0, 0)], 1), [1, 0]);
     }
 }

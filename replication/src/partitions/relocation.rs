@@ -9,6 +9,7 @@
 //!   that the controller knows of and deletes the other. There is never none.
 //! - A move can be called off, or sent elsewhere, until the copy has taken the original's place.
 //! - Only what is copied before that moment counts for the limit on how fast replicas are moved.
+//! - A move is given up as soon as the rest of the log would take the target below its reserve.
 //! - If the original is cut back meanwhile, because another leader does not have its end, it is copied again.
 
 use std::{
@@ -23,7 +24,7 @@ use bytes::Bytes;
 use network::task;
 use protocol::batch::{Batch, BatchError, Header};
 use storage::{
-    directory::{Directory, State},
+    directory::{Directory, State, space::Purpose},
     error::Error,
     log::Log,
 };
@@ -116,6 +117,26 @@ impl Partitions {
         }));
     }
 
+    /// Has `to` room for the replica, beside the rest of the other moves to its file system? True if no copy would begin.
+    #[doc(hidden)]
+    pub fn has_room_to_relocate(&self, partition: &Partition, to: &Arc<Directory>) -> bool {
+        if Arc::ptr_eq(&partition.home().directory, to) {
+            return true;
+        }
+        let mut size = partition.log().size();
+        let file_system = |it: &Directory| it.file_system().map(Arc::as_ptr);
+        for other in self.relocations() {
+            if key(&other.partition) == key(partition) {
+                if Arc::ptr_eq(&other.to, to) {
+                    return true;
+                }
+            } else if file_system(&other.to) == file_system(to) {
+                size += other.rest();
+            }
+        }
+        to.fits(Purpose::Move, size)
+    }
+
     /// Limits how many bytes a second are copied for all moves together. `None`: as many as the disks can.
     pub fn limit_relocations(&self, bytes_per_second: Option<u64>) {
         self.relocations.pace.limit(bytes_per_second);
@@ -153,6 +174,9 @@ impl Partitions {
             Ok(()) => return info!(partition = name, %dir, "moved to another log directory"),
             Err(Stay::CalledOff | Stay::Parted) => {
                 info!(partition = name, %dir, "the move was cancelled")
+            }
+            Err(Stay::Failed(err)) if err.is_no_room() => {
+                warn!(partition = name, %dir, "the move is given up, because the log directory has no room for the replica any more");
             }
             Err(Stay::Failed(err)) => {
                 error!(partition = name, %dir, %err, "cannot move to the log directory");
@@ -192,6 +216,9 @@ impl Partitions {
         begin(&original, log, clock())?;
         let check = || match called_off.load(Ordering::Acquire) {
             true => Err(Stay::CalledOff),
+            false if !to.fits(Purpose::Move, relocation.rest()) => {
+                Err(Error::no_room(to.path()).into())
+            }
             false => Ok(()),
         };
         let copy_next = || -> Result<bool, Stay> {
@@ -273,6 +300,12 @@ impl Relocation {
 
     pub fn directory(&self) -> &Arc<Directory> {
         &self.to
+    }
+
+    /// The bytes that are still to be copied.
+    fn rest(&self) -> u64 {
+        let copied = self.copy.get().map_or(0, |copy| copy.size());
+        self.partition.log().size().saturating_sub(copied)
     }
 
     /// How large the copy is, and how many offsets it is behind.

@@ -8,6 +8,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use protocol::{batch::Batch, error::ErrorCode};
+use storage::{directory::space::Purpose, error::Error as StorageError};
 
 use super::follower::{self, EpochEnd, Key, Position, Recovery, Source, Wanted};
 use crate::partition::{Error as PartitionError, Partition, following::LeaderState};
@@ -53,6 +54,13 @@ impl Trouble {
             Self::Here(_) | Self::Fenced => source.fail(key),
         }
         0
+    }
+}
+
+impl Trouble {
+    /// Has this broker's disk no room for the records?
+    pub(super) fn is_no_room(&self) -> bool {
+        matches!(self, Self::Here(PartitionError::Storage(err)) if err.is_no_room())
     }
 }
 
@@ -121,6 +129,13 @@ impl Answer {
     ) -> Result<Position, Trouble> {
         let position = match self {
             Self::Records(batches, leader) => {
+                let home = partition.home();
+                if !batches.is_empty() && !home.log.has_room_for(&batches, purpose(partition)) {
+                    // The leader's log start offset may free space.
+                    partition.append_fetched(asked, &[], leader, now)?;
+                    let no_room = StorageError::no_room(home.directory.path());
+                    return Err(Trouble::Here(no_room.into()));
+                }
                 partition.append_fetched(asked, &batches, leader, now)
             }
             Self::Diverged(leader) => partition.truncate_diverged(asked, leader, now),
@@ -132,6 +147,14 @@ impl Answer {
             },
         };
         Ok(position?)
+    }
+}
+
+/// Only a member of the ISR may write clients' records into the reserve.
+pub(super) fn purpose(partition: &Partition) -> Purpose {
+    match partition.is_in_isr() {
+        true => Purpose::Follow,
+        false => Purpose::Produce,
     }
 }
 

@@ -30,16 +30,18 @@ use kafka_protocol::{
 };
 use network::{peer, peer::Peer, stream::Caller, task};
 use protocol::error::ErrorCode;
+use storage::directory::space::{Class, Purpose};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{
-    answer::{Answer, Trouble},
+    answer::{Answer, Trouble, purpose},
     cache::Releaser,
     fetchers::{Command, FetcherId, Handover, Lane, Progress, Settings, Shared},
     follower::{Key, Position, Source, Wanted},
     starts::StartOffsets,
+    starved::Starved,
 };
 use crate::partition::{Error as PartitionError, Partition};
 
@@ -68,6 +70,10 @@ const APART_WAIT_MS: i32 = 10;
 /// How long the leader may hold back a Fetch while start offsets are being checkpointed. DeleteRecords waits for the Fetch after it.
 const CHECKPOINT_WAIT_MS: i32 = 10;
 
+/// How long a replica on a full disk waits before its first Fetch. A leader that has handed over would otherwise be back in the ISR before
+/// the next write, and hold that write up for `replica.lag.time.max.ms`.
+const FULL_DISK_DELAY_MS: i64 = 3000;
+
 /// Runs until `commands` ends. Counts the responses of its session in `fetches`.
 pub(super) async fn run(
     shared: Arc<Shared>,
@@ -87,6 +93,7 @@ pub(super) async fn run(
         source: Source::default(),
         partitions: HashMap::new(),
         starts: StartOffsets::default(),
+        starved: Starved::default(),
         connection: None,
         second: None,
         pause: Duration::ZERO,
@@ -95,7 +102,7 @@ pub(super) async fn run(
         while let Ok(command) = commands.try_recv() {
             fetcher.obey(command);
         }
-        fetcher.source.wake(fetcher.shared.now());
+        fetcher.wake();
         if !fetcher.source.is_fetching() {
             if fetcher.source.is_empty() {
                 fetcher.disconnect();
@@ -206,6 +213,7 @@ struct Fetcher {
     source: Source,
     partitions: HashMap<Key, (Arc<Partition>, Arc<Progress>)>,
     starts: StartOffsets,
+    starved: Starved,
     /// `None` before the first request, and after a failure.
     connection: Option<Peer>,
     /// For partitions that are added while a Fetch waits on the first connection.
@@ -224,6 +232,11 @@ impl Fetcher {
                 let name = partition.name();
                 let key = (name.topic_id, name.index);
                 self.source.follow(key, leader_epoch, partition.position());
+                self.starved.remove(key);
+                if !partition.is_in_isr() && !has_room(&partition, 0) {
+                    self.source
+                        .throttle(key, self.shared.now() + FULL_DISK_DELAY_MS);
+                }
                 self.partitions.insert(key, (partition, progress));
             }
             Command::Leave(key) => self.leave(key),
@@ -232,7 +245,22 @@ impl Fetcher {
 
     fn leave(&mut self, key: Key) {
         self.source.leave(key);
+        self.starved.remove(key);
         self.partitions.remove(&key);
+    }
+
+    /// Fetches partitions again when their wait is over, or when their disk has room.
+    fn wake(&mut self) {
+        let now = self.shared.now();
+        let fits = |key, size| {
+            self.partitions
+                .get(&key)
+                .is_none_or(|(partition, _)| has_room(partition, size))
+        };
+        for key in self.starved.take_fitting(now, fits) {
+            self.source.throttle(key, now);
+        }
+        self.source.wake(now);
     }
 
     /// The next request begins a new session, on a new connection.
@@ -243,7 +271,8 @@ impl Fetcher {
 
     /// Returns when the next waiting partition may be fetched again; never if none waits.
     fn due(&self) -> impl Future<Output = ()> + use<> {
-        let due = self.source.next_due();
+        let due = self.source.next_due().into_iter();
+        let due = due.chain(self.starved.next_check()).min();
         let due = due.map(|due| self.shared.instant(due));
         async move {
             match due {
@@ -306,7 +335,7 @@ impl Fetcher {
                         Err(_) => may_ask_apart = false,
                     }
                 }
-                () = self.due() => self.source.wake(self.shared.now()),
+                () = self.due() => self.wake(),
             }
         };
         match ErrorCode::try_from_code(response.error_code) {
@@ -399,16 +428,22 @@ impl Fetcher {
                 let size = data.records.as_ref().map_or(0, Bytes::len);
                 let throttled_until = self.shared.received(partition.name(), size);
                 let high_watermark = data.high_watermark;
+                self.starved.remove(key);
                 match self.step(peer, &partition, wanted, data).await {
+                    Err(trouble) if trouble.is_no_room() => {
+                        // A part of the records may be in the log.
+                        let position = partition.position();
+                        progress.lags((high_watermark - position.offset).max(0));
+                        self.moved(key, &partition, position);
+                        let until = self.starved.add(key, size, self.shared.now());
+                        self.source.throttle(key, until);
+                    }
                     Ok(position) => {
                         let lag = (high_watermark - position.offset).max(0);
                         progress.lags(lag);
                         self.releaser
                             .appended(&partition, &progress.unreleased, size);
-                        self.source.moved(key, position);
-                        if position.log_start_offset < partition.home().log.start_offset() {
-                            self.starts.add(key, &partition);
-                        }
+                        self.moved(key, &partition, position);
                         // A replica that has everything may be in sync. It must not slow producers down.
                         if let Some(until) = throttled_until.filter(|_| 0 < lag) {
                             self.source.throttle(key, until);
@@ -423,18 +458,19 @@ impl Fetcher {
         }
     }
 
+    fn moved(&mut self, key: Key, partition: &Arc<Partition>, position: Position) {
+        self.source.moved(key, position);
+        if position.log_start_offset < partition.home().log.start_offset() {
+            self.starts.add(key, partition);
+        }
+    }
+
     /// Called between two requests of the session. A replica that has caught up stays until it is in sync, so that it does not
     /// go back and forth under load.
     fn change_lane(&mut self, key: Key, partition: &Partition, progress: &Arc<Progress>, lag: i64) {
-        let is_in_sync = || {
-            partition
-                .leadership()
-                .isr
-                .contains(&self.shared.settings.node_id)
-        };
         let lane = match self.lane {
-            Lane::Current if 0 < lag && !is_in_sync() => Lane::Backlog,
-            Lane::Backlog if is_in_sync() => Lane::Current,
+            Lane::Current if 0 < lag && !partition.is_in_isr() => Lane::Backlog,
+            Lane::Backlog if partition.is_in_isr() => Lane::Current,
             _ => return,
         };
         if self.handover.give(&self.shared, key, progress, lane) {
@@ -562,6 +598,15 @@ impl Fetcher {
             }
         }
     }
+}
+
+fn has_room(partition: &Partition, size: usize) -> bool {
+    let home = partition.home();
+    let purpose = match home.log.class() {
+        Class::Records => purpose(partition),
+        Class::State | Class::Metadata => Purpose::State,
+    };
+    home.directory.fits(purpose, size as u64)
 }
 
 /// Runs `work` on a thread that may wait for the disk.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use console::reports::{
     Refusal,
-    status::{Affected, Directory, NodeStatus, Space, Status},
+    status::{Affected, Directory, FullDirectories, NodeStatus, Space, Status},
 };
 use network::clock;
 use replication::partition::{Name, Partition};
@@ -29,6 +29,19 @@ pub(super) async fn handle(
 ) -> Result<NodeStatus, Refusal> {
     describe_cluster(ctx)?;
     blocking(broker, ctx, |broker, access| status(broker, access)).await
+}
+
+pub(super) async fn full_directories(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    _: FullDirectories,
+) -> Result<Vec<String>, Refusal> {
+    describe_cluster(ctx)?;
+    let directories = broker.partitions().directories().iter();
+    let full = directories.filter(|it| it.file_system().is_some_and(|it| it.is_full()));
+    Ok(full
+        .map(|it| it.path().to_string_lossy().into_owned())
+        .collect())
 }
 
 fn status(broker: &Broker, access: &Access) -> NodeStatus {
@@ -85,12 +98,12 @@ fn directories(broker: &Broker, partitions: &[Arc<Partition>]) -> Vec<Directory>
     let opened = broker.partitions().directories().iter().map(|directory| {
         let homes = partitions.iter().map(|partition| partition.home());
         let here = homes.filter(|home| Arc::ptr_eq(&home.directory, directory));
-        let space = directory.space().ok().filter(|_| !directory.is_offline());
+        let space = directory.known_space();
         Directory {
             path: directory.path().to_string_lossy().into_owned(),
-            space: space.map(|space| Space {
-                total_bytes: space.total,
-                usable_bytes: space.usable,
+            space: (!directory.is_offline()).then_some(Space {
+                total_bytes: space.map_or(0, |it| it.total),
+                usable_bytes: space.map_or(0, |it| it.usable),
             }),
             log_bytes: here.map(|home| home.log.size()).sum(),
             is_cordoned: image.has_cordoned(broker.node_id(), directory.id()),

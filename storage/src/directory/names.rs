@@ -47,6 +47,14 @@ impl State {
     }
 }
 
+/// The name of a log's directory without its suffix.
+pub(super) fn live_name(name: &str) -> &str {
+    match name.rsplit_once('.') {
+        Some((live, _)) if suffixed(name).is_some() => live,
+        _ => name,
+    }
+}
+
 /// A directory's name as a log's: topic, `-`, partition, and perhaps a suffix.
 pub(super) fn found(name: String) -> Option<Found> {
     if let Some(state) = suffixed(&name) {

@@ -13,7 +13,7 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{META, flusher::Flusher, names::is_live, positions::Positions};
+use super::{META, flusher::Flusher, names::is_live, positions::Positions, space::FileSystem};
 use crate::{
     checkpoint,
     disk::{self, Disk, Lock, Mode},
@@ -31,6 +31,7 @@ pub(super) const NO_NOTE: &str = "";
 pub(crate) struct Volume {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) root: PathBuf,
+    pub(crate) file_system: Option<Arc<FileSystem>>,
     pub(crate) files: Files,
     pub(crate) tail_cache: TailCache,
     /// Since the directory was last asked for it (µs).
@@ -93,6 +94,7 @@ pub(super) struct Known {
 impl Volume {
     pub(super) fn new(disk: Arc<dyn Disk>, root: PathBuf, files_max: usize) -> Volume {
         Volume {
+            file_system: disk.file_system(&root),
             disk,
             root,
             files: Files::new(files_max),

@@ -12,6 +12,7 @@ use super::{Log, Recent, Tail, Writer};
 use crate::{
     aborted::Aborted,
     config::Config,
+    directory::space::Purpose,
     error::Error,
     producers::{Marker, Origin, Verdict},
     segment::Active,
@@ -67,15 +68,22 @@ impl Log {
             leader_epoch,
             ..*batch.header()
         };
+        let admit = || self.admit([&header].into_iter(), Purpose::Produce);
         if header.has_producer() {
             let producers = self.producers_of(&mut writer, now)?;
-            if let Verdict::Duplicate(first) = producers.check(&header, marker.as_ref(), origin)? {
-                return Ok(Appended {
-                    base_offset: first.first_offset(),
-                    last_offset: first.last_offset,
-                    log_start_offset: self.start_offset(),
-                    duplicate: Some(first.timestamp),
-                });
+            match producers.check(&header, marker.as_ref(), origin) {
+                Ok(Verdict::Append) => (),
+                Ok(Verdict::Duplicate(first)) => {
+                    return Ok(Appended {
+                        base_offset: first.first_offset(),
+                        last_offset: first.last_offset,
+                        log_start_offset: self.start_offset(),
+                        duplicate: Some(first.timestamp),
+                    });
+                }
+                // A batch in flight behind one that was refused for lack of space gets the same reason.
+                Err(err @ Error::OutOfOrderSequence { .. }) => return admit().and(Err(err)),
+                Err(err) => return Err(err),
             }
         }
         if header.size > config.segment_bytes as usize {
@@ -84,13 +92,22 @@ impl Log {
                 max: config.segment_bytes,
             });
         }
-        self.make_room(&mut writer, &header, &config, now)?;
         let stamped = batch.stamped(base_offset, leader_epoch);
         let mut parts = [
             IoSlice::new(&stamped),
             IoSlice::new(&batch.bytes()[HEADER_SIZE..]),
         ];
-        self.write(&mut writer, &mut parts, &[(header, marker)], &config, now)?;
+        let written = admit()
+            .and_then(|()| self.make_room(&mut writer, &header, &config, now))
+            .and_then(|()| self.write(&mut writer, &mut parts, &[(header, marker)], &config, now));
+        if written.as_ref().is_err_and(Error::is_no_room) {
+            self.has_refused.store(true, Ordering::Relaxed);
+            // An unknown producer may begin with any sequence, so its next batch could overtake this one when space returns.
+            if header.has_producer() && marker.is_none() {
+                self.producers_of(&mut writer, now)?.announce(&header, now);
+            }
+        }
+        written?;
         Ok(Appended {
             base_offset,
             last_offset: header.last_offset(),
@@ -129,6 +146,7 @@ impl Log {
         let base_offset = batches
             .first()
             .map_or(expected, |batch| batch.header().base_offset);
+        self.admit(batches.iter().map(Batch::header), Purpose::Follow)?;
         let mut rest = &marked[..];
         let mut bytes = batches;
         while let Some((first, _)) = rest.first() {
@@ -239,6 +257,7 @@ impl Log {
             let producers = self.producers_of(writer, now)?;
             let completed = producers.apply(header, header.base_offset, marker.as_ref(), now);
             let oldest = producers.oldest_ongoing();
+            self.count_producers(producers);
             if let Some(completed) = completed
                 && !completed.commit
             {

@@ -2,7 +2,7 @@
 
 use std::{
     io::IoSlice,
-    sync::{Arc, MutexGuard},
+    sync::{Arc, MutexGuard, atomic::Ordering},
 };
 
 use protocol::batch::Header;
@@ -52,6 +52,16 @@ impl Log {
             .iter()
             .map(|(id, known)| (id, known.clone()))
             .collect())
+    }
+
+    /// The number of producer ids in memory. It is 0 until the producer state is loaded. Takes no lock.
+    #[doc(hidden)]
+    pub fn producer_count(&self) -> usize {
+        self.producer_count.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_producers(&self, producers: &Producers) {
+        (self.producer_count).store(producers.len(), Ordering::Relaxed);
     }
 
     /// The guard for a transactional append. With `bumps`, fails if the log has a later epoch of the producer, because the transaction is
@@ -189,6 +199,7 @@ impl Log {
             let mut transactions = self.transactions();
             transactions.known = true;
             transactions.oldest = loaded.oldest_ongoing();
+            self.count_producers(&loaded);
             writer.producers = Some(loaded);
         }
         // The state is loaded by now, so no default is inserted.
@@ -246,6 +257,7 @@ impl Log {
     /// Drops the producer state after a truncation to `end`. Its next use loads it again.
     pub(super) fn forget_producers(&self, writer: &mut Writer, end: i64) -> Result<(), Error> {
         writer.producers = None;
+        self.producer_count.store(0, Ordering::Relaxed);
         *self.transactions() = Transactions::default();
         for offset in writer.snapshots.split_off(&(end + 1)) {
             self.place.remove(&file_name(offset, SNAPSHOT))?;

@@ -91,6 +91,7 @@ impl Log {
         let expiration_ms = self.config().producer_id_expiration_ms;
         if let Some(producers) = &mut self.writer()?.producers {
             producers.expire(expiration_ms, now);
+            self.count_producers(producers);
         }
         Ok(())
     }

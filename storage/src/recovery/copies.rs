@@ -38,7 +38,7 @@ fn name(segment: &Segment, position: u64, now: i64) -> String {
     file_name(segment.base_offset, &format!("{position}-{now}{SUFFIX}"))
 }
 
-pub(super) fn is_one(name: &str) -> bool {
+pub(crate) fn is_one(name: &str) -> bool {
     name.ends_with(SUFFIX)
 }
 

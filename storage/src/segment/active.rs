@@ -7,6 +7,7 @@ use protocol::batch::Header;
 use super::Segment;
 use crate::{
     config::Config,
+    directory::space::is_out_of_space,
     disk::write_all,
     error::Error,
     files::{Kind, Place, file_name},
@@ -149,10 +150,14 @@ impl Active {
         let place = &self.segment.place;
         let file = self.segment.log.get(place)?;
         let done = write_all(&**file, parts, self.size);
-        if done.is_err() {
+        if let Err(err) = &done {
             // Cut back what was written of them (the disk is full, say), so that the file ends
             // with a whole batch whoever reads it next. If that fails too, recovery will do it.
-            let _ = file.set_size(self.size);
+            let is_cut = file.set_size(self.size).is_ok();
+            // The kernel has refused the bytes before it took them, so nothing that was written earlier is in doubt.
+            if is_cut && is_out_of_space(err) && place.volume.file_system.is_some() {
+                return Err(Error::no_room(&place.volume.root));
+            }
         }
         self.segment.log.done(place, "write", done)?;
         drop(file);

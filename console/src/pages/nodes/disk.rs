@@ -37,6 +37,7 @@ pub(crate) struct Disk<'a> {
     node: i32,
     directory: &'a Directory,
     trend: Option<Trend>,
+    is_full: bool,
 }
 
 impl<'a> Disk<'a> {
@@ -49,6 +50,7 @@ impl<'a> Disk<'a> {
                 .lines
                 .get(&disk_used(&directory.path))
                 .and_then(Line::trend),
+            is_full: broker.full_directories.contains(&directory.path),
         })
     }
 
@@ -58,6 +60,13 @@ impl<'a> Disk<'a> {
             let sentence = html! { (node(id)) " has a log directory that has failed: " code { (path) } ". Its replicas are offline until the node restarts." };
             return Some(finding(Level::Critical, sentence));
         };
+        if self.is_full {
+            let sentence = html! {
+                (node(id)) " refuses producers in " code { (path) } ", which has only " (fmt::bytes(space.usable_bytes)) " of "
+                (fmt::bytes(space.total_bytes)) " free. Delete a topic, shorten a retention or enlarge the disk. Writes then resume by themselves."
+            };
+            return Some(finding(Level::Critical, sentence));
+        }
         let forecast = self
             .trend
             .filter(|it| TREND_MIN_MS <= it.over_ms)
@@ -80,7 +89,7 @@ impl<'a> Disk<'a> {
 
     fn used_share(&self) -> Option<f64> {
         let space = self.directory.space?;
-        Some(1.0 - space.usable_bytes as f64 / space.total_bytes as f64)
+        (0 < space.total_bytes).then(|| 1.0 - space.usable_bytes as f64 / space.total_bytes as f64)
     }
 
     /// `None` unless the file system grows.
@@ -99,6 +108,7 @@ pub(crate) fn table(cx: &Cx, disks: Vec<Disk<'_>>) -> Markup {
             html! {
                 span.mono { (it.directory.path) }
                 @if it.directory.space.is_none() { " " (ui::badge(Level::Critical, "failed")) }
+                @if it.is_full { " " (ui::badge(Level::Critical, "full")) }
                 @if it.directory.is_cordoned { " " (ui::badge(Level::Info, "cordoned")) }
             }
         })
@@ -323,6 +333,7 @@ mod tests {
             node: 1,
             directory: &directory,
             trend: Some(trend),
+            is_full: false,
         };
         texts(disk.finding().as_slice()).concat()
     }

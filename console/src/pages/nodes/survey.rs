@@ -19,7 +19,7 @@ use crate::{
     reports::{
         Refusal,
         history::{History, Line, Lines, Subject},
-        status::{NodeStatus, Status},
+        status::{FullDirectories, NodeStatus, Status},
     },
 };
 
@@ -45,6 +45,7 @@ pub(crate) struct Broker {
     /// `None` and empty without a response, or without DESCRIBE on the cluster.
     pub(crate) status: Option<NodeStatus>,
     pub(crate) lines: Lines,
+    pub(crate) full_directories: Vec<String>,
 }
 
 #[derive(Debug, Default)]
@@ -80,14 +81,16 @@ impl Survey {
         let history = History {
             subject: Subject::Node,
         };
-        let (statuses, histories, quorum) = tokio::join!(
+        let (statuses, full, histories, quorum) = tokio::join!(
             cx.query_all(&Status),
+            cx.query_all(&FullDirectories),
             cx.query_all(&history),
             Quorum::describe(cx)
         );
         let (image, config, access) = (cx.image(), cx.config(), cx.access());
         let mut statuses_by_id = BTreeMap::from_iter(statuses.reports);
         let mut refusals = BTreeMap::from_iter(statuses.missing);
+        let mut full = BTreeMap::from_iter(full.reports);
         let mut histories = BTreeMap::from_iter(histories.reports);
         let brokers = image.brokers.iter().map(|(id, registered)| {
             let broker = Broker {
@@ -99,6 +102,7 @@ impl Survey {
                 },
                 status: statuses_by_id.remove(id),
                 lines: histories.remove(id).unwrap_or_default(),
+                full_directories: full.remove(id).unwrap_or_default(),
             };
             (*id, broker)
         });

@@ -89,12 +89,10 @@ impl Sampler {
         ];
         (self.totals, self.usage) = (totals, usage);
         let disks = host.partitions().directories().iter().filter_map(|it| {
-            let space = it.space().ok()?;
+            let space = it.known_space()?;
             let metric = disk_used(&it.path().to_string_lossy());
             Some((metric, space.total.saturating_sub(space.usable)))
         });
-        // Collect before taking the lock, because a disk may hang.
-        let disks: Vec<(String, u64)> = disks.collect();
 
         let mut rings = lock(&history.node);
         rings.advance(now);

@@ -1,0 +1,44 @@
+---
+# Alerts for the disks of log directories. Name this file in `rule_files` of Prometheus.
+
+groups:
+  - name: sordini-disks
+    rules:
+      - alert: DiskIsNearlyFull
+        expr: >
+          sordini_log_directory_usable_bytes - sordini_log_directory_reserve_bytes
+            < 0.1 * sordini_log_directory_total_bytes
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Producers can use less than 10% of {{ $labels.logDirectory }} on {{ $labels.instance }}."
+          description: Shorten a retention, move partitions, or enlarge the disk. The console names the topics that grow.
+
+      - alert: DiskFillsUp
+        expr: >
+          predict_linear(sordini_log_directory_usable_bytes[1h], 6 * 3600) < sordini_log_directory_reserve_bytes
+            and sordini_log_directory_usable_bytes < 0.4 * sordini_log_directory_total_bytes
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.logDirectory }} on {{ $labels.instance }} is full within six hours at the rate of the last hour."
+          description: The console names the topics that grow, and their producers.
+
+      - alert: DiskIsFull
+        expr: sordini_log_directory_full == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} refuses producers in {{ $labels.logDirectory }}."
+          description: Delete a topic, shorten a retention, or enlarge the disk. Writes then resume by themselves.
+
+      - alert: LogDirectoryIsOffline
+        expr: kafka_log_logmanager_logdirectoryoffline == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.logDirectory }} on {{ $labels.instance }} has failed."
+          description: The broker's log has the call that failed. The directory stays offline until the broker restarts.

@@ -1,0 +1,121 @@
+//! The ballast: a file in each log directory that holds space for the time when another program has filled the disk.
+//!
+//! Its blocks are allocated and never written, so it costs no IO. It is given up in small pieces, each for a write that has just
+//! failed: a program that keeps writing would take all of it at once. Apache Kafka ignores the file.
+
+use std::{
+    io,
+    path::PathBuf,
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use crate::disk::{Disk, Mode};
+
+const NAME: &str = ".sordini_ballast";
+
+/// The least that is given up or added at a time.
+const PIECE: u64 = 64 << 10;
+
+/// The ballast of all directories on a file system.
+#[derive(Debug)]
+pub(super) struct Ballast {
+    disk: Arc<dyn Disk>,
+    files: Mutex<Vec<Share>>,
+    /// Of all files.
+    size: AtomicU64,
+    /// The largest `size` since the start, or since less is wanted.
+    full_size: AtomicU64,
+}
+
+#[derive(Debug)]
+struct Share {
+    path: PathBuf,
+    size: u64,
+    /// By this process. A copy of the directory may have a file of the right size without blocks.
+    is_allocated: bool,
+}
+
+impl Ballast {
+    /// Takes over the files of the last run. Changes nothing, because another process may hold the directories.
+    pub(super) fn find(disk: &Arc<dyn Disk>, roots: &[PathBuf]) -> Self {
+        let files = roots.iter().map(|root| {
+            let path = root.join(NAME);
+            Share {
+                size: disk.size(&path).unwrap_or(0),
+                path,
+                is_allocated: false,
+            }
+        });
+        let files: Vec<Share> = files.collect();
+        let size = files.iter().map(|it| it.size).sum();
+        Self {
+            disk: Arc::clone(disk),
+            files: Mutex::new(files),
+            size: AtomicU64::new(size),
+            full_size: AtomicU64::new(size),
+        }
+    }
+
+    pub(super) fn size(&self) -> u64 {
+        self.size.load(Relaxed)
+    }
+
+    /// The part that no log but the metadata log may use.
+    pub(super) fn kept_for_metadata(&self) -> u64 {
+        self.full_size.load(Relaxed) / 2
+    }
+
+    /// Grows to `size` by at most `spare` bytes, or shrinks if it is far larger. Returns by how much it has grown.
+    pub(super) fn keep(&self, size: u64, spare: u64) -> u64 {
+        let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+        let each = size / files.len().max(1) as u64 / PIECE * PIECE;
+        let mut grown = 0;
+        for file in files.iter_mut() {
+            let next = each.min(file.size + (spare - grown) / PIECE * PIECE);
+            if 2 * each < file.size {
+                if self.cut(file, each).is_ok() {
+                    self.full_size.store(self.size(), Relaxed);
+                }
+            } else if file.size < next || (0 < next && !file.is_allocated) {
+                let before = file.size;
+                // A file system that cannot allocate has no ballast. A failed directory is reported by its logs.
+                let _ = self.allocate(file, next);
+                grown += file.size - before;
+            }
+        }
+        self.full_size.fetch_max(self.size(), Relaxed);
+        grown
+    }
+
+    /// Frees space for a write of `size` bytes, unless less than `kept` bytes would be left. Returns whether it has freed any.
+    pub(super) fn give_up(&self, size: u64, kept: u64) -> bool {
+        let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+        let piece = size.max(1).next_multiple_of(PIECE);
+        if 0 < kept && self.size() < kept + piece {
+            return false;
+        }
+        let mut left = files.iter_mut().filter(|it| 0 < it.size);
+        left.any(|file| self.cut(file, file.size.saturating_sub(piece)).is_ok())
+    }
+
+    fn allocate(&self, share: &mut Share, size: u64) -> io::Result<()> {
+        self.disk.open(&share.path, Mode::Create)?.allocate(size)?;
+        self.size
+            .fetch_add(size.saturating_sub(share.size), Relaxed);
+        share.size = share.size.max(size);
+        share.is_allocated = true;
+        Ok(())
+    }
+
+    fn cut(&self, share: &mut Share, size: u64) -> io::Result<()> {
+        let file = self.disk.open(&share.path, Mode::Create)?;
+        file.set_size(size)?;
+        self.size.fetch_sub(share.size - size, Relaxed);
+        share.size = size;
+        // File systems with a journal reuse the blocks only after a commit.
+        file.sync()
+    }
+}

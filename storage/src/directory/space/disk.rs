@@ -1,0 +1,294 @@
+//! The disk of a running node. It counts every write against its file system, and repeats a call that has failed for lack of space
+//! after giving up ballast. A sync is never repeated.
+
+use std::{
+    fmt,
+    io::{self, IoSlice},
+    num::NonZero,
+    os::fd::BorrowedFd,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use super::{Class, FileSystem, existing, is_out_of_space};
+use crate::{
+    directory::names::live_name,
+    disk::{Disk, Entry, File, Lock, Mode, Space},
+    recovery::copies,
+};
+
+/// What a new file or directory is taken to cost.
+const BLOCK: u64 = 4096;
+
+/// A log of clients' records gets ballast only for writes up to this size, such as transaction markers.
+const SMALL_WRITE_MAX: u64 = 512;
+
+/// Gives the class of a log by its name, such as `orders-0`.
+type Classify = dyn Fn(&str) -> Class + Send + Sync;
+
+/// The file systems of a node's directories, as a [`Disk`].
+pub struct Spaces {
+    disk: Arc<dyn Disk>,
+    file_systems: Vec<Arc<FileSystem>>,
+    classify: Box<Classify>,
+}
+
+#[derive(Debug)]
+struct CountedFile {
+    file: Box<dyn File>,
+    file_system: Arc<FileSystem>,
+    /// Files without records count as metadata: a directory goes offline if one of them cannot be written.
+    class: Class,
+}
+
+#[derive(Debug)]
+struct CountedLock {
+    lock: Box<dyn Lock>,
+    file_system: Arc<FileSystem>,
+}
+
+impl Spaces {
+    /// Measures the file systems of `roots`, which need not exist yet. `reserve_bytes` is `None` for the default. Blocks.
+    pub fn new(
+        disk: Arc<dyn Disk>,
+        roots: impl IntoIterator<Item = PathBuf>,
+        reserve_bytes: Option<u64>,
+        classify: Box<Classify>,
+    ) -> Self {
+        let mut groups: Vec<(Option<u64>, Vec<PathBuf>)> = Vec::new();
+        for root in roots {
+            let device = disk.device(existing(&*disk, &root));
+            match groups
+                .iter_mut()
+                .find(|it| device.is_some() && it.0 == device)
+            {
+                Some((_, roots)) => roots.push(root),
+                None => groups.push((device, vec![root])),
+            }
+        }
+        let new = |(_, roots)| Arc::new(FileSystem::new(Arc::clone(&disk), roots, reserve_bytes));
+        Self {
+            file_systems: groups.into_iter().map(new).collect(),
+            disk,
+            classify,
+        }
+    }
+
+    pub fn file_systems(&self) -> &[Arc<FileSystem>] {
+        &self.file_systems
+    }
+
+    /// One directory may be mounted inside another, so the longest root counts.
+    fn of(&self, path: &Path) -> Option<&Arc<FileSystem>> {
+        let all = self.file_systems.iter();
+        let roots = all.flat_map(|one| one.roots.iter().map(move |root| (root, one)));
+        let above = roots.filter(|(root, _)| path.starts_with(root));
+        let nearest = above.max_by_key(|(root, _)| root.as_os_str().len());
+        nearest.map(|(_, file_system)| file_system)
+    }
+
+    fn class_of_file(&self, path: &Path) -> Class {
+        let has_records = |name: &str| name.contains(".log") || copies::is_one(name);
+        match (name_of(path), path.parent()) {
+            (name, Some(log)) if has_records(name) => self.class_of(name_of(log)),
+            _ => Class::Metadata,
+        }
+    }
+
+    fn retrying<T>(&self, path: &Path, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        match self.of(path) {
+            Some(file_system) => file_system.retrying(Class::Metadata, BLOCK, call),
+            None => call(),
+        }
+    }
+}
+
+impl FileSystem {
+    /// Makes a call that needs about `size` bytes, and that changes nothing if it fails.
+    fn retrying<T>(
+        &self,
+        class: Class,
+        size: u64,
+        call: impl Fn() -> io::Result<T>,
+    ) -> io::Result<T> {
+        loop {
+            match call() {
+                Err(err) if is_out_of_space(&err) => {
+                    self.note_failure();
+                    let kept = match class {
+                        Class::Records if SMALL_WRITE_MAX < size => return Err(err),
+                        Class::Records | Class::State => self.ballast.kept_for_metadata(),
+                        Class::Metadata => 0,
+                    };
+                    if !self.ballast.give_up(size, kept) {
+                        return Err(err);
+                    }
+                }
+                done => return done,
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Spaces {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Spaces({:?})", self.disk)
+    }
+}
+
+impl Disk for Spaces {
+    fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn File>> {
+        let Some(file_system) = self.of(path) else {
+            return self.disk.open(path, mode);
+        };
+        let file = file_system.retrying(Class::Metadata, BLOCK, || self.disk.open(path, mode))?;
+        if mode != Mode::Open {
+            file_system.spend(BLOCK);
+        }
+        Ok(Box::new(CountedFile {
+            file,
+            file_system: Arc::clone(file_system),
+            class: self.class_of_file(path),
+        }))
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+        self.disk.list(dir)
+    }
+
+    fn size(&self, path: &Path) -> io::Result<u64> {
+        self.disk.size(path)
+    }
+
+    fn modified(&self, path: &Path) -> io::Result<i64> {
+        self.disk.modified(path)
+    }
+
+    fn create_dir(&self, path: &Path) -> io::Result<()> {
+        self.retrying(path, || self.disk.create_dir(path))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.retrying(to, || self.disk.rename(from, to))
+    }
+
+    // A copy-on-write file system needs space even to remove a file.
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.retrying(path, || self.disk.remove_file(path))
+    }
+
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        self.retrying(path, || self.disk.remove_dir(path))
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.disk.sync_dir(path)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
+        let lock = self.retrying(path, || self.disk.lock(path))?;
+        Ok(match self.of(path).cloned() {
+            Some(file_system) => Box::new(CountedLock { lock, file_system }),
+            None => lock,
+        })
+    }
+
+    fn space(&self, path: &Path) -> io::Result<Space> {
+        self.disk.space(path)
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        self.disk.boot_id()
+    }
+
+    fn created(&self, path: &Path) -> Option<u128> {
+        self.disk.created(path)
+    }
+
+    fn device(&self, path: &Path) -> Option<u64> {
+        self.disk.device(path)
+    }
+
+    fn file_system(&self, path: &Path) -> Option<Arc<FileSystem>> {
+        self.of(path).cloned()
+    }
+
+    fn class_of(&self, log: &str) -> Class {
+        (self.classify)(live_name(log))
+    }
+}
+
+impl File for CountedFile {
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        self.file.read_at(buffer, position)
+    }
+
+    fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
+        let size = parts.iter().map(|part| part.len() as u64).sum();
+        let write = || self.file.write_at(parts, position);
+        let written = self.file_system.retrying(self.class, size, write)?;
+        self.file_system.spend(written as u64);
+        Ok(written)
+    }
+
+    fn set_size(&self, size: u64) -> io::Result<()> {
+        let resize = || self.file.set_size(size);
+        self.file_system.retrying(Class::Metadata, BLOCK, resize)
+    }
+
+    fn size(&self) -> io::Result<u64> {
+        self.file.size()
+    }
+
+    fn next_data(&self, position: u64) -> io::Result<Option<u64>> {
+        self.file.next_data(position)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+
+    fn start_writeback(&self) -> io::Result<()> {
+        self.file.start_writeback()
+    }
+
+    fn start_writeback_below(&self, size: NonZero<u64>) -> io::Result<()> {
+        self.file.start_writeback_below(size)
+    }
+
+    fn release(&self, size: NonZero<u64>) -> io::Result<()> {
+        self.file.release(size)
+    }
+
+    fn resident(&self, position: u64, size: usize) -> bool {
+        self.file.resident(position, size)
+    }
+
+    fn read_now_at(&self, buffer: &mut [u8], position: u64) -> io::Result<bool> {
+        self.file.read_now_at(buffer, position)
+    }
+
+    fn send(&self, socket: BorrowedFd<'_>, position: u64, size: usize) -> io::Result<usize> {
+        self.file.send(socket, position, size)
+    }
+}
+
+impl Lock for CountedLock {
+    fn leave_note(&self, note: &str) -> io::Result<String> {
+        let leave = || self.lock.leave_note(note);
+        self.file_system.retrying(Class::Metadata, BLOCK, leave)
+    }
+
+    fn sync_filesystem(&self) -> io::Result<()> {
+        self.lock.sync_filesystem()
+    }
+
+    fn reports_failed_writes(&self) -> bool {
+        self.lock.reports_failed_writes()
+    }
+}
+
+fn name_of(path: &Path) -> &str {
+    let name = path.file_name().and_then(|name| name.to_str());
+    name.unwrap_or_default()
+}
