@@ -195,6 +195,8 @@ impl Broker {
             self.services.events.record_changes(self, before, image);
             self.services.history.note_fencings(before, image);
         }
+        self.partitions()
+            .keep_deleted_for(self.config().deleted_topic_retention_ms());
         self.partitions().apply(image, clock::now());
         if before.is_some_and(|it| it.brokers != image.brokers) {
             self.isr_updates.note_broker_change();

@@ -15,6 +15,7 @@
 #[doc(hidden)]
 pub mod acls;
 mod broker;
+mod deletions;
 mod map;
 mod replay;
 mod resource;
@@ -37,6 +38,8 @@ use security::acl::list::Acls;
 use uuid::Uuid;
 
 #[doc(hidden)]
+pub use self::deletions::{Removal, Undeleted};
+#[doc(hidden)]
 pub use self::tiering::TieringEnd;
 #[doc(hidden)]
 pub use self::topic::{LEADER_UNCHANGED, RECOVERED, RECOVERING};
@@ -51,7 +54,7 @@ pub use self::{
         is_assigned, may_be_online,
     },
 };
-use self::{replay::Transaction, tables::Tables};
+use self::{deletions::Removals, replay::Transaction, tables::Tables};
 
 /// The feature that says which metadata records may be written.
 pub const METADATA_VERSION: &str = "metadata.version";
@@ -82,6 +85,7 @@ pub struct ClusterImage {
     transaction: Option<Arc<Transaction>>,
     /// By topic id, oldest first.
     tiering_ends: Arc<VecDeque<(Uuid, TieringEnd)>>,
+    removals: Removals,
     /// The state of a dynamic quorum (`kraft.version` 1), from control records.
     #[doc(hidden)]
     pub quorum: Option<Arc<Quorum>>,
@@ -123,6 +127,7 @@ impl ClusterImage {
             configs: Map::default(),
             transaction: None,
             tiering_ends: Arc::default(),
+            removals: Removals::default(),
             quorum: None,
             snapshot_end: 0,
         }

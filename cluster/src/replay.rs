@@ -12,8 +12,8 @@ use protocol::records::{
 use uuid::Uuid;
 
 use crate::{
-    Broker, ClusterImage, METADATA_VERSION, PartitionInfo, QuotaEntity, Resource, ResourceKind,
-    TieringEnd, Topic, acls, metric_name, tiering,
+    Broker, ClusterImage, METADATA_VERSION, PartitionInfo, QuotaEntity, Removal, Resource,
+    ResourceKind, TieringEnd, Topic, acls, metric_name, tiering,
 };
 
 /// A record does not fit the image, so the log differs from what the controller wrote.
@@ -184,7 +184,7 @@ impl ClusterImage {
                 None
             }
             R::Topic(r) => self.add_topic(&r.name, r.topic_id),
-            R::RemoveTopic(r) => self.remove_topic(r.topic_id),
+            R::RemoveTopic(r) => self.remove_topic(r.topic_id, offset),
             R::Partition(r) => self.change_topic(r.topic_id, |topic| {
                 let partition = PartitionInfo::from(r);
                 topic.partitions.insert(r.partition_id, Arc::new(partition));
@@ -294,6 +294,10 @@ impl ClusterImage {
         if self.topic_ids.get(name).is_some() {
             return Some(format!("a second topic {name}"));
         }
+        self.removals.forget(id);
+        if self.undeleted(id).is_some() {
+            self.resume_tiering(id);
+        }
         let name: Arc<str> = Arc::from(name);
         self.topic_ids.insert(name.clone(), id);
         if name.contains('.') {
@@ -312,7 +316,7 @@ impl ClusterImage {
         None
     }
 
-    fn remove_topic(&mut self, id: Uuid) -> Option<String> {
+    fn remove_topic(&mut self, id: Uuid, offset: i64) -> Option<String> {
         let Some(topic) = self.topics.remove(&id) else {
             return Some(format!("no topic {id}"));
         };
@@ -327,7 +331,13 @@ impl ClusterImage {
                 self.dotted_names.insert(spelled, names);
             }
         }
-        self.configs.remove(&Resource::topic(&topic.name));
+        let configs = self.configs.remove(&Resource::topic(&topic.name));
+        self.removals.remember(Removal {
+            topic,
+            configs: configs.unwrap_or_default(),
+            offset,
+            timestamp: self.timestamp,
+        });
         None
     }
 

@@ -1,7 +1,7 @@
 //! The replayed records that end the tiering of a topic: its deletion, and `remote.storage.enable` turned off.
 //!
 //! Only such a record allows a broker to delete the topic's remote segments. An image that merely lacks the topic, or the setting, may be
-//! an old copy. A snapshot does not have these records, so a broker acts on them at once.
+//! an old copy. A snapshot does not have these records, so a broker acts on them at once, or leaves itself a note.
 
 use std::sync::Arc;
 
@@ -42,6 +42,11 @@ impl ClusterImage {
     pub fn enables_tiering(&self, topic: &str) -> Option<bool> {
         let value = self.config(ResourceKind::Topic, topic)?.get(ENABLE)?;
         Some(value.trim().eq_ignore_ascii_case("true"))
+    }
+
+    /// The topic is undeleted, so its deletion no longer ends anything.
+    pub(crate) fn resume_tiering(&mut self, topic_id: Uuid) {
+        Arc::make_mut(&mut self.tiering_ends).retain(|it| *it != (topic_id, TieringEnd::Deleted));
     }
 
     pub(crate) fn end_tiering(&mut self, topic_id: Uuid, end: TieringEnd) {

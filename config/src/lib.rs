@@ -272,6 +272,12 @@ impl Config {
         self.settings.is_set(name)
     }
 
+    /// `sordini.deleted.topic.retention.ms`
+    #[doc(hidden)]
+    pub fn deleted_topic_retention_ms(&self) -> Option<i64> {
+        Reader::new(&self.settings).optional_long("sordini.deleted.topic.retention.ms")
+    }
+
     /// `sordini.remote.log.keep.abandoned`
     #[doc(hidden)]
     pub fn keeps_abandoned_remote_segments(&self) -> bool {

@@ -823,6 +823,8 @@ pub(super) static SORDINI: &[Key] = keys! {
         "The listener whose TLS, SASL mechanisms and accounts hold for the console; by default the only one for clients.";
     "sordini.console.tls.proxy": Boolean = "false", Any, ReadOnly;
         "Whether a proxy in front of the console encrypts. Otherwise a console without TLS takes passwords only from loopback.";
+    "sordini.deleted.topic.retention.ms": Long = null, AtLeast(0), ClusterWide;
+        "How long the files and remote segments of a deleted topic stay, so that it can be undeleted; if unset, file.delete.delay.ms.";
     "sordini.fetch.sendfile.min.bytes": Int = "32768", AtLeast(0), ReadOnly;
         "The smallest range of a log that a fetch sends by sendfile; smaller ones are read into the answer.";
     "sordini.follower.cache.bytes": Long = "67108864", AtLeast(-1), ReadOnly;

@@ -93,6 +93,11 @@ impl Machine for ShareCoordinator {
             Err(code) => Err(code),
             Ok(()) => match &request {
                 Request::Initialize(_, initial) => initialize(key, known, *initial, env.now),
+                Request::Read(_, leader_epoch)
+                    if known.is_none() && env.image.undeleted(key.topic_id).is_some() =>
+                {
+                    begin_again(key, *leader_epoch, env.now)
+                }
                 Request::Read(_, leader_epoch) => read(key, known, *leader_epoch),
                 Request::Write(_, write) => {
                     let updates_max = env.config.share.snapshot_update_records_per_snapshot;
@@ -250,6 +255,21 @@ fn initialize(
     }
     let value = state::initial(known, initial, now);
     Ok((vec![snapshot(key, value)], Response::Done))
+}
+
+/// The state of an undeleted topic went with the deletion, but its group may still count it as initialized.
+fn begin_again(key: &Key, leader_epoch: i32, now: i64) -> Decided {
+    let initial = request::Initial {
+        state_epoch: 0,
+        start_offset: -1,
+    };
+    let value = state::initial(None, initial, now);
+    let (append, response) = read(
+        key,
+        Some(&ShareState::of_snapshot(value.clone())),
+        leader_epoch,
+    )?;
+    Ok(([vec![snapshot(key, value)], append].concat(), response))
 }
 
 fn read(key: &Key, known: Option<&ShareState>, leader_epoch: i32) -> Decided {

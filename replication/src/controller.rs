@@ -48,6 +48,8 @@ mod starting;
 mod status;
 pub mod tokens;
 pub mod topics;
+#[doc(hidden)]
+pub mod undelete;
 pub mod witnesses;
 
 use std::{

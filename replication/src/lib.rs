@@ -15,6 +15,8 @@ pub mod partition;
 pub mod partitions;
 mod quorum;
 pub mod replica;
+#[doc(hidden)]
+pub mod undelete;
 mod wait;
 pub mod watermark;
 

@@ -7,12 +7,14 @@
 mod applying;
 mod deleted;
 mod index;
+mod keeping;
 mod opening;
 mod pace;
 mod placing;
 mod recovery;
 mod relocation;
 mod tiered;
+mod undeleting;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -30,8 +32,9 @@ use tokio::sync::{Notify, watch};
 use tracing::{error, warn};
 use uuid::Uuid;
 
+pub(crate) use self::tiered::enables_tiering;
 use self::{
-    deleted::Doomed,
+    deleted::{Deleted, Doomed},
     index::{Index, Slot},
     recovery::Noted,
     relocation::Relocations,
@@ -68,7 +71,9 @@ pub struct Partitions {
     index: ArcSwap<Index>,
     state: Mutex<Applied>,
     /// Renamed logs whose files wait for their removal.
-    doomed: Mutex<Vec<Doomed>>,
+    deleted: Mutex<Deleted>,
+    /// Held while the logs of a deleted topic are checked or restored. Taken after `state`.
+    checking: Mutex<()>,
     /// The newest image that was applied.
     applied: watch::Sender<Option<Arc<ClusterImage>>>,
     /// The newest image that partitions were told of. Held while they are told.
@@ -125,8 +130,9 @@ impl Partitions {
         now: i64,
     ) -> Result<Self, storage::error::Error> {
         let mut state = Applied::default();
-        let mut doomed = Vec::new();
+        let mut deleted = Deleted::default();
         for directory in &directories {
+            deleted.load(directory, now)?;
             for Found { name, state: found } in directory.logs()? {
                 match found {
                     State::Live if is_metadata_log(&name) => (),
@@ -134,10 +140,7 @@ impl Partitions {
                         let places = state.unclaimed.entry(name).or_default();
                         places.push(Arc::clone(directory));
                     }
-                    // A stop came between the rename and the removal, or before a copy was whole.
-                    State::Deleted | State::Future => {
-                        doomed.push(Doomed::new(directory, name, now, 0));
-                    }
+                    State::Deleted | State::Future => (),
                     State::Stray => {
                         let dir = directory.path().display();
                         warn!(name, %dir, "this folder belongs to no partition. It is kept, because it may have the only copy of its records");
@@ -159,7 +162,8 @@ impl Partitions {
             config_of,
             index: ArcSwap::default(),
             state: Mutex::new(state),
-            doomed: Mutex::new(doomed),
+            deleted: Mutex::new(deleted),
+            checking: Mutex::default(),
             applied: watch::Sender::default(),
             told: Mutex::new(ClusterImage::empty("")),
             relocations: Relocations::default(),
@@ -370,7 +374,8 @@ mod tests {
     use protocol::{
         batch::TimestampType,
         records::metadata::{
-            ConfigRecord, MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+            ConfigRecord, FeatureLevelRecord, MetadataRecord, PartitionRecord,
+            RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
         },
     };
     use storage::{config::Config as LogConfig, disk, properties::Identity};
@@ -379,7 +384,9 @@ mod tests {
     use crate::{
         admission::Rules,
         cluster::{METADATA_VERSION, ResourceKind},
+        controller::undelete::decide,
         replica::fetchers::{Limits, Settings},
+        undelete::{HOLD_MS, Plan, choose},
     };
 
     const NODE: i32 = 1;
@@ -609,6 +616,140 @@ mod tests {
                 "{logs:?}"
             );
         }
+    }
+
+    #[tokio::test]
+    async fn a_held_log_outlasts_its_time_a_full_disk_and_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let (partitions, deleted) = with_deleted_topic(dir.path());
+        let now = network::clock::now();
+        let undeleted = undelete(&partitions, &deleted, now);
+        partitions.remove_doomed(now + 1);
+        assert!(!partitions.remove_oldest_deleted(&partitions.directories()[0]));
+        drop(partitions);
+
+        let partitions = self::partitions(dir.path());
+        partitions.remove_doomed(i64::MAX);
+        assert!(!partitions.remove_oldest_deleted(&partitions.directories()[0]));
+        partitions.apply(&undeleted, now + 2 * HOLD_MS);
+        partitions.remove_doomed(i64::MAX);
+        assert_eq!(partitions.partition("t", 0).unwrap().log().end_offset(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_chosen_replica_that_has_lost_its_copy_begins_no_empty_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut partitions, deleted) = with_deleted_topic(dir.path());
+        let undeleted = undelete(&partitions, &deleted, 0);
+        let folder = partitions.directories()[0].logs().unwrap().remove(0);
+        std::fs::remove_dir_all(dir.path().join(folder.name)).unwrap();
+        for _start in 0..2 {
+            partitions.apply(&undeleted, 0);
+            assert_eq!(partitions.partition("t", 0).err(), Some(Missing::Offline));
+            assert!(!partitions.directories()[0].is_offline());
+            drop(partitions);
+            partitions = self::partitions(dir.path());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_topic_that_is_removed_early_says_so_also_after_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let (partitions, _) = with_deleted_topic(dir.path());
+        let removes = || partitions.remove_oldest_deleted(&partitions.directories()[0]);
+        assert!(removes() && !removes());
+        assert_eq!(partitions.directories()[0].logs().unwrap(), []);
+        drop(partitions);
+        let reports = self::partitions(dir.path()).deleted_topics(None, 5);
+        let why = choose(&reports[0].deletion, &reports, &[NODE]).unwrap_err();
+        assert!(why.contains("the disk was nearly full"), "{why}");
+    }
+
+    #[tokio::test]
+    async fn a_plan_is_carried_out_once_and_only_while_its_copies_are_certain() {
+        let dir = tempfile::tempdir().unwrap();
+        let (partitions, deleted) = with_deleted_topic(dir.path());
+        let plan = plan(&partitions, 0);
+        let is_refused = |image: &ClusterImage, now| decide(image, &plan, now).answer.is_err();
+        assert!(is_refused(&deleted, 1), "it is too late");
+        assert!(
+            is_refused(&replayed(&deleted, [registration(6)]), 0),
+            "the broker has restarted"
+        );
+        let undeleted = replayed(&deleted, decide(&deleted, &plan, 0).records);
+        let again = decide(&undeleted, &plan, 0);
+        assert_eq!((again.answer, again.records), (Ok(()), Vec::new()));
+        assert!(
+            is_refused(&replayed(&undeleted, [removal()]), 0),
+            "it was deleted again"
+        );
+    }
+
+    /// The only replica of `t` had one record.
+    fn with_deleted_topic(dir: &std::path::Path) -> (Partitions, Arc<ClusterImage>) {
+        let partition = MetadataRecord::Partition(PartitionRecord {
+            replicas: vec![NODE],
+            isr: vec![NODE],
+            leader: NODE,
+            directories: vec![Uuid::nil()],
+            ..followed_partition(0)
+        });
+        let level = MetadataRecord::FeatureLevel(FeatureLevelRecord {
+            name: METADATA_VERSION.to_owned(),
+            feature_level: 25,
+        });
+        let image = replayed(&followed_topic(), [level, registration(5), partition]);
+        let partitions = partitions(dir);
+        partitions.apply(&image, 0);
+        let partition = partitions.partition("t", 0).unwrap();
+        partition
+            .append_marker(&crate::partition::tests::MARKER, 0)
+            .unwrap();
+        let deleted = replayed(&image, [removal()]);
+        partitions.apply(&deleted, 0);
+        (partitions, deleted)
+    }
+
+    fn plan(partitions: &Partitions, now: i64) -> Plan {
+        partitions.hold_deleted(TOPIC_ID, now).unwrap();
+        let reports = partitions.deleted_topics(Some("t"), 5);
+        let deletion = reports[0].deletion.clone();
+        let choice = choose(&deletion, &reports, &[NODE]).unwrap().remove(0);
+        Plan {
+            deletion,
+            isrs: [(0, choice.isr)].into(),
+            deadline: now,
+        }
+    }
+
+    fn undelete(partitions: &Partitions, deleted: &ClusterImage, now: i64) -> Arc<ClusterImage> {
+        let decision = decide(deleted, &plan(partitions, now), now);
+        assert_eq!(decision.answer, Ok(()));
+        replayed(deleted, decision.records)
+    }
+
+    fn registration(broker_epoch: i64) -> MetadataRecord {
+        MetadataRecord::RegisterBroker(RegisterBrokerRecord {
+            broker_id: NODE,
+            broker_epoch,
+            fenced: false,
+            ..RegisterBrokerRecord::default()
+        })
+    }
+
+    fn removal() -> MetadataRecord {
+        MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: TOPIC_ID })
+    }
+
+    fn replayed(
+        image: &ClusterImage,
+        records: impl IntoIterator<Item = MetadataRecord>,
+    ) -> Arc<ClusterImage> {
+        let mut image = image.clone();
+        for record in records {
+            image.replay(image.offset + 1, &record).expect("it fits");
+        }
+        Arc::new(image)
     }
 
     fn with_config(image: &ClusterImage, name: &str, value: &str) -> ClusterImage {

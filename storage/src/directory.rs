@@ -14,6 +14,7 @@
 //! replication-offset-checkpoint         high watermarks, for their owner to write and read
 //! .sordini_new_logs                     logs that have begun since many high watermarks were written
 //! cleaner-offset-checkpoint             below, a log is compacted
+//! .sordini_note_KEY                     what the owner of renamed logs needs to bring them back
 //! orders-0/                             a log
 //! orders-0.0123...-delete/              one on its way out; likewise -future and -stray
 //! ```
@@ -27,6 +28,7 @@
 //!
 //! `volume` is what its logs have of it; `positions` keeps the checkpoints; `flusher` has the threads that sync.
 
+mod deleted;
 mod flusher;
 mod names;
 mod positions;
@@ -48,6 +50,8 @@ use std::{
 
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use self::deleted::Returning;
 pub(crate) use self::volume::Volume;
 pub use self::{
     flusher::Flushed,
@@ -372,7 +376,12 @@ impl Directory {
     /// Renames a log's directory: `name.<uuid>-delete`, `name.<uuid>-future`,
     /// `name.<uuid>-stray`, or back to `name`. Reading from it goes on.
     pub fn rename(&self, log: &Log, name: &str, state: State) -> Result<String, Error> {
-        let new_name = state.name_of(name);
+        self.rename_to(log, state.name_of(name), state)
+    }
+
+    /// As [`Self::rename`], with a name from [`State::name_of`].
+    #[doc(hidden)]
+    pub fn rename_to(&self, log: &Log, new_name: String, state: State) -> Result<String, Error> {
         let old_name = log.name();
         if state == State::Live {
             self.volume.forget_on_disk(&new_name)?;
@@ -420,22 +429,13 @@ impl Directory {
     pub fn remove(&self, name: &str) -> Result<(), Error> {
         let dir = self.volume.root.join(name);
         let disk = &*self.volume.disk;
-        let known = self.volume.logs().remove(name);
-        if let Some(known) = known {
-            // Whoever looks at a file from now on finds it gone, if only by a segment that it still has.
-            if let Some(place) = known.place.upgrade() {
-                place.abandon();
-            }
-            if let Some(log) = known.log.upgrade() {
-                log.abandon();
-            }
-            self.volume.files.close_abandoned();
-        }
-        self.volume.forget(name);
-        let entries = match disk.list(&dir) {
+        self.abandon(name);
+        let mut entries = match disk.list(&dir) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(()),
             listed => self.volume.done("list", &dir, listed)?,
         };
+        // What a crash leaves of the log is then not taken for all of it.
+        entries.sort_by_key(|entry| entry.name != PARTITION_METADATA);
         for entry in entries {
             let path = dir.join(entry.name);
             self.volume.done("remove", &path, disk.remove_file(&path))?;

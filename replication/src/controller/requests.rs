@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use network::clock;
 use protocol::records::metadata::RegisterControllerRecord;
 use security::acl::{Acl, filter::Filter};
 use storage::directory::space::{Class, Purpose};
@@ -22,11 +23,13 @@ use super::{
     recovery::{self, Intact, Report},
     scram,
     topics::{self, Created, Deleted, MorePartitions, NewTopic, TopicRef},
+    undelete,
 };
 use crate::{
     cluster::Resource,
     error::{Error, Reason, Refusal},
     mutex::lock,
+    undelete::Plan,
 };
 
 impl Controller {
@@ -48,6 +51,12 @@ impl Controller {
         topics: Vec<TopicRef>,
     ) -> Result<Vec<Result<Deleted, Refusal>>, Error> {
         self.propose(move |scene| topics::delete(scene.image, &topics))
+            .await
+    }
+
+    #[doc(hidden)]
+    pub async fn undelete_topic(&self, plan: Plan) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| undelete::decide(scene.image, &plan, clock::now()))
             .await
     }
 

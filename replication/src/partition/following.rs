@@ -83,6 +83,13 @@ impl Partition {
         }
     }
 
+    /// Takes over the high watermark that the log had when its topic was deleted.
+    pub(crate) fn restore_high_watermark_to(&self, offset: i64) {
+        let _held = self.lock();
+        self.high_watermark
+            .advance(offset.min(self.log().end_offset()));
+    }
+
     /// Prepares the log for a new leader.
     ///
     /// Without leader epochs nothing says where the two logs diverge. Then only committed records are kept.

@@ -1,7 +1,7 @@
 //! What a new cluster image changes here: logs are opened, begun and set aside, partitions are told who leads.
 //!
 //! - A broker of a cluster rewrites its checkpoints when it deletes a replica, because the next start finds lost logs by them.
-//! - A snapshot cannot be checked against the image before it. The logs of partitions that vanish with a snapshot are therefore kept.
+//! - Logs are set aside first, then restored, then opened, because all three may have the same name.
 
 use std::{
     collections::HashMap,
@@ -13,15 +13,16 @@ use std::{
 };
 
 use protocol::topic_name;
-use storage::directory::{Directory, State};
+use storage::directory::Directory;
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{
-    Applied, Checkpointed, Doomed, Partitions,
+    Applied, Checkpointed, Partitions,
     index::{Index, Slot, TopicPartitions},
     opening::{Opened, Opening, set_aside},
     tiered,
+    undeleting::Restored,
 };
 use crate::{
     cluster::{Broker, ClusterImage, Configs, PartitionInfo, Resource, ResourceKind, Topic},
@@ -81,18 +82,22 @@ impl Partitions {
         if !closed.is_empty() && 1 < image.brokers.len() {
             self.forget(&closed, &index);
         }
-        for partition in closed {
-            match image.has_jumped_since(&previous) {
-                true => keep_as_stray(&partition),
-                false => self.doom(set_aside_deleted(&partition, now)),
-            }
-        }
+        self.set_aside_removed(&mut state, &previous, image, &closed, now);
+        let restored = match is_first
+            || image.has_jumped_since(&previous)
+            || image.has_undeleted_since(&previous)
+        {
+            true => self.restore_undeleted(&mut state, image, now),
+            false => Restored::new(),
+        };
+        gone |= !restored.is_empty();
         for topic in &changed {
             if self.must_hold(image, topic) {
                 self.hold_tiered(&mut state, &mut index, topic);
             } else if is_first || self.release_tiered(&mut state, &mut index, topic) {
                 self.note_lost(&mut state, &mut index, image, topic);
             }
+            self.note_unrestored(&state, &mut index, image, topic);
         }
         let todo = self.to_open(&mut state, &index, image, &changed);
         let is_begun = |it: &Opening| it.found.is_empty() && 1 < it.leadership.replicas.len();
@@ -104,6 +109,13 @@ impl Partitions {
         if gone || !changed.is_empty() {
             let followed = new.iter().filter(|partition| !partition.is_alone());
             followed.for_each(|partition| partition.restore_high_watermark());
+            for partition in new
+                .iter()
+                .filter(|it| !restored.is_empty() && !it.is_alone())
+            {
+                let known = restored.get(&partition.name().to_string());
+                known.inspect(|offset| partition.restore_high_watermark_to(**offset));
+            }
             self.fetchers.follow(&new);
             let mut opened_of: HashMap<Uuid, Vec<(i32, Slot)>> = HashMap::new();
             for Opened { name, slot, doomed } in opened {
@@ -125,6 +137,7 @@ impl Partitions {
             gone |= !state.unclaimed.is_empty();
             self.set_strays_aside(&mut state, now);
             self.note_recovered();
+            self.begin_removals(now);
         }
         // The next start takes a log for lost if a checkpoint names it and it is missing. A single node replaces such a log anyway.
         if gone && 1 < image.brokers.len() {
@@ -525,34 +538,6 @@ impl Partitions {
                 .ok()
         };
         value(&Resource::broker(self.node_id)).or_else(|| value(&Resource::all_brokers()))
-    }
-}
-
-/// Renames and keeps the log of a closed partition that a snapshot does not have. The controllers may have lost its records.
-fn keep_as_stray(partition: &Partition) {
-    let (home, name) = (partition.home(), partition.name().to_string());
-    let dir = home.directory.path().display();
-    match home.directory.rename(&home.log, &name, State::Stray) {
-        Ok(renamed) => {
-            warn!(name, %dir, renamed, "the controllers' snapshot does not have this replica; its log was renamed and kept")
-        }
-        Err(err) => {
-            error!(name, %dir, %err, "the controllers' snapshot does not have this replica, and its log cannot be renamed")
-        }
-    }
-}
-
-/// Renames the log of a partition that is closed. Its files go when `file.delete.delay.ms` is over.
-fn set_aside_deleted(partition: &Partition, now: i64) -> Option<Doomed> {
-    let home = partition.home();
-    let delay = home.log.config().file_delete_delay_ms;
-    let name = partition.name().to_string();
-    match home.directory.rename(&home.log, &name, State::Deleted) {
-        Ok(name) => Some(Doomed::new(&home.directory, name, now, delay)),
-        Err(err) => {
-            error!(name, %err, "cannot rename the log of a deleted partition");
-            None
-        }
     }
 }
 

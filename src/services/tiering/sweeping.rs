@@ -4,6 +4,9 @@
 //! replica of the topic, so it does not matter which brokers were down at the time. The broker must have replayed the record that says so
 //! ([`TieringEnd`]). It writes DELETE_SEGMENT_STARTED for all segments at once, and that is the reason from then on.
 //!
+//! While a deleted topic can come back, its segments stay. The broker's note of the deletion is the reason afterwards, because a snapshot
+//! may have replaced the record by then.
+//!
 //! Whatever else has no owner is reported, and stays until an operator removes it.
 
 use std::{
@@ -95,6 +98,7 @@ impl Tiering {
         };
         summaries.retain(|it| {
             !has_tiered(&image, it.partition)
+                && self.is_kept_for_undelete(it.partition) != Some(true)
                 && self.metadata_partition(it.partition).is_ok_and(is_led)
         });
         Ok(summaries)
@@ -113,12 +117,7 @@ impl Tiering {
                 break;
             };
             from = last.end_offset;
-            // A topic that is tiered again relies on its segments, and this broker may not know that yet.
-            if end != TieringEnd::Deleted
-                && self.recorded_end(&*self.current_image().await?, id) != Some(end)
-            {
-                return Err(Error::Superseded);
-            }
+            self.confirm(id, end).await?;
             self.record_at_once(id, &segments, State::DeleteStarted)
                 .await?;
         }
@@ -141,6 +140,7 @@ impl Tiering {
             }
         }
         if self.recorded_end(&self.host.image(), id) == Some(TieringEnd::Deleted) {
+            self.confirm(id, TieringEnd::Deleted).await?;
             // A former leader may have uploaded these after their segment was deleted.
             for object in self
                 .remote
@@ -160,9 +160,61 @@ impl Tiering {
         // The configuration lags the image by a moment.
         let is_kept =
             keeps_remote_segments(image) || self.host.config().keeps_abandoned_remote_segments();
-        image
-            .tiering_end(id.topic_id)
-            .filter(|_| !is_kept && !has_tiered(image, id))
+        // The note of a deletion is there once the image is applied, so this is read first.
+        let applied = self
+            .host
+            .partitions()
+            .applied_image()?
+            .tiering_end(id.topic_id);
+        let end = match (
+            self.is_kept_for_undelete(id),
+            image.tiering_end(id.topic_id),
+        ) {
+            (Some(true), _) => None,
+            (Some(false), _) => image
+                .topic_by_id(id.topic_id)
+                .is_none()
+                .then_some(TieringEnd::Deleted),
+            (None, Some(TieringEnd::Deleted)) => applied.filter(|it| *it == TieringEnd::Deleted),
+            (None, end) => end,
+        };
+        end.filter(|_| !is_kept && !has_tiered(image, id))
+    }
+
+    /// A topic that is undeleted or tiered again relies on its segments, and this broker may not know that yet.
+    async fn confirm(&self, id: PartitionId, end: TieringEnd) -> Result<(), Error> {
+        let is_final = end == TieringEnd::Deleted && self.is_kept_for_undelete(id).is_none();
+        if is_final && self.recorded_end(&self.host.image(), id) == Some(end) {
+            return Ok(());
+        }
+        let image = self.current_image().await?;
+        let partitions = self.host.partitions();
+        // A topic that was undeleted and deleted again has a new note.
+        partitions.applied(image.offset).await;
+        match self.recorded_end(&image, id) == Some(end) {
+            true => Ok(()),
+            false => Err(Error::Superseded),
+        }
+    }
+
+    fn is_kept_for_undelete(&self, id: PartitionId) -> Option<bool> {
+        self.host.partitions().keeps_remote_segments(id.topic_id)
+    }
+
+    /// The end of the unbroken chain of finished segments that begins at `offset`.
+    pub(crate) async fn kept_end(&self, id: PartitionId, offset: i64) -> Result<i64, Error> {
+        let index = self.settled_index(id).await?;
+        let scan = move || {
+            let mut end = offset;
+            index.scan(id, offset, |segment| {
+                if segment.state == State::CopyFinished && segment.start_offset <= end {
+                    end = end.max(segment.next_offset());
+                }
+                ControlFlow::Continue(())
+            })?;
+            Ok(end)
+        };
+        self.blocking(scan).await
     }
 
     /// Sets the gauge, and logs each topic once.

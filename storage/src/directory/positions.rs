@@ -227,6 +227,12 @@ impl Volume {
         }
     }
 
+    /// A log that is on the disk from `start` to `end` is about to get this name.
+    pub(super) fn set_returning(&self, name: &str, start: i64, end: i64) {
+        self.set_start_offset(name, start, 0);
+        self.positions().recovery.set(name, end);
+    }
+
     /// The log is not there any more. The files may go on naming it: see [`Self::forget_on_disk`].
     pub(super) fn forget(&self, name: &str) {
         self.positions().forget(name);

@@ -1,0 +1,120 @@
+//! The last state of deleted topics, and the marks of the deletions that were undone.
+//!
+//! - A broker may apply many records in one step, or start after a deletion. The image therefore remembers the exact state that each
+//!   replayed deletion has removed. A snapshot does not have this.
+//! - A mark is in every snapshot. It tells a broker that has missed an undelete that its files of that deletion are outdated. Apache
+//!   Kafka has no record for it, so it is a config of a topic that cannot exist, which no request shows.
+
+use std::sync::Arc;
+
+use protocol::records::metadata::ConfigRecord;
+use uuid::Uuid;
+
+use crate::{ClusterImage, Configs, Map, ResourceKind, Topic};
+
+/// No topic's name has a colon.
+const MARKS: &str = "sordini:undeleted";
+
+/// Beyond this many, an image forgets the deletions that are older than [`REMEMBERED_MS`].
+const REMEMBERED_MIN: usize = 1000;
+const REMEMBERED_MS: i64 = 10 * 60 * 1000;
+
+/// A topic as its deletion has found it.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Removal {
+    pub topic: Arc<Topic>,
+    pub configs: Arc<Configs>,
+    /// The offset of the record. It tells two deletions of one topic id apart.
+    pub offset: i64,
+    /// By the controller's clock, in ms since the epoch.
+    pub timestamp: i64,
+}
+
+/// The last undelete of a topic.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Undeleted {
+    /// The offset of the deletion that it has undone.
+    pub offset: i64,
+    /// Partitions from this index on were added later.
+    pub partition_count: i32,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Removals {
+    by_id: Map<Uuid, Arc<Removal>>,
+    /// How many were left when old ones were last forgotten.
+    left_count: usize,
+}
+
+impl ClusterImage {
+    /// The deletion of a topic that does not exist, if this image remembers it.
+    #[doc(hidden)]
+    pub fn removal(&self, topic_id: Uuid) -> Option<&Arc<Removal>> {
+        self.removals.by_id.get(&topic_id)
+    }
+
+    /// The remembered deletions that an earlier image does not have.
+    #[doc(hidden)]
+    pub fn removals_since<'a>(
+        &'a self,
+        before: &'a Self,
+    ) -> impl Iterator<Item = &'a Arc<Removal>> {
+        let changes = (self.removals.by_id).changes_since(&before.removals.by_id, Arc::ptr_eq);
+        changes.filter_map(|(_, _, removal)| removal)
+    }
+
+    #[doc(hidden)]
+    pub fn undeleted(&self, topic_id: Uuid) -> Option<Undeleted> {
+        let marks = self.config(ResourceKind::Topic, MARKS)?;
+        let (offset, count) = marks.get(&topic_id.to_string())?.split_once(',')?;
+        Some(Undeleted {
+            offset: offset.parse().ok()?,
+            partition_count: count.parse().ok()?,
+        })
+    }
+
+    /// Whether a topic may have been undeleted since an earlier image.
+    #[doc(hidden)]
+    pub fn has_undeleted_since(&self, before: &Self) -> bool {
+        let marks = |of: &Self| of.config(ResourceKind::Topic, MARKS).map(Arc::as_ptr);
+        marks(self) != marks(before)
+    }
+}
+
+impl Undeleted {
+    /// The record that makes [`ClusterImage::undeleted`] return this.
+    pub fn record(self, topic_id: Uuid) -> ConfigRecord {
+        ConfigRecord {
+            resource_type: ResourceKind::Topic.id(),
+            resource_name: MARKS.to_owned(),
+            name: topic_id.to_string(),
+            value: Some(format!("{},{}", self.offset, self.partition_count)),
+        }
+    }
+}
+
+impl Removals {
+    pub(crate) fn remember(&mut self, removal: Removal) {
+        if REMEMBERED_MIN.max(2 * self.left_count) <= self.by_id.len() {
+            let oldest = removal.timestamp.saturating_sub(REMEMBERED_MS);
+            for old in self
+                .by_id
+                .clone()
+                .values()
+                .filter(|it| it.timestamp < oldest)
+            {
+                self.by_id.remove(&old.topic.id);
+            }
+            self.left_count = self.by_id.len();
+        }
+        self.by_id.insert(removal.topic.id, Arc::new(removal));
+    }
+
+    pub(crate) fn forget(&mut self, topic_id: Uuid) {
+        if self.by_id.contains_key(&topic_id) {
+            self.by_id.remove(&topic_id);
+        }
+    }
+}
