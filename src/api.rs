@@ -109,6 +109,7 @@ pub(crate) mod streams_group_topology_description_update;
 pub(crate) mod sync_group;
 pub(crate) mod tokens;
 pub(crate) mod txn_offset_commit;
+pub(crate) mod undelete;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;

@@ -15,6 +15,8 @@
 pub mod consumer;
 pub mod producer;
 pub mod registry;
+#[doc(hidden)]
+pub mod undelete;
 
 mod controllers;
 mod error;

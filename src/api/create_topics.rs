@@ -7,10 +7,11 @@
 //! - The answer is sent when the topics are in the metadata log and this broker has the partitions it
 //!   leads, so that a client may use at once what it has created. A real broker leaves that gap open.
 //! - A time-out that leaves no time is refused before anything is done.
+//! - A request with one of sordini's tagged fields is a call of [`undelete`].
 //!
 //! Versions: v4 defaults by -1 (KIP-464), v5 the topic's configuration in the answer (KIP-525), v7 topic ids.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 use kafka_protocol::{
     messages::{
@@ -30,7 +31,7 @@ use replication::{
 };
 use security::acl::access::Forbidden;
 
-use super::mutations::Mutations;
+use super::{mutations::Mutations, undelete};
 use crate::{
     broker::Broker,
     request::{Context, Error},
@@ -45,10 +46,13 @@ const QUOTAS: i16 = 6;
 const CONFIGS: i16 = 5;
 
 pub(crate) async fn handle(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     ctx: &Context,
     req: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
+    if undelete::is_call(&req) {
+        return Box::pin(undelete::handle(broker, ctx, req)).await;
+    }
     let (mut topics, repeated) = set_repeated_apart(req.topics);
     let forbidden = topics.extract_if(.., |topic| ctx.access.create_topic(&topic.name).is_err());
     let forbidden: Vec<TopicName> = forbidden.map(|topic| topic.name).collect();

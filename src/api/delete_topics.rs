@@ -2,13 +2,17 @@
 //!
 //! - A topic that is named twice in a request, in whatever way, is refused and stays.
 //! - The answer is sent when the deletion is in the metadata log and this broker serves the topic no
-//!   more; its files go after `file.delete.delay.ms`.
+//!   more; its files go after `sordini.deleted.topic.retention.ms`, or else `file.delete.delay.ms`.
+//! - The active controller logs the client of each deletion.
 //! - `delete.topic.enable=false` refuses everything. The topic of a schema registry that is on is refused in any case, and
 //!   `__remote_log_metadata` while it is [in use](super::guards).
 //!
 //! Versions: v5 error message, v6 topic ids (KIP-516).
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use config::TopicChange;
 use kafka_protocol::messages::{
@@ -16,11 +20,13 @@ use kafka_protocol::messages::{
     delete_topics_response::DeletableTopicResult,
 };
 use replication::{
-    cluster::ClusterImage,
+    cluster::{ClusterImage, Topic},
     controller::topics::TopicRef,
     error::{Reason, Refusal},
 };
 use security::acl::Operation;
+use storage::properties::encode_uuid;
+use tracing::info;
 use uuid::Uuid;
 
 use super::{guards, mutations::Mutations};
@@ -107,6 +113,7 @@ pub(crate) async fn handle(
             .map(|topic| result(topic.name, topic.id, Err(&Error::Throttled))),
     );
     let refs = targets.iter().map(Named::reference).collect();
+    let was_active = broker.controller().is_ok();
     let deleted = ctx
         .within(req.timeout_ms, async {
             broker.controller()?.delete_topics(refs).await
@@ -118,6 +125,12 @@ pub(crate) async fn handle(
             for (topic, outcome) in targets.into_iter().zip(outcomes) {
                 results.push(match outcome {
                     Ok(deleted) => {
+                        log(
+                            ctx,
+                            &deleted.name,
+                            deleted.id,
+                            "a client has deleted a topic",
+                        );
                         let name = TopicName(deleted.name.into());
                         result(Some(name), deleted.id, Ok(()))
                     }
@@ -126,6 +139,19 @@ pub(crate) async fn handle(
             }
         }
         Err(err) => {
+            // The proposal may have been made before the timeout, or before this controller lost the lead.
+            for topic in targets
+                .iter()
+                .filter(|_| was_active)
+                .filter_map(|it| it.find(&image))
+            {
+                log(
+                    ctx,
+                    &topic.name,
+                    topic.id,
+                    "a client has asked to delete a topic, and the controllers have not confirmed it",
+                );
+            }
             results.extend(
                 targets
                     .into_iter()
@@ -134,6 +160,11 @@ pub(crate) async fn handle(
         }
     }
     response(results).with_throttle_time_ms(limit.throttle_time_ms())
+}
+
+fn log(ctx: &Context, topic: &str, id: Uuid, message: &str) {
+    let (principal, client_id) = (&ctx.principal, ctx.client_id.as_deref());
+    info!(topic, topic_id = encode_uuid(id), %principal, client_address = %ctx.peer, client_id, "{message}");
 }
 
 /// A topic as the client named it, and why that will not do.
@@ -202,11 +233,14 @@ impl Named {
     }
 
     fn partition_count(&self, image: &ClusterImage) -> usize {
-        let topic = match &self.name {
+        self.find(image).map_or(0, |topic| topic.partitions.len())
+    }
+
+    fn find<'a>(&self, image: &'a ClusterImage) -> Option<&'a Arc<Topic>> {
+        match &self.name {
             Some(name) => image.topic(name),
             None => image.topic_by_id(self.id),
-        };
-        topic.map_or(0, |topic| topic.partitions.len())
+        }
     }
 
     fn reference(&self) -> TopicRef {

@@ -45,6 +45,7 @@ fn is_for_controllers(request: &Request) -> bool {
             let mut resources = req.resources.iter();
             resources.all(|resource| resource.resource_type != BROKER_LOGGER)
         }
+        Body::Codec(Req::CreateTopics(req)) => !api::undelete::is_call(req),
         _ => versions::PASSED_ON.contains(&request.header.api_key),
     }
 }

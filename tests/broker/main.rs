@@ -59,6 +59,7 @@ mod tls;
 mod tools;
 mod topics;
 mod transactions;
+mod undelete;
 
 use std::sync::Mutex;
 

@@ -402,6 +402,65 @@ fn essence(answer: &str) -> String {
 }
 
 #[test]
+fn an_undelete_needs_create_and_alter_and_the_list_needs_describe() {
+    use client::undelete::{Call, DeletedTopic, TAG, Undeleted, outcome, request};
+    use protocol::error::ErrorCode;
+
+    const ALTER: (ResourceType, Operation) = (ResourceType::CLUSTER, Operation::ALTER);
+    let broker = TestBroker::start_with(&AUTHORIZER);
+    let mut site = Site::new(broker.address, broker.address);
+    site.administrator
+        .create_topic_with(TOPIC, 1, &[("file.delete.delay.ms", "3600000")]);
+    crate::undelete::delete(broker.address, TOPIC);
+    let mut client = Client::connect_from(IpAddr::V4(CLIENT), broker.address);
+    let mut call = |tag, call: &Call| client.call(7, &request(tag, call).with_timeout_ms(30_000));
+    let undelete = Call::Undelete {
+        topic: TOPIC.to_owned(),
+        topic_id: None,
+    };
+    let singles = rights().into_iter().map(|right| vec![right]);
+    for granted in singles.chain([vec![ALTER, (ResourceType::TOPIC, Operation::CREATE)]]) {
+        let allow = |(kind, operation): &(ResourceType, Operation)| {
+            entry(*kind, name_of(*kind), &CLIENT.to_string(), *operation)
+        };
+        site.create(granted.iter().map(allow).collect());
+        let (kind, operation) = granted[0];
+        let implying = [
+            Operation::READ,
+            Operation::WRITE,
+            Operation::DELETE,
+            Operation::ALTER,
+            Operation::DESCRIBE,
+        ];
+        let listed: Vec<DeletedTopic> =
+            outcome(&call(TAG, &Call::List), "").expect("anybody may ask");
+        assert_eq!(
+            listed.len() == 1,
+            kind == ResourceType::TOPIC && implying.contains(&operation),
+            "{granted:?}"
+        );
+
+        let of_nodes =
+            outcome::<()>(&call(TAG + 1, &Call::List), "").expect_err("it is no call of a node");
+        let is_admitted = of_nodes.code != ErrorCode::ClusterAuthorizationFailed;
+        assert_eq!(
+            is_admitted,
+            operation == Operation::CLUSTER_ACTION,
+            "{granted:?}"
+        );
+
+        let expected = match granted[..] {
+            [_, _] => None,
+            [(_, Operation::CREATE)] => Some(ErrorCode::ClusterAuthorizationFailed),
+            _ => Some(ErrorCode::TopicAuthorizationFailed),
+        };
+        let undeleted = outcome::<Undeleted>(&call(TAG, &undelete), "");
+        assert_eq!(undeleted.err().map(|it| it.code), expected, "{granted:?}");
+        site.revoke();
+    }
+}
+
+#[test]
 fn every_api_asks_for_its_rights_and_answers_as_apache_kafka_does() {
     let broker = TestBroker::start_with_controller(&AUTHORIZER);
     let running = broker.running.as_ref().expect("it runs");

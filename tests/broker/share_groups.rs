@@ -385,6 +385,16 @@ fn a_broker_that_comes_back_knows_what_was_accepted() {
 }
 
 #[test]
+fn a_group_begins_anew_in_a_topic_that_is_undeleted() {
+    let broker = queue(1, &[]);
+    let mut a = Member::at_work(&broker, &[0]);
+    a.leave_group();
+    crate::undelete::delete(broker.address, "t");
+    crate::undelete::undelete(broker.address, "t");
+    assert_eq!(Member::open(&broker, "b").records(), [(0, 0, 1)]);
+}
+
+#[test]
 fn a_broker_that_comes_back_knows_where_the_group_has_begun() {
     let broker = TestBroker::start();
     broker.client().create_topic("t", 1);

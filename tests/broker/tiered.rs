@@ -20,5 +20,6 @@ mod replicas;
 mod retention;
 mod s3;
 mod tool;
+mod undelete;
 
 use crate::common::wait::{until, until_equal};

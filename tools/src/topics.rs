@@ -1,5 +1,6 @@
 //! `sordini topics`: the equivalent of `kafka-topics.sh`.
 
+mod deleted;
 mod describe;
 
 use std::collections::BTreeMap;
@@ -38,10 +39,16 @@ pub struct Options {
     /// Delete topics
     #[arg(long)]
     delete: bool,
-    /// A topic's name; except with --create a regular expression
+    /// Bring back a deleted topic whose files are still there
+    #[arg(long)]
+    undelete: bool,
+    /// With --list: the deleted topics that are kept, and whether each can come back
+    #[arg(long)]
+    deleted: bool,
+    /// A topic's name; except with --create and --undelete a regular expression
     #[arg(long, value_name = "name")]
     topic: Option<String>,
-    /// The id of the topic to describe
+    /// The id of the topic to describe, or to undelete if several had its name
     #[arg(long, value_name = "id")]
     topic_id: Option<String>,
     /// The number of partitions
@@ -100,6 +107,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         options.describe,
         options.alter,
         options.delete,
+        options.undelete,
     ];
     let names = "--list, --describe, --create, --alter or --delete";
     one_action(&actions, names)?;
@@ -107,6 +115,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let mut client = options.connection.open("sordini-topics", console).await?;
     if options.create {
         create(&options, &mut client, console).await
+    } else if options.undelete {
+        deleted::undelete(&options, &mut client, console).await
+    } else if options.deleted {
+        deleted::list(&options, &mut client, console).await
     } else if options.list {
         list(&options, &mut client, console).await
     } else if options.describe {
@@ -137,6 +149,9 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
     if needs_topic && (options.topic_id.is_none() || options.create) {
         required(options.topic.as_deref(), "topic")?;
     }
+    if options.undelete {
+        required(options.topic.as_deref(), "topic")?;
+    }
     if options.alter {
         required(options.partitions.as_deref(), "partitions")?;
     }
@@ -165,6 +180,7 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
         only_with(*first, describe)?;
     }
     only_with(overrides, describe)?;
+    only_with(("deleted", options.deleted), ("list", options.list))?;
     only_with(("if-not-exists", options.if_not_exists), create)?;
     only_with(("config", !options.config.is_empty()), create)?;
     only_with(factor, create)

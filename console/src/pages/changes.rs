@@ -15,6 +15,7 @@ mod partitions;
 mod plan;
 mod subjects;
 mod topics;
+mod undelete;
 
 use axum::{
     Router,
@@ -36,9 +37,10 @@ use crate::{
     ui::{self, Failure, Level, Page, Section},
 };
 
-const ACTIONS: [&Action; 19] = [
+const ACTIONS: [&Action; 20] = [
     &topics::CREATE,
     &topics::DELETE,
+    &undelete::UNDELETE,
     &topics::ADD_PARTITIONS,
     &topics::DELETE_RECORDS,
     &configs::SET,

@@ -1,5 +1,6 @@
 //! The list of topics, and the routes of a topic's pages.
 
+pub(super) mod deleted;
 pub(super) mod health;
 
 mod overview;
@@ -32,6 +33,7 @@ use crate::{
 pub(super) fn routes() -> Router {
     Router::new()
         .route("/topics", get(list))
+        .route("/topics/deleted", get(deleted::page))
         .route("/topic", get(overview::page))
         .route("/topic/partitions", get(partitions::page))
         .route("/topic/producers", get(producers::page))
@@ -104,7 +106,10 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
     };
     Ok(Page::new(&cx, Section::Topics, "Topics")
         .subtitle(subtitle)
-        .actions(ui::action(&cx, "Create topic", "create-topic", &[]))
+        .actions(html! {
+            a.button href="/topics/deleted" { "Deleted topics" }
+            (ui::action(&cx, "Create topic", "create-topic", &[]))
+        })
         .missing(&loads.missing)
         .live()
         .body(body))

@@ -35,12 +35,13 @@ const SETUP: &str = r#"
 for group in billing 'old group'; do
     sordini groups @ --reset-offsets --group "$group" --topic a.b --to-offset 1 --execute
 done
+sordini topics @ --delete --topic gone
 sordini acls @ --add --allow-principal User:eve --operation Read --group audit
 sordini configs @ --alter --user eve --add-config 'SCRAM-SHA-256=[password=x]'
 "#;
 
 /// The action with its values, a part of the preview, and a command that succeeds only after the change. None needs another.
-const CHANGES: [(&str, &str, &str); 21] = [
+const CHANGES: [(&str, &str, &str); 22] = [
     (
         "create-topic?topic=new&partitions=3&configs=cleanup.policy%3Dcompact,delete",
         "The topic new is created with 3 partitions and replication factor 1.",
@@ -81,6 +82,11 @@ const CHANGES: [(&str, &str, &str); 21] = [
         "The group billing loses its offsets in the topic, and has not consumed up to 2 of these records. \
          The queue jobs loses its offsets in the topic.",
         "topics @ --list --topic 'a.b' | xargs | grep -x axb",
+    ),
+    (
+        "undelete-topic?topic=gone",
+        "comes back with its 1 partition, 2 records and its settings.",
+        "get-offsets @ --topic gone | grep gone:0:2",
     ),
     (
         "add-acl?principal=User:o'hara&operation=write&resource_name=-x&pattern=prefixed",
@@ -164,6 +170,12 @@ impl Cluster {
             client.create_topic_with(topic, 1, &[("retention.ms", "-1")]);
         }
         client.produce("a.b", 0, batch(&["0", "1", "2", "3", "4"]));
+        client.create_topic_with(
+            "gone",
+            1,
+            &[("retention.ms", "-1"), ("file.delete.delay.ms", "3600000")],
+        );
+        client.produce("gone", 0, batch(&["0", "1"]));
         client.produce("moved", 0, batch(&["0"]));
         write(&mut client, "forgotten", (4711, 3), 0);
         for subject in ["orders-value", "old"] {
@@ -274,6 +286,12 @@ fn only_what_was_previewed_and_named_is_deleted() {
     ));
 
     assert!(shell(&broker, "sordini topics @ --delete --topic orders"));
+    let deleted = console.get("/topics/deleted");
+    assert!(
+        deleted.body.contains("/change/undelete-topic?topic=orders"),
+        "{}",
+        deleted.text()
+    );
     client.create_topic("orders", 2);
     of_topic = confirm(&console, topic, &of_topic);
     assert_eq!(of_topic.status, 409);

@@ -53,6 +53,7 @@ const ROUTES: &[(&str, &[Acl], &[&str])] = &[
     ("/node?id=1", &[CLUSTER], &["the-directory"]),
     ("/node/settings?id=1&q=idle", &[CLUSTER_CONFIGS], &[cluster::BROKER_SETTING]),
     ("/topics", &[], &["the-topic"]),
+    ("/topics/deleted", &[], &[]),
     ("/topic?name=the-topic", &[TOPIC], &[]),
     ("/topic/acls?name=the-topic", &[TOPIC], &["the-principal"]),
     ("/topic/groups?name=the-topic", &[TOPIC], &["the-group"]),

@@ -168,7 +168,7 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     // A topic whose leaders are gone can still be deleted.
     let logs = offsets::logs(&cx, &partitions).await;
     let effect = html! {
-        "The topic " (link::topic(name)) " is deleted for good, with its " (counted(partitions.len(), "partition"))
+        "The topic " (link::topic(name)) " is deleted, with its " (counted(partitions.len(), "partition"))
         @match &logs {
             Ok(logs) => { " and " (records(logs)) "." }
             Err(failure) => { ". Its records cannot be counted: " (failure.message) }
@@ -189,7 +189,15 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
         }
         Ok(format!("Deleted the topic {}.", topic.name))
     });
-    let plan = plan.effect(effect).findings(losses);
+    let kept = match cx.config().deleted_topic_retention_ms() {
+        Some(ms) => {
+            html! { "It can be undeleted for " (ui::fmt::duration(ms)) ", unless a disk is nearly full." }
+        }
+        None => {
+            html! { "It is gone for good after its " code { "file.delete.delay.ms" } ", and at once if it is tiered." }
+        }
+    };
+    let plan = plan.effect(effect).findings(losses).effect(kept);
     Ok(plan.basis(id).confirmed_by(name))
 }
 

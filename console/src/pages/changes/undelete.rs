@@ -1,0 +1,81 @@
+//! Bringing a deleted topic back.
+
+use std::time::Duration;
+
+use maud::html;
+use storage::properties::encode_uuid;
+
+use super::{
+    Action,
+    command::Command,
+    form::Field,
+    plan::{Back, Plan, counted, invalid},
+    topics::TOPIC,
+};
+use crate::{
+    context::{Cx, Params},
+    pages::topics::deleted,
+    ui::{Failure, Section, fmt},
+};
+
+/// The brokers check and sync the logs first.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) const UNDELETE: Action = Action {
+    name: "undelete-topic",
+    title: "Undelete topic",
+    section: Section::Topics,
+    fields: &[
+        TOPIC,
+        Field::optional(
+            "id",
+            "Topic id",
+            "Needed if several deleted topics have this name.",
+        ),
+    ],
+    plan: |cx, form| Box::pin(undelete(cx, form)),
+};
+
+async fn undelete(cx: Cx, form: Params) -> Result<Plan, Failure> {
+    let (name, id) = (form.get("topic").to_owned(), form.get("id"));
+    let mut found = deleted::all(&cx).await?;
+    found.retain(|it| it.name == name && (id.is_empty() || id == encode_uuid(it.topic_id)));
+    let topic = match &found[..] {
+        [only] => only,
+        [] => return Err(invalid("No broker has such a deleted topic.")),
+        _ => {
+            return Err(invalid(
+                "Several deleted topics have this name. The list of deleted topics has their ids.",
+            ));
+        }
+    };
+    topic
+        .obstacle
+        .as_ref()
+        .map_or(Ok(()), |why| Err(invalid(why)))?;
+    let effect = html! {
+        "The topic " strong { (name) } ", deleted at " (fmt::time(topic.deleted_at)) ", comes back with its "
+        (counted(topic.partition_count, "partition")) ", " (counted(topic.record_count.unwrap_or(0), "record")) " and its settings."
+    };
+    let warning = html! {
+        "Groups lost their offsets at the deletion. Their consumers start where " code { "auto.offset.reset" } " says."
+    };
+    let id = topic.topic_id;
+    let command = Command::new(&cx, "topics")
+        .words("--undelete")
+        .option("topic", &name)
+        .option("topic-id", encode_uuid(id));
+    let back = Back::to("the topics", "/topics", &[]);
+    let user = cx.clone();
+    let plan = Plan::new(&cx, command, back, move |_, _| async move {
+        let done = user
+            .client_within(TIMEOUT)
+            .undelete_topic(&name, Some(id))
+            .await?;
+        Ok(format!(
+            "Undeleted the topic {name}. {}",
+            done.warnings.join(" ")
+        ))
+    });
+    Ok(plan.effect(effect).warning_if(true, warning).basis(id))
+}

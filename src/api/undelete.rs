@@ -1,0 +1,337 @@
+//! Listing and [undeleting](replication::undelete) deleted topics: the calls in a tagged field of CreateTopics (key 19), v5-v7.
+//!
+//! The broker that receives a client's call serves it, because only brokers can reach each other. It asks all brokers for their copies,
+//! and has them hold those only if the undelete can succeed. The topics of such a request are ignored.
+
+mod nodes;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use client::{
+    Refusal,
+    undelete::{Call, DeletedTopic, TAG, Undeleted, response},
+};
+use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use network::clock;
+use protocol::error::ErrorCode;
+use replication::{
+    cluster::ClusterImage,
+    controller::undelete::{check, is_outdated},
+    undelete::{Choice, Deletion, HOLD_MS, Plan, choose},
+};
+use security::acl::Operation;
+use storage::properties::encode_uuid;
+use tiered::segment::PartitionId;
+use tracing::info;
+use uuid::Uuid;
+
+use self::nodes::Survey;
+use crate::{
+    broker::Broker,
+    request::{Context, Error, Role},
+};
+
+/// A client's call is parsed before it is authorized, so its size has a limit.
+const CALL_SIZE_MAX: usize = 4096;
+
+/// A warning names so many partitions.
+const NAMED_MAX: usize = 10;
+
+/// Whether the request is a call of a client or of another node. It is never forwarded.
+pub(crate) fn is_call(req: &CreateTopicsRequest) -> bool {
+    [TAG, nodes::TAG]
+        .iter()
+        .any(|tag| req.unknown_tagged_fields.contains_key(tag))
+}
+
+pub(super) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    req: CreateTopicsRequest,
+) -> CreateTopicsResponse {
+    if let Some(call) = req.unknown_tagged_fields.get(&nodes::TAG) {
+        return nodes::handle(broker, ctx, call).await;
+    }
+    let call = req.unknown_tagged_fields.get(&TAG);
+    let call = call.filter(|it| it.len() <= CALL_SIZE_MAX && ctx.role == Role::Broker);
+    match call.and_then(|it| serde_json::from_slice(it).ok()) {
+        Some(Call::List) => response(Ok(list(broker, ctx).await)),
+        Some(Call::Undelete { topic, topic_id }) => {
+            response(undelete(broker, ctx, &topic, topic_id, req.timeout_ms).await)
+        }
+        // The response of a node that does not know the call.
+        None => CreateTopicsResponse::default(),
+    }
+}
+
+async fn list(broker: &Arc<Broker>, ctx: &Context) -> Vec<DeletedTopic> {
+    let image = broker.image();
+    let survey = nodes::survey(broker, &image, None).await;
+    let image = broker.image();
+    let visible = deletions(&image, &survey)
+        .into_iter()
+        .filter(|it| ctx.access.sees_topic(&it.topic));
+    let describe = |deletion: &Deletion| {
+        let reports = survey.reports_of(deletion.topic_id);
+        let choices = choose(deletion, reports, &survey.responding).ok();
+        let kept_until = choices.iter().flatten().map(|it| it.kept_until).min();
+        DeletedTopic {
+            name: deletion.topic.clone(),
+            topic_id: deletion.topic_id,
+            partition_count: deletion.partitions.len(),
+            record_count: choices.as_deref().map(record_count),
+            deleted_at: deletion.timestamp,
+            kept_until: kept_until
+                .or(reports.iter().map(|it| it.kept_until).max())
+                .unwrap_or_default(),
+            obstacle: assess(broker, &image, deletion, &survey)
+                .err()
+                .map(|it| it.to_string()),
+        }
+    };
+    visible.map(describe).collect()
+}
+
+async fn undelete(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    name: &str,
+    topic_id: Option<Uuid>,
+    timeout_ms: i32,
+) -> Result<Undeleted, Refusal> {
+    let forbidden = |code| {
+        Refusal::new(
+            code,
+            "Authorization failed: an undelete needs CREATE on the topic and ALTER on the cluster.",
+        )
+    };
+    ctx.access
+        .create_topic(name)
+        .map_err(|it| forbidden(it.0))?;
+    ctx.access
+        .cluster(Operation::ALTER)
+        .map_err(|it| forbidden(it.0))?;
+    let image = ctx
+        .within(timeout_ms, broker.current_image())
+        .await
+        .ok()
+        .flatten();
+    let image = image.ok_or_else(|| {
+        Refusal::new(
+            ErrorCode::RequestTimedOut,
+            "There is no active controller. Nothing was changed.",
+        )
+    })?;
+    let survey = nodes::survey(broker, &image, Some(name)).await;
+    let deletion = pick(&image, &survey, name, topic_id)?;
+    assess(broker, &image, deletion, &survey)?;
+
+    // Half of the hold is left for the brokers to see the decision, and for clocks that differ.
+    let mut deadline = clock::now() + HOLD_MS / 2;
+    let held = nodes::hold(broker, &survey, deletion).await?;
+    let choices = assess(broker, &image, deletion, &held)?;
+    if deletion.is_tiered() {
+        check_remote(broker, deletion, &choices).await?;
+        // A broker that has missed the hold may delete remote segments from then on.
+        deadline = choices
+            .iter()
+            .map(|it| it.kept_until)
+            .fold(deadline, i64::min);
+    }
+    let plan = Plan {
+        deletion: deletion.clone(),
+        isrs: choices
+            .iter()
+            .map(|it| (it.index, it.isr.clone()))
+            .collect(),
+        deadline,
+    };
+    nodes::decide(broker, plan).await?;
+    let undeleted = Undeleted {
+        partition_count: choices.len(),
+        record_count: record_count(&choices),
+        warnings: warnings(&choices),
+    };
+    info!(
+        topic = name,
+        topic_id = encode_uuid(deletion.topic_id),
+        principal = %ctx.principal,
+        client_address = %ctx.peer,
+        client_id = ctx.client_id.as_deref(),
+        warnings = Some(undeleted.warnings.join(" ")).filter(|it| !it.is_empty()),
+        "a client has undeleted a topic"
+    );
+    let is_back = |image: &ClusterImage| {
+        image
+            .undeleted(deletion.topic_id)
+            .is_some_and(|it| deletion.offset <= it.offset)
+    };
+    let _ = ctx
+        .within(timeout_ms, broker.partitions().applied_so(is_back))
+        .await;
+    Ok(undeleted)
+}
+
+/// The last deletion of each topic id, by name and then by age.
+fn deletions<'a>(image: &ClusterImage, survey: &'a Survey) -> Vec<&'a Deletion> {
+    let all = survey.reports.iter().map(|it| &it.deletion);
+    let last: BTreeMap<Uuid, &Deletion> = all.map(|it| (it.topic_id, it)).collect();
+    let mut deletions: Vec<&Deletion> = last
+        .into_values()
+        .filter(|it| !is_outdated(image, it))
+        .collect();
+    deletions.sort_by_key(|it| (&it.topic, it.offset));
+    deletions
+}
+
+/// It never guesses among several: the newest is often an empty topic that a client has created automatically.
+fn pick<'a>(
+    image: &ClusterImage,
+    survey: &'a Survey,
+    name: &str,
+    topic_id: Option<Uuid>,
+) -> Result<&'a Deletion, Refusal> {
+    let mut found = deletions(image, survey);
+    found.retain(|it| topic_id.is_none_or(|id| id == it.topic_id));
+    let why = match (&found[..], &survey.unsupported) {
+        ([only], _) => return Ok(only),
+        ([], Some(unsupported)) => return Err(unsupported.clone()),
+        ([], None) => {
+            let with_id = topic_id.map(|id| format!(" with id {}", encode_uuid(id)));
+            let mut why = format!(
+                "No broker has a deleted topic '{name}'{}.",
+                with_id.unwrap_or_default()
+            );
+            if image.topic(name).is_some() {
+                why += " A topic of this name exists.";
+            }
+            for id in image
+                .brokers
+                .keys()
+                .filter(|id| !survey.responding.contains(id))
+            {
+                why += &format!(" Broker {id} is not available.");
+            }
+            why
+        }
+        (several, _) => {
+            let ids: Vec<String> = several.iter().map(|it| encode_uuid(it.topic_id)).collect();
+            let why = format!(
+                "Several deleted topics are called '{name}'. Choose one by its id, oldest first: {}",
+                ids.join(", ")
+            );
+            return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+        }
+    };
+    Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, why))
+}
+
+/// The replicas with which a topic would come back, or why it cannot.
+fn assess(
+    broker: &Broker,
+    image: &ClusterImage,
+    deletion: &Deletion,
+    survey: &Survey,
+) -> Result<Vec<Choice>, Refusal> {
+    let invalid = |why: &str| Refusal::new(ErrorCode::InvalidRequest, why);
+    let reports = survey.reports_of(deletion.topic_id);
+    if broker
+        .fixed_config()
+        .internal_topic(&deletion.topic)
+        .is_some()
+    {
+        return Err(invalid(
+            "The brokers keep their own state in this topic, so it cannot come back.",
+        ));
+    }
+    // Apache Kafka's brokers are not made for a topic id that returns.
+    survey.unsupported.clone().map_or(Ok(()), Err)?;
+    if deletion.is_tiered() && !reports.iter().all(|it| it.keeps_remote) {
+        return Err(invalid(
+            "The topic was tiered and sordini.deleted.topic.retention.ms was not set, so its remote segments were not kept.",
+        ));
+    }
+    let choices = choose(deletion, reports, &survey.responding).map_err(|why| invalid(&why))?;
+    check(image, deletion).map_err(refusal)?;
+    Ok(choices)
+}
+
+/// Refuses if remote storage lacks records that are not on the disks.
+async fn check_remote(
+    broker: &Broker,
+    deletion: &Deletion,
+    choices: &[Choice],
+) -> Result<(), Refusal> {
+    let invalid = |why: String| Refusal::new(ErrorCode::InvalidRequest, why);
+    let tiering = broker.tiering();
+    let tiering = tiering.ok_or_else(|| {
+        invalid("The topic was tiered, and this broker has no tiered storage.".to_owned())
+    })?;
+    for Choice {
+        index,
+        copy,
+        local_start_offset,
+        ..
+    } in choices
+    {
+        let id = PartitionId {
+            topic_id: deletion.topic_id,
+            index: *index,
+        };
+        let end = tiering.kept_end(id, copy.start_offset).await;
+        let end = end.map_err(|err| {
+            invalid(format!(
+                "The metadata of the remote segments cannot be read: {err}"
+            ))
+        })?;
+        if end < *local_start_offset {
+            return Err(invalid(format!(
+                "Partition {index} has no complete copy: its remote segment with offset {end} was deleted."
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn warnings(choices: &[Choice]) -> Vec<String> {
+    let warning = |is_meant: fn(&Choice) -> bool, text: &str| {
+        let meant: Vec<String> = choices
+            .iter()
+            .filter(|it| is_meant(it))
+            .map(|it| it.index.to_string())
+            .collect();
+        let more = if NAMED_MAX < meant.len() {
+            format!(" and {} more", meant.len() - NAMED_MAX)
+        } else {
+            String::new()
+        };
+        let named = meant[..meant.len().min(NAMED_MAX)].join(", ");
+        (!meant.is_empty()).then(|| format!("Partition {named}{more}: {text}"))
+    };
+    let leader = warning(
+        |it| it.absent_leader.is_some(),
+        "the last leader's copy was not available, so another replica's is used. It has all committed records. Records that only the \
+         leader had (acks=0 or acks=1) are lost, as in a failover.",
+    );
+    let transaction = warning(
+        |it| it.copy.open_transaction.is_some(),
+        "a transaction was open at the deletion. If it has ended since, its marker is missing, and read_committed consumers stop at it. \
+         See `sordini transactions find-hanging`.",
+    );
+    leader.into_iter().chain(transaction).collect()
+}
+
+fn record_count(choices: &[Choice]) -> i64 {
+    let counts = choices
+        .iter()
+        .map(|it| it.copy.end_offset.saturating_sub(it.copy.start_offset));
+    counts.fold(0, i64::saturating_add)
+}
+
+fn refusal(err: impl Into<Error>) -> Refusal {
+    let err = err.into();
+    Refusal {
+        code: err.code(),
+        message: err.explained(),
+    }
+}

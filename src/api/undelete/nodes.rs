@@ -1,0 +1,239 @@
+//! The calls between nodes during an undelete, with both of their sides. Their sender needs CLUSTER_ACTION.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use client::{
+    Refusal,
+    undelete::{outcome, request, response},
+};
+use futures_util::future::join_all;
+use kafka_protocol::messages::CreateTopicsResponse;
+use network::{clock, task};
+use protocol::error::ErrorCode;
+use replication::{
+    cluster::ClusterImage,
+    metadata::Way,
+    undelete::{Deletion, Plan, Report},
+};
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
+
+use super::refusal;
+use crate::{
+    broker::Broker,
+    host::{BACKOFF, router::Route},
+    request::{Context, Role},
+};
+
+pub(super) const TAG: i32 = 20_103;
+
+/// A broker that takes longer to report counts as not available.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A broker that takes longer goes on with its checks, so a later attempt finds them done.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(20);
+
+const DECIDE_TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Call {
+    /// To a broker. Returns [`Report`]s.
+    Report(Query),
+    /// To the active controller.
+    Decide(Plan),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Query {
+    /// The broker applies the metadata up to here first.
+    offset: i64,
+    /// `None` for all topics.
+    topic: Option<String>,
+    /// The topic whose copies the broker holds first.
+    hold: Option<Uuid>,
+}
+
+/// What the brokers have of deleted topics.
+#[derive(Default)]
+pub(super) struct Survey {
+    /// By topic id, and then by the age of the deletion.
+    pub(super) reports: Vec<Report>,
+    pub(super) responding: Vec<i32>,
+    /// Set if a broker does not know the call.
+    pub(super) unsupported: Option<Refusal>,
+}
+
+impl Survey {
+    pub(super) fn reports_of(&self, topic_id: Uuid) -> &[Report] {
+        let start = self
+            .reports
+            .partition_point(|it| it.deletion.topic_id < topic_id);
+        let end = self
+            .reports
+            .partition_point(|it| it.deletion.topic_id <= topic_id);
+        &self.reports[start..end]
+    }
+}
+
+/// Asks all brokers that may lead.
+pub(super) async fn survey(
+    broker: &Arc<Broker>,
+    image: &ClusterImage,
+    topic: Option<&str>,
+) -> Survey {
+    let query = Query {
+        offset: image.offset,
+        topic: topic.map(str::to_owned),
+        hold: None,
+    };
+    let ids: Vec<i32> = image
+        .brokers
+        .keys()
+        .copied()
+        .filter(|id| image.is_active(*id))
+        .collect();
+    gather(broker, &ids, &query, REPORT_TIMEOUT).await.0
+}
+
+/// Has the brokers of a survey hold their copies. Fails unless all do, because the one that has not may have the best copy.
+pub(super) async fn hold(
+    broker: &Arc<Broker>,
+    survey: &Survey,
+    deletion: &Deletion,
+) -> Result<Survey, Refusal> {
+    let query = Query {
+        offset: deletion.offset,
+        topic: Some(deletion.topic.clone()),
+        hold: Some(deletion.topic_id),
+    };
+    match gather(broker, &survey.responding, &query, HOLD_TIMEOUT).await {
+        (held, None) => Ok(held),
+        (_, Some((id, why))) => {
+            let text = format!(
+                "Broker {id} has not secured its copies: {why}. Nothing was changed: try again."
+            );
+            Err(Refusal::new(why.code, text))
+        }
+    }
+}
+
+/// Sends the plan to the active controller, and again if another one becomes active.
+pub(super) async fn decide(broker: &Broker, plan: Plan) -> Result<(), Refusal> {
+    let deadline = Instant::now() + DECIDE_TIMEOUT;
+    let call = request(TAG, &Call::Decide(plan.clone()));
+    let attempts = async {
+        while let Ok(way) = broker.link().locate(deadline).await {
+            let decided = match way {
+                Way::Here => Some(decide_here(broker, plan.clone()).await),
+                way => {
+                    let response = broker.router().call(Route::Controller(&way), &call).await;
+                    response
+                        .ok()
+                        .map(|it| outcome(&it, "The active controller"))
+                }
+            };
+            match decided {
+                Some(Err(refusal)) if refusal.code == ErrorCode::NotController => (),
+                Some(decided) => return Some(decided),
+                None => (),
+            }
+            sleep(BACKOFF).await;
+        }
+        None
+    };
+    let why = "The controllers have not confirmed the undelete. It may still take effect.";
+    let decided = timeout(DECIDE_TIMEOUT, attempts).await.ok().flatten();
+    decided.unwrap_or_else(|| Err(Refusal::new(ErrorCode::RequestTimedOut, why)))
+}
+
+pub(super) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    call: &[u8],
+) -> CreateTopicsResponse {
+    if let Err(forbidden) = broker.admit_node(ctx) {
+        return response::<()>(Err(refusal(forbidden)));
+    }
+    match (serde_json::from_slice(call), ctx.role) {
+        (Ok(Call::Report(query)), Role::Broker) => response(report(broker, query).await),
+        (Ok(Call::Decide(plan)), Role::Controller) => response(decide_here(broker, plan).await),
+        // A newer release has sent it, or a broker that does not know it has forwarded it.
+        _ => CreateTopicsResponse::default(),
+    }
+}
+
+/// Also returns the first broker that has failed.
+async fn gather(
+    broker: &Arc<Broker>,
+    ids: &[i32],
+    query: &Query,
+    limit: Duration,
+) -> (Survey, Option<(i32, Refusal)>) {
+    let call = &request(TAG, &Call::Report(query.clone()));
+    let ask = |id: i32| async move {
+        if id == broker.node_id() {
+            return report(broker, query.clone()).await;
+        }
+        let response = broker.router().call(Route::Broker(id), call).await;
+        let response = response
+            .map_err(|_| Refusal::new(ErrorCode::BrokerNotAvailable, "it cannot be reached"))?;
+        outcome(&response, &format!("Broker {id}"))
+    };
+    let outcomes = join_all(ids.iter().map(|id| timeout(limit, ask(*id)))).await;
+    let (mut survey, mut failure) = (Survey::default(), None);
+    for (&id, outcome) in ids.iter().zip(outcomes) {
+        match outcome.unwrap_or_else(|_| {
+            Err(Refusal::new(
+                ErrorCode::RequestTimedOut,
+                "it has not finished in time",
+            ))
+        }) {
+            Ok(reports) => {
+                survey.reports.extend(reports);
+                survey.responding.push(id);
+            }
+            Err(refusal) => {
+                if refusal.code == ErrorCode::UnsupportedVersion {
+                    survey.unsupported.get_or_insert(refusal.clone());
+                }
+                failure.get_or_insert((id, refusal));
+            }
+        }
+    }
+    survey
+        .reports
+        .sort_by_key(|it| (it.deletion.topic_id, it.deletion.offset));
+    (survey, failure)
+}
+
+async fn report(broker: &Arc<Broker>, query: Query) -> Result<Vec<Report>, Refusal> {
+    let applied = timeout(HOLD_TIMEOUT, broker.partitions().applied(query.offset)).await;
+    applied.map_err(|_| Refusal::new(ErrorCode::RequestTimedOut, "its metadata is behind"))?;
+    let broker = Arc::clone(broker);
+    let reports = task::spawn_blocking(move || {
+        if let Some(topic_id) = query.hold {
+            let held = broker.partitions().hold_deleted(topic_id, clock::now());
+            held.map_err(|err| Refusal::new(ErrorCode::KafkaStorageError, err.to_string()))?;
+        }
+        Ok(broker
+            .partitions()
+            .deleted_topics(query.topic.as_deref(), broker.epoch()))
+    });
+    reports
+        .await
+        .map_err(|err| Refusal::new(ErrorCode::UnknownServerError, err.to_string()))?
+}
+
+async fn decide_here(broker: &Broker, plan: Plan) -> Result<(), Refusal> {
+    let decided = broker
+        .controller()
+        .map_err(refusal)?
+        .undelete_topic(plan)
+        .await;
+    decided.map_err(refusal)?.map_err(refusal)
+}

@@ -1,0 +1,83 @@
+//! `sordini topics --list --deleted` and `--undelete`. Kafka's tool has neither.
+
+use chrono::{DateTime, SecondsFormat};
+use client::{Client, undelete::DeletedTopic};
+use storage::properties::{decode_uuid, encode_uuid};
+
+use super::Options;
+use crate::{
+    Failure,
+    console::Console,
+    required,
+    table::{fixed, growing, or_dash},
+    topic_filter::TopicFilter,
+};
+
+pub(super) async fn list(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let filter = options
+        .topic
+        .as_deref()
+        .map(|it| TopicFilter::new(it, false))
+        .transpose()?;
+    let mut topics = client.deleted_topics().await?;
+    topics.retain(|topic| {
+        filter
+            .as_ref()
+            .is_none_or(|it| it.matches(&topic.name, false))
+    });
+    let row = |topic: DeletedTopic| {
+        vec![
+            topic.name,
+            encode_uuid(topic.topic_id),
+            topic.partition_count.to_string(),
+            or_dash(topic.record_count),
+            time(topic.deleted_at),
+            time(topic.kept_until),
+            topic
+                .obstacle
+                .map_or("yes".to_owned(), |why| format!("no: {why}")),
+        ]
+    };
+    let headings = [
+        "TOPIC",
+        "TOPIC-ID",
+        "PARTITIONS",
+        "RECORDS",
+        "DELETED",
+        "KEPT-UNTIL",
+    ];
+    let mut columns = Vec::from(headings.map(|it| growing(it, it.len())));
+    columns.push(fixed("CAN-UNDELETE", 0));
+    console.table(&columns, &topics.into_iter().map(row).collect::<Vec<_>>())
+}
+
+pub(super) async fn undelete(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let name = required(options.topic.as_deref(), "topic")?;
+    let decode = |id: &str| {
+        decode_uuid(id).ok_or_else(|| Failure::Refused(format!("'{id}' is not a topic id")))
+    };
+    let topic_id = options.topic_id.as_deref().map(decode).transpose()?;
+    let done = client.undelete_topic(name, topic_id).await?;
+    let (partitions, records) = (done.partition_count, done.record_count);
+    console.line(&format!(
+        "Undeleted topic {name} with {partitions} partition(s) and {records} record(s)."
+    ))?;
+    done.warnings
+        .iter()
+        .try_for_each(|it| console.line(&format!("WARNING: {it}")))
+}
+
+/// A time beyond the calendar is a retention without end.
+fn time(ms: i64) -> String {
+    or_dash(
+        DateTime::from_timestamp_millis(ms).map(|it| it.to_rfc3339_opts(SecondsFormat::Secs, true)),
+    )
+}
