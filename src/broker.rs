@@ -1,6 +1,7 @@
 //! The state of a running broker, which handlers work with: its partitions, its coordinators and its link to the controllers.
 
 pub(crate) mod accounts;
+pub(crate) mod budget;
 pub(crate) mod cleaner;
 pub(crate) mod fetch_sessions;
 mod first_topics;
@@ -35,6 +36,7 @@ use tracing::{error, warn};
 
 pub(crate) use self::parts::Parts;
 use self::{
+    budget::Budget,
     cleaner::Cleaner,
     fetch_sessions::FetchSessions,
     isr::IsrUpdates,
@@ -76,6 +78,8 @@ pub struct Broker {
     pub(crate) listeners: Listeners,
     pub(crate) connections: Arc<Connections>,
     pub(crate) quotas: Arc<Quotas>,
+    /// The memory for requests.
+    pub(crate) budget: Arc<Budget>,
     fetch_sessions: Mutex<FetchSessions>,
     /// The pending ISR proposals of the partitions that this broker leads.
     pub(crate) isr_updates: IsrUpdates,

@@ -30,6 +30,8 @@ fn name_kerberos_settings() {
 }
 
 fn start(config: Config) -> Exit {
+    #[cfg(target_env = "gnu")]
+    save_address_space();
     logging::init();
     for warning in config.warnings() {
         warn!("{warning}");
@@ -54,6 +56,19 @@ fn start(config: Config) -> Exit {
             error!("cannot start the runtime: {err}");
             Exit::Failed
         }
+    }
+}
+
+/// Under `ulimit -v`, lets all threads share one arena of glibc's allocator. It would reserve 64 MiB of address space for each thread.
+#[cfg(target_env = "gnu")]
+fn save_address_space() {
+    use nix::{
+        libc,
+        sys::resource::{RLIM_INFINITY, Resource, getrlimit},
+    };
+    if getrlimit(Resource::RLIMIT_AS).is_ok_and(|(soft, _)| soft != RLIM_INFINITY) {
+        // SAFETY: the call takes only numbers, and there is no other thread yet that could allocate.
+        unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
     }
 }
 

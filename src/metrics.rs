@@ -413,7 +413,14 @@ mod tests {
                 "{}",
                 metric.name
             );
-            let ends = ["_total", "_count", "persec", "_read_bytes", "_write_bytes"];
+            let ends = [
+                "_total",
+                "timetotal",
+                "_count",
+                "persec",
+                "_read_bytes",
+                "_write_bytes",
+            ];
             let is_total = ends.iter().any(|end| metric.name.ends_with(end));
             assert!(
                 metric.kind != list::Kind::Counter || is_total,

@@ -5,6 +5,12 @@
 mod common;
 #[path = "memory/elements.rs"]
 mod elements;
+#[path = "memory/floods.rs"]
+mod floods;
+#[path = "memory/process.rs"]
+mod process;
+#[path = "memory/turns.rs"]
+mod turns;
 
 use std::{
     sync::Mutex,

@@ -165,6 +165,7 @@ pub struct Config {
     /// Address or host name, as written, and its own limit.
     pub max_connections_per_ip_overrides: BTreeMap<String, usize>,
     pub socket_request_max_bytes: usize,
+    queued_max_request_bytes: Option<usize>,
     pub sockets: Sockets,
 
     pub fetch_max_bytes: usize,
@@ -397,6 +398,7 @@ impl Config {
             max_connections_per_ip: read.size("max.connections.per.ip"),
             max_connections_per_ip_overrides: max_connections_per_ip_overrides(&mut read),
             socket_request_max_bytes: read.size("socket.request.max.bytes"),
+            queued_max_request_bytes: sockets::queued_max_request_bytes(&mut read),
             sockets: Sockets::read(&mut read, &settings),
 
             fetch_max_bytes: read.size("fetch.max.bytes"),

@@ -449,7 +449,7 @@ pub(super) static BROKER: &[Key] = keys! {
     "producer.purgatory.purge.interval.requests": Int = "1000", Any, ReadOnly;
         "Finished produce requests kept before Apache Kafka's purgatory is purged.";
     "queued.max.request.bytes": Long = "-1", Any, ReadOnly;
-        "The most bytes of requests waiting in Apache Kafka.";
+        "The memory for requests, decoded size included. With -1 it is a quarter of the process's limit, and at most 1 GiB.";
     "queued.max.requests": Int = "500", AtLeast(1), ReadOnly;
         "The most requests waiting in Apache Kafka.";
     "quota.window.num": Int = "11", AtLeast(1), ReadOnly;

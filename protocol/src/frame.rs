@@ -1,7 +1,7 @@
 //! Length-prefixed frames, taken off the front of a buffer that grows as bytes arrive.
 //!
 //! A size prefix is only a claim. Memory is allocated as the bytes arrive, or at once if the connection has recently sent a frame as
-//! large. No frame exceeds `socket.request.max.bytes`.
+//! large. No frame exceeds `socket.request.max.bytes`. A reader with a budget reserves a buffer of a fixed size instead.
 
 use std::fmt;
 
@@ -73,6 +73,8 @@ pub struct Inbox {
     /// The size of the largest frame that has arrived whole in this memory.
     largest: usize,
     small_ones: u8,
+    /// The size of the largest frame that the reserved buffer takes, or 0 if the buffer grows as needed.
+    reserved: usize,
 }
 
 impl Inbox {
@@ -98,11 +100,40 @@ impl Inbox {
         let is_small = size.max(AHEAD_MIN) < self.largest / 4;
         self.small_ones = if is_small { self.small_ones + 1 } else { 0 };
         if self.small_ones == SMALL_ONES_MAX {
-            *self = Inbox {
-                bytes: self.arrived().into(),
-                ..Inbox::default()
-            };
+            self.shrink();
         }
+    }
+
+    /// Gives the buffer up, and keeps only what has arrived.
+    #[doc(hidden)]
+    pub fn shrink(&mut self) {
+        *self = Inbox {
+            bytes: self.arrived().into(),
+            ..Inbox::default()
+        };
+    }
+
+    /// Allocates a buffer for frames of up to `size` bytes, which does not grow. The caller reserves again for a larger frame.
+    #[doc(hidden)]
+    pub fn reserve(&mut self, size: usize) {
+        // A frame may begin after the small frames that one read has brought with it, and the next one may follow it.
+        let capacity = size + 2 * (PREFIX_SIZE + AHEAD_MAX);
+        let mut bytes = BytesMut::with_capacity(capacity);
+        bytes.extend_from_slice(&self.bytes);
+        (self.bytes, self.reserved) = (bytes, size);
+        self.small_ones = 0;
+    }
+
+    /// The size given to [`Self::reserve`], or 0 if the inbox has shrunk since.
+    #[doc(hidden)]
+    pub fn reserved(&self) -> usize {
+        self.reserved
+    }
+
+    /// What has arrived after the prefix of the next frame.
+    #[doc(hidden)]
+    pub fn frame_so_far(&self) -> &[u8] {
+        self.bytes.get(PREFIX_SIZE..).unwrap_or_default()
     }
 
     /// Where the next read goes. It is never full.
@@ -110,9 +141,18 @@ impl Inbox {
     /// A prefix is only a claim: four bytes from a stranger must not cost megabytes. It is believed as far as the peer has sent
     /// such a frame before. That frame then arrives in its place, and is not copied while it grows.
     pub fn room(&mut self) -> impl BufMut {
-        let growth = (self.bytes.len() * GROWTH).min(GROWTH_MAX);
-        let believed = self.missing().min(self.largest.max(growth));
-        let size = believed + (2 * self.largest).clamp(AHEAD_MIN, AHEAD_MAX);
+        let believed = match self.reserved {
+            0 => self
+                .largest
+                .max((self.bytes.len() * GROWTH).min(GROWTH_MAX)),
+            reserved if self.announced().is_some_and(|size| size <= reserved) => reserved,
+            _ => 0,
+        };
+        let size = self.missing().min(believed) + (2 * self.largest).clamp(AHEAD_MIN, AHEAD_MAX);
+        if 0 < self.reserved && !self.bytes.try_reclaim(size) {
+            // An earlier frame still refers to the buffer.
+            self.reserve(self.reserved);
+        }
         self.bytes.reserve(size);
         (&mut self.bytes).limit(size)
     }
@@ -208,6 +248,32 @@ mod tests {
             assert_eq!(inbox.next(1).unwrap().unwrap(), "x");
         }
         assert!(!inbox.bytes.try_reclaim(AHEAD_MAX));
+    }
+
+    #[test]
+    fn a_reserved_buffer_serves_every_frame_that_fits() {
+        let sizes = [
+            1_000_000, 10, 999_000, 40_000, 70_000, 1_000_000, 500_000, 3,
+        ];
+        let frame = |size: u32| [&size.to_be_bytes()[..], &vec![7; size as usize]].concat();
+        let stream = sizes.map(frame).concat().repeat(3);
+        for piece in [1000, 70_000, usize::MAX] {
+            let mut inbox = Inbox::default();
+            inbox.reserve(1_000_000);
+            let buffer = inbox.bytes.spare_capacity_mut().as_ptr_range();
+            let (mut rest, mut frames) = (&stream[..], 0);
+            while !rest.is_empty() {
+                let mut room = inbox.room();
+                let size = room.remaining_mut().min(piece).min(rest.len());
+                room.put_slice(rest.split_off(..size).unwrap());
+                drop(room);
+                while let Some(frame) = inbox.next(1 << 20).unwrap() {
+                    assert!(buffer.contains(&frame.as_ptr().cast()));
+                    frames += 1;
+                }
+            }
+            assert_eq!(frames, 3 * sizes.len());
+        }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::{
     error::DecodeError,
     kraft::{AddRaftVoterRequest, UnregisterControllerRequest},
     messages::{ApiVersionsRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest},
-    shape,
+    shape::{self, Walked},
     share::{ShareAcknowledgeRequest, ShareFetchRequest, WriteShareGroupStateRequest},
     streams::{
         StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
@@ -66,6 +66,16 @@ pub enum Body {
     Codec(RequestKind),
 }
 
+/// A request whose body is not decoded yet, and whose decoded size is known.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct Checked {
+    header: Header,
+    /// `None` for ApiVersions of an unknown version.
+    body: Option<Bytes>,
+    walked: Walked,
+}
+
 /// Understands a frame (without its length prefix).
 ///
 /// Bytes after the request are passed over, as Apache Kafka 4.4.0 does.
@@ -73,7 +83,22 @@ pub enum Body {
 /// Strings and record batches in the result are views into the frame.
 ///
 /// A request with more than [`ELEMENTS_MAX`] elements is an error, and nothing is allocated for it.
-pub fn decode(mut frame: Bytes) -> Result<Request, DecodeError> {
+pub fn decode(frame: Bytes) -> Result<Request, DecodeError> {
+    check(frame)?.decode()
+}
+
+/// The API and the client id of a frame that may have arrived only in part. Nothing else is checked.
+#[doc(hidden)]
+pub fn peek(frame: &[u8]) -> Option<(ApiKey, &[u8])> {
+    let (&[key_high, key_low, .., size_high, size_low], rest) = frame.split_first_chunk::<10>()?;
+    let api_key = ApiKey::try_from(i16::from_be_bytes([key_high, key_low])).ok()?;
+    let size = usize::try_from(i16::from_be_bytes([size_high, size_low])).unwrap_or(0);
+    Some((api_key, rest.get(..size)?))
+}
+
+/// The first half of [`decode`], which reads the header and counts the elements of the body.
+#[doc(hidden)]
+pub fn check(mut frame: Bytes) -> Result<Checked, DecodeError> {
     // Key, version and correlation id have the same place in every header.
     if frame.len() < 8 {
         return Err(DecodeError::new(format!(
@@ -98,8 +123,11 @@ pub fn decode(mut frame: Bytes) -> Result<Request, DecodeError> {
     };
     if !served.contains(version) {
         if api_key == ApiKey::ApiVersions {
-            let body = Body::ApiVersions(ApiVersionsRequest::default());
-            return Ok(Request { header, body });
+            return Ok(Checked {
+                header,
+                body: None,
+                walked: Walked::default(),
+            });
         }
         return Err(DecodeError::new(format!(
             "{api_key:?} version {version} is not served"
@@ -113,17 +141,78 @@ pub fn decode(mut frame: Bytes) -> Result<Request, DecodeError> {
         let skipped = frame.len() - rest.len();
         frame.advance(skipped);
     }
-    let nulls = match versions::BETWEEN_BROKERS.contains(&api_key) {
+    let walked = match versions::BETWEEN_BROKERS.contains(&api_key) {
         // These have no arrays.
-        true => Ok(Vec::new()),
+        true => Ok(Walked::default()),
         false => shape::check(api_key, version, &frame),
     };
-    let nulls =
-        nulls.map_err(|err| DecodeError::new(format!("{api_key:?} request v{version}: {err}")))?;
-    if !nulls.is_empty() {
-        frame = shape::with_nulls(&frame, &nulls);
+    Ok(Checked {
+        walked: walked.map_err(|err| invalid(&header, &err))?,
+        header: Header {
+            client_id,
+            ..header
+        },
+        body: Some(frame),
+    })
+}
+
+impl Checked {
+    pub fn header(&self) -> &Header {
+        &self.header
     }
-    let body = match api_key {
+
+    /// The elements of the request, as [`ELEMENTS_MAX`] counts them, and those of a request that it carries for another node.
+    pub fn elements(&self) -> usize {
+        let carried = self.carried().and_then(|frame| check(frame).ok());
+        self.walked.elements + carried.map_or(0, |it| it.walked.elements)
+    }
+
+    /// Does [`Self::decode`] copy the body? It does for null sizes that the codec does not know.
+    pub fn copies_frame(&self) -> bool {
+        !self.walked.nulls.is_empty()
+    }
+
+    /// The second half of [`decode`].
+    pub fn decode(self) -> Result<Request, DecodeError> {
+        let Checked {
+            header,
+            body,
+            walked,
+        } = self;
+        let body = match body {
+            None => Ok(Body::ApiVersions(ApiVersionsRequest::default())),
+            Some(body) if walked.nulls.is_empty() => decode_body(&header, body),
+            Some(body) => decode_body(&header, shape::with_nulls(&body, &walked.nulls)),
+        };
+        let body = body.map_err(|err| invalid(&header, &err))?;
+        Ok(Request { header, body })
+    }
+
+    fn carried(&self) -> Option<Bytes> {
+        if !matches!(self.header.api_key, ApiKey::Envelope | ApiKey::Console) {
+            return None;
+        }
+        match self.clone().decode().ok()?.body {
+            Body::Codec(RequestKind::Envelope(envelope)) => Some(envelope.request_data),
+            Body::Console(console) if console.query.is_none() => Some(console.body),
+            _ => None,
+        }
+    }
+}
+
+#[cold]
+fn invalid(
+    Header {
+        api_key, version, ..
+    }: &Header,
+    err: &DecodeError,
+) -> DecodeError {
+    DecodeError::new(format!("{api_key:?} request v{version}: {err}"))
+}
+
+fn decode_body(header: &Header, mut frame: Bytes) -> Result<Body, DecodeError> {
+    let (api_key, version) = (header.api_key, header.version);
+    match api_key {
         ApiKey::ApiVersions => {
             ApiVersionsRequest::decode(&mut frame, version).map(Body::ApiVersions)
         }
@@ -167,16 +256,7 @@ pub fn decode(mut frame: Bytes) -> Result<Request, DecodeError> {
                     .map_err(|err| DecodeError::new(err.to_string()))
             })
             .map(Body::Codec),
-    };
-    let body =
-        body.map_err(|err| DecodeError::new(format!("{api_key:?} request v{version}: {err}")))?;
-    Ok(Request {
-        header: Header {
-            client_id,
-            ..header
-        },
-        body,
-    })
+    }
 }
 
 /// A string with an i16 size in front in every header version, even the flexible one. What is not UTF-8

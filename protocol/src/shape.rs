@@ -44,9 +44,17 @@ pub(crate) struct Negative {
     width: usize,
 }
 
-/// Walks `body`, a request without its header. Bytes after it are not looked at. Returns the sizes that
-/// [`with_nulls`] must rewrite for the codec.
-pub(crate) fn check(key: ApiKey, version: i16, body: &[u8]) -> Result<Vec<Negative>, DecodeError> {
+/// The results of a walk.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Walked {
+    /// The elements, as [`ELEMENTS_MAX`] counts them.
+    pub(crate) elements: usize,
+    /// The sizes that [`with_nulls`] must rewrite for the codec.
+    pub(crate) nulls: Vec<Negative>,
+}
+
+/// Walks `body`, a request without its header. Bytes after it are not looked at.
+pub(crate) fn check(key: ApiKey, version: i16, body: &[u8]) -> Result<Walked, DecodeError> {
     let shape = REQUESTS
         .get(&(key as i16))
         .ok_or_else(|| DecodeError::new(format!("{key:?} has no schema")))?;
@@ -59,7 +67,10 @@ pub(crate) fn check(key: ApiKey, version: i16, body: &[u8]) -> Result<Vec<Negati
         negative: Vec::new(),
     };
     walk.fields(&shape.fields)?;
-    Ok(walk.negative)
+    Ok(Walked {
+        elements: walk.count.total(),
+        nulls: walk.negative,
+    })
 }
 
 /// The same body with -1 for each of these sizes.
@@ -123,11 +134,15 @@ impl Count {
     fn add(&mut self, elements: usize, string_bytes: usize) -> Result<(), DecodeError> {
         self.elements = self.elements.saturating_add(elements);
         self.string_bytes = self.string_bytes.saturating_add(string_bytes);
-        let for_strings = self.string_bytes / STRING_BYTES_PER_ELEMENT;
-        match self.elements.saturating_add(for_strings) <= ELEMENTS_MAX {
+        match self.total() <= ELEMENTS_MAX {
             true => Ok(()),
             false => Err(too_many()),
         }
+    }
+
+    fn total(self) -> usize {
+        let for_strings = self.string_bytes / STRING_BYTES_PER_ELEMENT;
+        self.elements.saturating_add(for_strings)
     }
 }
 

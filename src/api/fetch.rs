@@ -8,6 +8,7 @@
 //! - The request bypasses the dispatch table, and allocates no future unless it has to wait.
 //! - With less than `min_bytes`, the response waits up to `max_wait_ms` for more. An error does not wait. Neither does a response that
 //!   cannot grow, because it has reached `max_bytes`, a partition's limit or the end of a segment.
+//! - A large request that holds memory of the budget stops waiting when other requests need that memory.
 //! - The records end before a corrupt batch. A fetch that begins at that batch gets CORRUPT_MESSAGE, which clients report. They would retry
 //!   KAFKA_STORAGE_ERROR silently and forever.
 //! - The first batch of the first partition with data is returned whole, whatever the limits are, so that a consumer can get past an
@@ -33,6 +34,7 @@ mod remote;
 mod throttled;
 
 use std::{
+    pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
@@ -65,6 +67,7 @@ use super::{leader_hints, producer_state};
 use crate::{
     broker::{
         Broker,
+        budget::{Held, TICK},
         fetch_sessions::{self, FetchPosition, Plan, Reader, SessionEntry, TopicIdPartition},
     },
     request::{
@@ -108,6 +111,8 @@ pub(crate) struct Waiting {
     progress: Progress,
     limits: Limits,
     deadline: Instant,
+    /// The memory that the request holds.
+    held: Held,
     version: i16,
     listener: Arc<str>,
     /// `None` for followers, which have no client quotas.
@@ -175,6 +180,7 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
         progress: Progress::NotRead,
         limits,
         deadline: ctx.received_at + max_wait,
+        held: Held::default(),
         version: ctx.version,
         listener: Arc::clone(&ctx.listener),
         usage: ctx.usage.clone().filter(|_| reader.follower.is_none()),
@@ -338,7 +344,8 @@ fn find_topic(
 
 impl Waiting {
     /// Waits for enough bytes or for the deadline, and then until the records are in memory.
-    pub(crate) async fn wait(mut self) -> Response {
+    pub(crate) async fn wait(mut self, held: Held) -> Response {
+        self.held = held;
         if self.progress != Progress::Enough {
             match self.plan.changes.clone() {
                 Some(changes) => self.wait_in_session(&changes).await,
@@ -372,9 +379,30 @@ impl Waiting {
     async fn wait_in_session(&mut self, changes: &Arc<Changes>) {
         let mut is_enough = self.progress == Progress::NotRead && self.load_and_read().await;
         while !is_enough {
-            let waited = tokio::time::timeout_at(self.deadline.into(), changes.arrived()).await;
+            let is_woken = self.is_woken(changes.arrived()).await;
             self.add_changed(changes);
-            is_enough = self.load_and_read().await || waited.is_err();
+            is_enough = self.load_and_read().await || !is_woken;
+        }
+    }
+
+    /// Waits for `woken`. Returns `false` at the deadline, or when other requests need the memory of this one.
+    async fn is_woken(&self, woken: impl Future<Output = ()>) -> bool {
+        let mut woken = pin!(woken);
+        loop {
+            let until = match self.held.is_empty() {
+                true => self.deadline,
+                false => self.deadline.min(Instant::now() + TICK),
+            };
+            let is_woken = tokio::time::timeout_at(until.into(), &mut woken)
+                .await
+                .is_ok();
+            let must_yield = !self.held.is_empty() && self.broker.budget.is_contended(self.held);
+            if must_yield || !is_woken && until == self.deadline {
+                return false;
+            }
+            if is_woken {
+                return true;
+            }
         }
     }
 
@@ -415,8 +443,7 @@ impl Waiting {
             .collect();
         // The waiter is registered before the read, so that an append in between wakes it.
         while !self.read() {
-            let waited = tokio::time::timeout_at(self.deadline.into(), waiter.woken()).await;
-            if waited.is_err() {
+            if !self.is_woken(waiter.woken()).await {
                 self.read();
                 break;
             }

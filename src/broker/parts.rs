@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use super::{
     Broker,
+    budget::Budget,
     cleaner::Cleaner,
     fetch_sessions::FetchSessions,
     following::fetchers,
@@ -98,6 +99,7 @@ impl Broker {
             listeners: parts.listeners,
             connections: Arc::new(parts.connections),
             quotas: Arc::new(Quotas::new(config.quotas)),
+            budget: Budget::of(&config),
             fetch_sessions: Mutex::new(FetchSessions::new(
                 config.max_incremental_fetch_session_cache_slots,
                 SESSION_PARTITIONS_MAX,

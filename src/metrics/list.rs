@@ -168,6 +168,19 @@ metrics! {
         + HANDLERS_IDLE_PERCENT = "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent";
         + HANDLERS_IDLE_RATE = "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_oneminuterate";
 
+    MEMORY_POOL_AVAILABLE = "kafka_network_socketserver_memorypoolavailable", Gauge, Bytes;
+        "The part of the budget for requests in memory (queued.max.request.bytes) that no request holds.";
+    MEMORY_POOL_USED = "kafka_network_socketserver_memorypoolused", Gauge, Bytes;
+        "The memory that requests hold: their buffers, and an estimate of their decoded size. One request may exceed the budget.";
+    MEMORY_POOL_DEPLETED = "kafka_server_socketservermetrics_memorypoolavgdepletedpercent", Gauge, Ratio;
+        "The recent share of time in which a request waited for memory.";
+    MEMORY_POOL_DEPLETED_TIME = "kafka_server_socketservermetrics_memorypooldepletedtimetotal", Counter, Milliseconds;
+        "The time in which a request waited for memory.";
+    MEMORY_POOL_WAITING = "sordini_server_memory_pool_waiting_requests", Gauge, Count;
+        "Requests that wait for memory now.";
+    MEMORY_POOL_EVICTIONS = "sordini_server_memory_pool_evictions_total", Counter, Count;
+        "Connections closed because a slow client held memory that other requests waited for.";
+
     CONNECTION_COUNT = "kafka_server_socketservermetrics_connection_count", Gauge, Count;
         "Connections open now, by listener.";
         + SOCKET_SERVER_CONNECTION_COUNT = "kafka_server_socket_server_metrics_connection_count";

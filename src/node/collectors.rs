@@ -1,5 +1,6 @@
 //! The collectors, which read the state of a broker into metrics at every scrape.
 
+mod budget;
 mod cluster;
 mod exporter;
 mod fetchers;
@@ -32,7 +33,7 @@ use crate::{
         Broker,
         late_transactions::{is_late, late_before},
     },
-    metrics::{Scrape, list},
+    metrics::{Rate, Scrape, list},
 };
 
 /// Registers the broker's collectors. They do not keep the broker alive.
@@ -41,9 +42,11 @@ pub(crate) fn register(broker: &Arc<Broker>) {
     let runtime = tokio::runtime::Handle::current();
     let (workers, fetch_rates) = (Workers::of(&runtime), FetchRates::default());
     let stalls = Stalls::of(broker);
+    let depletion = Rate::default();
     broker.metrics().on_scrape(move |to| {
         if let Some(broker) = weak.upgrade() {
             workers.scrape(to);
+            budget::scrape(&broker.budget, &depletion, to);
             stalls.scrape(&broker, to);
             scrape(&broker, to);
             fetchers::scrape(&broker, &fetch_rates, to);

@@ -14,6 +14,10 @@
 //! that no change is left half done.
 //!
 //! An idle connection has no buffer. A busy one reuses its buffer, so nothing that outlives a Produce may refer to the request's frame.
+//! All but small requests wait for their [`memory`] before they are read and before they are decoded.
+
+mod memory;
+mod sending;
 
 use std::{
     future::poll_fn,
@@ -30,6 +34,7 @@ use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
 use network::{clock, stream::Stream};
 use protocol::{
     ApiKey,
+    error::DecodeError,
     frame::Inbox,
     messages::ApiVersionsRequest,
     request::{self, Body, Header, Request},
@@ -43,21 +48,22 @@ use tokio::{
 };
 use tracing::{debug, info};
 
+use self::memory::Holdings;
 use super::{
     authentication::{self, Ended, Entrance, Met, Session},
     dispatch,
     door::Guest,
-    files, forwarding,
+    forwarding,
     outbox::{Meter, Outbox},
     probes,
-    reply::{Dispatched, Reply},
+    reply::Dispatched,
     voters,
 };
 use crate::{
     api::fetch,
-    broker::{Broker, accounts::Accounts, membership::witness},
+    broker::{Broker, accounts::Accounts, budget::TICK, membership::witness},
     metrics::SoftwareToken,
-    request::{Context, Role, Software, quotas::Throttling},
+    request::{Context, Role, Software},
     services::activity::connection::Activity,
 };
 
@@ -70,9 +76,6 @@ const BUFFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The longest time between two idle checks, whatever the idle timeout is.
 const IDLE_CHECK_MAX: Duration = Duration::from_secs(24 * 3600);
-
-/// Stands for no timeout, where a deadline is needed.
-const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
 /// How long a request may still wait after the client has closed its side. The client may have shut down only its writes, and still expect
 /// the response.
@@ -115,6 +118,7 @@ pub(super) struct Connection {
     read_at: Instant,
     inbox: Inbox,
     outbox: Outbox,
+    memory: Holdings,
     idle_max: Duration,
     frame_max: usize,
     /// The id and the epoch of the broker that sends its heartbeats on this connection.
@@ -153,6 +157,7 @@ impl Connection {
             read_at: Instant::now(),
             inbox: Inbox::default(),
             outbox: Outbox::default(),
+            memory: Holdings::default(),
             heartbeat_sender: None,
             is_witness: false,
             has_share_sessions: false,
@@ -312,6 +317,8 @@ impl Connection {
             Err(Close::Protocol(reason)) => self.log_close(&reason),
         }
         self.stream.close();
+        self.inbox = Inbox::default();
+        self.memory = Holdings::default();
         if self.has_share_sessions {
             self.broker.shares().disconnected(self.peer);
         }
@@ -354,6 +361,7 @@ impl Connection {
                     () = &mut stopping => is_stopping = true,
                     () = tokio::time::sleep_until(until.into()) => self.muted_until = None,
                     () = hung_up(self.stream.socket()) => return Err(Close::Gone),
+                    () = self.memory.tick_while_muted(&mut self.inbox) => (),
                 }
                 active_at = Instant::now();
                 continue;
@@ -372,6 +380,13 @@ impl Connection {
                 }
                 ready = self.stream.readable(), if !is_stopping && self.outbox.len() < WAITING_MAX => {
                     ready?;
+                    if let Some(size) = self.buffer_needed() {
+                        self.reserve_buffer(size).await?;
+                        if self.inbox.reserved() < size || self.muted_until.is_some() {
+                            active_at = Instant::now();
+                            continue;
+                        }
+                    }
                     if !self.read().await? {
                         return Ok(());
                     }
@@ -385,15 +400,29 @@ impl Connection {
                         return Err(Close::Idle);
                     }
                     if BUFFER_TIMEOUT <= idle_for && self.inbox.is_empty() {
+                        self.memory.free_buffer(&mut self.inbox);
                         self.inbox = Inbox::default();
                     }
-                    idle.as_mut().reset(next_idle_check(active_at, idle_for, self.idle_max).into());
+                    let mut next = next_idle_check(active_at, idle_for, self.idle_max);
+                    if !self.memory.is_empty() {
+                        next = next.min(active_at + idle_for + TICK);
+                        if self.memory.tick_reading(&mut self.inbox) {
+                            let reason = "the client sends a request too slowly";
+                            return Err(memory::evict(&self.broker.budget, reason));
+                        }
+                    }
+                    idle.as_mut().reset(next.into());
                     continue;
                 }
             };
-            if BUFFER_TIMEOUT < idle.deadline().duration_since(active_at.into()) {
-                let next = next_idle_check(active_at, Duration::ZERO, self.idle_max);
-                idle.as_mut().reset(next.into());
+            let period = if self.memory.is_empty() {
+                BUFFER_TIMEOUT
+            } else {
+                TICK
+            };
+            if period < idle.deadline().duration_since(active_at.into()) {
+                idle.as_mut()
+                    .reset((active_at + period.min(self.idle_max)).into());
             }
         }
     }
@@ -453,18 +482,29 @@ impl Connection {
         header.client_id.clone_from(&self.client_id);
     }
 
+    fn invalid(&self, err: &DecodeError) -> Close {
+        self.activity.record_invalid_request(err);
+        Close::Protocol(err.to_string())
+    }
+
     async fn serve_frame(&mut self, frame: bytes::Bytes) -> Result<(), Close> {
         let size = frame.len();
         // In a cluster the request may have to be forwarded to the controller unchanged.
         let forwardable = (!self.broker.link().is_alone()).then(|| frame.clone());
-        let mut request = request::decode(frame).map_err(|err| {
-            self.activity.record_invalid_request(&err);
-            Close::Protocol(err.to_string())
-        })?;
+        let checked = request::check(frame).map_err(|err| self.invalid(&err))?;
+        let api_key = checked.header().api_key;
+        self.memory.begin(api_key);
+        let grant = self.reserve_decoded(&checked, size).await?;
+        let mut request = checked.decode().map_err(|err| self.invalid(&err))?;
         if let Some(met) = self.check_session(&request) {
-            return self.reauthenticate(&request.header, met).await;
+            let header = Header {
+                client_id: None,
+                ..request.header
+            };
+            drop((request, forwardable, grant));
+            self.memory.finish(&mut self.inbox);
+            return self.reauthenticate(&header, met).await;
         }
-        let api_key = request.header.api_key;
         self.note_client_id(&mut request.header);
         if let Body::ApiVersions(body) = &request.body {
             self.software = Software::of(body);
@@ -496,6 +536,7 @@ impl Connection {
                 }
                 _ => false,
             },
+            holds_memory: grant.is_some(),
             read_at: self.read_at,
             handled_at: ctx.received_at,
             parked_at: None,
@@ -514,12 +555,21 @@ impl Connection {
             return Err(Close::Protocol(format!("a witness has sent {api_key:?}")));
         }
         self.has_share_sessions |= api_key == ApiKey::ShareFetch;
-        let dispatched = match forwardable {
-            Some(frame) if forwarding::applies_to(&self.broker, &ctx, &request) => {
-                forwarding::forward(&self.broker, ctx, request, frame)
-            }
-            _ => dispatch::dispatch(&self.broker, ctx, request, Some(&self.activity)),
-        };
+        self.memory.hold(grant, &mut request);
+        let dispatched =
+            match forwardable.filter(|_| forwarding::applies_to(&self.broker, &ctx, &request)) {
+                Some(frame) => forwarding::forward(&self.broker, ctx, request, frame),
+                None => dispatch::dispatch(
+                    &self.broker,
+                    ctx,
+                    request,
+                    Some(&self.activity),
+                    self.memory.held(),
+                ),
+            };
+        if !matches!(dispatched, Dispatched::InOrder(_)) {
+            self.memory.finish(&mut self.inbox);
+        }
         match dispatched.charged(usage) {
             Dispatched::Ready(reply) if self.outbox.is_empty() => self.write(meter, reply).await?,
             Dispatched::Ready(reply) => {
@@ -534,7 +584,7 @@ impl Connection {
                 self.outbox.push_pending(meter, pending);
                 match meter.api_key {
                     ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::ShareFetch | ApiKey::SyncGroup => {
-                        self.drain_outbox_unless_closed().await?;
+                        self.drain_outbox_unless_closed(api_key).await?;
                     }
                     // Other requests may change state, so they are finished even if the client disconnects.
                     _ => self.drain_outbox().await?,
@@ -544,73 +594,6 @@ impl Connection {
                 meter.parked_at = Some(Instant::now());
                 self.outbox.push_pending(meter, pending);
             }
-        }
-        Ok(())
-    }
-
-    async fn drain_outbox(&mut self) -> Result<(), Close> {
-        while !self.outbox.is_empty() {
-            let (meter, reply) = self.outbox.next().await;
-            self.write(meter, reply).await?;
-        }
-        Ok(())
-    }
-
-    /// As [`Self::drain_outbox`], for a request that may wait as long as the client chooses. The wait ends if the client disconnects, or at
-    /// the idle timeout.
-    async fn drain_outbox_unless_closed(&mut self) -> Result<(), Close> {
-        while !self.outbox.is_empty() {
-            tokio::select! {
-                biased;
-                (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,
-                () = hung_up(self.stream.socket()) => return Err(Close::Gone),
-                () = tokio::time::sleep(self.idle_max) => return Err(Close::Idle),
-            }
-        }
-        Ok(())
-    }
-
-    async fn write(&mut self, meter: Meter, reply: Reply) -> Result<(), Close> {
-        let response_size = reply.size();
-        let mut began = None;
-        // The idle timeout also applies to a client that does not read its responses.
-        let mut begin = || (*began.insert(Instant::now()) + self.idle_max.min(NEVER)).into();
-        let written = match reply {
-            Reply::None => Ok(Ok(())),
-            Reply::Close(reason) => return Err(Close::Protocol(reason)),
-            Reply::Charged(reply, throttling) => {
-                return Box::pin(self.write_charged(meter, *reply, throttling)).await;
-            }
-            Reply::Bytes(bytes) => tokio::time::timeout_at(begin(), self.stream.send(&bytes)).await,
-            Reply::Files(encoded, slices) => {
-                let files = files::send(&mut self.stream, encoded, &slices);
-                tokio::time::timeout_at(begin(), files).await
-            }
-        };
-        written.map_err(|_| Close::Idle)??;
-        let ended = Instant::now();
-        let sending = began.unwrap_or(ended)..ended;
-        self.activity.count_response(response_size);
-        meter.record(self.broker.metrics(), sending, response_size);
-        Ok(())
-    }
-
-    async fn write_charged(
-        &mut self,
-        meter: Meter,
-        reply: Reply,
-        Throttling {
-            usage,
-            throttle_time,
-        }: Throttling,
-    ) -> Result<(), Close> {
-        // The mute is timed from before the send. The client begins its own wait when it has the response, so the mute ends first.
-        let until = Instant::now().checked_add(throttle_time);
-        usage.work(self.write(meter, reply)).await?;
-        usage.close();
-        if !throttle_time.is_zero() {
-            self.muted_until = self.muted_until.max(until);
-            self.activity.count_throttling(meter.api_key, throttle_time);
         }
         Ok(())
     }

@@ -31,7 +31,7 @@ use crate::{
         response::{NodesOnly, error_codes},
         *,
     },
-    broker::Broker,
+    broker::{Broker, budget::Held},
     request::{
         Context, Role,
         quotas::{QuotaUsage, throttle_time},
@@ -41,17 +41,20 @@ use crate::{
 
 /// Starts to serve a request. Produce and Fetch bypass the table: they allocate no future unless they have to wait.
 ///
-/// `activity` is that of the connection that carried the request, if one did.
+/// `activity` is that of the connection that carried the request, if one did, and `held` is that connection's memory.
 pub(super) fn dispatch(
     broker: &Arc<Broker>,
     ctx: Context,
     request: Request,
     activity: Option<&Arc<Activity>>,
+    held: Held,
 ) -> Dispatched {
     let Request { header, body } = request;
     match body {
         Codec(Req::Produce(req)) => produce(broker, &ctx, header, req, activity),
-        Codec(Req::Fetch(req)) if ctx.role == Role::Broker => fetch(broker, &ctx, header, req),
+        Codec(Req::Fetch(req)) if ctx.role == Role::Broker => {
+            fetch(broker, &ctx, header, req, held)
+        }
         body => handle(
             Call {
                 activity: activity.cloned(),
@@ -288,7 +291,13 @@ fn produced(
     }
 }
 
-fn fetch(broker: &Arc<Broker>, ctx: &Context, header: Header, req: FetchRequest) -> Dispatched {
+fn fetch(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    header: Header,
+    req: FetchRequest,
+    held: Held,
+) -> Dispatched {
     let is_follower = fetch::is_from_follower(ctx.version, &req);
     let reply = move |broker: &Broker, fetched: fetch::Response| {
         let response = &fetched.response;
@@ -313,7 +322,7 @@ fn fetch(broker: &Arc<Broker>, ctx: &Context, header: Header, req: FetchRequest)
         Fetched::Waiting(waiting) => {
             let broker = Arc::clone(broker);
             Dispatched::InOrder(Box::pin(
-                async move { reply(&broker, waiting.wait().await) },
+                async move { reply(&broker, waiting.wait(held).await) },
             ))
         }
     }

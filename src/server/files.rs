@@ -2,32 +2,77 @@
 //!
 //! A plaintext connection sends the ranges by `sendfile`. A TLS connection reads and encrypts them, a block at a time.
 
-use std::{io, os::fd::AsFd};
+use std::{
+    io,
+    os::fd::AsFd,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+};
 
 use network::stream::{Stream, TLS_WRITE_MAX};
 use nix::libc::{MSG_MORE, MSG_NOSIGNAL};
 use protocol::response::Encoded;
 use socket2::SockRef;
 use storage::log::Slice;
-use tokio::{io::Interest, net::TcpStream};
+use tokio::{
+    io::{AsyncWriteExt, Interest},
+    net::TcpStream,
+};
+
+/// The bytes of a response that the socket has taken. It is read while the send is pending, by the same task.
+#[derive(Debug, Default)]
+pub(super) struct Progress(AtomicUsize);
+
+impl Progress {
+    pub(super) fn sent(&self) -> usize {
+        self.0.load(Relaxed)
+    }
+
+    fn add(&self, size: usize) {
+        self.0.store(self.sent() + size, Relaxed);
+    }
+}
+
+/// Writes a response that has no holes.
+pub(super) async fn send_bytes(
+    stream: &mut Stream,
+    mut bytes: &[u8],
+    progress: &Progress,
+) -> io::Result<()> {
+    while !bytes.is_empty() {
+        let size = stream.write(bytes).await?;
+        if size == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+        progress.add(size);
+        bytes = &bytes[size..];
+    }
+    stream.flush().await
+}
 
 /// Writes an answer whose holes are filled from files. What is not encrypted goes from the page cache to the socket.
 pub(super) async fn send(
     stream: &mut Stream,
-    encoded: Encoded,
+    encoded: &Encoded,
     slices: &[Slice],
+    progress: &Progress,
 ) -> io::Result<()> {
     match stream {
-        Stream::Plain(socket) => send_files(socket, &encoded, slices).await,
+        Stream::Plain(socket) => send_files(socket, encoded, slices, progress).await,
         // A state of its own would make every connection larger.
-        Stream::Tls(_) => Box::pin(copy_files(stream, &encoded, slices)).await,
+        Stream::Tls(_) => Box::pin(copy_files(stream, encoded, slices, progress)).await,
     }
 }
 
-async fn copy_files(stream: &mut Stream, encoded: &Encoded, slices: &[Slice]) -> io::Result<()> {
+async fn copy_files(
+    stream: &mut Stream,
+    encoded: &Encoded,
+    slices: &[Slice],
+    progress: &Progress,
+) -> io::Result<()> {
     let mut block = Block {
         bytes: vec![0; encoded.size().min(TLS_WRITE_MAX)],
         filled: 0,
+        progress,
     };
     let mut written = 0;
     for hole in &encoded.holes {
@@ -49,12 +94,13 @@ async fn copy_files(stream: &mut Stream, encoded: &Encoded, slices: &[Slice]) ->
 }
 
 /// What is encrypted and sent next.
-struct Block {
+struct Block<'a> {
     bytes: Vec<u8>,
     filled: usize,
+    progress: &'a Progress,
 }
 
-impl Block {
+impl Block<'_> {
     /// Where the next bytes go, at most `size` of them.
     fn room(&mut self, size: usize) -> &mut [u8] {
         let end = self.bytes.len().min(self.filled + size);
@@ -67,6 +113,7 @@ impl Block {
         if self.filled == self.bytes.len() {
             self.filled = 0;
             stream.send(&self.bytes).await?;
+            self.progress.add(self.bytes.len());
         }
         Ok(())
     }
@@ -85,12 +132,17 @@ fn truncated() -> io::Error {
     io::ErrorKind::UnexpectedEof.into()
 }
 
-async fn send_files(socket: &mut TcpStream, encoded: &Encoded, slices: &[Slice]) -> io::Result<()> {
+async fn send_files(
+    socket: &mut TcpStream,
+    encoded: &Encoded,
+    slices: &[Slice],
+    progress: &Progress,
+) -> io::Result<()> {
     let mut written = 0;
     for hole in &encoded.holes {
         // The records follow at once: they shall leave in the same segment, and wake the client once.
         let head = &encoded.head[written..hole.at];
-        write_all(socket, head, MSG_MORE).await?;
+        write_all(socket, head, MSG_MORE, progress).await?;
         written = hole.at;
         let slice = &slices[hole.index];
         let mut sent = 0;
@@ -102,17 +154,25 @@ async fn send_files(socket: &mut TcpStream, encoded: &Encoded, slices: &[Slice])
                 return Err(truncated());
             }
             sent += n;
+            progress.add(n);
         }
     }
-    write_all(socket, &encoded.head[written..], 0).await
+    write_all(socket, &encoded.head[written..], 0, progress).await
 }
 
-async fn write_all(socket: &mut TcpStream, bytes: &[u8], flags: i32) -> io::Result<()> {
+async fn write_all(
+    socket: &mut TcpStream,
+    bytes: &[u8],
+    flags: i32,
+    progress: &Progress,
+) -> io::Result<()> {
     let mut written = 0;
     while written < bytes.len() {
         let rest = &bytes[written..];
         let send = || SockRef::from(&*socket).send_with_flags(rest, flags | MSG_NOSIGNAL);
-        written += socket.async_io(Interest::WRITABLE, send).await?;
+        let size = socket.async_io(Interest::WRITABLE, send).await?;
+        written += size;
+        progress.add(size);
     }
     Ok(())
 }

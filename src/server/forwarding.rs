@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     api::{self, config_resource::BROKER_LOGGER, envelope, response::Response},
-    broker::Broker,
+    broker::{Broker, budget::Held},
     host::{BACKOFF, CONTROLLER_TIMEOUT},
     request::{Context, Role, quotas::throttle_time},
 };
@@ -94,7 +94,11 @@ pub(super) fn forward(
                             Err(why) => Reply::Close(why),
                         })
                 }
-                Err(_) => return dispatch(&broker, ctx, request, None).reply().await,
+                Err(_) => {
+                    return dispatch(&broker, ctx, request, None, Held::default())
+                        .reply()
+                        .await;
+                }
             };
             match reply {
                 Some(reply) => return reply,
@@ -142,7 +146,11 @@ pub(super) async fn serve_envelope(
         let (ctx, request) = envelope::unpack(broker, ctx, req)?;
         let reply = match is_for_controllers(&request) {
             true => serve_if_active(broker, ctx, request).await,
-            false => Some(dispatch(broker, ctx, request, None).reply().await),
+            false => Some(
+                dispatch(broker, ctx, request, None, Held::default())
+                    .reply()
+                    .await,
+            ),
         };
         // On this error the broker tries another controller, and the client does not see it.
         let reply = reply.ok_or(ErrorCode::NotController)?;

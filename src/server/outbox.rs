@@ -27,6 +27,8 @@ pub(super) struct Meter {
     pub(super) version: i16,
     pub(super) size: usize,
     pub(super) is_follower_fetch: bool,
+    /// The request has a grant for its decoded size.
+    pub(super) holds_memory: bool,
     /// When its last byte was read.
     pub(super) read_at: Instant,
     /// When its handler began.
@@ -125,6 +127,7 @@ mod tests {
             version: 13,
             size: 0,
             is_follower_fetch: false,
+            holds_memory: false,
             read_at: Instant::now(),
             handled_at: Instant::now(),
             parked_at: None,

@@ -16,7 +16,7 @@ use security::principal::Principal;
 use super::{dispatch::dispatch, forwarding, reply::Reply};
 use crate::{
     api,
-    broker::Broker,
+    broker::{Broker, budget::Held},
     request::{Context, Role, Software},
 };
 
@@ -99,7 +99,7 @@ async fn serve_frame(
     let dispatched =
         match !broker.link().is_alone() && forwarding::applies_to(broker, &ctx, &request) {
             true => forwarding::forward(broker, ctx, request, frame),
-            false => dispatch(broker, ctx, request, None),
+            false => dispatch(broker, ctx, request, None, Held::default()),
         };
     // A request that has begun to change something is finished, also if the browser has gone.
     let reply = task::spawn(dispatched.charged(usage).reply()).await;

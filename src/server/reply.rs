@@ -95,6 +95,15 @@ impl Reply {
         }
     }
 
+    /// The number of those bytes that are in memory, and not in files.
+    pub(super) fn size_in_memory(&self) -> usize {
+        match self {
+            Reply::Files(encoded, _) => encoded.head.len(),
+            Reply::Charged(reply, _) => reply.size_in_memory(),
+            other => other.size(),
+        }
+    }
+
     /// `None` for every variant but [`Reply::Bytes`].
     pub(super) fn into_bytes(self) -> Option<Bytes> {
         match self {

@@ -2,13 +2,6 @@
 //!
 //! The broker is a process of its own here, so that its peak can be read.
 
-use std::{
-    io::{BufRead, BufReader},
-    net::SocketAddr,
-    process::{Child, Command, Stdio},
-    time::Duration,
-};
-
 use kafka_protocol::{
     messages::{
         ApiVersionsRequest, DescribeGroupsRequest, FetchRequest, GroupId, ProduceRequest,
@@ -18,10 +11,9 @@ use kafka_protocol::{
     protocol::Request,
 };
 use protocol::request::ELEMENTS_MAX;
-use tempfile::TempDir;
 
-use super::TURN;
-use crate::common::{Client, topic_name};
+use super::{TURN, process::Broker};
+use crate::common::topic_name;
 
 /// Leaves a quarter of 1 GiB to everything else.
 const PEAK_MAX: u64 = 768 << 20;
@@ -63,7 +55,7 @@ fn a_request_at_the_limit_is_served_within_a_gibibyte() {
     );
 }
 
-fn produce(partitions: usize) -> ProduceRequest {
+pub(super) fn produce(partitions: usize) -> ProduceRequest {
     let partition = |index| PartitionProduceData::default().with_index(index);
     let topic = TopicProduceData::default()
         .with_name(topic_name("t"))
@@ -81,56 +73,4 @@ fn check<R: Request>(version: i16, request: &R) {
     client.receive_frame().expect("a response");
     let peak = broker.peak_bytes();
     assert!(peak < PEAK_MAX, "API {}: {peak} bytes", R::KEY);
-}
-
-struct Broker {
-    process: Child,
-    address: SocketAddr,
-    _dir: TempDir,
-}
-
-impl Broker {
-    fn start() -> Broker {
-        let dir = tempfile::tempdir().expect("a directory");
-        let mut process = Command::new(env!("CARGO_BIN_EXE_sordini"))
-            .args(["--override", &format!("log.dirs={}", dir.path().display())])
-            .args(["--override", "listeners=PLAINTEXT://127.0.0.1:0"])
-            .args(["--override", "sordini.metrics.listener="])
-            .args(["--override", "sordini.console.listener="])
-            .env_clear()
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("the program runs");
-        let log = BufReader::new(process.stdout.as_mut().expect("its log"));
-        let address = log.lines().map_while(Result::ok).find_map(|line| {
-            let (_, address) = line.split_once("listener=\"PLAINTEXT\" address=")?;
-            address.parse().ok()
-        });
-        Broker {
-            process,
-            address: address.expect("it serves"),
-            _dir: dir,
-        }
-    }
-
-    fn client(&self) -> Client {
-        let mut client = Client::connect(self.address);
-        client.set_patience(Duration::from_secs(180));
-        client
-    }
-
-    fn peak_bytes(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()));
-        let status = status.expect("Linux tells");
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        let kib = peak.and_then(|peak| peak.trim_end_matches("kB").trim().parse::<u64>().ok());
-        kib.expect("a number") << 10
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }

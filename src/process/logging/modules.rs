@@ -64,6 +64,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini::resident",
     "sordini::rights::audit",
     "sordini::server::connection",
+    "sordini::server::connection::memory",
     "sordini::server::door",
     "sordini::server::listener",
     "sordini::server::voters",

@@ -1,0 +1,378 @@
+//! The memory that one connection holds of the [budget](crate::broker::budget).
+//!
+//! A frame is charged when its beginning has arrived and more is there to read, so a size prefix alone holds nothing. The connection keeps
+//! the buffer and its grant for the next request while memory is plentiful, so a steady producer is charged once. A decoded request is
+//! charged until its response is sent.
+//!
+//! A holder is left alone until another request waits for its memory. Then it must make way:
+//!
+//! | the holder waits for | what happens |
+//! |---|---|
+//! | the next request | The buffer is freed. |
+//! | the rest of a frame, or the client to read a response | The connection is closed if the client does not keep the [`Pace`]. |
+//! | records (Fetch) | The response is sent with what there is. |
+//! | records (ShareFetch) | Such a request waits for 2 s at most, whether or not others wait. |
+//! | other members (JoinGroup, SyncGroup) | An ordinary request counts as the group's state. A large one closes the connection. |
+//! | replicas, a disk or another node | After [`HOLD_TICKS_MAX`] the request goes on without a charge. |
+
+use std::{
+    collections::VecDeque,
+    sync::atomic::Ordering::Relaxed,
+    time::{Duration, Instant},
+};
+
+use protocol::{
+    ApiKey,
+    frame::Inbox,
+    request::{self, Body, Checked, Request},
+    versions,
+};
+use security::acl::Operation;
+use tracing::warn;
+
+use super::{Close, Connection};
+use crate::{
+    broker::budget::{
+        Budget, ELEMENT_SIZE, FREE_DECODED_MAX, FREE_FRAME_MAX, Grant, Held, Pace, Sender, Stage,
+        TICK, Turn,
+    },
+    request::Role,
+};
+
+/// A frame is charged once this many bytes of it have arrived.
+const ARRIVED_MIN: usize = 16 << 10;
+
+/// Buffers have multiples of this size, so that slightly larger frames need no new one.
+const BUFFER_STEP: usize = 64 << 10;
+
+/// How long a request that waits for the broker keeps memory from others. Such a request cannot be dropped, and its timeout is the client's
+/// choice. A Produce that waits for replicas has freed most of its memory.
+const HOLD_TICKS_MAX: usize = Pace::TRANSFER_TICKS;
+
+/// The longest wait of a ShareFetch that holds memory.
+const SHARE_FETCH_WAIT_MAX_MS: i32 = 2000;
+
+/// A longer wait for memory is logged.
+const WAIT_QUIET_MAX: Duration = Duration::from_secs(5);
+
+const WAITED: &str = "requests wait for memory: the budget of queued.max.request.bytes is used up";
+
+/// The client ids of nodes and of their followers begin with one of these and the node id. They count only with CLUSTER_ACTION.
+const NODE_CLIENT_IDS: [&str; 3] = ["sordini-broker-", "sordini-controller-", "broker-"];
+
+/// The grants of one connection.
+#[derive(Default)]
+pub(super) struct Holdings {
+    /// For the inbox's reserved buffer.
+    buffer: Option<Grant>,
+    /// For each charged request whose response is not sent yet, in order. `None` once the grant is released.
+    decoded: VecDeque<Option<Grant>>,
+    /// The API of the request that is being served. It may refer to the buffer, which is therefore not freed.
+    serving: Option<ApiKey>,
+    /// The connection has a place in a queue, so a grant may arrive at any time.
+    is_queued: bool,
+    /// Of the frame that is being read.
+    pace: Pace,
+    /// The ticks in a row at which the connection has waited for the broker with contended memory.
+    contended_ticks: usize,
+}
+
+impl Holdings {
+    pub(super) fn is_empty(&self) -> bool {
+        !self.is_queued && self.grants().next().is_none()
+    }
+
+    pub(super) fn is_contended(&self) -> bool {
+        self.is_queued || self.grants().any(Grant::is_contended)
+    }
+
+    pub(super) fn held(&self) -> Held {
+        self.grants().collect()
+    }
+
+    /// Notes that a request is taken from the inbox.
+    pub(super) fn begin(&mut self, api_key: ApiKey) {
+        self.serving = Some(api_key);
+        self.pace = Pace::default();
+    }
+
+    /// Notes that no request refers to the buffer any more. Only Produce and Fetch repeat often enough to keep it.
+    pub(super) fn finish(&mut self, inbox: &mut Inbox) {
+        let (Some(api_key), Some(buffer)) = (self.serving.take(), &self.buffer) else {
+            return;
+        };
+        let repeats = matches!(api_key, ApiKey::Produce | ApiKey::Fetch);
+        // The inbox gives up its reservation by itself after many small frames.
+        if !repeats || inbox.reserved() == 0 || !buffer.may_be_kept() {
+            self.free_buffer(inbox);
+        }
+    }
+
+    pub(super) fn free_buffer(&mut self, inbox: &mut Inbox) {
+        if self.buffer.is_some() {
+            inbox.shrink();
+            self.buffer = None;
+        }
+    }
+
+    /// Frees the buffer if no request uses it, and memory is short.
+    pub(super) fn free_spare_buffer(&mut self, inbox: &mut Inbox) {
+        let is_spare = self.serving.is_none() && !self.is_receiving(inbox);
+        if is_spare && self.buffer.as_ref().is_some_and(|it| !it.may_be_kept()) {
+            self.free_buffer(inbox);
+        }
+    }
+
+    /// Keeps the grant of a decoded request, if it has one, until [`Self::release_response`].
+    pub(super) fn hold(&mut self, grant: Option<Grant>, request: &mut Request) {
+        if grant.is_some() {
+            self.decoded.push_back(grant);
+        }
+        if let Body::ShareFetch(fetch) = &mut request.body
+            && !self.is_empty()
+        {
+            fetch.max_wait_ms = fetch.max_wait_ms.min(SHARE_FETCH_WAIT_MAX_MS);
+        }
+    }
+
+    /// Notes that the oldest charged request has become a response with `size` bytes in memory.
+    pub(super) fn shrink_to_response(&mut self, size: usize) {
+        match self.decoded.front_mut() {
+            Some(Some(grant)) if FREE_DECODED_MAX < size => grant.shrink_to(size),
+            Some(grant) => *grant = None,
+            None => (),
+        }
+    }
+
+    /// Notes that this response is sent.
+    pub(super) fn release_response(&mut self) {
+        self.decoded.pop_front();
+        self.contended_ticks = 0;
+    }
+
+    /// Releases every grant.
+    fn release(&mut self, inbox: &mut Inbox) {
+        self.free_buffer(inbox);
+        self.decoded.iter_mut().for_each(|grant| *grant = None);
+    }
+
+    /// Releases the grants of a request that now waits in its group, unless it is large.
+    pub(super) fn hand_to_group(&mut self, inbox: &mut Inbox) {
+        if self.grants().all(Grant::is_ordinary) {
+            self.release(inbox);
+        }
+    }
+
+    /// A tick while the connection waits for its client's bytes. Returns whether the client is too slow.
+    pub(super) fn tick_reading(&mut self, inbox: &mut Inbox) -> bool {
+        self.tick_between_requests(inbox);
+        let is_contended =
+            self.is_receiving(inbox) && self.buffer.as_ref().is_some_and(Grant::is_contended);
+        let arrived = inbox.arrived().len();
+        self.pace
+            .is_too_slow(arrived, arrived + inbox.missing(), is_contended)
+    }
+
+    /// Ticks while the connection is muted. It never completes.
+    pub(super) async fn tick_while_muted(&mut self, inbox: &mut Inbox) {
+        while !self.is_empty() {
+            tokio::time::sleep(TICK).await;
+            self.tick_between_requests(inbox);
+        }
+        std::future::pending().await
+    }
+
+    /// A tick while earlier requests may wait for replicas.
+    fn tick_between_requests(&mut self, inbox: &mut Inbox) {
+        self.free_spare_buffer(inbox);
+        let is_contended = self.decoded.iter().flatten().any(Grant::is_contended);
+        if self.has_held_too_long(is_contended) {
+            self.decoded.iter_mut().for_each(|grant| *grant = None);
+        }
+    }
+
+    /// A tick while the connection waits for the handler of its last request.
+    pub(super) fn tick_serving(&mut self, inbox: &mut Inbox) {
+        if self.has_held_too_long(self.is_contended()) {
+            self.release(inbox);
+        }
+    }
+
+    fn has_held_too_long(&mut self, is_contended: bool) -> bool {
+        self.contended_ticks = if is_contended {
+            self.contended_ticks + 1
+        } else {
+            0
+        };
+        HOLD_TICKS_MAX < self.contended_ticks
+    }
+
+    /// Is a frame arriving that needs the buffer?
+    fn is_receiving(&self, inbox: &Inbox) -> bool {
+        self.buffer.is_some() && chargeable_size(inbox).is_some_and(|size| size <= inbox.reserved())
+    }
+
+    fn grants(&self) -> impl Iterator<Item = &Grant> {
+        self.buffer.iter().chain(self.decoded.iter().flatten())
+    }
+}
+
+impl Connection {
+    /// The size of the buffer that must be granted before more is read.
+    pub(super) fn buffer_needed(&self) -> Option<usize> {
+        let size = chargeable_size(&self.inbox).filter(|size| self.inbox.reserved() < *size)?;
+        Some(size.next_multiple_of(BUFFER_STEP))
+    }
+
+    /// Waits for a buffer of `size` bytes. Returns without one if the broker begins to stop.
+    pub(super) async fn reserve_buffer(&mut self, size: usize) -> Result<(), Close> {
+        // No connection waits for a frame's memory while it holds another's.
+        self.memory.free_buffer(&mut self.inbox);
+        let sender = match request::peek(self.inbox.frame_so_far()) {
+            Some((api_key, client_id)) => self.sender(api_key, client_id),
+            None => Sender::Client,
+        };
+        self.memory.buffer = match self.broker.budget.charge(sender, Stage::Frame, size) {
+            Ok(grant) => Some(grant),
+            Err(turn) => Box::pin(self.wait_for(turn, Stage::Frame)).await?,
+        };
+        if self.memory.buffer.is_some() {
+            self.inbox.reserve(size);
+            self.memory.pace = Pace::default();
+        }
+        Ok(())
+    }
+
+    /// Waits for the memory that a request takes beside its frame of `frame_size` bytes. `None` if that is too little to be charged.
+    pub(super) async fn reserve_decoded(
+        &mut self,
+        request: &Checked,
+        frame_size: usize,
+    ) -> Result<Option<Grant>, Close> {
+        let header = request.header();
+        // Only records go from the frame to their place without a copy.
+        let is_copied = header.api_key != ApiKey::Produce || request.copies_frame();
+        let size = request.elements() * ELEMENT_SIZE + if is_copied { frame_size } else { 0 };
+        if size <= FREE_DECODED_MAX {
+            return Ok(None);
+        }
+        let client_id = header.client_id.as_deref().unwrap_or_default();
+        let sender = self.sender(header.api_key, client_id.as_bytes());
+        match self.broker.budget.charge(sender, Stage::Decoded, size) {
+            Ok(grant) => Ok(Some(grant)),
+            Err(turn) => Box::pin(self.wait_for(turn, Stage::Decoded)).await,
+        }
+    }
+
+    /// Waits for a grant. `None` if the broker stops before a frame has one: a request that is read already is still served.
+    async fn wait_for(&mut self, mut turn: Turn, stage: Stage) -> Result<Option<Grant>, Close> {
+        let (stopping, since) = (self.broker.stopping(), Instant::now());
+        tokio::pin!(stopping);
+        self.memory.is_queued = true;
+        let grant = loop {
+            // Earlier responses are sent meanwhile, because their requests may hold the memory that this one waits for. A client that has
+            // closed its side keeps its turn, because a Produce with `acks=0` is still appended.
+            tokio::select! {
+                biased;
+                grant = &mut turn => break Some(grant),
+                (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,
+                () = &mut stopping, if stage == Stage::Frame => break None,
+                () = tokio::time::sleep(TICK), if !self.outbox.is_empty() => {
+                    self.memory.tick_between_requests(&mut self.inbox);
+                }
+            }
+        };
+        self.memory.is_queued = false;
+        let waited = since.elapsed();
+        if WAIT_QUIET_MAX < waited && self.broker.is_new_fault(WAITED) {
+            warn!(peer = %self.peer, waited_ms = waited.as_millis(), "{WAITED}");
+        }
+        Ok(grant)
+    }
+
+    fn sender(&self, api_key: ApiKey, client_id: &[u8]) -> Sender {
+        let at_controller = self.role == Role::Controller;
+        let is_named_node = NODE_CLIENT_IDS
+            .iter()
+            .filter_map(|id| client_id.strip_prefix(id.as_bytes())?.first())
+            .any(u8::is_ascii_digit);
+        let claimed = match api_key {
+            ApiKey::Fetch | ApiKey::OffsetForLeaderEpoch if is_named_node || at_controller => {
+                Sender::Replication
+            }
+            ApiKey::Envelope | ApiKey::WriteTxnMarkers => Sender::Node,
+            _ if at_controller && versions::OF_CONTROLLERS_ALONE.contains(&api_key) => {
+                Sender::Replication
+            }
+            _ if is_named_node => Sender::Node,
+            _ => return Sender::Client,
+        };
+        let access = self.broker.access(&self.principal, self.peer.ip(), api_key);
+        match access.has_cluster(Operation::CLUSTER_ACTION) {
+            true => claimed,
+            false => Sender::Client,
+        }
+    }
+}
+
+/// Counts a connection that is closed for its memory.
+pub(super) fn evict(budget: &Budget, reason: &str) -> Close {
+    budget.evictions.fetch_add(1, Relaxed);
+    Close::Protocol(format!(
+        "{reason}, while other requests wait for its memory (queued.max.request.bytes)"
+    ))
+}
+
+/// The size of the frame that is arriving, if it has to be charged.
+fn chargeable_size(inbox: &Inbox) -> Option<usize> {
+    let (arrived, missing) = (inbox.frame_so_far().len(), inbox.missing());
+    let size = arrived + missing;
+    (0 < missing && FREE_FRAME_MAX < size && ARRIVED_MIN <= inbox.arrived().len()).then_some(size)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SIZE: usize = 1 << 20;
+
+    #[test]
+    fn a_buffer_is_kept_until_another_request_waits_for_it() {
+        let (budget, mut inbox) = (Budget::new(32 * SIZE), Inbox::default());
+        let charge = || budget.charge(Sender::Client, Stage::Frame, SIZE);
+        let mut holdings = Holdings {
+            buffer: charge().ok(),
+            ..Holdings::default()
+        };
+        inbox.reserve(SIZE);
+        holdings.begin(ApiKey::Produce);
+        holdings.finish(&mut inbox);
+        assert!(!holdings.tick_reading(&mut inbox));
+        assert_eq!(inbox.reserved(), SIZE);
+
+        let _others: Vec<_> = (0..20).map(|_| charge()).collect();
+        assert_eq!(budget.usage().waiting, 1);
+        holdings.begin(ApiKey::Produce);
+        holdings.tick_between_requests(&mut inbox);
+        assert_eq!(inbox.reserved(), SIZE, "a request refers to it");
+        holdings.serving = None;
+        assert!(!holdings.tick_reading(&mut inbox));
+        assert_eq!((inbox.reserved(), budget.usage().waiting), (0, 0));
+    }
+
+    #[test]
+    fn a_request_that_waits_for_the_broker_does_not_hold_contended_memory_for_ever() {
+        for tick in [Holdings::tick_serving, Holdings::tick_between_requests] {
+            let (budget, mut inbox) = (Budget::new(1), Inbox::default());
+            let charge = || budget.charge(Sender::Client, Stage::Decoded, SIZE);
+            let mut holdings = Holdings::default();
+            holdings.decoded.push_back(charge().ok());
+            (0..1000).for_each(|_| tick(&mut holdings, &mut inbox));
+            let _turn = charge();
+            (0..HOLD_TICKS_MAX).for_each(|_| tick(&mut holdings, &mut inbox));
+            assert_eq!(budget.usage().waiting, 1);
+            tick(&mut holdings, &mut inbox);
+            assert_eq!(budget.usage().waiting, 0);
+        }
+    }
+}
