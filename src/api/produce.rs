@@ -22,6 +22,7 @@
 //! transactions add their partitions by producing, v13 topic ids instead of names (KIP-516).
 
 mod response;
+mod space;
 mod validation;
 
 use std::{
@@ -89,7 +90,7 @@ enum Acks {
 /// The state of a Produce after [`start`].
 pub(crate) enum Produced {
     Done(Outcome),
-    /// Nothing is appended yet: a verification or a slow validation comes first.
+    /// Nothing is appended yet: a verification, a slow validation or the removal of deleted files comes first.
     Preparing(Preparing),
     /// Some appends still wait for replicas or for the disk.
     Waiting(Waiting),
@@ -163,7 +164,7 @@ struct Batch {
 /// A request that needs slow work before its append. Other connections must not wait for that work.
 pub(crate) struct Preparing {
     request: Request,
-    /// `None` if only a slow validation remains.
+    /// `None` if the request needs none.
     verification: Option<Verification>,
 }
 
@@ -213,7 +214,7 @@ pub(crate) fn start(
     };
     let transactional_id = req.transactional_id.filter(|_| !forbidden);
     let verification = transactional_id.and_then(|id| request.prepare_verification(broker, &id));
-    if verification.is_none() && request.validate_quickly(broker) {
+    if verification.is_none() && request.validate_quickly(broker) && !request.awaits_space(broker) {
         return request.append(broker, activity);
     }
     Produced::Preparing(Preparing {
@@ -389,6 +390,7 @@ impl Preparing {
         if !is_validated {
             request.validate_slowly(broker).await;
         }
+        request.wait_for_space(broker).await;
         match request.append(broker, activity) {
             Produced::Waiting(waiting) => Outcome::Response(waiting.respond(broker).await),
             Produced::Flushing(waiting) => waiting.flush().await,

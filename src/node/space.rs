@@ -155,6 +155,9 @@ impl Keeper {
         if self.is_low() {
             self.remove_deleted_segments();
             self.remove_deleted_topics();
+        }
+        self.file_system.note_freed();
+        if self.file_system.is_low() {
             self.apply_retention();
         }
         let logs = self.directories.iter().map(|it| it.open_logs_except(""));

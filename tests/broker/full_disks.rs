@@ -1,8 +1,11 @@
 //! Nodes on small file systems that producers or another program fill. No node exits for it.
 
 use std::{
+    fs::File,
+    io::Write,
     net::SocketAddr,
     sync::Arc,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -221,10 +224,10 @@ fn deleted_topics_go_oldest_first_before_a_write_is_refused() {
         disk.usable_bytes() - 3 * reserve(&disk),
     );
     assert!(is_kept("older") && is_kept("newer"));
-    write(&mut client, "orders", 3 * reserve(&disk) / 2);
-    until(|| !is_kept("older"));
-    write(&mut client, "orders", 20 * MIB);
-    assert!(is_kept("newer") && !nodes.log(1).contains(FULL));
+    write(&mut client, "orders", 25 * MIB);
+    assert!(!is_kept("older") && is_kept("newer"));
+    write(&mut client, "orders", 30 * MIB);
+    assert!(!is_kept("newer") && !nodes.log(1).contains(FULL));
 }
 
 #[test]
@@ -245,9 +248,10 @@ fn a_node_starts_on_a_disk_that_another_program_has_filled() {
         }
         stop(&mut nodes, 1);
         // The other program takes whatever each run has left.
-        for _ in 0..2 {
+        for retention in ["1000000", "2000000"] {
             disk.fill();
             start(&mut nodes, &[]);
+            configure(&mut nodes.client(1), (2, "old"), "retention.ms", retention);
             assert!(!is_accepted(&mut nodes.client(1), "orders"));
             stop(&mut nodes, 1);
         }
@@ -294,6 +298,35 @@ fn a_running_node_outlives_another_program_that_takes_every_block() {
     delete(&mut client, "old");
     until_within(RESUMPTION, "writes resume", || {
         is_accepted(&mut client, "orders")
+    });
+    assert!(
+        nodes.runs(1) && !nodes.log(1).contains("ERROR"),
+        "{}",
+        nodes.log(1)
+    );
+}
+
+#[test]
+fn a_program_that_keeps_writing_does_not_get_the_ballast() {
+    let Some((mut nodes, disk)) = one_node(&["metadata.log.max.record.bytes.between.snapshots=1"])
+    else {
+        return;
+    };
+    let mut client = nodes.client(1);
+    client.create_topic("orders", 1);
+    disk.fill();
+    thread::scope(|scope| {
+        let requests = scope.spawn(|| {
+            for retention in ["1000000", "2000000"].repeat(100) {
+                configure(&mut client, (2, "orders"), "retention.ms", retention);
+            }
+            delete(&mut client, "orders");
+        });
+        let mut file = File::create(disk.path().join("runaway")).unwrap();
+        while !requests.is_finished() {
+            // Nearly all of these fail.
+            let _ = file.write_all(&[1; 4096]);
+        }
     });
     assert!(
         nodes.runs(1) && !nodes.log(1).contains("ERROR"),

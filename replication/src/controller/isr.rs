@@ -193,6 +193,21 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_resigns_only_in_favor_of_the_isr() {
+        check(
+            "broker 1
+             broker 2
+             broker 3
+             create orders 0:1,2,3 => 1x3
+             isr 1 orders-0 1,3 => leader 1 epoch 0 isr [1, 3]
+             isr 1 orders-0 1 resigning => InvalidRequest
+             isr 1 orders-0 1,2 resigning => InvalidRequest
+             isr 1 orders-0 1,3 resigning => NewLeaderElected
+             show orders-0 => leader 3 epoch 1 isr [3]",
+        );
+    }
+
+    #[test]
     fn a_wish_from_another_epoch_changes_nothing() {
         check(
             "broker 1

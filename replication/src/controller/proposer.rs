@@ -15,6 +15,7 @@ use openraft::{
     raft::ClientWriteResponse,
 };
 use protocol::{batch::Batch, records::metadata::MetadataRecord};
+use storage::directory::space::{Class, Purpose};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::Instant,
@@ -380,6 +381,11 @@ impl Proposer {
 
     async fn checkpoint(&mut self) {
         self.checkpoints.taken();
+        // A checkpoint can wait, and a failed one stops the node.
+        let file_system = self.log.disk().file_system(self.log.dir());
+        if file_system.is_some_and(|it| !it.fits(Purpose::Compact(Class::Metadata), 0)) {
+            return self.checkpoints.grown();
+        }
         self.log.begin_checkpoint();
         // Raft writes it in a task of its own, and stops if it cannot.
         if let Err(err) = self.raft.trigger().snapshot().await {

@@ -20,7 +20,7 @@
 //! elect preferred|unclean NAME-INDEX
 //! balance                                  what the controller elects without being asked
 //! offline                                  what it logs of partitions without a leader
-//! isr LEADER NAME-INDEX 1,2 [leader=N] [partition=N] [recovering]
+//! isr LEADER NAME-INDEX 1,2 [leader=N] [partition=N] [recovering] [resigning]
 //!                                          the leader wants this in-sync set; epochs are told off by N
 //! move NAME-INDEX 1,3 [fixed]              replicas go to other brokers; fixed: their number may not change
 //! move NAME-INDEX cancel
@@ -444,7 +444,10 @@ impl Cluster {
                 .iter()
                 .map(|&broker_id| Member {
                     broker_id,
-                    broker_epoch: self.image.brokers[&broker_id].epoch,
+                    broker_epoch: match broker_id == broker && more.contains(&"resigning") {
+                        true => Member::RESIGNING,
+                        false => self.image.brokers[&broker_id].epoch,
+                    },
                 })
                 .collect(),
             recovering: more.contains(&"recovering"),

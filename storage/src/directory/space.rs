@@ -8,7 +8,7 @@
 //!   reserve / 2          below, followers in the ISR are refused; a compaction must leave this much
 //!   reserve * 3 / 8      below, new logs are postponed
 //!   reserve / 4          below, internal topics and markers have only a small allowance left
-//!   reserve / 16         the compaction of an internal topic must leave this much
+//!   reserve / 16         the compaction of an internal topic must leave this much; below, metadata snapshots wait
 //!   0                    the metadata log, checkpoints and indexes take the ballast
 //! ```
 //!
@@ -92,6 +92,7 @@ pub struct FileSystem {
     /// [`Marks::low`], for the fast path.
     low_mark: AtomicI64,
     is_low: AtomicBool,
+    is_freeing: AtomicBool,
     is_full: AtomicBool,
     /// The free space at which `is_full` ends.
     resume_mark: AtomicI64,
@@ -130,6 +131,7 @@ impl FileSystem {
             free: AtomicI64::new(UNLIMITED),
             low_mark: AtomicI64::new(0),
             is_low: AtomicBool::new(false),
+            is_freeing: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
             resume_mark: AtomicI64::new(0),
             allowance: AtomicI64::new(0),
@@ -170,6 +172,16 @@ impl FileSystem {
         self.free.load(Relaxed) < self.low_mark.load(Relaxed)
     }
 
+    /// Has the space just become low, so that the owner is about to remove deleted files? Producers should wait for that.
+    pub fn is_freeing(&self) -> bool {
+        self.is_freeing.load(Relaxed)
+    }
+
+    /// The owner has removed as many deleted files as it needs to, or all.
+    pub fn note_freed(&self) {
+        self.is_freeing.store(false, Relaxed);
+    }
+
     /// Are producers refused?
     pub fn is_full(&self) -> bool {
         self.is_full.load(Relaxed)
@@ -203,7 +215,11 @@ impl FileSystem {
         self.total.store(space.total, Relaxed);
         let marks = self.marks();
         self.low_mark.store(marks.low(), Relaxed);
-        self.is_low.store(free < marks.low(), Relaxed);
+        if free < marks.low() {
+            self.note_low();
+        } else {
+            self.is_low.store(false, Relaxed);
+        }
         if free < marks.reserve && !self.is_full() {
             self.refuse_producers(0);
         } else if !self.has_failed_lately() && self.resume_mark.load(Relaxed) <= free {
@@ -253,16 +269,19 @@ impl FileSystem {
         self.low_mark.load(Relaxed) <= left && !self.is_full() || self.admit_if_low(purpose, size)
     }
 
-    /// Subtracts bytes that were written, or are about to be.
-    pub fn spend(&self, size: u64) {
-        self.free.fetch_sub(signed(size), Relaxed);
+    /// Subtracts bytes that were written.
+    fn spend(&self, size: u64) {
+        let free = self.free.fetch_sub(signed(size), Relaxed) - signed(size);
+        if free < self.low_mark.load(Relaxed) && !self.is_low.load(Relaxed) && self.note_low() {
+            self.wake();
+        }
     }
 
     #[cold]
     fn admit_if_low(&self, purpose: Purpose, size: u64) -> bool {
         let fits = self.fits(purpose, size);
         let is_below_mark = || self.free.load(Relaxed) - signed(size) < self.marks().reserve / 4;
-        let mut has_news = !self.is_low.swap(true, Relaxed);
+        let mut has_news = false;
         match purpose {
             // A batch that is larger than the headroom stops no other producer.
             Purpose::Produce if !fits && self.is_low() && !self.is_full() => {
@@ -279,6 +298,13 @@ impl FileSystem {
             self.wake();
         }
         fits
+    }
+
+    /// Returns whether the space was ample until now.
+    fn note_low(&self) -> bool {
+        let is_new = !self.is_low.swap(true, Relaxed);
+        self.is_freeing.fetch_or(is_new, Relaxed);
+        is_new
     }
 
     /// The refusal lasts until the batch of `size` bytes fits too, or its retry would begin the next one.

@@ -36,6 +36,8 @@ struct Share {
     size: u64,
     /// By this process. A copy of the directory may have a file of the right size without blocks.
     is_allocated: bool,
+    /// The file system cannot allocate blocks without writing them, and so has no ballast.
+    is_unsupported: bool,
 }
 
 impl Ballast {
@@ -47,6 +49,7 @@ impl Ballast {
                 size: disk.size(&path).unwrap_or(0),
                 path,
                 is_allocated: false,
+                is_unsupported: false,
             }
         });
         let files: Vec<Share> = files.collect();
@@ -73,7 +76,7 @@ impl Ballast {
         let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
         let each = size / files.len().max(1) as u64 / PIECE * PIECE;
         let mut grown = 0;
-        for file in files.iter_mut() {
+        for file in files.iter_mut().filter(|it| !it.is_unsupported) {
             let next = each.min(file.size + (spare - grown) / PIECE * PIECE);
             if 2 * each < file.size {
                 if self.cut(file, each).is_ok() {
@@ -81,8 +84,10 @@ impl Ballast {
                 }
             } else if file.size < next || (0 < next && !file.is_allocated) {
                 let before = file.size;
-                // A file system that cannot allocate has no ballast. A failed directory is reported by its logs.
-                let _ = self.allocate(file, next);
+                // The next call tries again. A failed directory is reported by its logs.
+                let allocated = self.allocate(file, next);
+                file.is_unsupported =
+                    allocated.is_err_and(|err| err.kind() == io::ErrorKind::Unsupported);
                 grown += file.size - before;
             }
         }
@@ -101,6 +106,18 @@ impl Ballast {
         left.any(|file| self.cut(file, file.size.saturating_sub(piece)).is_ok())
     }
 
+    /// Some file systems reuse the blocks that were given up only after a commit.
+    pub(super) fn commit(&self) {
+        let files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+        for share in files.iter() {
+            // The caller's next write tells whether it has helped.
+            let _ = self
+                .disk
+                .open(&share.path, Mode::Open)
+                .and_then(|it| it.sync());
+        }
+    }
+
     fn allocate(&self, share: &mut Share, size: u64) -> io::Result<()> {
         self.disk.open(&share.path, Mode::Create)?.allocate(size)?;
         self.size
@@ -115,7 +132,6 @@ impl Ballast {
         file.set_size(size)?;
         self.size.fetch_sub(share.size - size, Relaxed);
         share.size = size;
-        // File systems with a journal reuse the blocks only after a commit.
-        file.sync()
+        Ok(())
     }
 }

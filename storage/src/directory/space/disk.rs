@@ -111,8 +111,14 @@ impl FileSystem {
         size: u64,
         call: impl Fn() -> io::Result<T>,
     ) -> io::Result<T> {
+        // The call is repeated right after a piece is given up, before another writer takes it. A commit comes only if that fails.
+        let mut is_uncommitted = false;
         loop {
             match call() {
+                Err(err) if is_out_of_space(&err) && is_uncommitted => {
+                    self.ballast.commit();
+                    is_uncommitted = false;
+                }
                 Err(err) if is_out_of_space(&err) => {
                     self.note_failure();
                     let kept = match class {
@@ -123,6 +129,7 @@ impl FileSystem {
                     if !self.ballast.give_up(size, kept) {
                         return Err(err);
                     }
+                    is_uncommitted = true;
                 }
                 done => return done,
             }
