@@ -5,6 +5,8 @@
 //! [`clock`] and [`text_file`] are here because OAuth is the lowest code that needs them.
 
 pub mod clock;
+#[doc(hidden)]
+pub mod disk_lock;
 pub mod http;
 pub mod oauth;
 pub mod peer;

@@ -5,13 +5,14 @@
 //! polls them in turn. With one runner a waiting fetch runs once for a Produce, after all of its appends.
 //!
 //! Another runner starts if the queue is saturated, or if no runner has taken a task for a while, for example because an append
-//! waits for the disk. Sockets, timers and threads remain tokio's.
+//! waits for the disk. Sockets, timers and threads remain tokio's. At most one runner for each core runs on a worker, and further ones
+//! on blocking threads. A disk that hangs therefore cannot take all workers, if tasks outside of the queue use [`may_block`].
 //!
 //! The queue holds the connections of broker listeners and the replica fetchers. It is saturated when it has not been idle for a
 //! millisecond. The runtime of a program that embeds the broker has no queue, and runs them as ordinary tokio tasks.
 
 use std::{
-    cell::OnceCell,
+    cell::{Cell, OnceCell},
     collections::VecDeque,
     future::poll_fn,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
@@ -25,11 +26,16 @@ use tokio::{runtime::Handle, task::JoinHandle};
 /// A queue that has not been idle for this long is saturated. Runners without progress for this long count as blocked.
 const DELAY_MAX: Duration = Duration::from_millis(1);
 
+/// The same, once two runners for each core have started. Every further one may get stuck too, and take a thread with it.
+const CROWDED_DELAY_MAX: Duration = Duration::from_millis(20);
+
 /// A shorter time without runners does not count as idle: it takes about as long to poll the sockets.
 const IDLE_MIN: Duration = Duration::from_micros(50);
 
 thread_local! {
     static CURRENT: OnceCell<Arc<RunQueue>> = const { OnceCell::new() };
+    /// The thread is polling a task of the queue.
+    static IS_POLLING: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Like [`tokio::spawn`], for a task that serves or fetches records. It uses the run queue of the current thread, if there is one.
@@ -52,6 +58,15 @@ pub fn hand_over() {
     if let Some(queue) = CURRENT.with(|queue| queue.get().cloned()) {
         queue.state().may_be_blocked = true;
         queue.check();
+    }
+}
+
+/// Runs `work`, which may wait for a disk. A task of the queue just calls it. Any other task first gives its worker to another thread.
+#[doc(hidden)]
+pub fn may_block<T>(work: impl FnOnce() -> T) -> T {
+    match IS_POLLING.get() || CURRENT.with(|queue| queue.get().is_none()) {
+        true => work(),
+        false => tokio::task::block_in_place(work),
     }
 }
 
@@ -98,8 +113,14 @@ impl RunQueue {
 
     fn start_runner(self: &Arc<Self>) {
         // `spawn` has set it before the first task.
-        if let Some(runtime) = self.runtime.get() {
-            runtime.spawn(Arc::clone(self).run());
+        let Some(runtime) = self.runtime.get() else {
+            return;
+        };
+        let runner = Arc::clone(self).run();
+        if self.state().has_spare_core() {
+            runtime.spawn(runner);
+        } else {
+            runtime.spawn_blocking(|| Handle::current().block_on(runner));
         }
     }
 
@@ -108,7 +129,9 @@ impl RunQueue {
             let step = self.state().step(Instant::now());
             match step {
                 Step::Poll(task) => {
+                    IS_POLLING.set(true);
                     task.run();
+                    IS_POLLING.set(false);
                     tokio::task::consume_budget().await;
                 }
                 Step::Split => {
@@ -187,13 +210,22 @@ impl<T> State<T> {
     }
 
     fn needs_runner(&mut self, now: Instant) -> bool {
-        let is_blocked = self.may_be_blocked || DELAY_MAX <= now - self.progress_at;
+        let delay_max = match self.runners < 2 * self.cores {
+            true => DELAY_MAX,
+            false => CROWDED_DELAY_MAX,
+        };
+        let is_blocked = self.may_be_blocked || delay_max <= now - self.progress_at;
         let is_needed = !self.ready.is_empty() && (self.runners == 0 || is_blocked);
         if is_needed {
             self.runners += 1;
             (self.progress_at, self.may_be_blocked) = (now, false);
         }
         is_needed
+    }
+
+    /// Whether there is a core for each runner that has been counted.
+    fn has_spare_core(&self) -> bool {
+        self.runners <= self.cores
     }
 
     fn step(&mut self, now: Instant) -> Step<T> {
@@ -330,6 +362,31 @@ mod tests {
         });
         runtime.block_on(checked).unwrap();
         assert!(!queue.take_longest_delay().is_zero(), "the queue was used");
+    }
+
+    #[test]
+    fn tasks_run_while_more_are_blocked_than_there_are_workers() {
+        let (runtime, queue) = runtime();
+        let all = Arc::new(std::sync::Barrier::new(8));
+        let tasks = (0..8).map(|at| {
+            let all = Arc::clone(&all);
+            let blocked = async move {
+                may_block(|| all.wait());
+            };
+            match at % 2 {
+                0 => runtime.spawn(async { spawn(blocked).await.unwrap() }),
+                _ => runtime.spawn(blocked),
+            }
+        });
+        let (tasks, began): (Vec<_>, _) = (tasks.collect(), Instant::now());
+        while !tasks.iter().all(JoinHandle::is_finished) {
+            if Duration::from_secs(60) < began.elapsed() {
+                runtime.shutdown_background();
+                panic!("a task found no thread");
+            }
+            queue.check();
+            std::thread::yield_now();
+        }
     }
 
     #[test]

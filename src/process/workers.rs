@@ -5,7 +5,7 @@
 //! worker, and wakes another one. It also frees the tasks that wait behind the append in the run queue. Requests pay nothing for this.
 //!
 //! One task outside of the run queue can still wait as long as the append: the last that this worker has woken, because tokio keeps it
-//! for the same worker. Nor does the watchdog help when every worker waits for the same disk.
+//! for the same worker.
 //!
 //! The kernel can stall an append when it throttles dirty pages, so there are more workers than cores. The watchdog checks every 5 ms
 //! on a busy node, and every 100 ms on an idle one. Only a runtime from [`start`] has the watchdog and the run queue.
