@@ -35,6 +35,14 @@ groups:
           summary: "{{ $labels.instance }} refuses producers in {{ $labels.logDirectory }}."
           description: Delete a topic, shorten a retention, or enlarge the disk. Writes then resume by themselves.
 
+      - alert: LogDirectoryHangs
+        expr: sordini_log_directory_hung == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "Writes to {{ $labels.logDirectory }} on {{ $labels.instance }} do not return."
+          description: Check the file system and its device. The broker uses the directory again when it responds.
+
       - alert: LogDirectoryIsOffline
         expr: kafka_log_logmanager_logdirectoryoffline == 1
         labels:

@@ -8,6 +8,7 @@ mod first_topics;
 mod following;
 mod for_clients;
 pub(crate) mod handover;
+mod hangs;
 pub(crate) mod isr;
 pub(crate) mod late_transactions;
 pub(crate) mod listeners;
@@ -39,6 +40,7 @@ use self::{
     budget::Budget,
     cleaner::Cleaner,
     fetch_sessions::FetchSessions,
+    hangs::Hangs,
     isr::IsrUpdates,
     listeners::{
         Listeners,
@@ -86,6 +88,7 @@ pub struct Broker {
     /// The bytes that this broker has sent of throttled partitions.
     leader_throttle: Mutex<Throttle>,
     pub(crate) cleaner: Cleaner,
+    pub(crate) hangs: Hangs,
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
     clients_faults: LogThrottle,
     refusals: Mutex<Refusals>,

@@ -30,6 +30,7 @@ use replication::{
         brokers::Registration,
         recovery::Intact,
         sessions::{Heartbeat, Sessions, Step, Succession},
+        stalls,
     },
     error::{Reason, Refusal},
 };
@@ -249,6 +250,24 @@ impl ActiveController {
             is_fenced: broker.fenced,
             should_shut_down: step == Step::Stop,
         })
+    }
+
+    /// Takes a broker's report of its slow and hung directories.
+    pub(crate) async fn take_stalls(
+        &self,
+        id: i32,
+        epoch: i64,
+        report: stalls::Report,
+    ) -> Result<(), Error> {
+        let partitions = self.controller.report_stalls(id, epoch, report).await??;
+        if 0 < partitions {
+            warn!(
+                broker = id,
+                partitions,
+                "a broker has a disk that hangs, which its log names; healthy replicas have taken over"
+            );
+        }
+        Ok(())
     }
 
     /// The node that is the whole quorum is about to stop. Returns when other brokers, if there are any, know that they lead its

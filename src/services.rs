@@ -71,6 +71,13 @@ impl Services {
         self.shares.coordinator().follow(image);
     }
 
+    /// Gives the coordinators the images and timers that they have missed while their log directory hung.
+    pub(crate) fn catch_up(&self) {
+        self.groups.show_image();
+        self.transactions.runtime().show_image();
+        self.shares.coordinator().show_image();
+    }
+
     /// Runs the timers of the coordinators and of the record locks. Never returns.
     pub(crate) async fn run_timers(self: Arc<Self>) {
         tokio::select! {

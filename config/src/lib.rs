@@ -143,6 +143,8 @@ pub struct Config {
     /// Those of them that take no new partitions.
     pub cordoned_log_dirs: Vec<PathBuf>,
     pub metadata_log_dir: PathBuf,
+    /// `sordini.log.dir.hang.timeout.ms`
+    pub log_dir_hang_timeout: Duration,
 
     pub broker_heartbeat_interval: Duration,
     pub broker_session_timeout: Duration,
@@ -376,6 +378,7 @@ impl Config {
 
             log_dirs: directories::log_dirs(&mut read),
             metadata_log_dir: directories::metadata_log_dir(&mut read),
+            log_dir_hang_timeout: read.duration("sordini.log.dir.hang.timeout.ms"),
             cordoned_log_dirs: directories::cordoned_log_dirs(&mut read),
 
             broker_heartbeat_interval: read.duration("broker.heartbeat.interval.ms"),

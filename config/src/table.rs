@@ -831,6 +831,8 @@ pub(super) static SORDINI: &[Key] = keys! {
         "How many of the newest bytes of each followed partition stay in the page cache; -1 leaves that to the kernel.";
     "sordini.initial.controllers": List = "", Any, ReadOnly;
         "The voters with which a new dynamic quorum begins, as id@host:port:directory; each of them formats itself at its first start.";
+    "sordini.log.dir.hang.timeout.ms": Long = "5000", AtLeast(2000), ReadOnly;
+        "How long writes to a log directory may wait without any returning, before other replicas take over its partitions.";
     "sordini.log.dir.reserve.bytes": Long = "-1", AtLeast(-1), ReadOnly;
         "The free space below which a log directory refuses producers; -1 is 5% of its file system and at most 1 GiB.";
     "sordini.metrics.basic.auth": Password = null, Any, ReadOnly;

@@ -44,6 +44,8 @@ pub mod scram;
 #[cfg(test)]
 mod script;
 pub mod sessions;
+#[doc(hidden)]
+pub mod stalls;
 mod starting;
 mod status;
 pub mod tokens;
@@ -148,11 +150,14 @@ struct Shared {
     images: Arc<Images>,
     proposals: mpsc::Sender<Message>,
     log: Arc<MetadataLog>,
+    directory: Arc<Directory>,
     failed: watch::Receiver<Option<Failed>>,
     /// Held while the voters change.
     changing: Arc<Semaphore>,
     /// The brokers' logs of partitions without a leader.
     reports: Arc<Mutex<recovery::Reports>>,
+    /// Each heartbeat replaces its broker's.
+    stalls: Arc<Mutex<stalls::Reports>>,
     voters: Voters,
     active: watch::Receiver<Option<i32>>,
 }
@@ -260,6 +265,12 @@ impl Controller {
     /// The metadata log, for those who follow it by Fetch.
     pub fn log(&self) -> Arc<storage::log::Log> {
         self.shared.log.log().clone()
+    }
+
+    /// The directory of the metadata log.
+    #[doc(hidden)]
+    pub fn directory(&self) -> &Arc<Directory> {
+        &self.shared.directory
     }
 
     /// The newest snapshot of the metadata, where it has one.

@@ -14,13 +14,15 @@ pub mod marker;
 mod positions;
 pub mod readers;
 mod resuming;
+mod suspending;
 
 use std::sync::{
-    Arc, Mutex, MutexGuard,
+    Arc,
     atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering},
 };
 
 use arc_swap::{ArcSwap, Guard};
+use network::{disk_lock::DiskLock, run_queue::may_block};
 use protocol::batch::{Batch, Header};
 use storage::{
     aborted::Aborted,
@@ -39,7 +41,6 @@ use self::{
 use crate::{
     admission::{Admitted, Refusal, Rules},
     cluster::NO_LEADER,
-    mutex::lock,
     replica::leader::Leader,
     watermark::{Waiter, Watermark},
 };
@@ -265,7 +266,7 @@ pub struct Partition {
     leadership: ArcSwap<Leadership>,
     /// The partition's lock. Appends, changes of leadership and moves between directories hold it, so that no append lands in a log that is
     /// being replaced, or in an epoch that has ended.
-    role: Mutex<Role>,
+    role: DiskLock<Role>,
     /// The first of the epochs in which this broker has led without a break, or [`NEVER`].
     led_since: AtomicI32,
     rules: ArcSwap<Rules>,
@@ -280,6 +281,8 @@ pub struct Partition {
     acknowledged_end: AtomicI64,
     /// See [`resuming`].
     is_held: AtomicBool,
+    /// See [`suspending`].
+    is_suspended: AtomicBool,
     readers: Readers,
 }
 
@@ -302,14 +305,15 @@ impl Partition {
             flush_messages: AtomicI64::new(home.log.config().flush_messages),
             acknowledged_end: AtomicI64::new(0),
             is_held: AtomicBool::new(false),
+            is_suspended: AtomicBool::new(false),
             home: ArcSwap::from_pointee(home),
             leadership: ArcSwap::from_pointee(leadership),
-            role: Mutex::new(Role::Follower),
+            role: DiskLock::new(Role::Follower),
             led_since: AtomicI32::new(NEVER),
             rules: ArcSwap::from_pointee(rules),
             readers: Readers::default(),
         };
-        let mut role = partition.lock();
+        let mut role = partition.role.lock();
         partition.apply_role(&mut role, &partition.leadership(), true, now);
         partition.advance(&role);
         drop(role);
@@ -332,7 +336,7 @@ impl Partition {
 
     /// Fails all later appends and all waiting requests, because the topic is being deleted or the broker is stopping.
     pub fn close(&self) {
-        let mut role = self.lock();
+        let mut role = self.role.lock();
         self.stop_leading(&mut role);
         self.leadership.store(Arc::new(Leadership {
             leader: NO_LEADER,
@@ -353,27 +357,40 @@ impl Partition {
 
     /// Applies the partition's state from the cluster image. A state older than the current one is ignored.
     pub fn lead(&self, leadership: Leadership, now: i64) {
-        let mut role = self.lock();
+        let Ok(mut role) = self.lock() else { return };
+        if self.apply_leadership(&mut role, leadership, now) {
+            drop(role);
+            self.flush_if_held();
+            // Requests that wait in an epoch that has ended must fail now.
+            self.wake();
+        }
+    }
+
+    /// Returns whether anything has changed.
+    fn apply_leadership(&self, role: &mut Role, leadership: Leadership, now: i64) -> bool {
         let current = self.leadership();
         // The same decision again must not end a proposed ISR change, which the controller may still accept.
         if leadership.is_older(&current) || leadership.is_same_decision(&current) {
-            return;
+            return false;
         }
         let is_new_epoch = current.leader_epoch < leadership.leader_epoch;
         // The role comes first, so that the log has the start offset of the new epoch before any request sees that epoch.
-        self.apply_role(&mut role, &leadership, is_new_epoch, now);
+        self.apply_role(role, &leadership, is_new_epoch, now);
         self.leadership.store(Arc::new(leadership));
-        self.advance(&role);
-        drop(role);
-        self.flush_if_held();
-        // Requests that wait in an epoch that has ended must fail now.
-        self.wake();
+        self.advance(role);
+        true
     }
 
     pub fn configure(&self, config: &Config) {
-        self.rules.store(Arc::new(config.rules.clone()));
         // The lock keeps a move between directories from replacing the log and losing the new configuration.
-        let role = self.lock();
+        let Ok(role) = self.lock() else { return };
+        self.apply_config(&role, config);
+        drop(role);
+        self.flush_if_held();
+    }
+
+    fn apply_config(&self, role: &Role, config: &Config) {
+        self.rules.store(Arc::new(config.rules.clone()));
         self.log().set_config(config.log.clone());
         if config.log.tiering.is_none() {
             self.release();
@@ -383,9 +400,7 @@ impl Partition {
             min_insync_replicas: config.min_insync_replicas,
             ..Leadership::clone(&self.leadership())
         }));
-        self.advance(&role);
-        drop(role);
-        self.flush_if_held();
+        self.advance(role);
     }
 
     /// Replaces the log and its directory by the result of `change`, which gets the current ones, and the leader epoch if this broker
@@ -394,7 +409,7 @@ impl Partition {
         &self,
         change: impl FnOnce(&Home, Option<i32>) -> Result<Home, E>,
     ) -> Result<Option<Arc<Home>>, E> {
-        let _held = self.lock();
+        let _held = self.role.lock();
         let leadership = self.leadership();
         if leadership.leader_epoch == CLOSED {
             return Ok(None);
@@ -423,7 +438,7 @@ impl Partition {
         now: i64,
     ) -> Result<Appended, Error> {
         let (batch, time) = (&admitted.batch, admitted.log_append_time);
-        self.append_admitted(&mut self.lock(), batch, origin, acks_all, time, now)
+        self.append_admitted(&mut *self.lock()?, batch, origin, acks_all, time, now)
     }
 
     /// The guard for a transactional append to this leader. See [`Log::verification_guard`].
@@ -464,7 +479,7 @@ impl Partition {
     /// Appends a transaction marker as the leader.
     pub fn append_marker(&self, marker: &Marker, now: i64) -> Result<Appended, Error> {
         let (batch, origin) = marker.batch(now);
-        self.append_admitted(&mut self.lock(), &batch, origin, true, None, now)
+        self.append_admitted(&mut *self.lock()?, &batch, origin, true, None, now)
     }
 
     /// Appends a batch that this broker has built, such as a coordinator's records. Fails unless the broker leads in `leader_epoch`.
@@ -475,7 +490,7 @@ impl Partition {
         origin: Origin,
         now: i64,
     ) -> Result<Appended, Error> {
-        let mut role = self.lock();
+        let mut role = self.lock()?;
         if self.leadership().leader_epoch != leader_epoch {
             return Err(Error::FencedLeaderEpoch);
         }
@@ -506,7 +521,7 @@ impl Partition {
         let home = self.home.load();
         let log = &home.log;
         self.check_positions(log)?;
-        let appended = log.append_from(batch, leadership.leader_epoch, origin, now)?;
+        let appended = may_block(|| log.append_from(batch, leadership.leader_epoch, origin, now))?;
         if !acks_all {
             (self.acknowledged_end).fetch_max(appended.last_offset + 1, Ordering::Relaxed);
         }
@@ -514,6 +529,10 @@ impl Partition {
             leader.appended(self.log_end.get(), now);
         }
         self.advance(role);
+        if !acks_all {
+            // The write has hung, and another broker may lead by now.
+            self.check_not_suspended()?;
+        }
         Ok(Appended {
             base_offset: appended.base_offset,
             end_offset: appended.last_offset + 1,
@@ -607,6 +626,7 @@ impl Partition {
         leadership: Guard<Arc<Leadership>>,
         source: Source,
     ) -> Result<Guard<Arc<Leadership>>, Error> {
+        self.check_not_suspended()?;
         let may_follower_serve = source == Source::AnyReplica && leadership.leader_epoch != CLOSED;
         let leader = match leadership.leader == self.node_id {
             true if self.is_held() => NO_LEADER,
@@ -666,11 +686,6 @@ impl Partition {
         self.high_watermark.wake();
         self.log_end.wake();
         self.readers.notify(Event::LeaderChanged);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Role> {
-        // The role is valid after every statement, so a panic under the lock leaves it usable.
-        lock(&self.role)
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod applying;
 mod deleted;
+mod hanging;
 mod index;
 mod keeping;
 mod opening;
@@ -81,8 +82,8 @@ pub struct Partitions {
     relocations: Relocations,
     /// Topics of which the controller may not know where their replicas are here.
     unplaced: Mutex<HashSet<Uuid>>,
-    /// Held while high watermarks are written.
-    checkpointed: Mutex<Checkpointed>,
+    /// One for each directory. Held while its high watermarks are written.
+    checkpointed: Vec<Mutex<Checkpointed>>,
     /// The topics that have a partition with several replicas and no leader.
     leaderless: watch::Sender<BTreeSet<Uuid>>,
     /// Taken after `told`.
@@ -90,7 +91,7 @@ pub struct Partitions {
     fetchers: Fetchers,
 }
 
-/// What the checkpoints of high watermarks were last written from.
+/// What a checkpoint of high watermarks was last written from.
 #[derive(Default)]
 struct Checkpointed {
     index: Weak<Index>,
@@ -155,6 +156,7 @@ impl Partitions {
         }
         Ok(Self {
             node_id,
+            checkpointed: directories.iter().map(|_| Mutex::default()).collect(),
             directories,
             unusable,
             attention,
@@ -168,7 +170,6 @@ impl Partitions {
             told: Mutex::new(ClusterImage::empty("")),
             relocations: Relocations::default(),
             unplaced: Mutex::default(),
-            checkpointed: Mutex::default(),
             leaderless: watch::Sender::default(),
             noted: Mutex::default(),
             fetchers,
@@ -316,9 +317,19 @@ impl Partitions {
         self.applied.borrow().clone()
     }
 
-    /// Writes `replication-offset-checkpoint` in each directory, if it would change. Blocks.
+    /// Writes `replication-offset-checkpoint` in each directory that does not hang, if it would change. Blocks.
     pub fn write_high_watermarks(&self) {
-        let mut checkpointed = lock(&self.checkpointed);
+        let directories = self.directories.iter().zip(&self.checkpointed);
+        for (directory, checkpointed) in directories.filter(|(it, _)| !it.is_hung()) {
+            self.write_high_watermarks_in(directory, &mut lock(checkpointed));
+        }
+    }
+
+    fn write_high_watermarks_in(
+        &self,
+        directory: &Arc<Directory>,
+        checkpointed: &mut Checkpointed,
+    ) {
         // Comparing numbers is much cheaper than building the checkpoint, which is sorted by name.
         let index = self.index.load_full();
         let all = index.slots().filter_map(Slot::partition);
@@ -332,28 +343,26 @@ impl Partitions {
             return;
         }
         *checkpointed = current;
-        for directory in &self.directories {
-            // Offline replicas keep their entries, by which the next start knows that they had logs.
-            let index = self.index.load_full();
-            let offline = index.by_id.values().flat_map(|topic| topic.offline());
-            let mut offsets: Offsets = offline
-                .filter_map(|(_, name)| {
-                    directory
-                        .committed_offset(&name)
-                        .map(|offset| (name, offset))
-                })
-                .collect();
-            let current = || {
-                // Listed under the checkpoint's lock, so that a slow writer does not bring a deleted log back.
-                let all = self.all().into_iter();
-                let here = all.filter(|it| Arc::ptr_eq(&it.home().directory, directory));
-                offsets.extend(here.map(|it| (it.name().to_string(), it.high_watermark())));
-                offsets
-            };
-            if let Err(err) = directory.write_committed(current) {
-                error!(%err, "cannot write the high watermarks");
-            }
+        // Offline replicas keep their entries, by which the next start knows that they had logs.
+        let offline = index.by_id.values().flat_map(|topic| topic.offline());
+        let known =
+            |(_, name): (_, String)| Some((name.clone(), directory.committed_offset(&name)?));
+        let mut offsets: Offsets = offline.filter_map(known).collect();
+        let current = || {
+            // Listed under the checkpoint's lock, so that a slow writer does not bring a deleted log back.
+            let here = self.all_in(directory).into_iter();
+            offsets.extend(here.map(|it| (it.name().to_string(), it.high_watermark())));
+            offsets
+        };
+        if let Err(err) = directory.write_committed(current) {
+            error!(%err, "cannot write the high watermarks");
         }
+    }
+
+    fn all_in(&self, directory: &Arc<Directory>) -> Vec<Arc<Partition>> {
+        let mut all = self.all();
+        all.retain(|it| Arc::ptr_eq(&it.home().directory, directory));
+        all
     }
 
     fn lock(&self) -> MutexGuard<'_, Applied> {

@@ -53,6 +53,7 @@ pub(crate) async fn handle(
         reports::events::Events => events::handle,
         reports::status::FullDirectories => status::full_directories,
         reports::status::Status => status::handle,
+        reports::status::HungDirectories => status::hung_directories,
         reports::topics::DiskUsage => disk_usage::handle,
         reports::topics::Logs => topics::logs,
         reports::topics::RemoteSegments => topics::remote_segments,

@@ -152,7 +152,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     let _ends = Ends(&broker.cleaner);
     let stopping = broker.stopping();
     tokio::pin!(stopping);
-    let mut jobs = JoinSet::new();
+    let (mut jobs, mut set_aside) = (JoinSet::new(), Vec::new());
     'running: loop {
         let threads = broker.config().log_cleaner_threads;
         while jobs.len() < threads && !broker.is_stopping() {
@@ -187,11 +187,18 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                     }
                 },
                 () = &mut backoff => break,
+                // A job may be stuck in that directory, and must not keep its thread from the others.
+                () = broker.hangs.next(), if !jobs.is_empty() => {
+                    set_aside.push(std::mem::take(&mut jobs));
+                    break;
+                }
                 () = &mut stopping => break 'running,
             }
         }
     }
-    while jobs.join_next().await.is_some() {}
+    for mut jobs in set_aside.into_iter().chain([jobs]) {
+        while jobs.join_next().await.is_some() {}
+    }
 }
 
 /// Notes when nothing is compacted any more, for whatever reason.
@@ -224,6 +231,7 @@ impl Cleaner {
             let place = Place::of(&partition, &home);
             known.insert(place.clone());
             if home.directory.is_offline()
+                || home.directory.is_hung()
                 || home.log.segment_count() < 2
                 || self.leaves_alone(&place)
                 || moving

@@ -1,5 +1,6 @@
 //! The bound listeners. Dynamic configuration can add and remove client listeners.
 
+mod blocked;
 pub(crate) mod certificates;
 pub(crate) mod connections;
 pub(crate) mod outgoing;

@@ -33,7 +33,7 @@ use replication::{
     controller::{
         brokers::Registration,
         recovery::{self, Intact},
-        witnesses,
+        stalls, witnesses,
     },
     error::{Error, Reason, Refusal},
     lease::{self, Grant, Lease},
@@ -121,6 +121,9 @@ impl Broker {
     pub(crate) fn readiness(&self) -> Result<(), &'static str> {
         if self.is_stopping() || self.membership.wants_shutdown.load(Relaxed) {
             return Err(STOPPING);
+        }
+        if self.all_directories().any(|it| it.is_hung()) {
+            return Err("a log directory hangs, which the node's log names");
         }
         let has_leader = || {
             self.link()
@@ -305,7 +308,9 @@ impl Broker {
         let mut is_fenced = true;
         let mut reports = self.membership.witness.watch_reports();
         let mut leaderless = self.partitions().watch_leaderless();
+        let mut stalls = self.hangs.watch_report();
         loop {
+            stalls.mark_unchanged();
             reports.mark_unchanged();
             leaderless.mark_unchanged();
             let applied = self.partitions().applied_image();
@@ -313,7 +318,11 @@ impl Broker {
             let another_leaves =
                 |image: &ClusterImage| self.leaving(image).iter().any(|it| !leaving.contains(it));
             let sent = clock::steady_now();
-            let response = self.heartbeat().await;
+            let response = tokio::select! {
+                response = self.heartbeat() => response,
+                // It may wait for this node's own controller, whose disk it is.
+                () = self.hangs.next() => continue,
+            };
             let is_granted = response.as_ref().is_ok_and(|it| self.apply_grant(it, sent));
             match response {
                 Ok(response) if response.should_shut_down => return,
@@ -351,6 +360,7 @@ impl Broker {
                 () = tokio::time::sleep(pause) => (),
                 Ok(()) = reports.changed() => (),
                 Ok(()) = leaderless.changed() => (),
+                Ok(()) = stalls.changed() => (),
                 () = self.lease_is_ending(), if is_granted => (),
                 // Once the broker has applied an image, the controller may unfence it.
                 () = self.partitions().applied(0), if !has_applied => (),
@@ -368,6 +378,7 @@ impl Broker {
         }
         let field = response.unknown_tagged_fields.get(&lease::TAG);
         let grant = field.and_then(|it| Grant::decode(it)).unwrap_or_default();
+        self.hangs.note_newest_offset(grant.offset);
         let applied = self.partitions().applied_image().map_or(-1, |it| it.offset);
         self.contact().with_lease(|lease| {
             lease.grant(grant, sent, clock::steady_now());
@@ -515,6 +526,14 @@ impl Broker {
         );
         if self.fixed_config().uses_witnesses {
             fields.insert(witnesses::TAG, self.membership.witness.reports());
+        }
+        let report = self.hangs.report();
+        if report.worst() != stalls::State::Healthy {
+            fields.insert(stalls::TAG, report.encode());
+        }
+        if stalls::State::CannotLead <= report.worst() {
+            // The controller may elect other leaders now. The response renews the lease once the broker has applied that.
+            self.contact().with_lease(Lease::revoke);
         }
         self.link().call(request).await
     }

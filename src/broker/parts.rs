@@ -107,6 +107,7 @@ impl Broker {
             isr_updates: IsrUpdates::default(),
             leader_throttle: Mutex::new(config.fetching.throttle()),
             cleaner: Cleaner::default(),
+            hangs: super::Hangs::default(),
             clients_faults: LogThrottle::default(),
             refusals: Mutex::default(),
         }))

@@ -40,6 +40,9 @@ pub(crate) const BACKOFF: Duration = Duration::from_millis(50);
 /// How long a request is tried for (`controller.socket.timeout.ms`).
 pub(crate) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long one of several voters that are tried in turn may take.
+const VOTER_TIMEOUT: Duration = Duration::from_secs(1);
+
 pub(crate) struct Link {
     /// The controller of this node.
     own: Option<ActiveController>,
@@ -90,6 +93,16 @@ impl Link {
         }
         let deadline = Instant::now() + CONTROLLER_TIMEOUT;
         loop {
+            if self.is_metadata_hung() {
+                match self.call_each_voter(&request).await {
+                    Some(response) => return Ok(response),
+                    None if deadline < Instant::now() => {
+                        return Err(Error::NotController { leader: None });
+                    }
+                    None => tokio::time::sleep(2 * BACKOFF).await,
+                }
+                continue;
+            }
             let response = match (self.locate(deadline).await?, &self.own) {
                 (Way::Here, Some(own)) => {
                     let response = request.clone().hand_over(own).await;
@@ -102,6 +115,27 @@ impl Link {
                 None => tokio::time::sleep(BACKOFF).await,
             }
         }
+    }
+
+    /// Whether this node has a controller whose directory hangs.
+    pub(crate) fn is_metadata_hung(&self) -> bool {
+        self.own()
+            .is_some_and(|own| own.decisions().directory().is_hung())
+    }
+
+    /// Returns the response of the active one among the other voters. A voter whose directory hangs does not learn which that is.
+    async fn call_each_voter<R: HandOver>(&self, request: &R) -> Option<R::Response> {
+        let own = self.own.as_ref()?.decisions();
+        let ids: Vec<i32> = own.voters().ids().collect();
+        for address in ids.into_iter().filter_map(|id| own.voter_address(id)) {
+            let call = self.router.call(Route::Voter(&address), request);
+            if let Ok(Ok(response)) = tokio::time::timeout(VOTER_TIMEOUT, call).await
+                && !is_not_controller::<R>(&response)
+            {
+                return Some(response);
+            }
+        }
+        None
     }
 
     /// Where the active controller is. Waits for one until `deadline`.

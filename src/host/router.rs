@@ -58,6 +58,8 @@ pub(crate) enum Route<'a> {
     Broker(i32),
     /// Lost when another controller is active, or none is.
     Controller(&'a Way),
+    /// A controller at this `host:port`, active or not. Never lost.
+    Voter(&'a str),
 }
 
 /// Why a call has no response.
@@ -137,6 +139,7 @@ impl Router {
             Route::Leader(leader) => (&self.brokers, self.address_of(leader.id)),
             Route::Broker(id) => (&self.brokers, self.address_of(id)),
             Route::Controller(Way::To(address)) => (&self.controllers, Some(address.clone())),
+            Route::Voter(address) => (&self.controllers, Some(address.to_owned())),
             Route::Controller(Way::Here) => (&self.controllers, None),
         };
         let mut was_sent = false;
@@ -211,6 +214,7 @@ impl Router {
                     .map(drop)
             }
             Route::Controller(way) => return self.active.left(way).await,
+            Route::Voter(_) => std::future::pending().await,
         };
     }
 }

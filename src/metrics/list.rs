@@ -456,6 +456,8 @@ metrics! {
     TOPIC_UNDER_REPLICATED = "kafka_topic_partition_under_replicated_partition", Gauge, Count;
         "1 if a replica is not in sync.";
 
+    LOG_DIRECTORY_HUNG = "sordini_log_directory_hung", Gauge, Count;
+        "1 while writes to a log directory or to the metadata directory do not return, 0 otherwise.";
     LONGEST_APPEND = "sordini_log_append_max_seconds", Gauge, Seconds;
         "The longest append to a log of the directory in the last one to two minutes.";
     LONGEST_TASK_DELAY = "sordini_task_delay_max_seconds", Gauge, Seconds;

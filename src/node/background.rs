@@ -13,7 +13,7 @@ use storage::{
 };
 use tokio::{
     sync::{Notify, watch::Receiver},
-    task::JoinHandle,
+    task::{JoinHandle, JoinSet},
 };
 use tracing::{error, warn};
 
@@ -50,7 +50,8 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
     vec![
         task::spawn(follow(Arc::clone(broker), images, Arc::clone(&to_tell))),
         broker.spawn_until_stop(|broker| tell(broker, Arc::clone(&to_tell))),
-        broker.spawn(Arc::clone(&broker.services).run_timers()),
+        broker.spawn_until_stop(run_timers),
+        broker.spawn_until_stop(|broker| async move { match broker.watch_for_hangs().await {} }),
         broker.spawn_until_stop(call_controller),
         broker.spawn_until_stop(tier),
         broker.spawn_until_stop(keep_history),
@@ -129,6 +130,15 @@ async fn tell(broker: Arc<Broker>, to_tell: Arc<Notify>) {
     }
 }
 
+/// A timer appends, so its task is replaced when a directory hangs.
+async fn run_timers(broker: Arc<Broker>) {
+    loop {
+        let mut timers = JoinSet::new();
+        timers.spawn(Arc::clone(&broker.services).run_timers());
+        broker.hangs.next().await;
+    }
+}
+
 async fn call_controller(broker: Arc<Broker>) {
     tokio::select! {
         () = isr::keep(&broker) => (),
@@ -175,7 +185,11 @@ fn every(broker: &Arc<Broker>, period: Duration, work: fn(&Broker)) -> JoinHandl
     let broker = Arc::clone(broker);
     task::spawn(async move {
         while let Some(()) = broker.until_stop(tokio::time::sleep(period)).await {
-            blocking(&broker, work).await;
+            tokio::select! {
+                () = blocking(&broker, work) => (),
+                // The next round leaves that directory out.
+                () = broker.hangs.next() => (),
+            }
         }
     })
 }
@@ -185,7 +199,7 @@ fn every(broker: &Arc<Broker>, period: Duration, work: fn(&Broker)) -> JoinHandl
 fn finish_pending(broker: &Broker) {
     let now = clock::now();
     let mut pending = Vec::new();
-    for directory in broker.partitions().directories() {
+    for directory in broker.partitions().responsive() {
         for log in directory.pending_logs() {
             if log.flush_due(now) {
                 flush(broker, directory, &log);
@@ -194,7 +208,9 @@ fn finish_pending(broker: &Broker) {
         }
     }
     let now = clock::now();
-    broker.partitions().remove_doomed(now);
+    for directory in broker.partitions().responsive() {
+        broker.partitions().remove_doomed_in(directory, now);
+    }
     for log in pending {
         if let Err(err) = log.remove_deleted(now)
             && !matches!(err, Error::Gone { .. } | Error::Offline { .. })
@@ -220,9 +236,14 @@ fn flush(broker: &Broker, directory: &Directory, log: &Arc<Log>) {
     }
 }
 
+fn unsuspended(broker: &Broker) -> impl Iterator<Item = Arc<Partition>> {
+    let all = broker.partitions().all().into_iter();
+    all.filter(|it| !it.is_suspended())
+}
+
 fn expire_producers(broker: &Broker) {
     let now = clock::now();
-    for partition in broker.partitions().all() {
+    for partition in unsuspended(broker) {
         if let Err(err) = partition.log().expire_producers(now)
             && !matches!(err, Error::Gone { .. } | Error::Offline { .. })
         {
@@ -233,7 +254,7 @@ fn expire_producers(broker: &Broker) {
 
 fn retain(broker: &Broker) {
     let mut postponed = Vec::new();
-    for partition in broker.partitions().all() {
+    for partition in unsuspended(broker) {
         let topic = &partition.name().topic;
         if !broker
             .fixed_config()
@@ -274,7 +295,7 @@ fn warn_of_postponed(segments: &[(Arc<Partition>, Postponed)]) {
 }
 
 fn checkpoint(broker: &Broker, write: fn(&Directory) -> Result<(), Error>) {
-    for directory in broker.partitions().directories() {
+    for directory in broker.partitions().responsive() {
         if let Err(err) = write(directory) {
             error!(target: LOG, %err, "cannot write a checkpoint");
         }

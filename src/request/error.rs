@@ -252,9 +252,11 @@ impl Error {
 
     /// Our own fault, which the operator should see in the log.
     pub(crate) fn is_ours(&self) -> bool {
-        // Tiered storage has logged the cause.
-        if let Self::RemoteUnavailable = self {
-            return false;
+        // The cause has been logged once.
+        match self {
+            Self::RemoteUnavailable => return false,
+            Self::Partition(err) if err.is_hang() => return false,
+            _ => (),
         }
         if self.is_no_room() {
             return false;

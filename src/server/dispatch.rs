@@ -55,6 +55,11 @@ pub(super) fn dispatch(
         Codec(Req::Fetch(req)) if ctx.role == Role::Broker => {
             fetch(broker, &ctx, header, req, held)
         }
+        // Clients ask another broker after a disconnect, but may ask the same one again after an error.
+        Codec(Req::Metadata(_) | Req::FindCoordinator(_)) if broker.hangs.is_metadata_stale() => {
+            let reason = "this broker's metadata is out of date, because a directory hangs";
+            Dispatched::Ready(Reply::Close(reason.to_owned()))
+        }
         body => handle(
             Call {
                 activity: activity.cloned(),

@@ -209,6 +209,7 @@ impl Listener {
         };
         let (server, tls, sasl) = (Arc::clone(broker), self.tls(), self.sasl.clone());
         let (name, role) = (Arc::clone(&self.name), self.role);
+        let watched = permit.watch(&socket, peer);
         let serve = async move {
             let activity = Activity::new(&server.services.events, peer, &name);
             let guest = match door::enter(socket, tls.as_deref(), sasl.is_some()).await {
@@ -236,7 +237,7 @@ impl Listener {
             drop((permit, open));
         };
         let task = match role {
-            Role::Broker => run_queue::spawn(serve),
+            Role::Broker => run_queue::spawn(watched.serve(Box::pin(serve))),
             // Votes and heartbeats do not wait behind appends.
             Role::Controller => task::spawn(serve),
         };

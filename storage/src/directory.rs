@@ -26,8 +26,9 @@
 //! comes back when all logs have been looked at. A file that was deleted on purpose is not a failure.
 //! Neither is an append that finds no room: see `space`.
 //!
-//! `volume` is what its logs have of it; `positions` keeps the checkpoints; `flusher` has the threads that sync.
+//! `volume` is what its logs have of it; `positions` keeps the checkpoints; `flusher` has the threads that sync; `calls` shows a hang.
 
+mod calls;
 mod deleted;
 mod flusher;
 mod names;
@@ -54,6 +55,7 @@ use uuid::Uuid;
 pub use self::deleted::Returning;
 pub(crate) use self::volume::Volume;
 pub use self::{
+    calls::Progress,
     flusher::Flushed,
     names::{Found, State},
     registration::Registration,

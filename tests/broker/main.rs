@@ -25,6 +25,7 @@ mod followers;
 mod full_disks;
 mod groups;
 #[cfg(feature = "tiered")]
+mod hung_disks;
 mod internal_topics;
 mod kraft;
 mod licences;

@@ -75,6 +75,16 @@ impl Query for FullDirectories {
     type Report = Vec<String>;
 }
 
+/// The paths of the broker's directories that hang. Needs DESCRIBE on the cluster.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct HungDirectories;
+
+impl Query for HungDirectories {
+    const NAME: &'static str = "hung-directories";
+    type Report = Vec<String>;
+}
+
 impl Query for Status {
     const NAME: &'static str = "status";
     type Report = NodeStatus;

@@ -49,6 +49,8 @@ pub(super) struct Change<'a> {
     pub(super) compares_logs: bool,
     /// The replica that an unclean election takes, if the logs are known.
     pub(super) best: Option<i32>,
+    /// Leads if the leader cannot, before replicas that come earlier.
+    pub(super) successor: Option<i32>,
     /// The leader has made its log whole after an unclean election.
     pub(super) recovered: bool,
     /// The in-sync set wanted.
@@ -81,6 +83,7 @@ impl<'a> Change<'a> {
             lost: None,
             compares_logs: compares_logs(scene.image, partition, None),
             best: None,
+            successor: None,
             recovered: false,
             isr: partition.isr.clone(),
             eligible: partition.eligible_leader_replicas.clone(),
@@ -223,7 +226,8 @@ impl<'a> Change<'a> {
             return (partition.leader, false);
         }
         let replicas = || self.replicas.iter().copied();
-        if let Some(leader) = replicas().find(|id| self.may_lead(*id)) {
+        let mut candidates = self.successor.into_iter().chain(replicas());
+        if let Some(leader) = candidates.find(|id| self.may_lead(*id)) {
             return (leader, false);
         }
         if tracks_eligible

@@ -6,7 +6,10 @@
 use protocol::records::metadata::MetadataRecord;
 use uuid::Uuid;
 
-use super::{Decision, Scene, brokers, leaders};
+use super::{
+    Decision, Scene, brokers, leaders,
+    stalls::{Reports, State, state_of},
+};
 use crate::{
     cluster::{ClusterImage, PartitionInfo, Topic},
     error::{Reason, Refusal},
@@ -60,12 +63,31 @@ pub fn alter(
     broker_epoch: i64,
     wishes: &[Wish],
 ) -> Decision<Result<Vec<Result<Granted, Refusal>>, Refusal>> {
+    alter_beside(scene, broker_id, broker_epoch, wishes, &Reports::new())
+}
+
+/// The same, where no replica joins whose directory hangs by `reports`. Its last fetch may have been waiting at the leader.
+pub(super) fn alter_beside(
+    scene: &Scene<'_>,
+    broker_id: i32,
+    broker_epoch: i64,
+    wishes: &[Wish],
+    reports: &Reports,
+) -> Decision<Result<Vec<Result<Granted, Refusal>>, Refusal>> {
     if let Err(refusal) = brokers::check_epoch(scene.image, broker_id, broker_epoch) {
         return Decision::refused(Err(refusal));
     }
     let mut records = Vec::new();
     let mut grant = |wish: &Wish| {
         let (topic, partition) = check(scene.image, broker_id, wish)?;
+        let mut joining = wish
+            .isr
+            .iter()
+            .map(|it| it.broker_id)
+            .filter(|id| !partition.isr.contains(id));
+        if joining.any(|id| state_of(reports, partition, id) == State::Hung) {
+            return Err(Refusal::bare(Reason::IneligibleReplica));
+        }
         let staying = wish.isr.iter().filter(|member| !member.resigns(broker_id));
         let isr = staying.map(|member| member.broker_id).collect();
         let change = leaders::after_wish(scene, topic, wish.index, partition, isr, wish.recovering);

@@ -21,7 +21,7 @@ use super::{
     quotas,
     reassignments::{self, Reassignment},
     recovery::{self, Intact, Report},
-    scram,
+    scram, stalls,
     topics::{self, Created, Deleted, MorePartitions, NewTopic, TopicRef},
     undelete,
 };
@@ -57,6 +57,28 @@ impl Controller {
     #[doc(hidden)]
     pub async fn undelete_topic(&self, plan: Plan) -> Result<Result<(), Refusal>, Error> {
         self.propose(move |scene| undelete::decide(scene.image, &plan, clock::now()))
+            .await
+    }
+
+    /// Replaces the report of broker `id`, and has healthy replicas take over. Returns the number of changed partitions.
+    #[doc(hidden)]
+    pub async fn report_stalls(
+        &self,
+        id: i32,
+        epoch: i64,
+        report: stalls::Report,
+    ) -> Result<Result<usize, Refusal>, Error> {
+        let worst = report.worst();
+        let reports = {
+            let (mut reports, image) = (lock(&self.shared.stalls), self.image());
+            reports.retain(|known, _| *known != id && image.brokers.contains_key(known));
+            reports.extend((worst != stalls::State::Healthy).then_some((id, report)));
+            if worst < stalls::State::CannotLead {
+                return Ok(Ok(0));
+            }
+            reports.clone()
+        };
+        self.propose(move |scene| stalls::relieve(scene, id, epoch, &reports))
             .await
     }
 
@@ -280,8 +302,11 @@ impl Controller {
         broker_epoch: i64,
         wishes: Vec<Wish>,
     ) -> Result<Result<Vec<Result<Granted, Refusal>>, Refusal>, Error> {
-        self.propose(move |scene| isr::alter(scene, broker_id, broker_epoch, &wishes))
-            .await
+        let reports = Arc::clone(&self.shared.stalls);
+        self.propose(move |scene| {
+            isr::alter_beside(scene, broker_id, broker_epoch, &wishes, &lock(&reports))
+        })
+        .await
     }
 
     /// Gives partitions back to their preferred leaders, as many as one decision takes. Answers whether there may be more.

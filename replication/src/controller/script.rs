@@ -16,6 +16,7 @@
 //! delete NAME | grow NAME COUNT [2,1 ...]  (replicas of each new partition)
 //! set|append|subtract|unset RESOURCE KEY[=VALUE], replace RESOURCE [KEY=VALUE]
 //! fence|unfence|stop|kill|unregister ID
+//! stalls ID DIR=STATE ... [| ID DIR=STATE ...]  the first broker reports; STATE is healthy, slow, cannot-lead or hung
 //! witness ID                               its witnesses find a broker silent
 //! elect preferred|unclean NAME-INDEX
 //! balance                                  what the controller elects without being asked
@@ -50,6 +51,7 @@ use super::{
     producer_ids,
     reassignments::{self, Reassignment},
     recovery::{self, Intact, LogEnd, Report, Reports},
+    stalls,
     topics::{self, Defaults, MorePartitions, NewTopic, TopicRef},
 };
 use crate::{
@@ -216,6 +218,15 @@ impl Cluster {
                 };
                 directories::cordon(scene, id, epoch, &cordoned)
             }),
+            ["stalls", ref reports @ ..] => {
+                let (id, reports) = (number(reports[0]), stalls::tests::parse(reports));
+                self.decide(|scene| {
+                    shown(
+                        stalls::relieve(scene, id, epoch(scene, id), &reports),
+                        |it| it.to_string(),
+                    )
+                })
+            }
             ["fence", id] => self.broker(id, brokers::fence),
             ["witness", id] => self.broker(id, brokers::fence_witnessed),
             ["unfence", id] => self.broker(id, brokers::unfence),

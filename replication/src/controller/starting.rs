@@ -120,9 +120,11 @@ impl Unseated {
             images: self.images.clone(),
             proposals,
             log: self.log.clone(),
+            directory: self.config.directory.clone(),
             failed: self.failed.subscribe(),
             changing: Arc::new(Semaphore::new(1)),
             reports: Arc::default(),
+            stalls: Arc::default(),
             voters: self.config.voters.clone(),
             active: self.active.subscribe(),
         });

@@ -35,7 +35,11 @@ impl Partition {
             // A separate task advances the high watermark, because the caller may be cancelled.
             let committing =
                 task::spawn(async move { flushed.await.map(|()| this.commit_flushed()) });
-            committing.await.map_err(|_| Error::ShuttingDown)??;
+            tokio::select! {
+                biased;
+                committed = committing => committed.map_err(|_| Error::ShuttingDown)??,
+                err = self.suspended() => return Err(err),
+            }
         }
         if !replicated {
             return Ok(());
@@ -54,6 +58,18 @@ impl Partition {
         let outcome = outcome.await.unwrap_or(Err(Error::ReplicationTimedOut));
         drop(waiting);
         outcome
+    }
+
+    /// Returns when the partition is suspended.
+    async fn suspended(self: &Arc<Self>) -> Error {
+        let waiter = Arc::new(Waiter::default());
+        let _waiting = self.listen(Isolation::ReadUncommitted, &waiter);
+        loop {
+            match self.check_not_suspended() {
+                Ok(()) => waiter.woken().await,
+                Err(err) => return err,
+            }
+        }
     }
 
     /// Advances the high watermark to [`Leader::committed`](crate::replica::leader::Leader::committed), or without followers to the log end
@@ -99,7 +115,9 @@ impl Partition {
     /// Moves the high watermark over the records that have waited for a flush.
     #[doc(hidden)]
     pub fn commit_flushed(&self) {
-        self.advance(&self.lock());
+        if let Ok(role) = self.lock() {
+            self.advance(&role);
+        }
     }
 
     /// Returns whether `appended` is on disk.
@@ -141,7 +159,10 @@ impl Partition {
         // The order of the two loads matters: under a later leader, the high watermark moves only after `led_since` has changed.
         let passed = appended.end_offset <= self.high_watermark.get();
         if self.led_since.load(Ordering::SeqCst) <= appended.leader_epoch {
-            return Ok(passed);
+            return match passed {
+                true => Ok(true),
+                false => self.check_not_suspended().map(|()| false),
+            };
         }
         let leadership = self.leadership();
         Err(Error::NotLeader {
@@ -155,7 +176,7 @@ impl Partition {
         if self.leadership().required() <= 1 {
             return Ok(());
         }
-        let role = self.lock();
+        let role = self.lock()?;
         match &*role {
             Role::Leader(leader) if leader.in_sync_max() < self.leadership().required() => {
                 Err(Error::NotEnoughReplicasAfterAppend)

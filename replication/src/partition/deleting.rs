@@ -9,14 +9,15 @@ use super::{Error, Partition, readers::Event};
 pub fn checkpoint_start_offsets(partitions: &[Arc<Partition>]) -> Vec<Result<(), Error>> {
     let starts = partitions.iter().map(|partition| {
         // Under the lock, the directory knows of every start offset that the log has.
-        let _held = partition.lock();
+        let _held = partition.lock()?;
         let home = partition.home();
-        (Arc::clone(&home.directory), home.log.start_offset())
+        Ok((Arc::clone(&home.directory), home.log.start_offset()))
     });
-    let starts: Vec<_> = starts.collect();
+    let starts: Vec<Result<_, Error>> = starts.collect();
     let mut written = Vec::new();
     let outcomes = partitions.iter().zip(starts);
-    let outcomes = outcomes.map(|(partition, (directory, start))| {
+    let outcomes = outcomes.map(|(partition, start)| {
+        let (directory, start) = start?;
         if !written.contains(&directory.id()) {
             directory.checkpoint_start_offsets()?;
             written.push(directory.id());
@@ -31,7 +32,7 @@ impl Partition {
     /// Moves the log's start to `before` (-1: the high watermark), as DeleteRecords asks.
     /// Returns the new low watermark.
     pub fn delete_records(&self, before: i64) -> Result<i64, Error> {
-        let _held = self.lock();
+        let _held = self.lock()?;
         self.check_leader()?;
         let high_watermark = self.high_watermark.get();
         let before = if before == -1 { high_watermark } else { before };

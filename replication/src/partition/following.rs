@@ -74,7 +74,7 @@ impl Partition {
     /// Sets the high watermark that was written before the broker stopped. Committed records stay committed, whichever
     /// broker leads now.
     pub fn restore_high_watermark(&self) {
-        let _held = self.lock();
+        let _held = self.role.lock();
         let home = self.home();
         let known = home.directory.committed_offset(&self.name.to_string());
         if let Some(offset) = known {
@@ -94,7 +94,7 @@ impl Partition {
     ///
     /// Without leader epochs nothing says where the two logs diverge. Then only committed records are kept.
     pub fn begin_following(&self, leader_epoch: i32, now: i64) -> Result<(), Error> {
-        let _held = self.lock();
+        let _held = self.lock()?;
         let log = self.followed_log(leader_epoch)?;
         if log.latest_epoch().is_none() && self.high_watermark() < log.end_offset() {
             log.truncate(self.high_watermark(), now)?;
@@ -230,7 +230,7 @@ impl Partition {
         asked: &Wanted,
         change: impl FnOnce(&Log) -> Result<(), Error>,
     ) -> Result<Position, Error> {
-        let _held = self.lock();
+        let _held = self.lock()?;
         let log = self.followed_log(asked.leader_epoch)?;
         let (here, then) = (self.position_of(&log), asked.position);
         if (here.offset, here.last_epoch) == (then.offset, then.last_epoch) {

@@ -34,7 +34,7 @@ impl Partition {
         leader_epoch: i32,
         now: i64,
     ) -> Result<bool, Error> {
-        let mut role = self.lock();
+        let mut role = self.lock()?;
         let leadership = self.check_leader()?;
         if leadership.leader_epoch != leader_epoch {
             return Err(Error::FencedLeaderEpoch);
@@ -64,7 +64,9 @@ impl Partition {
         if self.leadership().replicas.len() <= 1 {
             return false;
         }
-        let mut role = self.lock();
+        let Ok(mut role) = self.lock() else {
+            return false;
+        };
         let Role::Leader(leader) = &mut *role else {
             return false;
         };
@@ -78,7 +80,7 @@ impl Partition {
         if !self.leadership().replicas.contains(&broker_id) {
             return;
         }
-        let mut role = self.lock();
+        let Ok(mut role) = self.lock() else { return };
         if let Role::Leader(leader) = &mut *role {
             leader.lose(broker_id);
         }
@@ -100,7 +102,7 @@ impl Partition {
         let outcome = tokio::time::timeout_at(deadline.into(), async {
             loop {
                 self.check_leader()?;
-                let low_watermark = self.low_watermark(&is_alive);
+                let low_watermark = self.low_watermark(&is_alive)?;
                 if start <= low_watermark {
                     return Ok(low_watermark);
                 }
@@ -115,7 +117,7 @@ impl Partition {
     /// The preferred read replica among `brokers`: the most caught-up member of the ISR that has `offset`. `None` if there is none, or if
     /// this broker is not the leader.
     pub fn follower_to_read(&self, brokers: &[i32], offset: i64, now: i64) -> Option<i32> {
-        let role = self.lock();
+        let role = self.lock().ok()?;
         let Role::Leader(leader) = &*role else {
             return None;
         };
@@ -125,17 +127,17 @@ impl Partition {
         leader.most_caught_up(in_sync, offset, self.log_end.get(), now)
     }
 
-    fn low_watermark(&self, is_alive: impl Fn(i32) -> bool) -> i64 {
+    fn low_watermark(&self, is_alive: impl Fn(i32) -> bool) -> Result<i64, Error> {
         let own = self.log().start_offset();
-        match &*self.lock() {
+        Ok(match &*self.lock()? {
             Role::Leader(leader) => leader.low_watermark(own, is_alive),
             Role::Alone | Role::Follower => own,
-        }
+        })
     }
 
     /// The ISR to propose to the controller, or `None` if it needs no change.
     pub fn proposed_isr(&self) -> Option<IsrProposal> {
-        let role = self.lock();
+        let role = self.lock().ok()?;
         let Role::Leader(leader) = &*role else {
             return None;
         };
@@ -159,7 +161,7 @@ impl Partition {
         isr: Vec<i32>,
         now: i64,
     ) {
-        let mut role = self.lock();
+        let Ok(mut role) = self.lock() else { return };
         let current = self.leadership();
         let Role::Leader(leader) = &mut *role else {
             return;
@@ -179,7 +181,7 @@ impl Partition {
 
     /// Drops a proposal that the controller has rejected for certain.
     pub fn reject_isr(&self, proposal: &IsrProposal) {
-        let mut role = self.lock();
+        let Ok(mut role) = self.lock() else { return };
         if let Role::Leader(leader) = &mut *role
             && proposal.is_current(&self.leadership())
         {
@@ -282,8 +284,14 @@ mod tests {
         ));
         // A write with `acks=1` succeeds, but is not committed.
         let (batch, origin) = MARKER.batch(0);
-        let leader_only =
-            partition.append_admitted(&mut partition.lock(), &batch, origin, false, None, 0);
+        let leader_only = partition.append_admitted(
+            &mut partition.lock().unwrap(),
+            &batch,
+            origin,
+            false,
+            None,
+            0,
+        );
         assert_eq!(leader_only.unwrap().end_offset, 2);
         assert_eq!(partition.high_watermark(), 1);
         partition.accept_isr(&proposed(5), 6, vec![NODE, 2], 0);
@@ -413,8 +421,14 @@ mod tests {
         // One in-sync replica is too few to commit anything.
         partition.lead(with_follower(4, &[NODE]), 0);
         let (batch, origin) = MARKER.batch(0);
-        let appended =
-            partition.append_admitted(&mut partition.lock(), &batch, origin, false, None, 0);
+        let appended = partition.append_admitted(
+            &mut partition.lock().unwrap(),
+            &batch,
+            origin,
+            false,
+            None,
+            0,
+        );
         assert_eq!(appended.unwrap().end_offset, 1);
         partition.followed(&has(1), 4, 0).unwrap();
         assert_eq!(partition.high_watermark(), 0);

@@ -52,7 +52,7 @@ impl Partition {
         state: &LogState,
         now: i64,
     ) -> Result<usize, Error> {
-        let mut role = self.lock();
+        let mut role = self.lock()?;
         if self.leads_empty() != Some(leader_epoch) {
             return Err(Error::FencedLeaderEpoch);
         }

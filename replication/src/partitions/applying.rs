@@ -188,13 +188,16 @@ impl Partitions {
 
     /// Records on disk that these partitions, which are in the index, have logs.
     fn remember(&self, new: &[Arc<Partition>]) {
-        let mut checkpointed = lock(&self.checkpointed);
-        *checkpointed = Checkpointed::default();
-        for directory in self.directories.iter().filter(|one| !one.is_offline()) {
+        for (directory, checkpointed) in self.directories.iter().zip(&self.checkpointed) {
             let here = new
                 .iter()
                 .filter(|it| Arc::ptr_eq(&it.home().directory, directory));
             let names: Vec<String> = here.map(|it| it.name().to_string()).collect();
+            if names.is_empty() || directory.is_offline() {
+                continue;
+            }
+            let mut checkpointed = lock(checkpointed);
+            *checkpointed = Checkpointed::default();
             if let Err(err) = directory.remember(&names) {
                 error!(%err, "cannot write a checkpoint");
             }
@@ -202,7 +205,7 @@ impl Partitions {
     }
 
     fn write_recovery_points(&self) {
-        for directory in self.directories.iter().filter(|one| !one.is_offline()) {
+        for directory in self.responsive() {
             if let Err(err) = directory.checkpoint_recovery_points() {
                 error!(%err, "cannot write a checkpoint");
             }
@@ -244,7 +247,13 @@ impl Partitions {
         // High watermarks are written from the index.
         self.index.store(Arc::new(left.clone()));
         let names: Vec<String> = closed.iter().map(|it| it.name().to_string()).collect();
-        for directory in self.directories.iter().filter(|one| !one.is_offline()) {
+        let has_any = |one| {
+            closed
+                .iter()
+                .any(|it| Arc::ptr_eq(&it.home().directory, one))
+        };
+        let directories = self.directories.iter().filter(|one| !one.is_offline());
+        for directory in directories.filter(|one| !one.is_hung() || has_any(one)) {
             if let Err(err) = directory.forget(&names) {
                 error!(%err, "cannot write a checkpoint");
             }
@@ -496,7 +505,10 @@ impl Partitions {
 
     /// Gives the config of a topic by its name. Resolving one is slow and many topics have the same overrides, so each is resolved
     /// once.
-    fn configs<'a>(&'a self, image: &'a ClusterImage) -> impl FnMut(&str) -> Config + 'a {
+    pub(super) fn configs<'a>(
+        &'a self,
+        image: &'a ClusterImage,
+    ) -> impl FnMut(&str) -> Config + 'a {
         static NONE: Configs = Configs::new();
         let mut resolved = HashMap::new();
         move |topic| {
@@ -541,7 +553,7 @@ impl Partitions {
     }
 }
 
-fn leadership(info: &PartitionInfo, config: &Config) -> Leadership {
+pub(super) fn leadership(info: &PartitionInfo, config: &Config) -> Leadership {
     Leadership {
         leader: info.leader,
         leader_epoch: info.leader_epoch,

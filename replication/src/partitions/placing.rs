@@ -131,6 +131,7 @@ impl Partitions {
             let online = online.filter(|(_, it)| !it.is_offline());
             let candidates = online.map(|(at, directory)| Candidate {
                 at,
+                is_hung: directory.is_hung(),
                 is_cordoned: image.has_cordoned(self.node_id, directory.id()),
                 is_full: !directory.fits(Purpose::Produce, 0),
                 space: directory.known_space(),
@@ -170,6 +171,7 @@ impl Partitions {
 struct Candidate {
     /// Its place in `log.dirs`.
     at: usize,
+    is_hung: bool,
     is_cordoned: bool,
     is_full: bool,
     space: Option<Space>,
@@ -178,9 +180,9 @@ struct Candidate {
 
 impl Candidate {
     /// The lowest rank is used as long as a directory has it.
-    fn rank(&self) -> (bool, bool, bool) {
+    fn rank(&self) -> [bool; 4] {
         let is_nearly_full = self.space.is_some_and(|it| it.usable < it.total / 10);
-        (self.is_cordoned, self.is_full, is_nearly_full)
+        [self.is_hung, self.is_cordoned, self.is_full, is_nearly_full]
     }
 }
 
@@ -210,6 +212,7 @@ mod tests {
         for _ in 0..new_logs {
             let candidates: [Candidate; N] = std::array::from_fn(|at| Candidate {
                 at,
+                is_hung: false,
                 is_cordoned: false,
                 is_full: disks[at].0 < 50,
                 space: Some(Space {

@@ -267,7 +267,10 @@ impl Partitions {
             return Err(Stay::CalledOff);
         };
         // The high watermark belongs in another directory's checkpoint now.
-        *lock(&self.checkpointed) = Checkpointed::default();
+        let directories = self.directories.iter().zip(&self.checkpointed);
+        for (_, checkpointed) in directories.filter(|(it, _)| !it.is_hung()) {
+            *lock(checkpointed) = Checkpointed::default();
+        }
         let state = self.lock();
         match renamed {
             Ok(doomed) => {

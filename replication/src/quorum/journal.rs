@@ -26,11 +26,15 @@ use std::{
     io,
     ops::{Bound, RangeBounds},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use network::task;
+use network::{
+    disk_lock::{DiskLock, MutexGuard},
+    run_queue::may_block,
+    task,
+};
 use openraft::{
     AnyError, EntryPayload, ErrorSubject, ErrorVerb, LogState, OptionalSend, RaftLogReader,
     StorageError, StorageIOError,
@@ -95,7 +99,7 @@ pub(crate) type Failure = watch::Receiver<Option<String>>;
 struct Shared {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    state: Mutex<State>,
+    state: DiskLock<State>,
     failed: watch::Sender<Option<String>>,
     /// The last entry that the metadata log has on disk.
     based: watch::Sender<Option<LogId>>,
@@ -232,7 +236,7 @@ impl RaftLog {
         let shared = Arc::new(Shared {
             disk,
             path,
-            state: Mutex::new(state),
+            state: DiskLock::new(state),
             failed: watch::Sender::new(None),
             based: watch::Sender::new(based),
             syncing: Mutex::default(),
@@ -252,6 +256,11 @@ impl RaftLog {
 
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.state().content.vote
+    }
+
+    /// As [`Self::vote`], but does not wait for a disk that `hangs`.
+    pub(crate) fn vote_unless(&self, hangs: impl Fn() -> bool) -> Option<Vote> {
+        self.shared.state.lock_unless(hangs)?.content.vote
     }
 
     /// Whoever led before this process started does not lead any more, as far as is known here. The vote stands.
@@ -447,7 +456,7 @@ impl RaftLog {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // A record is whole in the journal before it is replayed, and replay is arithmetic.
-        lock(&self.shared.state)
+        self.shared.state.lock()
     }
 }
 
@@ -529,11 +538,11 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         // Two steps, because entries must be readable when this returns, and that must not wait for
         // the disk.
         let records = entries.into_iter().map(Record::Entry).collect();
-        let appended = {
+        let appended = may_block(|| {
             let mut state = self.state();
             let done = state.append(records);
             self.done(done.map(|()| state.journal.appended()))
-        };
+        });
         let appended =
             appended.map_err(|err| failed(ErrorSubject::Logs, ErrorVerb::Write, &err))?;
         let log = self.clone();

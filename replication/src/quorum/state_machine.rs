@@ -10,7 +10,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use network::task;
+use network::{run_queue::may_block, task};
 use openraft::{
     AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
     StorageError, StorageIOError, storage::RaftStateMachine,
@@ -131,11 +131,13 @@ impl State {
             return Ok(Applied::Void);
         };
         let image = Arc::make_mut(&mut self.image);
-        for batch in &batches {
-            let base_offset = self.log.append(batch, epoch)?;
-            fold(image, batch, base_offset, epoch)?;
-        }
-        Ok(Applied::Done)
+        may_block(|| {
+            for batch in &batches {
+                let base_offset = self.log.append(batch, epoch)?;
+                fold(image, batch, base_offset, epoch)?;
+            }
+            Ok(Applied::Done)
+        })
     }
 }
 

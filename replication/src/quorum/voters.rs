@@ -135,6 +135,8 @@ struct Shared {
     settings: Settings,
     security: Security,
     probes_leader: AtomicBool,
+    /// A thread may be stuck with the lock of the journal.
+    is_disk_hung: AtomicBool,
     cluster_id: OnceLock<String>,
     directory: OnceLock<Uuid>,
     credentials: Credentials,
@@ -275,6 +277,7 @@ impl Voters {
                 settings,
                 security: security.clone(),
                 probes_leader: AtomicBool::new(false),
+                is_disk_hung: AtomicBool::new(false),
                 cluster_id: cluster_id.map_or_else(OnceLock::new, OnceLock::from),
                 directory: OnceLock::new(),
                 credentials: Credentials::default(),
@@ -310,6 +313,16 @@ impl Voters {
     /// either: after about a second in all. Call it before the controller starts.
     pub fn probe_overdue_leaders(&self) {
         self.shared.probes_leader.store(true, Relaxed);
+    }
+
+    /// While the metadata directory hangs, this voter does not lead, and refuses the requests of the others.
+    #[doc(hidden)]
+    pub fn set_disk_hung(&self, is_hung: bool) {
+        self.shared.is_disk_hung.store(is_hung, Relaxed);
+    }
+
+    fn is_disk_hung(&self) -> bool {
+        self.shared.is_disk_hung.load(Relaxed)
     }
 
     /// The cluster and the id of the metadata directory are known by now.
@@ -473,7 +486,8 @@ impl Voters {
 
     /// The vote in the journal, if there is one.
     pub(crate) fn voted_for(&self) -> Option<NodeId> {
-        self.member()?.vote().leader_id.voted_for
+        let vote = self.member()?.log.vote_unless(|| self.is_disk_hung());
+        vote?.leader_id.voted_for
     }
 
     fn term(&self, member: &Member) -> u64 {

@@ -98,7 +98,7 @@ pub(super) async fn run(
         second: None,
         pause: Duration::ZERO,
     };
-    loop {
+    while !commands.is_closed() {
         while let Ok(command) = commands.try_recv() {
             fetcher.obey(command);
         }
@@ -505,6 +505,8 @@ impl Fetcher {
             Trouble::Here(PartitionError::FencedLeaderEpoch) => {
                 self.partitions.remove(&key);
             }
+            // The partition is followed anew when its log directory responds.
+            Trouble::Here(err) if err.is_hang() => (),
             Trouble::Here(err) => {
                 error!(partition = %name, broker, %err, "cannot replicate the partition: it does not follow its leader until there is a new leader epoch");
                 progress.fail();

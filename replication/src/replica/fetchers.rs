@@ -300,7 +300,9 @@ impl Fetchers {
         let key = (name.topic_id, name.index);
         // A replica that was moved away is about to be deleted. If its leader has added it again, it must not count those records.
         let is_replica = leadership.replicas.contains(&self.shared.settings.node_id);
-        let is_followed = is_replica && self.is_elsewhere(leadership.leader);
+        // A suspended replica that fetches would be added to the ISR again.
+        let is_followed =
+            is_replica && self.is_elsewhere(leadership.leader) && !partition.is_suspended();
         let fetcher = is_followed.then(|| FetcherId {
             broker: leadership.leader,
             share: self.share_of(key),
@@ -329,7 +331,7 @@ impl Fetchers {
             // The fetcher may still have the partition from the epoch before.
             state.tell(fetcher, Command::Leave(key));
             // Otherwise there is a newer epoch already, and another call for it.
-            if !matches!(err, PartitionError::FencedLeaderEpoch) {
+            if !matches!(err, PartitionError::FencedLeaderEpoch) && !err.is_hang() {
                 error!(partition = %name, %err, "cannot follow the partition's leader");
             }
             return;
@@ -354,6 +356,16 @@ impl Fetchers {
             told.map(|told| Arc::clone(&told.partition)).collect()
         });
         self.follow(&followed);
+    }
+
+    /// Ends all fetchers, and forgets their partitions. [`Self::follow`] starts new ones.
+    pub(crate) fn abandon(&self) {
+        if let Some(mut state) = self.known() {
+            *state = State {
+                stopped: state.stopped,
+                ..State::default()
+            };
+        }
     }
 
     /// Ends all fetchers. They drop their requests.

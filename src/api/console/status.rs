@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use console::reports::{
     Refusal,
-    status::{Affected, Directory, FullDirectories, NodeStatus, Space, Status},
+    status::{Affected, Directory, FullDirectories, HungDirectories, NodeStatus, Space, Status},
 };
 use network::clock;
 use replication::partition::{Name, Partition};
@@ -40,6 +40,19 @@ pub(super) async fn full_directories(
     let directories = broker.partitions().directories().iter();
     let full = directories.filter(|it| it.file_system().is_some_and(|it| it.is_full()));
     Ok(full
+        .map(|it| it.path().to_string_lossy().into_owned())
+        .collect())
+}
+
+/// Unlike the status, it makes no call that such a directory could block.
+pub(super) async fn hung_directories(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    _: HungDirectories,
+) -> Result<Vec<String>, Refusal> {
+    describe_cluster(ctx)?;
+    let hung = broker.all_directories().filter(|it| it.is_hung());
+    Ok(hung
         .map(|it| it.path().to_string_lossy().into_owned())
         .collect())
 }

@@ -3,13 +3,14 @@
 use std::{
     collections::{BTreeMap, HashMap},
     io,
-    net::{IpAddr, ToSocketAddrs},
+    net::{IpAddr, SocketAddr, ToSocketAddrs},
     sync::{Arc, Mutex},
 };
 
 use arc_swap::ArcSwap;
-use tokio::{sync::Notify, task::AbortHandle};
+use tokio::{net::TcpStream, sync::Notify, task::AbortHandle};
 
+use super::blocked::Socket;
 use crate::{process::lock, services::activity::connection::Activity};
 
 /// The limits of `max.connections.per.ip.overrides`, by address.
@@ -59,6 +60,7 @@ struct Permits {
     tasks: HashMap<u64, Option<(Arc<str>, AbortHandle)>>,
     /// The connections that the console lists, by the ids of their permits.
     activities: HashMap<u64, Arc<Activity>>,
+    sockets: HashMap<u64, Arc<Socket>>,
     next_id: u64,
 }
 
@@ -150,6 +152,14 @@ impl Connections {
         }
     }
 
+    /// Closes the connections whose tasks have been blocked since the last call, so that their clients go on. Such a task cannot be
+    /// aborted.
+    pub(crate) fn close_blocked(&self) {
+        let permits = lock(&self.permits);
+        let sockets = permits.sockets.values();
+        sockets.for_each(|socket| socket.close_if_blocked());
+    }
+
     /// Aborts the connections of one listener.
     pub(crate) fn cut_off_those_of(&self, listener: &str) {
         for (own, task) in lock(&self.permits).tasks.values().flatten() {
@@ -161,6 +171,14 @@ impl Connections {
 }
 
 impl ConnectionPermit {
+    /// Lets [`Connections::close_blocked`] close the socket, until the permit is dropped.
+    pub(crate) fn watch(&self, socket: &TcpStream, peer: SocketAddr) -> Arc<Socket> {
+        let socket = Arc::new(Socket::new(socket, peer));
+        let mut permits = lock(&self.connections.permits);
+        permits.sockets.insert(self.id, Arc::clone(&socket));
+        socket
+    }
+
     /// Lists the connection for the console, until the permit is dropped.
     pub(crate) fn list(&self, activity: &Arc<Activity>) {
         let mut permits = lock(&self.connections.permits);
@@ -174,6 +192,7 @@ impl Drop for ConnectionPermit {
         permits.taken -= 1;
         permits.tasks.remove(&self.id);
         permits.activities.remove(&self.id);
+        permits.sockets.remove(&self.id);
         if permits.taken == 0 {
             self.connections.empty.notify_waiters();
         }

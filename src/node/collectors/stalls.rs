@@ -28,6 +28,14 @@ impl Stalls {
             let labels = [("logDirectory", &*directory.path().to_string_lossy())];
             to.gauge(&list::LONGEST_APPEND, &labels, peak.longest().as_secs_f64());
         }
+        for directory in broker.all_directories() {
+            let labels = [("logDirectory", &*directory.path().to_string_lossy())];
+            to.gauge(
+                &list::LOG_DIRECTORY_HUNG,
+                &labels,
+                directory.is_hung().into(),
+            );
+        }
         if let Some(delays) = workers::delays() {
             for (metric, peak) in [
                 (&list::LONGEST_TASK_DELAY, delays.task),

@@ -19,6 +19,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini::broker",
     "sordini::broker::first_topics",
     "sordini::broker::for_clients",
+    "sordini::broker::hangs",
     "sordini::broker::lifecycle",
     "sordini::broker::link",
     "sordini::broker::listeners",

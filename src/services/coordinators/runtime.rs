@@ -18,7 +18,7 @@ use std::{
     fmt,
     panic::{self, AssertUnwindSafe},
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc,
         atomic::{AtomicI64, Ordering},
     },
     time::{Duration, Instant},
@@ -29,7 +29,10 @@ use coordinator::{
     Effects, Env, Machine, Origin, Outcome, Producer, Ticket,
     batches::{DECOMPRESSED_MAX, batch_of},
 };
-use network::clock;
+use network::{
+    clock,
+    disk_lock::{DiskLock, MutexGuard},
+};
 use protocol::{compression::Compression, error::ErrorCode};
 use replication::{
     cluster::ClusterImage,
@@ -42,7 +45,7 @@ use uuid::Uuid;
 
 use crate::{
     host::{Host, leader::Leader},
-    process::{lock, log_throttle::LogThrottle},
+    process::log_throttle::LogThrottle,
     request::Error as ApiError,
 };
 
@@ -104,7 +107,7 @@ impl<M: Machine> Job<M> {
 struct Shard<M: Machine> {
     partition: Arc<Partition>,
     leader_epoch: i32,
-    state: Mutex<State<M>>,
+    state: DiskLock<State<M>>,
 }
 
 enum State<M: Machine> {
@@ -254,10 +257,10 @@ impl<M: Machine> Runtime<M> {
     pub(crate) fn each(&self, mut visit: impl FnMut(&M)) -> States {
         let mut states = States::default();
         for shard in self.shards.load().values() {
-            match &*shard.lock() {
-                State::Loading => states.loading += 1,
-                State::Unloaded => states.failed += 1,
-                State::Active(active) => {
+            match shard.lock().as_deref() {
+                Some(State::Loading) => states.loading += 1,
+                Some(State::Unloaded) | None => states.failed += 1,
+                Some(State::Active(active)) => {
                     states.active += 1;
                     visit(&active.machine);
                 }
@@ -285,7 +288,7 @@ impl<M: Machine> Runtime<M> {
                     let shard = Arc::new(Shard {
                         partition,
                         leader_epoch,
-                        state: Mutex::new(State::Loading),
+                        state: DiskLock::new(State::Loading),
                     });
                     fresh.push(Arc::clone(&shard));
                     shard
@@ -301,28 +304,35 @@ impl<M: Machine> Runtime<M> {
         let unloaded: Vec<Arc<Shard<M>>> = unloaded.map(|(_, shard)| Arc::clone(shard)).collect();
         self.shards.store(Arc::new(after));
         for shard in unloaded {
-            *shard.lock() = State::Unloaded;
+            shard.unload();
         }
+        self.show_image();
+        for shard in fresh {
+            self.start_loading(shard);
+        }
+    }
+
+    /// Shows the newest image to all machines, and schedules their timers.
+    pub(crate) fn show_image(self: &Arc<Self>) {
         for shard in self.shards.load().values() {
             // A shard that is not loaded, or must be loaded again, sees the new image when it loads.
             let _ = self.with_active(shard, |active| {
                 self.with_env(shard, |env| active.machine.image_changed(env));
             });
         }
-        for shard in fresh {
-            self.start_loading(shard);
-        }
     }
 
     /// Unloads all shards at shutdown, which fails the waiting requests.
     pub(crate) fn close(&self) {
         for shard in self.shards.swap(Arc::default()).values() {
-            *shard.lock() = State::Unloaded;
+            shard.unload();
         }
     }
 
     /// Runs the timers of all state machines. Never returns.
     pub(crate) async fn run_timers(self: &Arc<Self>) {
+        // The task that this one replaces may have been stuck in the middle of a round.
+        self.wake();
         loop {
             let wake_at = self.wake_at.load(Ordering::SeqCst);
             let wait = u64::try_from(wake_at.saturating_sub(clock::steady_now())).unwrap_or(0);
@@ -368,7 +378,7 @@ impl<M: Machine> Runtime<M> {
         shard: &Arc<Shard<M>>,
         work: impl FnOnce(&mut Active<M>) -> T,
     ) -> Result<T, ErrorCode> {
-        let mut state = shard.lock();
+        let mut state = shard.lock().ok_or(ErrorCode::NotCoordinator)?;
         let active = match &mut *state {
             State::Loading => return Err(ErrorCode::CoordinatorLoadInProgress),
             State::Unloaded => return Err(ErrorCode::NotCoordinator),
@@ -582,9 +592,18 @@ impl<M: Machine> Runtime<M> {
 }
 
 impl<M: Machine> Shard<M> {
-    fn lock(&self) -> MutexGuard<'_, State<M>> {
+    /// `None` while the log directory hangs.
+    fn lock(&self) -> Option<MutexGuard<'_, State<M>>> {
         // A machine's panic is caught while the lock is held, and a panic during loading leaves the state unchanged.
-        lock(&self.state)
+        self.state.lock_unless(|| self.partition.is_suspended())
+    }
+
+    /// Fails the waiting requests. If an append is stuck with the lock, they fail when it returns and the shard is dropped.
+    fn unload(&self) {
+        let locked = self.lock().or_else(|| self.state.try_lock());
+        if let Some(mut state) = locked {
+            *state = State::Unloaded;
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use coordinator::{
         request::{Request, Response},
     },
 };
+use network::run_queue;
 use protocol::{error::ErrorCode, topic_name};
 use tokio::{sync::Notify, time::Instant};
 
@@ -29,8 +30,10 @@ impl Transactions {
         let (groups, notify) = (Arc::clone(groups), Arc::clone(&completed));
         let begin = move |job| {
             let (writer, completed) = (Arc::clone(&groups), Arc::clone(&notify));
-            groups.host().spawn(async move {
-                markers::complete(&writer, &job).await;
+            // In the run queue an append needs no change of thread.
+            run_queue::spawn(async move {
+                let written = markers::complete(&writer, &job);
+                writer.host().until_stop(written).await;
                 completed.notify_waiters();
             });
         };

@@ -18,6 +18,9 @@ use crate::{error::Error, log::Log, segment::Segment};
 /// check, 1 GiB by default.
 const UNFLUSHED_MAX: u64 = 2 << 30;
 
+/// A disk that works syncs this much in a moment, so such a flush shows whether it [hangs](super::calls).
+const SMALL_FLUSH: u64 = 16 << 20;
+
 /// Called when a flush is done, with the offset below which the log is now durable: it is less than
 /// was asked for if the log was truncated meanwhile. Runs on the flusher: it must not block.
 pub type Flushed = Box<dyn FnOnce(Result<i64, Error>) + Send>;
@@ -139,6 +142,9 @@ impl Volume {
             let upto = group.iter().map(|request| request.upto).max().unwrap_or(0);
             let flushed = match log.flushed_offset() {
                 flushed if flushed >= upto => Ok(flushed),
+                _ if log.unflushed_bytes() <= SMALL_FLUSH => {
+                    self.calls.flushes.count(|| log.flush())
+                }
                 _ => log.flush(),
             };
             let mut failure = None;

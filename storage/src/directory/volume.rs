@@ -13,7 +13,9 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{META, flusher::Flusher, names::is_live, positions::Positions, space::FileSystem};
+use super::{
+    META, calls::Calls, flusher::Flusher, names::is_live, positions::Positions, space::FileSystem,
+};
 use crate::{
     checkpoint,
     disk::{self, Disk, Lock, Mode},
@@ -44,6 +46,7 @@ pub(crate) struct Volume {
     /// Held by whoever writes a checkpoint of them.
     pub(super) writing: Mutex<()>,
     pub(super) flusher: Flusher,
+    pub(super) calls: Calls,
     logs: Mutex<Logs>,
     /// Logs that may have work for a timer. No other lock is taken under this one.
     pending: Mutex<Vec<Weak<Log>>>,
@@ -107,6 +110,7 @@ impl Volume {
             positions: Mutex::default(),
             writing: Mutex::default(),
             flusher: Flusher::default(),
+            calls: Calls::default(),
             logs: Mutex::default(),
             pending: Mutex::default(),
         }
@@ -147,7 +151,7 @@ impl Volume {
     /// Runs an append, and notes how long it takes.
     pub(crate) fn timed<T>(&self, append: impl FnOnce() -> T) -> T {
         let began = Instant::now();
-        let appended = append();
+        let appended = self.calls.appends.count(append);
         let micros = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
         // Nearly all appends only read, so their cores do not contend for the value.
         if self.longest_append.load(Ordering::Relaxed) < micros {

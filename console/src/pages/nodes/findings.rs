@@ -39,6 +39,7 @@ pub(super) fn of_node(survey: &Survey, id: i32) -> Vec<Finding> {
     let absence = broker.and_then(|broker| absence(survey, id, broker));
     let mut findings = Vec::from_iter(absence.or_else(|| of_voter(survey, id)));
     if let Some(broker) = broker {
+        findings.extend(broker.hung_directories.iter().map(|path| hang(id, path)));
         findings.extend(Disk::all(id, broker).filter_map(|disk| disk.finding()));
         findings.extend(refused_connections(id, broker));
         if let Some(status) = &broker.status {
@@ -98,6 +99,14 @@ fn absence(survey: &Survey, id: i32, broker: &Broker) -> Option<Finding> {
     }
     let stopping = html! { (node(id)) " is shutting down, and hands over its partitions." };
     broker.is_stopping.then(|| finding(Level::Info, stopping))
+}
+
+fn hang(id: i32, path: &str) -> Finding {
+    let sentence = html! {
+        (node(id)) " has a directory that hangs: " code { (path) } ". Healthy replicas take over its partitions. \
+        Check the file system and its device; the node uses the directory again when it responds."
+    };
+    finding(Level::Critical, sentence)
 }
 
 fn of_voter(survey: &Survey, id: i32) -> Option<Finding> {

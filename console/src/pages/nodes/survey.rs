@@ -19,7 +19,7 @@ use crate::{
     reports::{
         Refusal,
         history::{History, Line, Lines, Subject},
-        status::{FullDirectories, NodeStatus, Status},
+        status::{FullDirectories, HungDirectories, NodeStatus, Status},
     },
 };
 
@@ -46,6 +46,7 @@ pub(crate) struct Broker {
     pub(crate) status: Option<NodeStatus>,
     pub(crate) lines: Lines,
     pub(crate) full_directories: Vec<String>,
+    pub(crate) hung_directories: Vec<String>,
 }
 
 #[derive(Debug, Default)]
@@ -81,9 +82,10 @@ impl Survey {
         let history = History {
             subject: Subject::Node,
         };
-        let (statuses, full, histories, quorum) = tokio::join!(
+        let (statuses, full, hung, histories, quorum) = tokio::join!(
             cx.query_all(&Status),
             cx.query_all(&FullDirectories),
+            cx.query_all(&HungDirectories),
             cx.query_all(&history),
             Quorum::describe(cx)
         );
@@ -91,6 +93,7 @@ impl Survey {
         let mut statuses_by_id = BTreeMap::from_iter(statuses.reports);
         let mut refusals = BTreeMap::from_iter(statuses.missing);
         let mut full = BTreeMap::from_iter(full.reports);
+        let mut hung = BTreeMap::from_iter(hung.reports);
         let mut histories = BTreeMap::from_iter(histories.reports);
         let brokers = image.brokers.iter().map(|(id, registered)| {
             let broker = Broker {
@@ -101,6 +104,7 @@ impl Survey {
                     Some(Refusal::Forbidden(_)) | None => None,
                 },
                 status: statuses_by_id.remove(id),
+                hung_directories: hung.remove(id).unwrap_or_default(),
                 lines: histories.remove(id).unwrap_or_default(),
                 full_directories: full.remove(id).unwrap_or_default(),
             };

@@ -100,7 +100,7 @@ impl Voters {
 
     /// Has this node waited for its disk for longer than a leader may?
     pub(super) fn is_stalled(&self, member: &Member) -> bool {
-        self.timeouts().fetch * STALL <= member.log.waited()
+        self.is_disk_hung() || self.timeouts().fetch * STALL <= member.log.waited()
     }
 
     /// May this node speak to a voter as its leader now? Without a majority it only tries those who have not answered lately.

@@ -69,7 +69,9 @@ impl Voters {
 
     /// Some of a frame has arrived, and not all of it. If it is the leader's, the leader is not silent.
     pub fn receive_part(&self, part: &[u8]) {
-        let Some(member) = self.member() else { return };
+        let Some(member) = self.member().filter(|_| !self.is_disk_hung()) else {
+            return;
+        };
         let (vote, sender) = (member.vote(), message::leader_that_sends(part));
         if vote.committed && sender.is_some() && vote.leader_id.voted_for == sender {
             self.heard(&vote);
@@ -83,6 +85,9 @@ impl Voters {
         let theirs = &letter.cluster_id;
         let (id, roster) = (shared.node_id, self.roster());
         let is_static = !letter.is_dynamic && !roster.is_dynamic;
+        if self.is_disk_hung() {
+            return Some(format!("the metadata directory of node {id} hangs"));
+        }
         if !ours.is_empty() && !theirs.is_empty() && ours != theirs {
             return Some(format!(
                 "node {id} belongs to the cluster {ours}, and node {} to {theirs}",

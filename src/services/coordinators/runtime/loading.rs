@@ -83,7 +83,7 @@ impl<M: Machine> Runtime<M> {
         let started = Instant::now();
         let partition = shard.partition.name();
         let loaded = self.load(shard);
-        let mut state = shard.lock();
+        let mut state = shard.state.lock();
         if !matches!(*state, State::Loading) {
             return Ok(());
         }

@@ -21,6 +21,7 @@ use replication::controller::topics::NewTopic;
 use tempfile::TempDir;
 
 use super::*;
+use crate::process::lock;
 use crate::{broker::Broker, node::Running};
 
 const TOPIC: &str = "counted";
@@ -156,7 +157,7 @@ impl World {
     /// A runtime that has begun to load, and the sender that lets the loading continue.
     fn runtime(&self) -> (Arc<Runtime<Counter>>, Sender<()>) {
         let (go, held) = channel();
-        let held = Mutex::new(Some(held));
+        let held = std::sync::Mutex::new(Some(held));
         let host = Arc::clone(&self.broker().host);
         let runtime = Runtime::new(
             TOPIC,
