@@ -227,6 +227,8 @@ pub struct Config {
     settings: Settings,
     warnings: Vec<String>,
     idle: Vec<String>,
+    deleted_topic_retention_ms: Option<i64>,
+    keeps_abandoned_remote_segments: bool,
 }
 
 /// The name under which the address of metrics has its `ssl.*`.
@@ -278,13 +280,13 @@ impl Config {
     /// `sordini.deleted.topic.retention.ms`
     #[doc(hidden)]
     pub fn deleted_topic_retention_ms(&self) -> Option<i64> {
-        Reader::new(&self.settings).optional_long("sordini.deleted.topic.retention.ms")
+        self.deleted_topic_retention_ms
     }
 
     /// `sordini.remote.log.keep.abandoned`
     #[doc(hidden)]
     pub fn keeps_abandoned_remote_segments(&self) -> bool {
-        Reader::new(&self.settings).boolean("sordini.remote.log.keep.abandoned")
+        self.keeps_abandoned_remote_segments
     }
 
     /// Does the configuration name no other controller than this node? A single bootstrap server may be its own address. Voters may
@@ -474,6 +476,8 @@ impl Config {
             settings: Settings::default(),
             warnings: Vec::new(),
             idle: Vec::new(),
+            deleted_topic_retention_ms: read.optional_long("sordini.deleted.topic.retention.ms"),
+            keeps_abandoned_remote_segments: read.boolean("sordini.remote.log.keep.abandoned"),
         };
         unsupported::refuse(&mut read, &config);
         cluster::refuse(&mut read, &config);

@@ -146,11 +146,16 @@ async fn undelete(
             .collect(),
         deadline,
     };
-    nodes::decide(broker, plan).await?;
+    let decided = nodes::decide(broker, plan).await;
     let undeleted = Undeleted {
         partition_count: choices.len(),
         record_count: record_count(&choices),
         warnings: warnings(&choices),
+    };
+    let outcome = match &decided {
+        Ok(()) => "a client has undeleted a topic".to_owned(),
+        // After a timeout it may still take effect.
+        Err(why) => format!("a client has asked to undelete a topic: {why}"),
     };
     info!(
         topic = name,
@@ -159,8 +164,9 @@ async fn undelete(
         client_address = %ctx.peer,
         client_id = ctx.client_id.as_deref(),
         warnings = Some(undeleted.warnings.join(" ")).filter(|it| !it.is_empty()),
-        "a client has undeleted a topic"
+        "{outcome}"
     );
+    decided?;
     let is_back = |image: &ClusterImage| {
         image
             .undeleted(deletion.topic_id)

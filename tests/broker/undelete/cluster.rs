@@ -110,6 +110,7 @@ fn any_broker_serves_it_after_all_have_restarted_and_the_log_names_the_client() 
     let other = active % 3 + 1;
     cluster.delete(&[other, 1, 2, 3]);
     let log = cluster.nodes.log(active);
+    assert!(!log.contains("no effect here"), "{log}");
     let line = log
         .lines()
         .find(|it| it.contains("a client has deleted a topic"))
