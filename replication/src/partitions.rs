@@ -694,6 +694,24 @@ mod tests {
         );
     }
 
+    #[tokio::test]
+    async fn a_snapshot_tells_that_a_deletion_was_undone_before_the_next_one() {
+        for is_outdated in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let (partitions, mut image) = with_deleted_topic(dir.path());
+            if is_outdated {
+                image = replayed(&undelete(&partitions, &image, 0), [removal()]);
+            }
+            drop(partitions);
+            let partitions = self::partitions(dir.path());
+            partitions.apply(
+                &replayed(&ClusterImage::empty("cluster"), image.records()),
+                0,
+            );
+            assert_eq!(partitions.deleted_topics(None, 5).is_empty(), is_outdated);
+        }
+    }
+
     /// The only replica of `t` had one record.
     fn with_deleted_topic(dir: &std::path::Path) -> (Partitions, Arc<ClusterImage>) {
         let partition = MetadataRecord::Partition(PartitionRecord {

@@ -216,8 +216,7 @@ fn the_copy_of_an_earlier_deletion_is_not_used() {
     undelete(cluster.address(1), "t");
     cluster.write(1, "later");
     cluster.delete(&[1, 2]);
-    // Nothing is left of the second deletion, and no node remembers it.
-    cluster.nodes.create("later-records", 1);
+    // Nothing is left of the second deletion's copies.
     for id in [1, 2] {
         cluster.nodes.kill(id);
         let notes = entries(&cluster.nodes.home(id).join(METADATA), ".sordini_note_");
