@@ -19,7 +19,7 @@ use crate::common::{
     Client, TestBroker, batch, fetch_request,
     peers::{heartbeat, register},
     produce_request,
-    wait::until,
+    wait::{until, until_within},
 };
 
 const BUDGET: (&str, &str) = ("queued.max.request.bytes", "1");
@@ -37,9 +37,16 @@ const MANY: i32 = 2000;
 fn a_size_prefix_and_a_trickle_hold_nothing() {
     let _turn = TURN.lock();
     let broker = TestBroker::start_with(&[BUDGET, LARGE_BATCHES]);
-    let _silent = [0, 1, 1000].map(|sent| stall(&broker, 90_000_000, sent));
+    let mut slow = [0, 1, 1000].map(|sent| stall(&broker, 90_000_000, sent));
     let mut producer = broker.client();
     producer.create_topic("t", 1);
+    for _ in 0..10 {
+        for client in &mut slow {
+            client.send_raw(&[0; 100]).expect("the broker reads");
+        }
+        producer.call(0, &ApiVersionsRequest::default());
+    }
+    assert_eq!(broker.metric(USED), 0.0);
     assert_eq!(error_of(&mut producer, &records(10_000_000)), 0);
     assert_eq!(broker.metric(DEPLETED), 0.0);
 }
@@ -244,7 +251,8 @@ fn with_follower() -> (TestBroker, Client, i64) {
 /// Fetches as broker 2 until `end_offset` is committed, by requests that are charged at both stages.
 fn replicate(broker: &TestBroker, end_offset: i64) {
     let (mut follower, mut offset) = (broker.client(), 0);
-    until(|| {
+    // After 30 s the broker would stop counting a request that blocks another.
+    until_within(Duration::from_secs(15), "the replication", || {
         let mut fetch = fetch_request("t", 0, offset).with_replica_id(BrokerId(2));
         let unknown = (1..MANY).map(|index| FetchPartition::default().with_partition(index));
         fetch.topics[0].partitions.extend(unknown);
