@@ -233,7 +233,7 @@ fn tell_of_laggard(broker: &Broker, id: i32) {
         warn!(
             target: LOG,
             "broker {id} is alive and has not kept up for replica.lag.time.max.ms: can it connect to this broker at {address} \
-             (advertised.listeners)?"
+             (advertised.listeners)? Has its disk room?"
         );
     }
 }

@@ -232,7 +232,7 @@ fn deleted_topics_go_oldest_first_before_a_write_is_refused() {
 
 #[test]
 fn a_node_starts_on_a_disk_that_another_program_has_filled() {
-    for stop in [Nodes::stop, Nodes::kill] {
+    for stop in [Nodes::kill, Nodes::stop] {
         let Some((mut nodes, disk)) = one_node(&[]) else {
             return;
         };
