@@ -7,7 +7,6 @@ pub(crate) mod fetch_sessions;
 mod first_topics;
 mod following;
 mod for_clients;
-pub(crate) mod handover;
 mod hangs;
 pub(crate) mod isr;
 pub(crate) mod late_transactions;

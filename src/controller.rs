@@ -28,9 +28,9 @@ use replication::{
     controller::{
         Controller, brokers,
         brokers::Registration,
+        disks,
         recovery::Intact,
         sessions::{Heartbeat, Sessions, Step, Succession},
-        stalls,
     },
     error::{Reason, Refusal},
 };
@@ -252,19 +252,19 @@ impl ActiveController {
         })
     }
 
-    /// Takes a broker's report of its slow and hung directories.
-    pub(crate) async fn take_stalls(
+    /// Takes a broker's report of the states of its directories.
+    pub(crate) async fn take_disk_report(
         &self,
         id: i32,
         epoch: i64,
-        report: stalls::Report,
+        report: disks::Report,
     ) -> Result<(), Error> {
-        let partitions = self.controller.report_stalls(id, epoch, report).await??;
+        let partitions = self.controller.report_disks(id, epoch, report).await??;
         if 0 < partitions {
             warn!(
                 broker = id,
                 partitions,
-                "a broker has a disk that hangs, which its log names; healthy replicas have taken over"
+                "a broker has a disk that hangs or is full, which its log names; other replicas have taken over"
             );
         }
         Ok(())

@@ -26,6 +26,8 @@ pub mod config;
 mod controllers;
 pub mod dice;
 pub mod directories;
+#[doc(hidden)]
+pub mod disks;
 mod electorate;
 pub mod features;
 pub mod isr;
@@ -44,8 +46,6 @@ pub mod scram;
 #[cfg(test)]
 mod script;
 pub mod sessions;
-#[doc(hidden)]
-pub mod stalls;
 mod starting;
 mod status;
 pub mod tokens;
@@ -157,7 +157,7 @@ struct Shared {
     /// The brokers' logs of partitions without a leader.
     reports: Arc<Mutex<recovery::Reports>>,
     /// Each heartbeat replaces its broker's.
-    stalls: Arc<Mutex<stalls::Reports>>,
+    disks: Arc<Mutex<disks::Reports>>,
     voters: Voters,
     active: watch::Receiver<Option<i32>>,
 }

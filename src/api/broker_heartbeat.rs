@@ -2,7 +2,7 @@
 //!
 //! Versions: v1 directories that have failed (KIP-858), v2 directories that take no new partitions (KIP-1066).
 //!
-//! In every version tagged fields of sordini's own carry the reports of a witness, the ends of logs without a leader, slow and hung
+//! In every version tagged fields of sordini's own carry the reports of a witness, the ends of logs without a leader, the states of
 //! directories, and the lease.
 
 use bytes::Bytes;
@@ -10,9 +10,8 @@ use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use protocol::messages::cordoned_log_dirs;
 use replication::{
     controller::{
-        recovery,
+        disks, recovery,
         sessions::Heartbeat,
-        stalls,
         witnesses::{self, Report},
     },
     lease::{self, Grant},
@@ -74,9 +73,9 @@ async fn answer(
         wants_shutdown: req.want_shut_down,
     };
     let status = controller.heartbeat(heartbeat, epoch).await?;
-    let field = req.unknown_tagged_fields.get(&stalls::TAG);
-    let report = field.map(|it| stalls::Report::decode(it));
-    (controller.take_stalls(id, epoch, report.unwrap_or_default())).await?;
+    let field = req.unknown_tagged_fields.get(&disks::TAG);
+    let report = field.map(|it| disks::Report::decode(it));
+    (controller.take_disk_report(id, epoch, report.unwrap_or_default())).await?;
     if let Some(field) = req.unknown_tagged_fields.get(&recovery::TAG) {
         let reports = recovery::Report::decode(field);
         decisions.report_logs(id, epoch, reports).await?;

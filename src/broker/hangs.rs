@@ -4,12 +4,14 @@
 //!
 //! - The directory's partitions are suspended. They respond with KAFKA_STORAGE_ERROR, and nobody waits for their locks.
 //! - Fetchers and periodic tasks are replaced, and connections that are stuck are closed. They may serve other directories too.
-//! - Heartbeats report the directory, and the controller lets [healthy replicas take over](replication::controller::stalls).
+//! - Heartbeats report the directory, and the controller lets [other replicas take over](replication::controller::disks). The same report
+//!   names the directories that lack [room].
 //! - A broker that cannot apply metadata reports that it cannot lead, and sends clients to the others for Metadata.
 //! - A controller whose metadata directory hangs leaves the quorum to the others.
 //!
 //! All of this ends by itself when the calls return. This task makes no call to a disk, and takes no lock that is held across one.
 
+mod room;
 mod stall;
 
 use std::{
@@ -21,12 +23,15 @@ use std::{
 };
 
 use network::{clock, task};
-use replication::controller::stalls::{Report, State};
+use replication::controller::disks::{Report, State};
 use storage::directory::{Directory, Progress};
 use tokio::sync::watch;
 use tracing::{error, info};
 
-use self::stall::{SAMPLE_INTERVAL, Stall};
+use self::{
+    room::Room,
+    stall::{SAMPLE_INTERVAL, Stall},
+};
 use super::Broker;
 
 /// What the rest of the node knows of hangs.
@@ -87,15 +92,17 @@ impl Broker {
     pub(crate) async fn watch_for_hangs(self: &Arc<Self>) -> Infallible {
         let timeout = self.fixed_config().log_dir_hang_timeout;
         let directories = self.all_directories();
-        let mut stalls: Vec<_> = directories.map(|it| (it, Stall::new(timeout))).collect();
+        let mut stalls: Vec<_> = directories
+            .map(|it| (it, Stall::new(timeout), Room::default()))
+            .collect();
         let mut applying = Stall::new(timeout);
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
             let mut states = Vec::new();
-            for (directory, stall) in &mut stalls {
+            for (directory, stall, room) in &mut stalls {
                 let state = stall.sample(directory.progress());
                 self.follow_state(directory, state);
-                states.push((*directory, state));
+                states.push((*directory, state.max(room.sample(self, directory))));
                 let directory = Arc::clone(directory);
                 drop(task::spawn_blocking(move || directory.probe()));
             }
@@ -136,8 +143,9 @@ impl Broker {
         let metadata = states.iter().find(|(it, _)| is_metadata(it));
         let least = match metadata {
             _ if is_applying_stuck => State::CannotLead,
-            Some((_, state)) => State::CannotLead.min(*state),
-            None => State::Healthy,
+            Some((_, State::Hung)) => State::CannotLead,
+            Some((_, State::Slow)) => State::Slow,
+            _ => State::Healthy,
         };
         let of_logs = states.iter().take(self.partitions().directories().len());
         Report::new(of_logs.map(|(it, state)| (it.id(), least.max(*state))))
@@ -152,8 +160,8 @@ impl Broker {
             self.spawn(async move {
                 if let Some(controller) = broker.link().own() {
                     // The next sample repeats it.
-                    let _ =
-                        (controller.take_stalls(broker.node_id(), broker.epoch(), report)).await;
+                    let _ = (controller.take_disk_report(broker.node_id(), broker.epoch(), report))
+                        .await;
                 }
             });
         }

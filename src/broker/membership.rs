@@ -32,8 +32,9 @@ use replication::{
     cluster::{self, ClusterImage},
     controller::{
         brokers::Registration,
+        disks,
         recovery::{self, Intact},
-        stalls, witnesses,
+        witnesses,
     },
     error::{Error, Reason, Refusal},
     lease::{self, Grant, Lease},
@@ -308,9 +309,9 @@ impl Broker {
         let mut is_fenced = true;
         let mut reports = self.membership.witness.watch_reports();
         let mut leaderless = self.partitions().watch_leaderless();
-        let mut stalls = self.hangs.watch_report();
+        let mut states = self.hangs.watch_report();
         loop {
-            stalls.mark_unchanged();
+            states.mark_unchanged();
             reports.mark_unchanged();
             leaderless.mark_unchanged();
             let applied = self.partitions().applied_image();
@@ -360,7 +361,7 @@ impl Broker {
                 () = tokio::time::sleep(pause) => (),
                 Ok(()) = reports.changed() => (),
                 Ok(()) = leaderless.changed() => (),
-                Ok(()) = stalls.changed() => (),
+                Ok(()) = states.changed() => (),
                 () = self.lease_is_ending(), if is_granted => (),
                 // Once the broker has applied an image, the controller may unfence it.
                 () = self.partitions().applied(0), if !has_applied => (),
@@ -528,10 +529,10 @@ impl Broker {
             fields.insert(witnesses::TAG, self.membership.witness.reports());
         }
         let report = self.hangs.report();
-        if report.worst() != stalls::State::Healthy {
-            fields.insert(stalls::TAG, report.encode());
+        if report.worst() != disks::State::Healthy {
+            fields.insert(disks::TAG, report.encode());
         }
-        if stalls::State::CannotLead <= report.worst() {
+        if disks::State::CannotLead <= report.worst() {
             // The controller may elect other leaders now. The response renews the lease once the broker has applied that.
             self.contact().with_lease(Lease::revoke);
         }

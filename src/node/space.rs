@@ -22,7 +22,7 @@ use storage::{
 use tokio::{sync::Notify, task::JoinHandle};
 use tracing::{error, info, warn};
 
-use crate::broker::{Broker, handover::Handovers};
+use crate::broker::Broker;
 
 const LOG: &str = "sordini::space";
 
@@ -32,9 +32,6 @@ const INTERVAL_WHILE_LOW: Duration = Duration::from_millis(250);
 /// While space is low, retention runs this often, and takes at most a tenth of the time.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
 const RETENTION_PAUSE_FACTOR: u32 = 9;
-
-/// A disk must be full for this long before its leaders hand over, and they try as often.
-const HANDOVER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The ballast is enough for a stop and a start: they write checkpoints and metadata, and a few blocks for each log.
 const BALLAST_BYTES: u64 = 4 << 20;
@@ -80,33 +77,9 @@ pub(super) fn watch(broker: &Arc<Broker>, spaces: &Spaces) -> Vec<JoinHandle<()>
             was_full: false,
             was_exhausted: false,
         };
-        let directories = keeper.directories.clone();
-        [
-            task::spawn(keeper.run()),
-            broker
-                .spawn_until_stop(|broker| hand_over(broker, Arc::clone(file_system), directories)),
-        ]
+        task::spawn(keeper.run())
     };
-    spaces.file_systems().iter().flat_map(start).collect()
-}
-
-async fn hand_over(
-    broker: Arc<Broker>,
-    file_system: Arc<FileSystem>,
-    directories: Vec<Arc<Directory>>,
-) {
-    let mut since_full: Option<Handovers> = None;
-    loop {
-        tokio::time::sleep(HANDOVER_INTERVAL).await;
-        match &mut since_full {
-            _ if !file_system.is_full() => since_full = None,
-            None => since_full = Some(Handovers::default()),
-            Some(handovers) => {
-                let partitions = partitions_in(&broker, &directories);
-                handovers.hand_over(&broker, partitions).await;
-            }
-        }
-    }
+    spaces.file_systems().iter().map(start).collect()
 }
 
 fn partitions_in(broker: &Broker, directories: &[Arc<Directory>]) -> Vec<Arc<Partition>> {

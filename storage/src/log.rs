@@ -28,7 +28,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak,
-        atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicI64, AtomicU8, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -61,8 +61,6 @@ pub struct Log {
     /// Dangles unless the log is in a directory.
     own: Weak<Log>,
     class: Class,
-    /// See [`Log::take_refusal`].
-    has_refused: AtomicBool,
     config: RwLock<Arc<Config>>,
     writer: Mutex<Writer>,
     view: RwLock<View>,
@@ -273,7 +271,6 @@ impl Log {
             place,
             own: Weak::new(),
             class,
-            has_refused: AtomicBool::new(false),
             producer_count: AtomicUsize::new(0),
             config: RwLock::new(Arc::new(config)),
             writer: Mutex::new(writer),

@@ -5,7 +5,13 @@
 
 use protocol::records::metadata::MetadataRecord;
 
-use super::{Decision, Scene, change::Change, leaders::Election, recovery};
+use super::{
+    Decision, Scene,
+    change::Change,
+    disks::{Reports, State, state_of},
+    leaders::Election,
+    recovery,
+};
 use crate::cluster::{ClusterImage, may_be_online};
 
 /// The most elections of one decision, so that other decisions need not wait long.
@@ -13,9 +19,16 @@ const ELECTIONS_MAX: usize = 1000;
 
 /// Gives partitions back to their preferred leaders. Answers whether there may be more.
 pub fn prefer(scene: &Scene<'_>) -> Decision<bool> {
+    prefer_beside(scene, &Reports::new())
+}
+
+/// The same, except for replicas that would give way again by the `reports` of their disks.
+pub(super) fn prefer_beside(scene: &Scene<'_>, reports: &Reports) -> Decision<bool> {
     elect(scene, |change| {
         let partition = change.partition;
-        let is_due = partition.leader != partition.preferred_leader();
+        let preferred = partition.preferred_leader();
+        let is_due =
+            partition.leader != preferred && state_of(reports, partition, preferred) < State::Full;
         is_due.then_some(Change {
             election: Election::Preferred,
             ..change

@@ -359,7 +359,7 @@ impl<'a> Change<'a> {
         None
     }
 
-    fn min_isr(&self) -> usize {
+    pub(super) fn min_isr(&self) -> usize {
         let configured = topic_config(self.scene, self.topic, "min.insync.replicas")
             .and_then(|value| value.trim().parse().ok())
             .unwrap_or(1);

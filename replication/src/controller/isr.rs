@@ -7,8 +7,9 @@ use protocol::records::metadata::MetadataRecord;
 use uuid::Uuid;
 
 use super::{
-    Decision, Scene, brokers, leaders,
-    stalls::{Reports, State, state_of},
+    Decision, Scene, brokers,
+    disks::{Reports, State, state_of},
+    leaders,
 };
 use crate::{
     cluster::{ClusterImage, PartitionInfo, Topic},
@@ -32,16 +33,6 @@ pub struct Member {
     pub broker_id: i32,
     /// With which the follower fetches; -1 if the leader does not know it.
     pub broker_epoch: i64,
-}
-
-impl Member {
-    /// The broker epoch by which a leader asks to leave the ISR, so that another member leads. Apache Kafka refuses it as stale.
-    #[doc(hidden)]
-    pub const RESIGNING: i64 = i64::MIN;
-
-    fn resigns(&self, leader: i32) -> bool {
-        (self.broker_id, self.broker_epoch) == (leader, Self::RESIGNING)
-    }
 }
 
 /// How a partition stands after a wish was granted.
@@ -88,8 +79,7 @@ pub(super) fn alter_beside(
         if joining.any(|id| state_of(reports, partition, id) == State::Hung) {
             return Err(Refusal::bare(Reason::IneligibleReplica));
         }
-        let staying = wish.isr.iter().filter(|member| !member.resigns(broker_id));
-        let isr = staying.map(|member| member.broker_id).collect();
+        let isr = wish.isr.iter().map(|member| member.broker_id).collect();
         let change = leaders::after_wish(scene, topic, wish.index, partition, isr, wish.recovering);
         let mut granted = PartitionInfo::clone(partition);
         if let Some(change) = change {
@@ -148,21 +138,12 @@ fn check<'a>(
     if wish.recovering && (1 < ids.len() || !partition.leader_recovering) {
         return refused(Reason::InvalidRequest);
     }
-    let (resigning, staying): (Vec<&Member>, Vec<&Member>) = wish
-        .isr
-        .iter()
-        .partition(|member| member.resigns(broker_id));
-    // The next leader must have all committed records.
-    let has_successor = !staying.is_empty() && ids.iter().all(|id| partition.isr.contains(id));
-    if !resigning.is_empty() && !has_successor {
-        return refused(Reason::InvalidRequest);
-    }
     let is_eligible = |member: &Member| {
         image.brokers.get(&member.broker_id).is_some_and(|broker| {
             broker.is_active() && [-1, broker.epoch].contains(&member.broker_epoch)
         })
     };
-    if !staying.into_iter().all(is_eligible) {
+    if !wish.isr.iter().all(is_eligible) {
         return refused(Reason::IneligibleReplica);
     }
     Ok((topic, partition))
@@ -215,17 +196,15 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_resigns_only_in_favor_of_the_isr() {
+    fn a_replica_whose_directory_hangs_does_not_join() {
         check(
             "broker 1
-             broker 2
-             broker 3
-             create orders 0:1,2,3 => 1x3
-             isr 1 orders-0 1,3 => leader 1 epoch 0 isr [1, 3]
-             isr 1 orders-0 1 resigning => InvalidRequest
-             isr 1 orders-0 1,2 resigning => InvalidRequest
-             isr 1 orders-0 1,3 resigning => NewLeaderElected
-             show orders-0 => leader 3 epoch 1 isr [3]",
+             broker 2 dirs=220
+             create orders 0:1,2 => 1x2
+             disks 2 220=hung => 1
+             isr 1 orders-0 1,2 => IneligibleReplica
+             disks 2 220=slow => 0
+             isr 1 orders-0 1,2 => leader 1 epoch 0 isr [1, 2]",
         );
     }
 

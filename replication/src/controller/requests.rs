@@ -13,6 +13,7 @@ use super::{
     config::{self, Operation, Replacement},
     controllers,
     directories::{self, Place},
+    disks,
     electorate::KRAFT_VERSION,
     features::{self, Update},
     isr::{self, Granted, Wish},
@@ -21,7 +22,7 @@ use super::{
     quotas,
     reassignments::{self, Reassignment},
     recovery::{self, Intact, Report},
-    scram, stalls,
+    scram,
     topics::{self, Created, Deleted, MorePartitions, NewTopic, TopicRef},
     undelete,
 };
@@ -60,25 +61,25 @@ impl Controller {
             .await
     }
 
-    /// Replaces the report of broker `id`, and has healthy replicas take over. Returns the number of changed partitions.
+    /// Replaces the report of broker `id`, and has other replicas take over. Returns the number of changed partitions.
     #[doc(hidden)]
-    pub async fn report_stalls(
+    pub async fn report_disks(
         &self,
         id: i32,
         epoch: i64,
-        report: stalls::Report,
+        report: disks::Report,
     ) -> Result<Result<usize, Refusal>, Error> {
-        let worst = report.worst();
+        let (worst, needs_relief) = (report.worst(), report.needs_relief());
         let reports = {
-            let (mut reports, image) = (lock(&self.shared.stalls), self.image());
+            let (mut reports, image) = (lock(&self.shared.disks), self.image());
             reports.retain(|known, _| *known != id && image.brokers.contains_key(known));
-            reports.extend((worst != stalls::State::Healthy).then_some((id, report)));
-            if worst < stalls::State::CannotLead {
+            reports.extend((worst != disks::State::Healthy).then_some((id, report)));
+            if !needs_relief {
                 return Ok(Ok(0));
             }
             reports.clone()
         };
-        self.propose(move |scene| stalls::relieve(scene, id, epoch, &reports))
+        self.propose(move |scene| disks::relieve(scene, id, epoch, &reports))
             .await
     }
 
@@ -302,7 +303,7 @@ impl Controller {
         broker_epoch: i64,
         wishes: Vec<Wish>,
     ) -> Result<Result<Vec<Result<Granted, Refusal>>, Refusal>, Error> {
-        let reports = Arc::clone(&self.shared.stalls);
+        let reports = Arc::clone(&self.shared.disks);
         self.propose(move |scene| {
             isr::alter_beside(scene, broker_id, broker_epoch, &wishes, &lock(&reports))
         })
@@ -311,7 +312,9 @@ impl Controller {
 
     /// Gives partitions back to their preferred leaders, as many as one decision takes. Answers whether there may be more.
     pub async fn prefer_leaders(&self) -> Result<bool, Error> {
-        self.propose(|scene| balance::prefer(scene)).await
+        let reports = Arc::clone(&self.shared.disks);
+        self.propose(move |scene| balance::prefer_beside(scene, &lock(&reports)))
+            .await
     }
 
     /// Elects leaders where there is none, in the same way.

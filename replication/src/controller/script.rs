@@ -16,12 +16,12 @@
 //! delete NAME | grow NAME COUNT [2,1 ...]  (replicas of each new partition)
 //! set|append|subtract|unset RESOURCE KEY[=VALUE], replace RESOURCE [KEY=VALUE]
 //! fence|unfence|stop|kill|unregister ID
-//! stalls ID DIR=STATE ... [| ID DIR=STATE ...]  the first broker reports; STATE is healthy, slow, cannot-lead or hung
+//! disks ID DIR=STATE ...                   a broker reports: healthy, low, full, slow, cannot-lead or hung
 //! witness ID                               its witnesses find a broker silent
 //! elect preferred|unclean NAME-INDEX
 //! balance                                  what the controller elects without being asked
 //! offline                                  what it logs of partitions without a leader
-//! isr LEADER NAME-INDEX 1,2 [leader=N] [partition=N] [recovering] [resigning]
+//! isr LEADER NAME-INDEX 1,2 [leader=N] [partition=N] [recovering]
 //!                                          the leader wants this in-sync set; epochs are told off by N
 //! move NAME-INDEX 1,3 [fixed]              replicas go to other brokers; fixed: their number may not change
 //! move NAME-INDEX cancel
@@ -45,13 +45,13 @@ use super::{
     config::{self, ConfigRules, Operation, OperationKind},
     dice::Dice,
     directories::{self, Place},
+    disks,
     features::{self, Direction, Supported, Update},
     isr::{self, Member, Wish},
     leaders::{self, Election},
     producer_ids,
     reassignments::{self, Reassignment},
     recovery::{self, Intact, LogEnd, Report, Reports},
-    stalls,
     topics::{self, Defaults, MorePartitions, NewTopic, TopicRef},
 };
 use crate::{
@@ -94,6 +94,7 @@ struct Cluster {
     /// `None` while brokers are of a release that does not report.
     reports: Option<Reports>,
     logs: BTreeMap<i32, Report>,
+    disks: disks::Reports,
 }
 
 impl Cluster {
@@ -118,6 +119,7 @@ impl Cluster {
             incarnations: 0,
             reports: None,
             logs: BTreeMap::new(),
+            disks: disks::Reports::new(),
         }
     }
 
@@ -218,11 +220,13 @@ impl Cluster {
                 };
                 directories::cordon(scene, id, epoch, &cordoned)
             }),
-            ["stalls", ref reports @ ..] => {
-                let (id, reports) = (number(reports[0]), stalls::tests::parse(reports));
+            ["disks", id, ref states @ ..] => {
+                let id = number(id);
+                self.disks.insert(id, disks::tests::parse(states));
+                let reports = self.disks.clone();
                 self.decide(|scene| {
                     shown(
-                        stalls::relieve(scene, id, epoch(scene, id), &reports),
+                        disks::relieve(scene, id, epoch(scene, id), &reports),
                         |it| it.to_string(),
                     )
                 })
@@ -304,13 +308,15 @@ impl Cluster {
             }
             ["balance"] => {
                 let more = |has_more: bool| if has_more { "more".to_owned() } else { ok() };
-                let mut balance = |decide: fn(&Scene<'_>) -> Decision<bool>| {
+                let reports = self.disks.clone();
+                let mut balance = |decide: &dyn Fn(&Scene<'_>) -> Decision<bool>| {
                     self.decide(|scene| {
                         let decided = decide(scene);
                         (decided.records, more(decided.answer))
                     })
                 };
-                let (preferred, found) = (balance(balance::prefer), balance(balance::find_leaders));
+                let preferred = balance(&|scene| balance::prefer_beside(scene, &reports));
+                let found = balance(&balance::find_leaders);
                 if preferred == ok() { found } else { preferred }
             }
             ["isr", broker, target, ids, ref more @ ..] => {
@@ -455,16 +461,14 @@ impl Cluster {
                 .iter()
                 .map(|&broker_id| Member {
                     broker_id,
-                    broker_epoch: match broker_id == broker && more.contains(&"resigning") {
-                        true => Member::RESIGNING,
-                        false => self.image.brokers[&broker_id].epoch,
-                    },
+                    broker_epoch: self.image.brokers[&broker_id].epoch,
                 })
                 .collect(),
             recovering: more.contains(&"recovering"),
         };
+        let reports = self.disks.clone();
         let altered = self.decide(|scene| {
-            let decided = isr::alter(scene, broker, epoch(scene, broker), &[wish]);
+            let decided = isr::alter_beside(scene, broker, epoch(scene, broker), &[wish], &reports);
             let granted = decided.answer.unwrap().remove(0);
             (decided.records, granted.map_or_else(refused, |_| ok()))
         });

@@ -124,7 +124,7 @@ impl Unseated {
             failed: self.failed.subscribe(),
             changing: Arc::new(Semaphore::new(1)),
             reports: Arc::default(),
-            stalls: Arc::default(),
+            disks: Arc::default(),
             voters: self.config.voters.clone(),
             active: self.active.subscribe(),
         });

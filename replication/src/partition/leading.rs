@@ -3,7 +3,10 @@
 //! The followers' positions move the high and the low watermark, and lead to proposals for a new ISR, which the controller accepts or
 //! rejects.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Instant,
+};
 
 use super::{Error, Isolation, Leadership, Partition, Role, readers::Event};
 use crate::{
@@ -133,6 +136,12 @@ impl Partition {
             Role::Leader(leader) => leader.low_watermark(own, is_alive),
             Role::Alone | Role::Follower => own,
         })
+    }
+
+    /// Whether this leader has acknowledged records with `acks=1` that a new leader may lack.
+    #[doc(hidden)]
+    pub fn has_acknowledged_ahead(&self) -> bool {
+        self.high_watermark() < self.acknowledged_end.load(Ordering::Relaxed)
     }
 
     /// The ISR to propose to the controller, or `None` if it needs no change.

@@ -101,7 +101,6 @@ impl Log {
             .and_then(|()| self.make_room(&mut writer, &header, &config, now))
             .and_then(|()| self.write(&mut writer, &mut parts, &[(header, marker)], &config, now));
         if written.as_ref().is_err_and(Error::is_no_room) {
-            self.has_refused.store(true, Ordering::Relaxed);
             // An unknown producer may begin with any sequence, so its next batch could overtake this one when space returns.
             if header.has_producer() && marker.is_none() {
                 self.producers_of(&mut writer, now)?.announce(&header, now);

@@ -1,7 +1,5 @@
 //! Whether the file system has room for an append. See [`crate::directory::space`].
 
-use std::sync::atomic::Ordering;
-
 use protocol::batch::{Batch, Header};
 
 use super::Log;
@@ -14,12 +12,6 @@ impl Log {
     #[doc(hidden)]
     pub fn class(&self) -> Class {
         self.class
-    }
-
-    /// Has the log refused a leader's append for lack of space since the last call?
-    #[doc(hidden)]
-    pub fn take_refusal(&self) -> bool {
-        self.has_refused.swap(false, Ordering::Relaxed)
     }
 
     /// Is there room for these batches, if records of clients count as `purpose`? Markers and internal topics may go further.

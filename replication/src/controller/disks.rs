@@ -1,10 +1,10 @@
-//! Hung log directories: which replicas give way to others (pure).
+//! Hung and full log directories: which replicas give way to others (pure).
 //!
-//! A broker reports the state of its directories in each heartbeat, unless all are healthy. Nothing is recorded: a directory that
-//! hangs has lost nothing, and its replicas return to the ISR as any follower does.
+//! A broker reports the state of its directories in each heartbeat, unless all are healthy. Nothing is recorded: such a directory has
+//! lost nothing, and its replicas return to the ISR as any follower does.
 //!
-//! - A replica in a hung directory leaves the ISR, and gives up its leadership.
-//! - It does so only for a healthy replica in the ISR. Nothing moves if a disk hangs under all replicas, or all are slow.
+//! - A replica in a hung directory leaves the ISR. So does a leader in a full one, if enough members stay.
+//! - It does so only for a member of the ISR that is clearly better off. Nothing moves if all disks hang, are slow or fill up.
 //! - A directory counts as slow for a while after a hang. Leadership therefore does not go round among disks that keep stalling.
 //! - No election here is unclean, and no partition loses its leader.
 
@@ -31,6 +31,10 @@ const DIRECTORIES_MAX: usize = 1024;
 pub enum State {
     #[default]
     Healthy,
+    /// It is nearly full.
+    Low,
+    /// It refuses producers.
+    Full,
     /// They keep their roles, and take over from no other replica.
     Slow,
     /// They can follow but not lead, because a hang elsewhere keeps the broker from applying metadata.
@@ -58,6 +62,12 @@ impl Report {
         self.0.values().copied().max().unwrap_or_default()
     }
 
+    /// Whether [`relieve`] may have anything to do.
+    pub fn needs_relief(&self) -> bool {
+        let mut states = self.0.values();
+        states.any(|it| matches!(it, State::Full | State::CannotLead | State::Hung))
+    }
+
     /// The value of [`TAG`]: for each directory its id, and a byte for its state.
     pub fn encode(&self) -> Bytes {
         let mut field = Vec::new();
@@ -74,8 +84,10 @@ impl Report {
             let id = Uuid::from_u128(field.try_get_u128().ok()?);
             let state = match field.try_get_u8().ok()? {
                 0 => State::Healthy,
-                2 => State::CannotLead,
-                3 => State::Hung,
+                1 => State::Low,
+                2 => State::Full,
+                4 => State::CannotLead,
+                5 => State::Hung,
                 _ => State::Slow,
             };
             Some((id, state))
@@ -91,7 +103,7 @@ impl Report {
     }
 }
 
-/// Has healthy replicas take over from those that `broker` has reported. Responds with the number of changed partitions.
+/// Has other replicas take over from those that `broker` has reported. Responds with the number of changed partitions.
 pub fn relieve(
     scene: &Scene<'_>,
     broker: i32,
@@ -123,19 +135,20 @@ fn change(
     reports: &Reports,
 ) -> Option<MetadataRecord> {
     let state_of = |id| state_of(reports, partition, id);
-    let limit = match partition.leader == broker {
-        true => State::CannotLead,
-        false => State::Hung,
-    };
-    if !partition.has_leader() || !partition.isr.contains(&broker) || state_of(broker) < limit {
+    if !partition.has_leader() || !partition.isr.contains(&broker) {
         return None;
     }
     let mut change = Change::of(scene, topic, index, partition);
-    let is_healthy = |id: &i32| {
-        partition.isr.contains(id) && change.is_alive(*id) && state_of(*id) == State::Healthy
+    let worst_successor = match (state_of(broker), partition.leader == broker) {
+        // A full disk still serves reads.
+        (State::Hung, _) | (State::CannotLead, true) => State::Full,
+        (State::Full, true) if change.min_isr() < partition.isr.len() => State::Healthy,
+        _ => return None,
     };
-    let successor = partition.replicas.iter().copied().find(is_healthy)?;
-    change.successor = Some(successor);
+    let members = partition.replicas.iter().copied();
+    let members = members.filter(|id| partition.isr.contains(id) && change.is_alive(*id));
+    let successor = members.min_by_key(|id| state_of(*id));
+    change.successor = Some(successor.filter(|id| state_of(*id) <= worst_successor)?);
     change.isr.retain(|id| *id != broker);
     change.record().map(MetadataRecord::PartitionChange)
 }
@@ -144,32 +157,29 @@ fn change(
 pub(super) mod tests {
     use super::{super::script::check, *};
 
-    /// Reads the words `ID DIR=STATE ... | ID ...` of a script.
-    pub(in crate::controller) fn parse(words: &[&str]) -> Reports {
-        let entry = |word: &&str| {
-            let (id, state) = word.split_once('=').unwrap();
-            let state = match state {
-                "slow" => State::Slow,
-                "cannot-lead" => State::CannotLead,
-                "hung" => State::Hung,
-                _ => State::Healthy,
-            };
+    /// Reads the words `DIR=STATE` of a script.
+    pub(in crate::controller) fn parse(words: &[&str]) -> Report {
+        Report::new(words.iter().map(|word| {
+            let (id, name) = word.split_once('=').unwrap();
+            let (state, _) = STATES.into_iter().find(|(_, it)| *it == name).unwrap();
             (Uuid::from_u128(id.parse().unwrap()), state)
-        };
-        let report = |words: &[&str]| {
-            (
-                words[0].parse().unwrap(),
-                Report::new(words[1..].iter().map(entry)),
-            )
-        };
-        words.split(|word| *word == "|").map(report).collect()
+        }))
     }
+
+    const STATES: [(State, &str); 6] = [
+        (State::Healthy, "healthy"),
+        (State::Low, "low"),
+        (State::Full, "full"),
+        (State::Slow, "slow"),
+        (State::CannotLead, "cannot-lead"),
+        (State::Hung, "hung"),
+    ];
 
     const CLUSTER: &str = "
         broker 1 dirs=210,211
         broker 2 dirs=220
         broker 3 dirs=230
-        create t 0:1,2,3 1:2,1,3 2:1,2,3 3:1
+        create t 0:1,2,3 1:2,1,3 2:1,2,3 3:1 => 4x3
         place 1 t-0 210
         place 1 t-1 210
         place 1 t-3 210
@@ -179,24 +189,46 @@ pub(super) mod tests {
     fn hung_replicas_give_way_to_healthy_ones_and_an_only_replica_stays() {
         check(&format!(
             "{CLUSTER}
-             stalls 1 210=slow 211=slow => 0
-             stalls 1 210=hung 211=healthy | 2 220=slow => 2
+             disks 1 210=slow 211=slow => 0
+             disks 2 220=slow => 0
+             disks 1 210=hung 211=healthy => 2
              leader t-0 => 3
              leader t-1 => 2
              leader t-2 => 1
              leader t-3 => 1
-             stalls 1 210=hung 211=healthy => 0
-             stalls 1 210=hung 211=hung => 1"
+             disks 1 210=hung 211=healthy => 0
+             disks 1 210=hung 211=hung => 1"
         ));
     }
 
     #[test]
-    fn nothing_moves_to_a_replica_that_is_slow_hung_or_fenced() {
+    fn nothing_moves_to_a_replica_that_is_slow_or_fenced() {
         check(&format!(
             "{CLUSTER}
-             stalls 1 210=hung 211=hung | 2 220=slow | 3 230=hung => 0
-             fence 2
-             stalls 1 210=hung 211=hung | 3 230=cannot-lead => 0"
+             disks 2 220=slow => 0
+             fence 3
+             disks 1 210=hung 211=hung => 0
+             disks 2 220=full => 0
+             disks 1 210=hung 211=hung => 3"
+        ));
+    }
+
+    #[test]
+    fn a_full_leader_gives_way_only_to_a_replica_with_room_and_keeps_the_minimum() {
+        check(&format!(
+            "{CLUSTER}
+             disks 2 220=low => 0
+             disks 3 230=low => 0
+             disks 1 210=full 211=healthy => 0
+             disks 3 => 0
+             set topic:t min.insync.replicas=3
+             disks 1 210=full 211=healthy => 0
+             set topic:t min.insync.replicas=2
+             disks 1 210=full 211=healthy => 1
+             leader t-0 => 3
+             isr 3 t-0 1,2,3 => leader 3 epoch 1 isr [1, 2, 3]
+             balance
+             leader t-0 => 3"
         ));
     }
 
@@ -204,7 +236,7 @@ pub(super) mod tests {
     fn a_broker_that_cannot_lead_goes_on_following() {
         check(&format!(
             "{CLUSTER}
-             stalls 1 210=cannot-lead 211=cannot-lead => 2
+             disks 1 210=cannot-lead 211=cannot-lead => 2
              leader t-0 => 2
              leader t-2 => 2"
         ));
@@ -212,7 +244,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_report_survives_its_encoding_and_junk_is_harmless() {
-        let states = [State::Healthy, State::Slow, State::CannotLead, State::Hung];
+        let states = STATES.map(|(state, _)| state);
         let report = Report::new((100..).map(Uuid::from_u128).zip(states));
         assert_eq!(Report::decode(&report.encode()), report);
         assert_eq!(Report::decode(&[9; 16]), Report::default());
