@@ -1,6 +1,6 @@
 //! Three nodes, each a broker and a controller, and a series of faults: processes that are killed, asked to end or
-//! frozen, disks that are full or broken, clocks that jump, and a network that is cut, slow, or loses connections. The clients go on
-//! during each fault that leaves a majority, and everything goes on by itself when it is over.
+//! frozen, disks that are full, hung or broken, clocks that jump, and a network that is cut, slow, or loses connections. The clients
+//! go on during each fault that leaves a majority, and everything goes on by itself when it is over.
 
 use std::{
     collections::BTreeMap,
@@ -57,17 +57,23 @@ enum Fault {
     Fill(Victim),
     /// The same, and the node is killed and starts on the full disk.
     FillAndRestart(Victim),
+    /// Its file system is frozen, so that writes do not return. The node keeps running.
+    Hang(Victim),
     /// Every write to its disk fails.
     Break(Victim),
     /// Its clock jumps, and jumps back when the fault is over.
     Jump(Victim),
     KillTwo,
     KillAll,
+    HangAll,
 }
 
 impl Fault {
     fn needs_own_disk(&self) -> bool {
-        matches!(self, Self::Fill(_) | Self::FillAndRestart(_))
+        matches!(
+            self,
+            Self::Fill(_) | Self::FillAndRestart(_) | Self::Hang(_) | Self::HangAll
+        )
     }
 }
 
@@ -79,7 +85,7 @@ enum Victim {
 }
 
 /// Each happens once, in an order that the seed gives, before one happens again.
-const FAULTS: [Fault; 23] = {
+const FAULTS: [Fault; 26] = {
     use Victim::{ActiveController, Leader};
     [
         Fault::Kill(Leader),
@@ -99,6 +105,9 @@ const FAULTS: [Fault; 23] = {
         Fault::Fill(Leader),
         Fault::Fill(ActiveController),
         Fault::FillAndRestart(Leader),
+        Fault::Hang(Leader),
+        Fault::Hang(ActiveController),
+        Fault::HangAll,
         Fault::Break(Leader),
         Fault::Break(ActiveController),
         Fault::Jump(Leader),
@@ -140,7 +149,7 @@ fn nothing_is_lost_whatever_happens_to_three_nodes() {
 }
 
 #[test]
-fn nothing_is_lost_when_disks_are_full() {
+fn nothing_is_lost_when_disks_are_full_or_hang() {
     let faults: Vec<Fault> = FAULTS.into_iter().filter(Fault::needs_own_disk).collect();
     check(Network::Proxy(Proxy::new()), &faults);
 }
@@ -319,9 +328,10 @@ impl Cluster<'_> {
             | Fault::Reboot(victim)
             | Fault::Fill(victim)
             | Fault::FillAndRestart(victim)
+            | Fault::Hang(victim)
             | Fault::Break(victim)
             | Fault::Jump(victim) => self.find(victim),
-            Fault::KillTwo | Fault::KillAll => IDS[self.random.below(IDS.len())],
+            Fault::KillTwo | Fault::KillAll | Fault::HangAll => IDS[self.random.below(IDS.len())],
         };
         eprintln!(
             "{fault:?}: node {victim}, after {:?}",
@@ -362,6 +372,8 @@ impl Cluster<'_> {
             }
             Fault::Fill(_) => self.nodes.fill_disk(victim),
             Fault::FillAndRestart(_) => self.nodes.restart_on_full_disk(victim, &SETTINGS),
+            Fault::Hang(_) => self.nodes.disk(victim).freeze(),
+            Fault::HangAll => IDS.into_iter().for_each(|id| self.nodes.disk(id).freeze()),
             Fault::Break(_) => self.nodes.break_disk(victim),
             Fault::Jump(_) => {
                 let ahead_ms = JUMPS_MS[self.random.below(JUMPS_MS.len())];
@@ -376,6 +388,7 @@ impl Cluster<'_> {
         } else {
             match fault {
                 Fault::KillTwo | Fault::KillAll => self.pause(),
+                Fault::HangAll => IDS.into_iter().for_each(|id| self.nodes.until_hung(id)),
                 Fault::Reboot(_) => (),
                 Fault::Slow(_)
                 | Fault::Reset(_)
@@ -404,6 +417,8 @@ impl Cluster<'_> {
             Fault::Terminate(_) => self.nodes.start(victim, &SETTINGS),
             Fault::Freeze(_) => self.nodes.thaw(victim),
             Fault::Fill(_) | Fault::FillAndRestart(_) => self.nodes.unfill_disk(victim),
+            Fault::Hang(_) => self.nodes.disk(victim).thaw(),
+            Fault::HangAll => IDS.into_iter().for_each(|id| self.nodes.disk(id).thaw()),
             Fault::Break(_) => {
                 self.nodes.repair_disk(victim);
                 self.nodes.start(victim, &SETTINGS);

@@ -15,7 +15,7 @@
 //! check, replicas   compare what clients did with what is read, and replicas with each other       pure
 //! ```
 //!
-//! Only full disks need privileges, to mount a small file system. Without those, or without user namespaces or iproute2 for the tests
+//! Only full and hung disks need privileges, to mount a small file system. Without those, or without user namespaces or iproute2 for the tests
 //! of `kernel`, a test prints `SKIPPED` and the reason.
 //!
 //! `kernel` has tests that show that its faults happen. The two checkers are tested with planted faults: records that are lost,

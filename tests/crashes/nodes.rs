@@ -31,6 +31,9 @@ const DISK_BYTES: u64 = 1 << 30;
 /// What a node logs when its disk is down to the reserve.
 const FULL: &str = "the disk is full: producers are refused";
 
+/// What a node logs when its writes do not return.
+const HANGS: &str = "the log directory hangs";
+
 /// Time-outs are short, so that the test can wait for the end of many.
 const SETTINGS: &[&str] = &[
     "broker.session.timeout.ms=2000",
@@ -130,6 +133,13 @@ impl Nodes {
         wait("the node finds room", || {
             let log = fs::read_to_string(self.dir_of(id).join("log")).expect("a log");
             log.rfind(FULL) < log.rfind("the disk has room again")
+        });
+    }
+
+    pub(crate) fn until_hung(&self, id: i32) {
+        wait("the node finds that its disk hangs", || {
+            let log = fs::read_to_string(self.dir_of(id).join("log")).expect("a log");
+            log.rfind("the log directory responds again") < log.rfind(HANGS)
         });
     }
 
@@ -237,10 +247,14 @@ impl Nodes {
         segments.flatten().collect()
     }
 
-    /// What the nodes themselves call an error.
+    /// What the nodes themselves call an error, other than their reports of a disk that hangs.
     pub(crate) fn complaints(&self) -> Vec<String> {
         IDS.iter()
             .flat_map(|id| processes::complaints(&self.dir_of(*id).join("log")))
+            .filter(|line| {
+                !line.contains(HANGS)
+                    && !line.contains("the disk of the metadata log does not answer")
+            })
             .collect()
     }
 
