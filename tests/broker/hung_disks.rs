@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
     alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
     metadata_response::MetadataResponsePartition,
 };
-use protocol::error::ErrorCode;
+use protocol::{batch::Builder, error::ErrorCode};
 
 use crate::{
     common::{
@@ -275,12 +275,21 @@ fn a_single_node_refuses_while_its_disk_hangs_and_then_serves_again() {
     };
     nodes.start_alone(1);
     nodes.until("it serves", 1, |it| brokers(it) == [1]);
-    nodes.client(1).create_topic("t", 1);
+    let mut client = nodes.client(1);
+    client.create_topic("t", 1);
+    let mut builder = Builder::new().producer(7, 0, 0);
+    builder.push(network::clock::now(), None, Some(b"a"), &[]);
+    let repeated = builder.build().expect("a record").bytes().clone();
+    let mut repeat = || {
+        let response = client.produce("t", 0, repeated.clone());
+        ErrorCode::try_from_code(response.responses[0].partition_responses[0].error_code)
+    };
+    assert_eq!(repeat(), None);
 
     disk.freeze();
+    // A duplicate is acknowledged without a write, which must not count as a sign that the disk works.
+    until(|| repeat() == Some(ErrorCode::KafkaStorageError));
     nodes.until_told(&[1], HANGS);
-    let mut client = nodes.client(1);
-    until(|| produce_code(&mut client, "t") == Some(ErrorCode::KafkaStorageError));
     disk.thaw();
     until(|| produce_code(&mut client, "t").is_none());
     client.create_topic("later", 1);

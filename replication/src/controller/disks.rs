@@ -179,10 +179,11 @@ pub(super) mod tests {
         broker 1 dirs=210,211
         broker 2 dirs=220
         broker 3 dirs=230
-        create t 0:1,2,3 1:2,1,3 2:1,2,3 3:1 => 4x3
+        create t 0:1,2,3 1:2,1,3 2:1,2,3 => 3x3
+        create alone 0:1 => 1x1
         place 1 t-0 210
         place 1 t-1 210
-        place 1 t-3 210
+        place 1 alone-0 210
     ";
 
     #[test]
@@ -195,7 +196,7 @@ pub(super) mod tests {
              leader t-0 => 3
              leader t-1 => 2
              leader t-2 => 1
-             leader t-3 => 1
+             leader alone-0 => 1
              disks 1 210=hung 211=healthy => 0
              disks 1 210=hung 211=hung => 1"
         ));
@@ -226,7 +227,7 @@ pub(super) mod tests {
              set topic:t min.insync.replicas=2
              disks 1 210=full 211=healthy => 1
              leader t-0 => 3
-             isr 3 t-0 1,2,3 => leader 3 epoch 1 isr [1, 2, 3]
+             isr 3 t-0 1,2,3 => leader 3 epoch 1 isr [1, 2, 3] in [210, 220, 230]
              balance
              leader t-0 => 3"
         ));

@@ -204,7 +204,7 @@ mod tests {
              disks 2 220=hung => 1
              isr 1 orders-0 1,2 => IneligibleReplica
              disks 2 220=slow => 0
-             isr 1 orders-0 1,2 => leader 1 epoch 0 isr [1, 2]",
+             isr 1 orders-0 1,2 => leader 1 epoch 0 isr [1, 2] in [1001, 220]",
         );
     }
 

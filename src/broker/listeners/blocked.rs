@@ -12,7 +12,6 @@ use std::{
 };
 
 use nix::sys::socket::{Shutdown, SockaddrStorage, getpeername, shutdown};
-use tokio::net::TcpStream;
 
 #[derive(Debug)]
 pub(crate) struct Socket {
@@ -25,7 +24,7 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    pub(super) fn new(socket: &TcpStream, peer: SocketAddr) -> Self {
+    pub(super) fn new(socket: &impl AsRawFd, peer: SocketAddr) -> Self {
         Self {
             fd: socket.as_raw_fd(),
             peer_port: peer.port(),

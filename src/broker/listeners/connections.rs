@@ -4,11 +4,12 @@ use std::{
     collections::{BTreeMap, HashMap},
     io,
     net::{IpAddr, SocketAddr, ToSocketAddrs},
+    os::fd::AsRawFd,
     sync::{Arc, Mutex},
 };
 
 use arc_swap::ArcSwap;
-use tokio::{net::TcpStream, sync::Notify, task::AbortHandle};
+use tokio::{sync::Notify, task::AbortHandle};
 
 use super::blocked::Socket;
 use crate::{process::lock, services::activity::connection::Activity};
@@ -172,7 +173,7 @@ impl Connections {
 
 impl ConnectionPermit {
     /// Lets [`Connections::close_blocked`] close the socket, until the permit is dropped.
-    pub(crate) fn watch(&self, socket: &TcpStream, peer: SocketAddr) -> Arc<Socket> {
+    pub(crate) fn watch(&self, socket: &impl AsRawFd, peer: SocketAddr) -> Arc<Socket> {
         let socket = Arc::new(Socket::new(socket, peer));
         let mut permits = lock(&self.connections.permits);
         permits.sockets.insert(self.id, Arc::clone(&socket));

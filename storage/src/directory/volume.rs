@@ -148,10 +148,15 @@ impl Volume {
         Ok(())
     }
 
+    /// Runs an append's calls to the disk. An append that makes none, such as a duplicate, says nothing about a [hang](super::calls).
+    pub(crate) fn watched<T>(&self, calls: impl FnOnce() -> T) -> T {
+        self.calls.appends.count(calls)
+    }
+
     /// Runs an append, and notes how long it takes.
     pub(crate) fn timed<T>(&self, append: impl FnOnce() -> T) -> T {
         let began = Instant::now();
-        let appended = self.calls.appends.count(append);
+        let appended = append();
         let micros = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
         // Nearly all appends only read, so their cores do not contend for the value.
         if self.longest_append.load(Ordering::Relaxed) < micros {

@@ -97,9 +97,11 @@ impl Log {
             IoSlice::new(&stamped),
             IoSlice::new(&batch.bytes()[HEADER_SIZE..]),
         ];
-        let written = admit()
-            .and_then(|()| self.make_room(&mut writer, &header, &config, now))
-            .and_then(|()| self.write(&mut writer, &mut parts, &[(header, marker)], &config, now));
+        let written = admit().and_then(|()| {
+            self.make_room(&mut writer, &header, &config, now)?;
+            let write = || self.write(&mut writer, &mut parts, &[(header, marker)], &config, now);
+            self.place.volume.watched(write)
+        });
         if written.as_ref().is_err_and(Error::is_no_room) {
             // An unknown producer may begin with any sequence, so its next batch could overtake this one when space returns.
             if header.has_producer() && marker.is_none() {
@@ -166,7 +168,8 @@ impl Log {
                 .iter()
                 .map(|batch| IoSlice::new(batch.bytes()))
                 .collect();
-            self.write(&mut writer, &mut parts, &rest[..count], &config, now)?;
+            let write = || self.write(&mut writer, &mut parts, &rest[..count], &config, now);
+            self.place.volume.watched(write)?;
             rest = &rest[count..];
             bytes = &bytes[count..];
         }
@@ -212,7 +215,8 @@ impl Log {
             .active
             .is_full(header.size, last, newest, config, now)?
         {
-            self.roll(writer, header.base_offset, config, now)?;
+            let roll = || self.roll(writer, header.base_offset, config, now);
+            self.place.volume.watched(roll)?;
         }
         Ok(())
     }
