@@ -351,10 +351,17 @@ impl Proposer {
     async fn commit(&self, written: impl Future<Output = Written>) -> Result<(), Error> {
         let mut leaders = self.leaders.clone();
         let node_id = self.config.node_id;
+        // `wait_for` returns a read lock. Reading again while it is held would deadlock with a change of leader that waits in between.
+        let has_lost = async {
+            leaders
+                .wait_for(|leader| leader.id != Some(node_id))
+                .await
+                .is_ok()
+        };
         let written = tokio::select! {
             written = written => written,
             // It may be agreed on or not: nobody will say.
-            Ok(_) = leaders.wait_for(|leader| leader.id != Some(node_id)) => {
+            true = has_lost => {
                 self.active.send_replace(None);
                 return Err(self.not_controller());
             }
