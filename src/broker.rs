@@ -207,7 +207,7 @@ impl Broker {
         if before.is_some_and(|it| it.brokers != image.brokers) {
             self.isr_updates.note_broker_change();
         }
-        self.services.follow(image);
+        self.services.follow();
     }
 
     /// Ends the listeners and the background tasks, and fails the requests that wait in a coordinator.

@@ -9,10 +9,9 @@ pub(crate) mod registry;
 pub(crate) mod share;
 pub(crate) mod tiering;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use coordinator::group::{GroupCoordinator, stats::Stats};
-use replication::cluster::ClusterImage;
 use tokio::sync::Semaphore;
 
 use self::{
@@ -22,7 +21,7 @@ use self::{
     share::Shares,
     tiering::{RemoteStorage, Tiering},
 };
-use crate::host::Host;
+use crate::{host::Host, process::lock};
 
 /// The console's searches that may run at a time. The other CPUs are for producers and consumers.
 const SCANS_MAX: usize = 2;
@@ -39,6 +38,7 @@ pub(crate) struct Services {
     pub(crate) events: Arc<Events>,
     pub(crate) history: History,
     pub(crate) scans: Arc<Semaphore>,
+    following: Mutex<()>,
 }
 
 impl Services {
@@ -61,21 +61,19 @@ impl Services {
             events,
             history: History::default(),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
+            following: Mutex::default(),
         }
     }
 
-    /// Loads and drops the coordinators' partitions. Call it when the partitions have applied `image`.
-    pub(crate) fn follow(&self, image: &Arc<ClusterImage>) {
-        self.groups.follow(image);
-        self.transactions.runtime().follow(image);
-        self.shares.coordinator().follow(image);
-    }
-
-    /// Gives the coordinators the images and timers that they have missed while their log directory hung.
-    pub(crate) fn catch_up(&self) {
-        self.groups.show_image();
-        self.transactions.runtime().show_image();
-        self.shares.coordinator().show_image();
+    /// Loads and drops the coordinators' partitions, by the newest image that the partitions have applied.
+    pub(crate) fn follow(&self) {
+        let _alone = lock(&self.following);
+        let Some(image) = self.host.partitions().applied_image() else {
+            return;
+        };
+        self.groups.follow(&image);
+        self.transactions.runtime().follow(&image);
+        self.shares.coordinator().follow(&image);
     }
 
     /// Runs the timers of the coordinators and of the record locks. Never returns.

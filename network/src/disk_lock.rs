@@ -28,10 +28,6 @@ impl<T> DiskLock<T> {
         soon.unwrap_or_else(|| may_block(|| self.0.lock()))
     }
 
-    pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
-        self.0.try_lock()
-    }
-
     /// `None` if `hangs` is true at first, while this waits, or when it has the lock.
     pub fn lock_unless(&self, hangs: impl Fn() -> bool) -> Option<MutexGuard<'_, T>> {
         let wait = || {

@@ -32,6 +32,7 @@ use storage::{
     log::{Log, Slice},
     producers::{Origin, VerificationGuard},
 };
+use tokio::sync::Notify;
 use uuid::Uuid;
 
 pub use self::{deleting::checkpoint_start_offsets, error::Error};
@@ -207,6 +208,7 @@ pub struct Partition {
     is_held: AtomicBool,
     /// See [`suspending`].
     is_suspended: AtomicBool,
+    suspension: Notify,
     readers: Readers,
 }
 
@@ -230,6 +232,7 @@ impl Partition {
             acknowledged_end: AtomicI64::new(0),
             is_held: AtomicBool::new(false),
             is_suspended: AtomicBool::new(false),
+            suspension: Notify::new(),
             home: ArcSwap::from_pointee(home),
             leadership: ArcSwap::from_pointee(leadership),
             role: DiskLock::new(Role::Follower),

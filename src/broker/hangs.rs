@@ -187,8 +187,8 @@ impl Broker {
             (true, false) => {
                 info!(%dir, "the log directory responds again");
                 directory.set_hung(false);
-                let (broker, directory) = (Arc::clone(self), Arc::clone(directory));
-                drop(task::spawn_blocking(move || broker.unsuspend(&directory)));
+                let broker = Arc::clone(self);
+                drop(task::spawn_blocking(move || broker.unsuspend()));
             }
             _ => return,
         }
@@ -198,12 +198,12 @@ impl Broker {
         }
     }
 
-    /// Makes up for what was skipped while `directory` hung.
-    fn unsuspend(&self, directory: &Arc<Directory>) {
-        self.partitions().unsuspend(directory, clock::now());
+    /// Makes up for what was skipped while a directory hung.
+    fn unsuspend(&self) {
+        self.partitions().unsuspend(clock::now());
         for partition in self.partitions().all() {
             self.isr_updates.enqueue(&partition);
         }
-        self.services.catch_up();
+        self.services.follow();
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     net::SocketAddr,
+    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -69,18 +70,7 @@ impl Cluster {
         let mut client = self.nodes.client(replicas[0]);
         client.create_topic_replicated(topic, replicas, &[]);
         for &id in replicas {
-            let path = self.nodes.home(id).join(directory);
-            let moved = AlterReplicaLogDirTopic::default()
-                .with_name(topic_name(topic))
-                .with_partitions(vec![0]);
-            let dir = AlterReplicaLogDir::default()
-                .with_path(path.display().to_string().into())
-                .with_topics(vec![moved]);
-            let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
-            self.nodes.until("the replica has moved", id, |client| {
-                client.call(2, &request);
-                path.join(format!("{topic}-0")).exists()
-            });
+            move_to(&self.nodes, id, topic, directory);
         }
     }
 
@@ -111,6 +101,54 @@ impl Cluster {
         let written: Vec<String> = (0..producer.next).map(|it| it.to_string()).collect();
         assert_eq!(reader.read, written);
     }
+}
+
+fn move_to(nodes: &Nodes, id: i32, topic: &str, directory: &str) {
+    let path = nodes.home(id).join(directory);
+    nodes.until("the replica has moved", id, |client| {
+        begin_move(client, topic, &path);
+        path.join(format!("{topic}-0")).exists()
+    });
+}
+
+fn begin_move(client: &mut Client, topic: &str, path: &Path) {
+    let moved = AlterReplicaLogDirTopic::default()
+        .with_name(topic_name(topic))
+        .with_partitions(vec![0]);
+    let dir = AlterReplicaLogDir::default()
+        .with_path(path.display().to_string().into())
+        .with_topics(vec![moved]);
+    client.call(
+        2,
+        &AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]),
+    );
+}
+
+/// One node with both directories on disks of their own. The transaction coordinator is in the first, and all else in the second.
+fn one_node() -> Option<(Nodes, [Arc<SmallDisk>; 2], Transactions)> {
+    let mut nodes = Nodes::new();
+    let [first, second] = [METADATA, SECOND].map(|it| nodes.small_disk(1, it, DISK_SIZE));
+    let disks = [first?, second?];
+    let settings = [
+        format!("listeners=PLAINTEXT://{}", nodes.addresses(1)[0]),
+        "sordini.metrics.listener=".to_owned(),
+        "sordini.console.listener=".to_owned(),
+        "offsets.topic.num.partitions=1".to_owned(),
+        "transaction.state.log.num.partitions=1".to_owned(),
+    ];
+    nodes.start_with(1, settings.into_iter());
+    nodes.until("it serves", 1, |it| brokers(it) == [1]);
+    nodes.client(1).create_topic("t", 1);
+    let mut transactions = Transactions::begin(&nodes.bootstrap(), "id", "t");
+    transactions.run_one();
+    move_to(&nodes, 1, "t", SECOND);
+    move_to(&nodes, 1, "__transaction_state", METADATA);
+    move_to(&nodes, 1, "__consumer_offsets", SECOND);
+    Some((nodes, disks, transactions))
+}
+
+fn until_hangs(nodes: &Nodes, count: usize) {
+    until(|| nodes.log(1).matches("ERROR sordini::broker::hangs").count() == count);
 }
 
 fn place(id: i32) -> usize {
@@ -294,4 +332,35 @@ fn a_single_node_refuses_while_its_disk_hangs_and_then_serves_again() {
     until(|| produce_code(&mut client, "t").is_none());
     client.create_topic("later", 1);
     nodes.stop(1);
+}
+
+#[test]
+fn a_transaction_ends_although_its_coordinator_hung_when_the_markers_were_written() {
+    let Some((nodes, [first, second], mut transactions)) = one_node() else {
+        return;
+    };
+    transactions.write();
+    second.freeze();
+    transactions.end();
+    first.freeze();
+    until_hangs(&nodes, 2);
+    second.thaw();
+    Reader::new(&nodes.bootstrap(), "t").read_all(2);
+    first.thaw();
+    transactions.run_one();
+}
+
+#[test]
+fn a_partition_that_is_moved_out_of_a_hung_directory_serves_again() {
+    let Some((nodes, [_, second], _)) = one_node() else {
+        return;
+    };
+    second.freeze();
+    until_hangs(&nodes, 1);
+    let (mut client, target) = (nodes.client(1), nodes.home(1).join(METADATA));
+    begin_move(&mut client, "t", &target);
+    // The copy has replaced the log, whose renaming waits for the disk.
+    until(|| target.join("t-0").exists());
+    second.thaw();
+    until(|| produce_code(&mut client, "t").is_none());
 }

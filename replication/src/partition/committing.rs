@@ -60,18 +60,6 @@ impl Partition {
         outcome
     }
 
-    /// Returns when the partition is suspended.
-    async fn suspended(self: &Arc<Self>) -> Error {
-        let waiter = Arc::new(Waiter::default());
-        let _waiting = self.listen(Isolation::ReadUncommitted, &waiter);
-        loop {
-            match self.check_not_suspended() {
-                Ok(()) => waiter.woken().await,
-                Err(err) => return err,
-            }
-        }
-    }
-
     /// Advances the high watermark to [`Leader::committed`](crate::replica::leader::Leader::committed), or without followers to the log end
     /// offset. It does not move while the ISR is below its minimum, or past records that must be flushed first.
     pub(super) fn advance(&self, role: &Role) {
@@ -145,7 +133,7 @@ impl Partition {
 
     /// Flushes records for which no append waits: those that were found after a kill, fetched from the last leader, or written under
     /// another config. Blocks.
-    pub(super) fn flush_if_held(&self) {
+    pub(crate) fn flush_if_held(&self) {
         let log = self.log();
         let end = log.end_offset();
         // A failure takes the directory offline.

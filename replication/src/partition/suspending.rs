@@ -20,13 +20,29 @@ impl Partition {
     /// The log directory has been marked as hung. Waiting requests fail.
     pub(crate) fn suspend(&self) {
         self.is_suspended.store(true, SeqCst);
+        self.suspension.notify_waiters();
         self.wake();
     }
 
-    /// Serves again, unless the log directory hangs once more. May wait for the disk.
-    pub(crate) fn unsuspend(&self, leadership: Leadership, config: &Config, now: i64) {
-        let hangs = || self.home().directory.is_hung();
-        let Some(mut role) = self.role.lock_unless(hangs) else {
+    /// Returns when the partition is suspended, with the error for a request that waits.
+    #[doc(hidden)]
+    pub async fn suspended(&self) -> Error {
+        let suspension = self.suspension.notified();
+        if !self.is_suspended() {
+            suspension.await;
+        }
+        self.hang()
+    }
+
+    /// Serves again, unless a directory that it needs `hangs`. May wait for the disk.
+    pub(crate) fn unsuspend(
+        &self,
+        leadership: Leadership,
+        config: &Config,
+        hangs: impl Fn() -> bool,
+        now: i64,
+    ) {
+        let Some(mut role) = self.role.lock_unless(&hangs) else {
             return;
         };
         self.apply_leadership(&mut role, leadership, now);
@@ -115,7 +131,7 @@ mod tests {
         drop(stuck);
         assert!(partition.append_marker(&MARKER, 0).unwrap_err().is_hang());
 
-        partition.unsuspend(leadership(NODE + 1, 4), &config(&partition), 0);
+        partition.unsuspend(leadership(NODE + 1, 4), &config(&partition), || false, 0);
         let refused = partition.append_marker(&MARKER, 0).unwrap_err();
         assert!(matches!(refused, Error::NotLeader { epoch: 4, .. }));
     }

@@ -4,11 +4,8 @@
 //! - Logs are set aside first, then restored, then opened, because all three may have the same name.
 
 use std::{
-    collections::HashMap,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    collections::{HashMap, HashSet},
+    sync::{Arc, Mutex},
     thread,
 };
 
@@ -424,9 +421,9 @@ impl Partitions {
                 .collect();
         }
         // A thousand new logs would be two thousand fsyncs, one after the other.
-        let any_new = AtomicBool::new(false);
+        let with_new_logs = Mutex::new(HashSet::new());
         let set_topic_id = |directory: &Directory, name: &str, id: Uuid| {
-            any_new.store(true, Ordering::Relaxed);
+            lock(&with_new_logs).insert(directory.id());
             directory.set_topic_id_unsynced(name, id)
         };
         let threads = (self.openers * self.directories.len()).clamp(1, todo.len());
@@ -442,11 +439,10 @@ impl Partitions {
             let joined = workers.into_iter().flat_map(|worker| worker.join());
             joined.flatten().collect()
         });
-        if any_new.load(Ordering::Relaxed) {
-            for directory in self.directories.iter().filter(|one| !one.is_offline()) {
-                if let Err(err) = directory.sync() {
-                    error!(%err, "the new logs may not survive a power cut");
-                }
+        for directory in self.directories.iter().filter(|one| !one.is_offline()) {
+            let has_new_logs = lock(&with_new_logs).contains(&directory.id());
+            if has_new_logs && let Err(err) = directory.sync() {
+                error!(%err, "the new logs may not survive a power cut");
             }
         }
         opened

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use storage::directory::Directory;
 
 use super::{Partitions, applying::leadership};
-use crate::mutex::lock;
+use crate::{mutex::lock, partition::Partition};
 
 impl Partitions {
     /// Marks `directory` as hung. Its partitions refuse all requests from now on. Never waits. Call [`Self::replace_fetchers`] next.
     #[doc(hidden)]
     pub fn suspend(&self, directory: &Arc<Directory>) {
         directory.set_hung(true);
-        self.all_in(directory).iter().for_each(|it| it.suspend());
+        let all = self.all().into_iter();
+        all.filter(|it| self.hangs(it)).for_each(|it| it.suspend());
     }
 
     /// Gives all partitions that are not suspended to new fetchers. An old one may be stuck in an append, with partitions of healthy
@@ -20,16 +21,21 @@ impl Partitions {
     #[doc(hidden)]
     pub fn replace_fetchers(&self) {
         self.fetchers.abandon();
-        self.fetchers.follow(&self.all());
+        let all = self.all();
+        // An old fetcher may have been waiting for a flush. The new one reports the end of the log at once.
+        let served = all.iter().filter(|it| !it.is_suspended());
+        served.for_each(|it| it.flush_if_held());
+        self.fetchers.follow(&all);
     }
 
-    /// Lets the partitions of `directory` serve again, with the newest leaders and configs. The caller has cleared the directory's
-    /// mark. May wait for the disk.
+    /// Lets the partitions serve again whose directories are no longer marked as hung, with the newest leaders and configs. May wait
+    /// for the disk.
     #[doc(hidden)]
-    pub fn unsuspend(&self, directory: &Arc<Directory>, now: i64) {
+    pub fn unsuspend(&self, now: i64) {
         let told = lock(&self.told);
         let mut config_of = self.configs(&told);
-        let partitions = self.all_in(directory);
+        let mut partitions = self.all();
+        partitions.retain(|it| it.is_suspended() && !self.hangs(it));
         for partition in &partitions {
             let name = partition.name();
             let topic = told.topic_by_id(name.topic_id);
@@ -37,10 +43,22 @@ impl Partitions {
             if let Some(info) = topic.and_then(|it| it.partitions.get(&name.index)) {
                 let config = config_of(&name.topic);
                 self.prepare_note(name.topic_id, &config);
-                partition.unsuspend(leadership(info, &config), &config, now);
+                partition.unsuspend(
+                    leadership(info, &config),
+                    &config,
+                    || self.hangs(partition),
+                    now,
+                );
             }
         }
         self.fetchers.follow(&partitions);
+        drop(told);
+        self.complete_note();
+    }
+
+    /// Whether the partition's directory hangs, or the one that it holds its lock to move into.
+    fn hangs(&self, partition: &Partition) -> bool {
+        partition.home().directory.is_hung() || self.relocations.switches_to_hung(partition)
     }
 
     /// The directories that have not failed, and do not hang.

@@ -110,6 +110,10 @@ impl Partitions {
 
     /// Names the topics with `flush.messages=1`. Their logs were flushed when they got that config.
     pub(super) fn complete_note(&self) {
+        // The note may say less than is true, so it can wait.
+        if self.directories.iter().any(|it| it.is_hung()) {
+            return;
+        }
         // No config changes meanwhile.
         let _told = lock(&self.told);
         let mut noted = lock(&self.noted);

@@ -65,6 +65,8 @@ pub struct Relocation {
     /// Not there before the copy has begun.
     copy: OnceLock<Arc<Log>>,
     called_off: AtomicBool,
+    /// The last step is under way, which holds the partition's lock.
+    is_switching: AtomicBool,
 }
 
 /// Why a replica stays where it is.
@@ -107,6 +109,7 @@ impl Partitions {
             to,
             copy: OnceLock::new(),
             called_off: AtomicBool::new(false),
+            is_switching: AtomicBool::new(false),
         });
         underway.insert(key, Arc::clone(&relocation));
         drop(underway);
@@ -239,8 +242,12 @@ impl Partitions {
         to.flush(log, log.end_offset())?;
 
         let mut renamed = Ok(String::new());
+        relocation.is_switching.store(true, Ordering::SeqCst);
         let left = partition.rehome(|home, led_epoch| {
             check()?;
+            if to.is_hung() {
+                return Err(Stay::CalledOff);
+            }
             if home.log.truncations() != cuts {
                 return Err(Stay::Parted);
             }
@@ -262,8 +269,9 @@ impl Partitions {
                 log: Arc::clone(log),
                 directory: Arc::clone(to),
             })
-        })?;
-        let Some(left) = left else {
+        });
+        relocation.is_switching.store(false, Ordering::SeqCst);
+        let Some(left) = left? else {
             return Err(Stay::CalledOff);
         };
         // The high watermark belongs in another directory's checkpoint now.
@@ -290,6 +298,13 @@ impl Partitions {
 }
 
 impl Relocations {
+    /// Whether the last step of a move holds the partition's lock, and writes to a directory that hangs.
+    pub(super) fn switches_to_hung(&self, partition: &Partition) -> bool {
+        let name = partition.name();
+        let underway = self.lock().get(&(name.topic_id, name.index)).cloned();
+        underway.is_some_and(|it| it.is_switching.load(Ordering::SeqCst) && it.to.is_hung())
+    }
+
     fn lock(&self) -> MutexGuard<'_, HashMap<(Uuid, i32), Arc<Relocation>>> {
         // Each change of the map is one call: a panic has not left half of one.
         lock(&self.underway)

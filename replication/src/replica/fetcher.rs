@@ -559,7 +559,8 @@ impl Fetcher {
             true => blocking(partition, move |it| answer.apply(it, &asked, now)).await?,
             false => answer.apply(partition, &asked, now)?,
         };
-        if has_records {
+        // A fetcher that was replaced may have appended too.
+        if has_records || asked.position.offset < position.offset {
             partition.flush_fetched(position, now).await?;
         }
         Ok(position)

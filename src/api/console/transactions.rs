@@ -83,7 +83,7 @@ fn transaction(id: &str, state: &State, access: &Access) -> Transaction {
 /// Skips a log whose producers nobody has needed since it was opened: it holds back no consumer.
 fn holds(broker: &Broker, access: &Access) -> Vec<Hold> {
     let led = broker.partitions().all().into_iter();
-    let led = led.filter(|it| it.leadership().leader == broker.node_id());
+    let led = led.filter(|it| it.leadership().leader == broker.node_id() && !it.is_suspended());
     let held = led.filter_map(|it| Some((it.log().oldest_transaction()?.last_timestamp, it)));
     let reads =
         |topic: &str| access.operations(1 << Operation::READ.0, ResourceType::TOPIC, topic) != 0;

@@ -179,8 +179,9 @@ async fn report_to_coordinator(host: &Host, job: &Job<TransactionCoordinator>) {
                 error!(target: LOG, ?other, "unexpected answer of the transaction coordinator");
                 return;
             }
-            // The next coordinator finds the `Prepare` record, and starts this task again.
-            Err(ErrorCode::NotCoordinator | ErrorCode::InvalidTxnState) => return,
+            Err(ErrorCode::InvalidTxnState) => return,
+            // The next coordinator finds the `Prepare` record, and starts this task again. The error does not tell whether there is
+            // one: a disk that is full or hangs gives NOT_COORDINATOR too.
             Err(_) if !still_coordinates(host, job) => return,
             Err(_) => tokio::time::sleep(RETRY).await,
         }

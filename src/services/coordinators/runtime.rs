@@ -209,8 +209,12 @@ impl<M: Machine> Runtime<M> {
         let shard = self.shards.load().get(&index).cloned();
         let shard = shard.ok_or(ErrorCode::NotCoordinator)?;
         let response = self.submit(&shard, request, guard)?;
-        // An unloaded shard drops the sender.
-        let reply = response.await.map_err(|_| ErrorCode::NotCoordinator)?;
+        let reply = tokio::select! {
+            biased;
+            // An unloaded shard drops the sender.
+            reply = response => reply.map_err(|_| ErrorCode::NotCoordinator)?,
+            _ = shard.partition.suspended() => return Err(ErrorCode::NotCoordinator),
+        };
         if let Some(appended) = reply.after.filter(|_| reply.response.is_ok())
             && !shard.partition.is_committed(&appended, true)
         {
@@ -306,19 +310,14 @@ impl<M: Machine> Runtime<M> {
         for shard in unloaded {
             shard.unload();
         }
-        self.show_image();
-        for shard in fresh {
-            self.start_loading(shard);
-        }
-    }
-
-    /// Shows the newest image to all machines, and schedules their timers.
-    pub(crate) fn show_image(self: &Arc<Self>) {
         for shard in self.shards.load().values() {
             // A shard that is not loaded, or must be loaded again, sees the new image when it loads.
             let _ = self.with_active(shard, |active| {
                 self.with_env(shard, |env| active.machine.image_changed(env));
             });
+        }
+        for shard in fresh {
+            self.start_loading(shard);
         }
     }
 
@@ -412,7 +411,9 @@ impl<M: Machine> Runtime<M> {
             .filter(|(_, info)| info.leader == self.host.node_id());
         let found = led.filter_map(|(&index, info)| {
             let partition = self.host.partition(self.topic, index).ok()?;
-            Some((index, (partition, info.leader_epoch)))
+            // A suspended partition has skipped this epoch, and a fetcher may still append to it.
+            let has_begun = info.leader_epoch <= partition.leadership().leader_epoch;
+            has_begun.then_some((index, (partition, info.leader_epoch)))
         });
         found.collect()
     }
@@ -598,10 +599,9 @@ impl<M: Machine> Shard<M> {
         self.state.lock_unless(|| self.partition.is_suspended())
     }
 
-    /// Fails the waiting requests. If an append is stuck with the lock, they fail when it returns and the shard is dropped.
+    /// Fails the waiting requests. While the log directory hangs they have failed already.
     fn unload(&self) {
-        let locked = self.lock().or_else(|| self.state.try_lock());
-        if let Some(mut state) = locked {
+        if let Some(mut state) = self.lock() {
             *state = State::Unloaded;
         }
     }

@@ -2,7 +2,10 @@
 //!
 //! Background work is not counted. One flush of gigabytes can take long on a disk that works.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{
+    AtomicBool, AtomicU64,
+    Ordering::{Relaxed, SeqCst},
+};
 
 use super::Directory;
 
@@ -81,11 +84,11 @@ impl Directory {
     /// Whether its owner has found it to hang. Work that can wait should then leave it alone. Calls are still made, and block.
     #[doc(hidden)]
     pub fn is_hung(&self) -> bool {
-        self.volume.calls.is_hung.load(Relaxed)
+        self.volume.calls.is_hung.load(SeqCst)
     }
 
     #[doc(hidden)]
     pub fn set_hung(&self, is_hung: bool) {
-        self.volume.calls.is_hung.store(is_hung, Relaxed);
+        self.volume.calls.is_hung.store(is_hung, SeqCst);
     }
 }

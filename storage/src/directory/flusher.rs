@@ -142,7 +142,7 @@ impl Volume {
             let upto = group.iter().map(|request| request.upto).max().unwrap_or(0);
             let flushed = match log.flushed_offset() {
                 flushed if flushed >= upto => Ok(flushed),
-                _ if log.unflushed_bytes() <= SMALL_FLUSH => {
+                _ if log.unflushed_bytes() <= SMALL_FLUSH && !log.is_flushing() => {
                     self.calls.flushes.count(|| log.flush())
                 }
                 _ => log.flush(),

@@ -2,7 +2,7 @@
 
 use std::{
     path::Path,
-    sync::{Arc, PoisonError, atomic::Ordering},
+    sync::{Arc, PoisonError, TryLockError, atomic::Ordering},
 };
 
 use super::{Log, Writer};
@@ -54,6 +54,11 @@ impl Log {
         drop(view);
         self.place.volume.set_recovery_point(self, flushed);
         Ok(flushed)
+    }
+
+    /// Whether a flush would have to wait for another thread. What that one syncs does not count as unflushed any more.
+    pub(crate) fn is_flushing(&self) -> bool {
+        matches!(self.flushing.try_lock(), Err(TryLockError::WouldBlock))
     }
 
     /// Syncs a segment, unless retention deletes it before or meanwhile.
