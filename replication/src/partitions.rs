@@ -661,6 +661,23 @@ mod tests {
         }
     }
 
+    /// Old versions of the metadata name no directories.
+    #[tokio::test]
+    async fn a_lost_copy_is_not_replaced_where_its_directory_is_unknown() {
+        let dir = tempfile::tempdir().unwrap();
+        let (partitions, deleted) = with_deleted_topic(dir.path());
+        let mut records = decide(&deleted, &plan(&partitions, 0), 0).records;
+        for record in &mut records {
+            if let MetadataRecord::Partition(partition) = record {
+                partition.directories = vec![cluster::UNASSIGNED_DIRECTORY];
+            }
+        }
+        let folder = partitions.directories()[0].logs().unwrap().remove(0).name;
+        std::fs::remove_dir_all(dir.path().join(folder)).unwrap();
+        partitions.apply(&replayed(&deleted, records), 0);
+        assert_eq!(partitions.partition("t", 0).err(), Some(Missing::Offline));
+    }
+
     #[tokio::test]
     async fn a_topic_that_is_removed_early_says_so_also_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();

@@ -22,6 +22,7 @@ use replication::{
 use security::acl::Operation;
 use storage::properties::encode_uuid;
 use tiered::segment::PartitionId;
+use tokio::sync::Mutex;
 use tracing::info;
 use uuid::Uuid;
 
@@ -65,6 +66,9 @@ pub(super) async fn handle(
 }
 
 async fn list(broker: &Arc<Broker>, ctx: &Context) -> Vec<DeletedTopic> {
+    // Any client may ask, and a survey holds the notes of all brokers in memory.
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
+    let _alone = ONE_AT_A_TIME.lock().await;
     let image = broker.image();
     let survey = nodes::survey(broker, &image, None).await;
     let image = broker.image();

@@ -366,7 +366,11 @@ impl Connection {
                 active_at = Instant::now();
                 continue;
             }
-            self.stream.anticipate(self.inbox.missing())?;
+            // The pace of a client is measured by what has been read, so nothing is left to gather while others wait.
+            let gathers = !self.memory.is_contended();
+            self.stream
+                .anticipate(if gathers { self.inbox.missing() } else { 0 })?;
+            let is_reading = !is_stopping && self.outbox.len() < WAITING_MAX;
             active_at = tokio::select! {
                 biased;
                 (meter, reply) = self.outbox.next() => {
@@ -378,7 +382,7 @@ impl Connection {
                     is_stopping = true;
                     continue;
                 }
-                ready = self.stream.readable(), if !is_stopping && self.outbox.len() < WAITING_MAX => {
+                ready = self.stream.readable(), if is_reading => {
                     ready?;
                     if let Some(size) = self.buffer_needed() {
                         self.reserve_buffer(size).await?;
@@ -406,7 +410,7 @@ impl Connection {
                     let mut next = next_idle_check(active_at, idle_for, self.idle_max);
                     if !self.memory.is_empty() {
                         next = next.min(active_at + idle_for + TICK);
-                        if self.memory.tick_reading(&mut self.inbox) {
+                        if self.memory.tick_reading(&mut self.inbox, is_reading) {
                             let reason = "the client sends a request too slowly";
                             return Err(memory::evict(&self.broker.budget, reason));
                         }

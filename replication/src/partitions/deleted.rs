@@ -36,6 +36,10 @@ const UNDATED: i64 = i64::MAX;
 /// How long the note of a tiered topic outlives its logs. It is the reason for the deletion of the remote segments.
 const SWEEP_MS: i64 = 24 * 60 * 60 * 1000;
 
+/// The flaws of a copy that an operator can repair. They end with a restart, and the next hold checks again.
+pub(super) const LACKS_TIERING: &str = "needs tiered storage, which that broker lacks";
+pub(super) const CANNOT_BE_OPENED: &str = "cannot be opened";
+
 #[derive(Default)]
 pub(super) struct Deleted {
     pub(super) logs: Vec<Doomed>,
@@ -228,6 +232,8 @@ impl Deleted {
                 continue;
             };
             for copy in note.copies.values_mut() {
+                copy.flaw
+                    .take_if(|it| [LACKS_TIERING, CANNOT_BE_OPENED].contains(&it.as_str()));
                 if copy.folder.take_if(|it| !folders.contains(it)).is_some() {
                     copy.flaw = Some("is gone".to_owned());
                 }

@@ -52,6 +52,7 @@ impl Partitions {
             }
         }
         self.fetchers.follow(&partitions);
+        drop(config_of);
         drop(told);
         self.complete_note();
     }

@@ -62,7 +62,7 @@ impl Partitions {
     }
 
     /// Does the image have this broker's replica in a directory that has failed or is gone? Then it is not elected.
-    fn is_noted_offline(&self, info: &PartitionInfo) -> bool {
+    pub(super) fn is_noted_offline(&self, info: &PartitionInfo) -> bool {
         info.directory_of(self.node_id).is_some_and(is_assigned) && self.named(info).is_none()
     }
 

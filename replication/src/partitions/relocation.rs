@@ -204,6 +204,7 @@ impl Partitions {
             to,
             copy,
             called_off,
+            is_switching,
         } = relocation;
         let original = partition.log();
         let config = (*original.config()).clone();
@@ -242,7 +243,7 @@ impl Partitions {
         to.flush(log, log.end_offset())?;
 
         let mut renamed = Ok(String::new());
-        relocation.is_switching.store(true, Ordering::SeqCst);
+        is_switching.store(true, Ordering::SeqCst);
         let left = partition.rehome(|home, led_epoch| {
             check()?;
             if to.is_hung() {
@@ -270,7 +271,7 @@ impl Partitions {
                 directory: Arc::clone(to),
             })
         });
-        relocation.is_switching.store(false, Ordering::SeqCst);
+        is_switching.store(false, Ordering::SeqCst);
         let Some(left) = left? else {
             return Err(Stay::CalledOff);
         };

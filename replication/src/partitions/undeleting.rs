@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::{
     Applied, Partitions,
-    deleted::{Doomed, Kept, keys},
+    deleted::{CANNOT_BE_OPENED, Doomed, Kept, LACKS_TIERING, keys},
     index::{Index, Slot},
     opening::set_aside,
 };
@@ -70,7 +70,7 @@ impl Partitions {
     /// Checks and syncs the copies of a deleted topic, and keeps them for [`HOLD_MS`], also over a restart. Blocks.
     ///
     /// # Errors
-    /// If the hold cannot be written.
+    /// If the hold cannot be written, or if this broker may have begun to delete the topic's remote segments.
     #[doc(hidden)]
     pub fn hold_deleted(&self, topic_id: Uuid, now: i64) -> std::io::Result<()> {
         let _checking = lock(&self.checking);
@@ -80,6 +80,11 @@ impl Partitions {
                 kept.note.held_until = Some(now.saturating_add(HOLD_MS));
                 held.push(kept.clone());
             }
+        }
+        if self.keeps_remote_segments(topic_id) == Some(false) {
+            return Err(std::io::Error::other(
+                "the time for which it keeps the remote segments is over",
+            ));
         }
         for mut kept in held {
             self.check_copies(&mut kept, now);
@@ -166,10 +171,9 @@ impl Partitions {
             let is_found = known.is_some_and(|it| it.slots.contains_key(&at))
                 || state.unclaimed.contains_key(&name);
             // A log that was restored and has been lost since is a lost log like any other.
-            if is_found
-                || !self.is_trusted(info)
-                || self.named(info).is_none_or(|it| it.remembers(&name))
-            {
+            let is_lost = self.is_noted_offline(info)
+                || self.directories.iter().any(|it| it.remembers(&name));
+            if is_found || is_lost || !self.is_trusted(info) {
                 continue;
             }
             error!(
@@ -272,9 +276,7 @@ impl Partitions {
                 log_start_offset: copy.start_offset,
             };
             let flaw = match directory.topic_id(&folder) {
-                _ if deletion.is_tiered() && config.tiering.is_none() => {
-                    Ok(Some("needs tiered storage, which that broker lacks"))
-                }
+                _ if deletion.is_tiered() && config.tiering.is_none() => Ok(Some(LACKS_TIERING)),
                 Ok(Some(id)) if id == deletion.topic_id => {
                     directory.inspect(&folder, config.clone(), start, now, |log| {
                         compare(log, copy, now)
@@ -286,7 +288,7 @@ impl Partitions {
             let flaw = flaw.inspect_err(
                 |err| error!(folder, %dir, %err, "cannot open the log of a deleted topic"),
             );
-            copy.flaw = flaw.unwrap_or(Some("cannot be opened")).map(str::to_owned);
+            copy.flaw = flaw.unwrap_or(Some(CANNOT_BE_OPENED)).map(str::to_owned);
         }
     }
 }

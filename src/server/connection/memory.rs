@@ -163,9 +163,14 @@ impl Holdings {
         }
     }
 
-    /// A tick while the connection waits for its client's bytes. Returns whether the client is too slow.
-    pub(super) fn tick_reading(&mut self, inbox: &mut Inbox) -> bool {
+    /// A tick while the connection waits for its client's bytes. Returns whether the client is too slow. It is not to blame unless the
+    /// connection `is_reading`.
+    pub(super) fn tick_reading(&mut self, inbox: &mut Inbox, is_reading: bool) -> bool {
         self.tick_between_requests(inbox);
+        if !is_reading {
+            self.pace = Pace::default();
+            return false;
+        }
         let is_contended =
             self.is_receiving(inbox) && self.buffer.as_ref().is_some_and(Grant::is_contended);
         let arrived = inbox.arrived().len();
@@ -347,7 +352,7 @@ mod tests {
         inbox.reserve(SIZE);
         holdings.begin(ApiKey::Produce);
         holdings.finish(&mut inbox);
-        assert!(!holdings.tick_reading(&mut inbox));
+        assert!(!holdings.tick_reading(&mut inbox, true));
         assert_eq!(inbox.reserved(), SIZE);
 
         let _others: Vec<_> = (0..20).map(|_| charge()).collect();
@@ -356,7 +361,7 @@ mod tests {
         holdings.tick_between_requests(&mut inbox);
         assert_eq!(inbox.reserved(), SIZE, "a request refers to it");
         holdings.serving = None;
-        assert!(!holdings.tick_reading(&mut inbox));
+        assert!(!holdings.tick_reading(&mut inbox, true));
         assert_eq!((inbox.reserved(), budget.usage().waiting), (0, 0));
     }
 
