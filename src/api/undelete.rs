@@ -128,7 +128,10 @@ async fn undelete(
     })?;
     let survey = nodes::survey(broker, &image, Some(name)).await;
     let deletion = pick(&image, &survey, name, topic_id)?;
-    assess(broker, &image, deletion, &survey)?;
+    let choices = assess(broker, &image, deletion, &survey)?;
+    if deletion.is_tiered() {
+        check_remote(broker, deletion, &choices).await?;
+    }
 
     // Half of the hold is left for the brokers to see the decision, and for clocks that differ.
     let mut deadline = clock::now() + HOLD_MS / 2;

@@ -345,7 +345,9 @@ fn a_transaction_ends_although_its_coordinator_hung_when_the_markers_were_writte
     first.freeze();
     until_hangs(&nodes, 2);
     second.thaw();
-    Reader::new(&nodes.bootstrap(), "t").read_all(2);
+    let mut reader = Reader::new(&nodes.bootstrap(), "t");
+    reader.read_all(1);
+    assert_eq!(reader.read, transactions.committed);
     first.thaw();
     transactions.run_one();
 }
