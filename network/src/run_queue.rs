@@ -8,8 +8,9 @@
 //! waits for the disk. Sockets, timers and threads remain tokio's. At most one runner for each core runs on a worker, and further ones
 //! on blocking threads. A disk that hangs therefore cannot take all workers, if tasks outside of the queue use [`may_block`].
 //!
-//! The queue holds the connections of broker listeners and the replica fetchers. It is saturated when it has not been idle for a
-//! millisecond. The runtime of a program that embeds the broker has no queue, and runs them as ordinary tokio tasks.
+//! The queue holds the connections of broker listeners, the replica fetchers and the writers of transaction markers. It is saturated
+//! when it has not been idle for a millisecond. The runtime of a program that embeds the broker has no queue, and runs them as ordinary
+//! tokio tasks.
 
 use std::{
     cell::{Cell, OnceCell},
