@@ -112,7 +112,7 @@ impl Directory {
     pub(super) fn abandon(&self, name: &str) {
         let known = self.volume.logs().remove(name);
         if let Some(known) = known {
-            // Whoever looks at a file from now on finds it gone, if only by a segment that it still has.
+            // A reader may still hold a segment. From now on it gets `Error::Gone`, and a missing file does not fail the directory.
             if let Some(place) = known.place.upgrade() {
                 place.abandon();
             }
