@@ -11,10 +11,8 @@ use std::{
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
-    AlterReplicaLogDirsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeLogDirsRequest,
-    GroupId, IncrementalAlterConfigsRequest, OffsetCommitRequest,
-    alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
-    delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
+    DeleteTopicsRequest, DescribeLogDirsRequest, GroupId, IncrementalAlterConfigsRequest,
+    OffsetCommitRequest,
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
     produce_response::PartitionProduceResponse,
@@ -163,7 +161,7 @@ fn a_flood_stops_at_the_reserve_and_the_log_the_metrics_and_the_console_say_so()
         it.topics[0].partitions[0].error_code
     });
 
-    delete_records(&mut client, "flood");
+    client.delete_records("flood", -1);
     until_within(RESUMPTION, "writes resume", || {
         is_accepted(&mut client, "flood")
     });
@@ -447,7 +445,7 @@ fn deleted_records_free_the_disk_of_a_follower_that_has_stopped() {
     write(&mut admin, "orders", MIB);
     nodes.until("the follower leaves the ISR", 2, |it| !are_in_sync(it));
     // The follower has all these records, so its offset stays in the leader's log.
-    delete_records_before(&mut admin, "orders", 100);
+    admin.delete_records("orders", 100);
     nodes.until("the follower catches up", 2, are_in_sync);
 }
 
@@ -682,23 +680,6 @@ fn delete(client: &mut Client, topic: &str) {
     assert_eq!(client.call(5, &request).responses[0].error_code, 0);
 }
 
-fn delete_records(client: &mut Client, topic: &str) {
-    delete_records_before(client, topic, -1);
-}
-
-fn delete_records_before(client: &mut Client, topic: &str, offset: i64) {
-    let topic = DeleteRecordsTopic::default()
-        .with_name(topic_name(topic))
-        .with_partitions(vec![DeleteRecordsPartition::default().with_offset(offset)]);
-    let request = DeleteRecordsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(30_000);
-    assert_eq!(
-        client.call(2, &request).topics[0].partitions[0].error_code,
-        0
-    );
-}
-
 fn configure(
     client: &mut Client,
     (kind, name): (i8, &'static str),
@@ -717,14 +698,9 @@ fn configure(
 }
 
 fn relocate(nodes: &Nodes, topic: &str, index: i32, directory: &str) -> i16 {
-    let topic = AlterReplicaLogDirTopic::default()
-        .with_name(topic_name(topic))
-        .with_partitions(vec![index]);
-    let dir = AlterReplicaLogDir::default()
-        .with_path(nodes.home(1).join(directory).display().to_string().into())
-        .with_topics(vec![topic]);
-    let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
-    nodes.client(1).call(2, &request).results[0].partitions[0].error_code
+    nodes
+        .client(1)
+        .move_replica(topic, index, &nodes.home(1).join(directory))
 }
 
 /// The address in the last line of node 1's log that has `words`.

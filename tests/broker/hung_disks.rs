@@ -2,15 +2,12 @@
 
 use std::{
     net::SocketAddr,
-    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use kafka_protocol::messages::{
-    AlterReplicaLogDirsRequest, MetadataRequest, ProduceRequest,
-    alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
-    metadata_response::MetadataResponsePartition,
+    MetadataRequest, ProduceRequest, metadata_response::MetadataResponsePartition,
 };
 use protocol::{batch::Builder, error::ErrorCode};
 
@@ -106,22 +103,9 @@ impl Cluster {
 fn move_to(nodes: &Nodes, id: i32, topic: &str, directory: &str) {
     let path = nodes.home(id).join(directory);
     nodes.until("the replica has moved", id, |client| {
-        begin_move(client, topic, &path);
+        client.move_replica(topic, 0, &path);
         path.join(format!("{topic}-0")).exists()
     });
-}
-
-fn begin_move(client: &mut Client, topic: &str, path: &Path) {
-    let moved = AlterReplicaLogDirTopic::default()
-        .with_name(topic_name(topic))
-        .with_partitions(vec![0]);
-    let dir = AlterReplicaLogDir::default()
-        .with_path(path.display().to_string().into())
-        .with_topics(vec![moved]);
-    client.call(
-        2,
-        &AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]),
-    );
 }
 
 /// One node with both directories on disks of their own. The transaction coordinator is in the first, and all else in the second.
@@ -360,7 +344,7 @@ fn a_partition_that_is_moved_out_of_a_hung_directory_serves_again() {
     second.freeze();
     until_hangs(&nodes, 1);
     let (mut client, target) = (nodes.client(1), nodes.home(1).join(METADATA));
-    begin_move(&mut client, "t", &target);
+    client.move_replica("t", 0, &target);
     // The copy has replaced the log, whose renaming waits for the disk.
     until(|| target.join("t-0").exists());
     second.thaw();

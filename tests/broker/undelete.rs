@@ -8,11 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kafka_protocol::messages::{
-    DeleteRecordsRequest, MetadataRequest,
-    delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
-    metadata_request::MetadataRequestTopic,
-};
+use kafka_protocol::messages::{MetadataRequest, metadata_request::MetadataRequestTopic};
 use protocol::{batch::Builder, error::ErrorCode};
 
 use crate::{
@@ -58,7 +54,7 @@ fn a_topic_comes_back_with_its_id_settings_and_offsets_but_without_its_deleted_r
         );
         write(&mut client, 0, &["a", "b", "c"]);
         write(&mut client, 1, &["x"]);
-        delete_records(&mut client, 2);
+        client.delete_records("t", 2);
         let described = topics(broker.address, "--describe --topic t");
         delete(broker.address, "t");
         if is_restarted {
@@ -240,7 +236,7 @@ fn a_node_that_is_killed_after_each_step_loses_nothing() {
         &[("retention.ms", "-1"), ("file.delete.delay.ms", "3600000")],
     );
     (0..4).for_each(|index| write(&mut client, index, &["a", "b"]));
-    delete_records(&mut client, 1);
+    client.delete_records("t", 1);
     delete(address, "t");
     assert!(nodes.log(1).contains("a client has deleted a topic"));
     // It died before the last rename.
@@ -311,19 +307,6 @@ fn read(client: &mut Client, index: i32, offset: i64) -> Vec<String> {
         .filter(|(at, _)| offset <= *at)
         .map(|(_, value)| value)
         .collect()
-}
-
-fn delete_records(client: &mut Client, offset: i64) {
-    let topic = DeleteRecordsTopic::default()
-        .with_name(topic_name("t"))
-        .with_partitions(vec![DeleteRecordsPartition::default().with_offset(offset)]);
-    let request = DeleteRecordsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(30_000);
-    assert_eq!(
-        client.call(2, &request).topics[0].partitions[0].error_code,
-        0
-    );
 }
 
 fn strings(texts: &[&str]) -> Vec<String> {

@@ -14,6 +14,7 @@ pub(crate) mod wait;
 use std::{
     io::{self, Read, Write},
     net::{IpAddr, SocketAddr, TcpStream},
+    path::Path,
     sync::Arc,
     time::Duration,
 };
@@ -21,9 +22,12 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::{
     messages::{
-        BrokerId, CreateTopicsRequest, CreateTopicsResponse, FetchRequest, FetchResponse,
-        ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader, TopicName,
+        AlterReplicaLogDirsRequest, BrokerId, CreateTopicsRequest, CreateTopicsResponse,
+        DeleteRecordsRequest, FetchRequest, FetchResponse, ProduceRequest, ProduceResponse,
+        RequestHeader, ResponseHeader, TopicName,
+        alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
         create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
+        delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
         fetch_request::{FetchPartition, FetchTopic},
         fetch_response::PartitionData,
         produce_request::{PartitionProduceData, TopicProduceData},
@@ -420,6 +424,29 @@ impl Client {
         CreateTopicsRequest::default()
             .with_topics(vec![topic])
             .with_timeout_ms(10_000)
+    }
+
+    /// Deletes the records of partition 0 before `offset`, or all of them if that is -1.
+    pub(crate) fn delete_records(&mut self, topic: &str, offset: i64) {
+        let topic = DeleteRecordsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(vec![DeleteRecordsPartition::default().with_offset(offset)]);
+        let request = DeleteRecordsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(30_000);
+        assert_eq!(self.call(2, &request).topics[0].partitions[0].error_code, 0);
+    }
+
+    /// Begins to move a replica to the log directory at `path`. Returns the error code.
+    pub(crate) fn move_replica(&mut self, topic: &str, index: i32, path: &Path) -> i16 {
+        let topic = AlterReplicaLogDirTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(vec![index]);
+        let dir = AlterReplicaLogDir::default()
+            .with_path(path.display().to_string().into())
+            .with_topics(vec![topic]);
+        let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+        self.call(2, &request).results[0].partitions[0].error_code
     }
 
     /// Produces one batch to a partition with `acks=all`.

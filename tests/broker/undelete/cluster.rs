@@ -2,9 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::{
-    assert_refused, delete, delete_records, entries, listed, read, strings, topics, undelete, write,
-};
+use super::{assert_refused, delete, entries, listed, read, strings, topics, undelete, write};
 use crate::common::{
     nodes::{METADATA, Nodes, brokers},
     roaming::{are_in_sync, leader},
@@ -105,7 +103,7 @@ impl Cluster {
 #[test]
 fn any_broker_serves_it_after_all_have_restarted_and_the_log_names_the_client() {
     let mut cluster = Cluster::with_topic(&[KEPT, SNAPSHOTS]);
-    delete_records(&mut cluster.nodes.client(1), 1);
+    cluster.nodes.client(1).delete_records("t", 1);
     let active = cluster.nodes.active();
     let other = active % 3 + 1;
     cluster.delete(&[other, 1, 2, 3]);
