@@ -95,7 +95,7 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// The directories of the crates below `src/`.
-const CRATES: [&str; 13] = [
+const CRATES: [&str; 14] = [
     "protocol",
     "security",
     "storage",
@@ -103,6 +103,7 @@ const CRATES: [&str; 13] = [
     "registry",
     "network",
     "cluster",
+    "balancer",
     "replication",
     "config",
     "coordinator",

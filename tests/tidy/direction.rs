@@ -9,8 +9,8 @@ const CRATE_ARROWS: [&str; 7] = [
     "src -> console, tools -> client -> config -> network -> security -> protocol",
     "src -> coordinator -> config",
     "console, tools -> registry, replication",
-    "replication -> cluster, network, storage",
-    "config -> cluster -> security",
+    "replication -> balancer, network, storage",
+    "config -> balancer -> cluster -> security",
     "config -> tiered -> storage -> protocol",
     "registry -> protocol",
 ];
@@ -47,10 +47,11 @@ const NAMING_INTERNAL_TOPICS: [&str; 6] = [
 ];
 
 /// These crates work without a runtime.
-const WITHOUT_TOKIO: [&str; 7] = [
+const WITHOUT_TOKIO: [&str; 8] = [
     "protocol",
     "security",
     "cluster",
+    "balancer",
     "storage",
     "config",
     "coordinator",

@@ -1,0 +1,192 @@
+//! What a client's call changes, and why it is refused. A refused call changes nothing.
+
+use std::collections::BTreeSet;
+
+use cluster::ClusterImage;
+
+use crate::{
+    Actions, Input, LEADER_RACKS, Move, Reason,
+    model::Model,
+    obstacles::{Cause, Goal, Obstacles},
+    settings::items,
+    state::in_progress,
+    status::Call,
+    tasks::{Decommission, OwnMove, Tasks, Update, is_decommissioned},
+};
+
+/// Refuses a value of `sordini.leader.racks` that names a rack which no registered broker has.
+pub fn check_leader_racks(image: &ClusterImage, value: &str) -> Result<(), String> {
+    let known: BTreeSet<&str> = image
+        .brokers
+        .values()
+        .filter_map(|it| it.rack.as_deref())
+        .collect();
+    let Some(unknown) = items(value).find(|it| !known.contains(it)) else {
+        return Ok(());
+    };
+    let racks = match known.is_empty() {
+        true => "No broker has broker.rack".to_owned(),
+        false => format!("The racks are: {}", Vec::from_iter(known).join(", ")),
+    };
+    Err(format!(
+        "Invalid value for configuration {LEADER_RACKS}: no broker is in the rack '{unknown}'. {racks}."
+    ))
+}
+
+/// Changes `tasks` as the call asks, and returns the actions that do the same to the metadata.
+pub(crate) fn apply(input: Input<'_>, call: &Call, tasks: &mut Tasks) -> Result<Actions, String> {
+    let image = input.image;
+    let mut actions = Actions::default();
+    let moves = |tasks: &Tasks, is_meant: &dyn Fn(&OwnMove, &[i32]) -> bool| {
+        let meant = in_progress(image, tasks)
+            .into_iter()
+            .filter(|((topic_id, index), own)| {
+                let partition = image
+                    .topic_by_id(*topic_id)
+                    .and_then(|it| it.partitions.get(index));
+                partition.is_some_and(|it| is_meant(own, &it.removing_replicas))
+            });
+        meant.map(|(key, _)| key).collect()
+    };
+    match *call {
+        Call::Describe => (),
+        Call::Plan { .. } => tasks.is_balance_requested = true,
+        Call::Execute => {
+            tasks.is_balance_requested = true;
+            actions.updates.push(Update::Balance(true));
+        }
+        Call::Cancel => {
+            actions.cancel = moves(tasks, &|own, _| own.reason != Reason::Decommission);
+            let factors = std::mem::take(&mut tasks.factors).into_keys();
+            actions
+                .updates
+                .extend(factors.map(|id| Update::Factor(id, None)));
+            actions.updates.extend(
+                std::mem::take(&mut tasks.is_balance_requested).then_some(Update::Balance(false)),
+            );
+        }
+        Call::Decommission { id, .. } => {
+            tasks.decommissions.insert(id, Decommission::Draining);
+            actions
+                .updates
+                .push(Update::Decommission(id, Some(Decommission::Draining)));
+        }
+        Call::Recommission { id } => {
+            tasks
+                .decommissions
+                .remove(&id)
+                .ok_or_else(|| format!("Broker {id} is not decommissioned."))?;
+            actions.cancel = moves(tasks, &|own, removing| {
+                own.reason == Reason::Decommission && removing == [id]
+            });
+            actions.updates.push(Update::Decommission(id, None));
+        }
+        Call::SetFactor { ref topics, factor } => {
+            for name in BTreeSet::from_iter(topics) {
+                let id = check_factor(input, name, factor)?;
+                tasks.factors.insert(id, factor);
+                actions.updates.push(Update::Factor(id, Some(factor)));
+            }
+        }
+    }
+    Ok(actions)
+}
+
+/// Refuses a call whose work the plan cannot finish. An operator's reassignment only delays it.
+pub(crate) fn check_plan(input: Input<'_>, call: &Call, model: &Model<'_>) -> Result<(), String> {
+    let sentences = match *call {
+        Call::Decommission { id, .. } if is_decommissioned(input.image, id) => Vec::new(),
+        Call::Decommission { id, ignores_racks } => {
+            model
+                .position_of(id)
+                .ok_or_else(|| unknown_broker(input.image, id))?;
+            if !model.brokers.iter().any(|it| it.may_be_target()) {
+                return Err(format!(
+                    "Broker {id} is the last broker that can take replicas."
+                ));
+            }
+            let mut obstacles = model.obstacles.clone();
+            if !ignores_racks {
+                note_lost_racks(model, id, &mut obstacles);
+            }
+            // This broker may be the target that another decommission needs.
+            obstacles.sentences(|goal, cause| match goal {
+                Goal::Decommission(other) => {
+                    cause != Cause::Reassigned
+                        && (other == id || [Cause::TooFewBrokers, Cause::NoRoom].contains(&cause))
+                }
+                _ => false,
+            })
+        }
+        Call::SetFactor { factor, .. } => model
+            .obstacles
+            .sentences(|goal, cause| goal == Goal::Factor(factor) && cause != Cause::Reassigned),
+        _ => Vec::new(),
+    };
+    match sentences.is_empty() {
+        true => Ok(()),
+        false => Err(sentences.join(" ")),
+    }
+}
+
+/// Returns the topic's id.
+fn check_factor(input: Input<'_>, name: &str, factor: usize) -> Result<uuid::Uuid, String> {
+    let image = input.image;
+    let topic = image
+        .topic(name)
+        .ok_or_else(|| format!("Topic '{name}' does not exist."))?;
+    let broker_count = image
+        .brokers
+        .keys()
+        .filter(|id| !is_decommissioned(image, **id))
+        .count();
+    if !(1..=broker_count).contains(&factor) {
+        return Err(format!(
+            "The replication factor must be between 1 and {broker_count}, the number of brokers that can take replicas."
+        ));
+    }
+    let min_isr = input.settings.min_insync_replicas_of(image, name);
+    if factor < min_isr
+        && topic
+            .partitions
+            .values()
+            .any(|it| factor < it.factor_after_reassignment())
+    {
+        return Err(format!(
+            "Topic '{name}' has min.insync.replicas={min_isr}. With {factor} replica(s), acks=all would wait for fewer than that."
+        ));
+    }
+    Ok(topic.id)
+}
+
+fn note_lost_racks(model: &Model<'_>, id: i32, obstacles: &mut Obstacles) {
+    let racks = |ids: &[i32]| {
+        let brokers = ids.iter().filter_map(|id| model.position_of(*id));
+        brokers
+            .filter_map(|it| model.brokers[it].rack_name)
+            .collect::<BTreeSet<_>>()
+            .len()
+    };
+    let is_meant = |it: &&Move| it.reason == Reason::Decommission && it.removed().eq([id]);
+    for lost in model
+        .moves
+        .iter()
+        .filter(is_meant)
+        .filter(|it| racks(&it.after) < racks(&it.before))
+    {
+        obstacles.note_partition(
+            Goal::Decommission(id),
+            Cause::FewerRacks,
+            &lost.topic,
+            lost.index,
+        );
+    }
+}
+
+fn unknown_broker(image: &ClusterImage, id: i32) -> String {
+    let ids: Vec<String> = image.brokers.keys().map(i32::to_string).collect();
+    format!(
+        "Broker {id} is not registered, and has no replicas. The brokers are: {}.",
+        ids.join(", ")
+    )
+}

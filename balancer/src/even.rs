@@ -1,0 +1,321 @@
+//! The goals that even out the load, among the brokers that may get replicas.
+//!
+//! Each goal moves from the highest broker to the lowest, until no two differ by more than its gap or no move is left that helps. Topics are
+//! spread first, because that gives a new broker its share of everything at once. Bytes come first in rank, though: later goals may use only
+//! the corridor that [`Measure`] leaves them.
+
+mod measure;
+
+use std::collections::BTreeMap;
+
+use self::measure::{Kind, Measure};
+use crate::{
+    Reason,
+    directories::target_bytes,
+    model::{Model, Role},
+};
+
+/// For one pair of brokers about so many partitions are tried, of all sizes.
+const SAMPLES: usize = 128;
+
+/// A source is given up for a rack after so many of its brokers have taken nothing.
+const FAILURES_PER_RACK: u8 = 4;
+
+/// Which partitions may move.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    All,
+    /// Only the leaders of topics whose replication factor is changed. They would all stay on the old replicas.
+    NewReplicas,
+}
+
+/// The brokers that are evened out, and what is measured of them.
+struct Field {
+    members: Vec<usize>,
+    scope: Scope,
+    /// A move for one of these may not harm those before it.
+    of_replicas: Vec<Measure>,
+    leaders: Measure,
+}
+
+/// Plans one pass over all goals.
+pub(crate) fn plan(model: &mut Model<'_>, scope: Scope) {
+    let field = Field::of(model, scope);
+    if scope == Scope::All {
+        field.spread_topics(model, Role::Replica);
+        for measure in &field.of_replicas {
+            field.level(model, measure, measure.gap_to_end());
+        }
+    }
+    field.spread_topics(model, Role::PreferredLeader);
+    field.level(model, &field.leaders, field.leaders.gap_to_end());
+}
+
+/// Whether two brokers differ by more than the tolerance, and a move would help.
+pub(crate) fn is_due(model: &Model<'_>) -> bool {
+    let field = Field::of(model, Scope::All);
+    field
+        .of_replicas
+        .iter()
+        .chain([&field.leaders])
+        .any(|measure| {
+            let gap = measure.gap_to_begin();
+            field.exceeds(model, measure, gap) && {
+                let mut trial = model.clone();
+                field.level(&mut trial, measure, gap);
+                model.moves.len() < trial.moves.len()
+            }
+        })
+}
+
+impl Field {
+    fn of(model: &Model<'_>, scope: Scope) -> Self {
+        let members: Vec<usize> = (0..model.brokers.len())
+            .filter(|it| model.brokers[*it].is_target())
+            .collect();
+        let measure = |kind| Measure::new(model, &members, kind);
+        let kinds = [
+            Some(Kind::Bytes),
+            model.knows_write_rates.then_some(Kind::WriteRate),
+            Some(Kind::Replicas),
+        ];
+        Self {
+            of_replicas: kinds.into_iter().flatten().map(measure).collect(),
+            leaders: measure(Kind::Leaders),
+            members,
+            scope,
+        }
+    }
+
+    /// Gives each broker the same number of each topic's replicas or leaders, give or take one.
+    fn spread_topics(&self, model: &mut Model<'_>, role: Role) {
+        let (reason, total) = match role {
+            Role::Replica => (Reason::Replicas, &self.of_replicas[0]),
+            Role::PreferredLeader => (Reason::Leaders, &self.leaders),
+        };
+        // The count of replicas ranks below the spread, and that of leaders above it.
+        let guards = match role {
+            Role::Replica => &self.of_replicas[..self.of_replicas.len() - 1],
+            Role::PreferredLeader => std::slice::from_ref(&self.leaders),
+        };
+        for topic in 0..model.topics.len() {
+            if model.topics[topic].count_max(role) < 2 {
+                continue;
+            }
+            let partitions = model.topics[topic].partitions.clone();
+            let sizes = model.partitions[partitions.clone()]
+                .iter()
+                .map(|it| it.size_bytes);
+            let average = sizes.sum::<u64>() / partitions.len() as u64;
+            // Partitions of average size keep the bytes in step with the counts.
+            let mut held = Held::new(partitions, |model, at| {
+                model.partitions[at].size_bytes.abs_diff(average)
+            });
+            let level = |model: &Model<'_>, broker| {
+                (
+                    f64::from(model.topics[topic].count(role, broker)),
+                    total.level(model, broker),
+                )
+            };
+            self.pair_off(model, 1.0, level, |model, from, to| {
+                let candidates = held.on(self, model, role, from);
+                let is_allowed = |at| {
+                    self.allows(model, role, at, from, to)
+                        && guards.iter().all(|it| it.tolerates(model, at, from, to))
+                };
+                let found = samples(candidates.len()).find(|it| is_allowed(candidates[*it]))?;
+                shift(model, role, candidates.remove(found), from, to, reason);
+                Some(())
+            });
+        }
+    }
+
+    /// Evens out one measure until no two brokers differ by more than `gap`.
+    fn level(&self, model: &mut Model<'_>, measure: &Measure, gap: f64) {
+        let (kind, role) = (measure.kind, measure.kind.role());
+        let guards = self
+            .of_replicas
+            .iter()
+            .take_while(|it| role == Role::Replica && it.kind != kind);
+        let guards: Vec<&Measure> = guards.collect();
+        let order = |model: &Model<'_>, at: usize| {
+            (
+                kind.weight(&model.partitions[at]),
+                model.partitions[at].size_bytes,
+            )
+        };
+        // An even count is not worth the copy of a giant.
+        let counted_bytes_max = self.of_replicas[0].gap_to_begin();
+        let mut held = Held::new(0..model.partitions.len(), order);
+        let level = |model: &Model<'_>, broker| (measure.level(model, broker), 0.0);
+        self.pair_off(model, gap, level, |model, from, to| {
+            let candidates = held.on(self, model, role, from);
+            let mut spreads_worse = None;
+            let mut found = None;
+            for place in measure.order_of_trial(model, candidates, from, to) {
+                let at = candidates[place];
+                let is_allowed = self.allows(model, role, at, from, to)
+                    && measure.is_improved(model, at, from, to)
+                    && (kind != Kind::Replicas
+                        || model.partitions[at].size_bytes as f64 <= counted_bytes_max)
+                    && guards.iter().all(|it| it.tolerates(model, at, from, to));
+                if is_allowed
+                    && model.topic_of(at).count(role, to) < model.topic_of(at).count(role, from)
+                {
+                    found = Some(place);
+                    break;
+                }
+                spreads_worse =
+                    spreads_worse.or(Some(place).filter(|_| is_allowed && kind != Kind::Replicas));
+            }
+            shift(
+                model,
+                role,
+                candidates.remove(found.or(spreads_worse)?),
+                from,
+                to,
+                kind.reason(),
+            );
+            Some(())
+        });
+    }
+
+    fn exceeds(&self, model: &Model<'_>, measure: &Measure, gap: f64) -> bool {
+        let levels = || self.members.iter().map(|it| measure.level(model, *it));
+        gap < levels().fold(f64::MIN, f64::max) - levels().fold(f64::MAX, f64::min)
+    }
+
+    /// Calls `step` for the highest and the lowest broker that differ by more than `gap`, until there are none. The second part of a level
+    /// breaks ties. `step` plans one move, or returns `None`, and that pair is then left alone.
+    fn pair_off(
+        &self,
+        model: &mut Model<'_>,
+        gap: f64,
+        level: impl Fn(&Model<'_>, usize) -> (f64, f64),
+        mut step: impl FnMut(&mut Model<'_>, usize, usize) -> Option<()>,
+    ) {
+        let by_level = |a: &((f64, f64), usize), b: &((f64, f64), usize)| {
+            a.0.0.total_cmp(&b.0.0).then(a.0.1.total_cmp(&b.0.1))
+        };
+        let mut levels: Vec<((f64, f64), usize)> = self
+            .members
+            .iter()
+            .map(|it| (level(model, *it), *it))
+            .collect();
+        // For each source, the targets that have taken nothing. `None` when no target is left.
+        let mut failed: BTreeMap<usize, Option<Vec<usize>>> = BTreeMap::new();
+        'sorted: loop {
+            levels.sort_by(by_level);
+            for high in (0..levels.len()).rev() {
+                let ((height, _), from) = levels[high];
+                if height - levels[0].0.0 <= gap {
+                    return;
+                }
+                let Some(targets) = failed.entry(from).or_insert(Some(Vec::new())) else {
+                    continue;
+                };
+                let mut failures = vec![0; model.brokers.len()];
+                for low in 0..high {
+                    let ((depth, _), to) = levels[low];
+                    let rack = model.brokers[to].rack;
+                    if height - depth <= gap || FAILURES_PER_RACK <= failures[rack] {
+                        continue;
+                    }
+                    if !targets.contains(&to) {
+                        if step(model, from, to).is_some() {
+                            (levels[high].0, levels[low].0) =
+                                (level(model, from), level(model, to));
+                            continue 'sorted;
+                        }
+                        targets.push(to);
+                    }
+                    failures[rack] += 1;
+                }
+                failed.insert(from, None);
+            }
+            return;
+        }
+    }
+
+    fn may_move(&self, model: &Model<'_>, at: usize) -> bool {
+        let (partition, topic) = (&model.partitions[at], model.topic_of(at));
+        (self.scope == Scope::All || topic.factor.is_some())
+            && !topic.is_excluded
+            && !partition.is_resting
+            && partition.is_healthy()
+    }
+
+    /// Whether `to` may take over a role from `from`, without harm to any goal of [`crate::repair`].
+    fn allows(&self, model: &Model<'_>, role: Role, at: usize, from: usize, to: usize) -> bool {
+        match role {
+            Role::Replica => {
+                model.fits(at, to, target_bytes)
+                    && model.rack_mates(at, to, Some(from)) <= model.rack_mates(at, from, None)
+                    && model.rank(at, to).min(model.best_rank(at, Some(from)))
+                        <= model.best_rank(at, None)
+            }
+            Role::PreferredLeader => {
+                model.partitions[at].replicas.contains(&to)
+                    && model.rank(at, to) <= model.rank(at, from)
+            }
+        }
+    }
+}
+
+/// The partitions that each broker could give away, sorted by `order`. What a broker receives waits for the next pass.
+struct Held<K, F: Fn(&Model<'_>, usize) -> K> {
+    partitions: std::ops::Range<usize>,
+    order: F,
+    /// By broker, and whether that list is sorted yet. Empty until the first is needed.
+    lists: Vec<(Vec<usize>, bool)>,
+}
+
+impl<K: Ord, F: Fn(&Model<'_>, usize) -> K> Held<K, F> {
+    fn new(partitions: std::ops::Range<usize>, order: F) -> Self {
+        let lists = Vec::new();
+        Self {
+            partitions,
+            order,
+            lists,
+        }
+    }
+
+    fn on(
+        &mut self,
+        field: &Field,
+        model: &Model<'_>,
+        role: Role,
+        broker: usize,
+    ) -> &mut Vec<usize> {
+        if self.lists.is_empty() {
+            self.lists.resize(model.brokers.len(), Default::default());
+            for at in self
+                .partitions
+                .clone()
+                .filter(|at| field.may_move(model, *at))
+            {
+                for holder in model.partitions[at].holders(role) {
+                    self.lists[*holder].0.push(at);
+                }
+            }
+        }
+        let (list, is_sorted) = &mut self.lists[broker];
+        if !std::mem::replace(is_sorted, true) {
+            list.sort_by_cached_key(|at| (self.order)(model, *at));
+        }
+        list
+    }
+}
+
+fn shift(model: &mut Model<'_>, role: Role, at: usize, from: usize, to: usize, reason: Reason) {
+    match role {
+        Role::Replica => model.copy(at, Some(from), to, reason),
+        Role::PreferredLeader => model.prefer(at, to, reason),
+    }
+}
+
+/// The places in a list of this length that are tried: the first ones, and then ever fewer.
+fn samples(len: usize) -> impl Iterator<Item = usize> {
+    let dense = len.min(SAMPLES);
+    (0..dense).chain((dense..len).step_by(len / SAMPLES + 1))
+}

@@ -1,0 +1,167 @@
+//! One kind of load, and how uneven it is.
+//!
+//! Each broker has a fair share of the total. A quarter of the tolerance around it is a corridor, and the cost of a broker is the square of
+//! its distance from that corridor. A move for this measure must lower the sum of the costs, and a move for a later goal must not raise it.
+
+use super::samples;
+use crate::{
+    Reason,
+    model::{Model, Partition, Role},
+    status::Load,
+};
+
+const MIB: f64 = (1 << 20) as f64;
+
+/// The least and the most that a move shifts, as parts of the difference between two brokers. Other moves cost more than they bring.
+const STEP_MIN: f64 = 1e-6;
+const STEP_MAX: f64 = 0.75;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// Shares follow the sizes of the disks.
+    Bytes,
+    WriteRate,
+    Replicas,
+    Leaders,
+}
+
+pub(super) struct Measure {
+    pub(super) kind: Kind,
+    /// By broker: the factor that turns its load into a level, at which all fair shares are equal.
+    scales: Vec<f64>,
+    average: f64,
+    /// `sordini.balancer.tolerance.percent` of the average.
+    tolerance: f64,
+}
+
+impl Measure {
+    pub(super) fn new(model: &Model<'_>, members: &[usize], kind: Kind) -> Self {
+        let capacity = |broker: usize| match kind {
+            Kind::Bytes => model.brokers[broker].space.total_bytes.max(1) as f64,
+            _ => 1.0,
+        };
+        let count = members.len().max(1) as f64;
+        let average_capacity = members.iter().map(|it| capacity(*it)).sum::<f64>() / count;
+        let average = members
+            .iter()
+            .map(|it| kind.of(&model.brokers[*it].load) as f64)
+            .sum::<f64>()
+            / count;
+        Self {
+            kind,
+            scales: (0..model.brokers.len())
+                .map(|it| average_capacity / capacity(it))
+                .collect(),
+            average,
+            tolerance: average * model.settings.tolerance_percent as f64 / 100.0,
+        }
+    }
+
+    /// The difference between two levels that starts a balancing by itself.
+    pub(super) fn gap_to_begin(&self) -> f64 {
+        match self.kind {
+            Kind::Bytes => self.tolerance.max(1024.0 * MIB),
+            Kind::WriteRate => self.tolerance.max(2.0 * MIB),
+            Kind::Replicas | Kind::Leaders => self.tolerance.max(1.0),
+        }
+    }
+
+    /// The difference that a balancing leaves. It is smaller, so that the next writes do not start another.
+    pub(super) fn gap_to_end(&self) -> f64 {
+        match self.kind {
+            Kind::Bytes | Kind::WriteRate => (self.tolerance / 2.0).max(MIB),
+            Kind::Replicas | Kind::Leaders => (self.tolerance / 2.0).max(1.0),
+        }
+    }
+
+    pub(super) fn level(&self, model: &Model<'_>, broker: usize) -> f64 {
+        self.kind.of(&model.brokers[broker].load) as f64 * self.scales[broker]
+    }
+
+    /// Whether a move of the partition makes this measure no worse.
+    pub(super) fn tolerates(&self, model: &Model<'_>, at: usize, from: usize, to: usize) -> bool {
+        let weight = self.kind.weight(&model.partitions[at]);
+        self.cost(model, weight, from, to) <= self.cost(model, 0, from, to)
+    }
+
+    pub(super) fn is_improved(&self, model: &Model<'_>, at: usize, from: usize, to: usize) -> bool {
+        let weight = self.kind.weight(&model.partitions[at]);
+        self.cost(model, weight, from, to) < self.cost(model, 0, from, to)
+    }
+
+    /// The places in `candidates`, which are sorted by weight, in the order in which they are tried. The heaviest comes first that takes
+    /// neither broker beyond its share. Of equal weights the smallest comes first, because it copies least.
+    pub(super) fn order_of_trial(
+        &self,
+        model: &Model<'_>,
+        candidates: &[usize],
+        from: usize,
+        to: usize,
+    ) -> impl Iterator<Item = usize> + use<> {
+        let (high, low) = (self.level(model, from), self.level(model, to));
+        let closing = 2.0 * (high - low) / (self.scales[from] + self.scales[to]);
+        let corridor = self.gap_to_end() / 2.0;
+        let to_share = ((high - self.average + corridor) / self.scales[from])
+            .min((self.average + corridor - low) / self.scales[to]);
+        // Racks can keep a group of brokers from their shares.
+        let is_across = low < self.average && self.average < high;
+        let ideal = match self.kind {
+            Kind::Replicas | Kind::Leaders => 0.0,
+            _ if is_across => to_share.min(closing / 2.0),
+            _ => closing / 2.0,
+        };
+        let place_of = |weight: f64| {
+            candidates
+                .partition_point(|at| self.kind.weight(&model.partitions[*at]) as f64 <= weight)
+        };
+        let (first, last) = (place_of(closing * STEP_MIN), place_of(closing * STEP_MAX));
+        let middle = place_of(ideal).max(first);
+        let lighter = samples(middle - first).map(move |it| middle - 1 - it);
+        lighter.chain(samples(last.saturating_sub(middle)).map(move |it| middle + it))
+    }
+
+    /// The cost of two brokers after `weight` has moved.
+    fn cost(&self, model: &Model<'_>, weight: u64, from: usize, to: usize) -> f64 {
+        let of = |broker: usize, load: u64| {
+            let distance = (load as f64 * self.scales[broker] - self.average).abs();
+            (distance - self.gap_to_end() / 2.0).max(0.0).powi(2) / self.scales[broker]
+        };
+        let load = |broker: usize| self.kind.of(&model.brokers[broker].load);
+        of(from, load(from) - weight) + of(to, load(to) + weight)
+    }
+}
+
+impl Kind {
+    pub(super) fn role(self) -> Role {
+        match self {
+            Self::Leaders => Role::PreferredLeader,
+            _ => Role::Replica,
+        }
+    }
+
+    pub(super) fn reason(self) -> Reason {
+        match self {
+            Self::Bytes => Reason::Bytes,
+            Self::WriteRate => Reason::WriteRate,
+            Self::Replicas => Reason::Replicas,
+            Self::Leaders => Reason::Leaders,
+        }
+    }
+
+    pub(super) fn weight(self, partition: &Partition<'_>) -> u64 {
+        match self {
+            Self::Bytes => partition.size_bytes,
+            Self::WriteRate => partition.write_rate,
+            Self::Replicas | Self::Leaders => 1,
+        }
+    }
+
+    fn of(self, load: &Load) -> u64 {
+        match self {
+            Self::Bytes => load.size_bytes,
+            Self::WriteRate => load.write_rate,
+            Self::Replicas => load.replicas,
+            Self::Leaders => load.leaders,
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! A broker's report of its disks and replicas.
+//!
+//! The active controller asks for reports only while it needs them, in its responses to heartbeats. A report travels in a request of its
+//! own, because fencing depends on heartbeats.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use bytes::{Buf, BufMut, Bytes};
+use uuid::Uuid;
+
+use crate::Key;
+
+/// In a broker's registration: the broker reports its load, and throttles the balancer's moves. No controller finalizes this feature.
+pub const FEATURE: &str = "sordini.balancer";
+
+/// The tagged field of a BrokerHeartbeat response that asks for a report, and of the AssignReplicasToDirs request that carries it.
+pub const TAG: i32 = 20_004;
+
+/// A write rate is the average over about this time.
+const WINDOW_MS: u32 = 5 * 60 * 1000;
+
+/// Each kind of number in a report adds up to this at most (1 PiB), so that no sum over a cluster overflows.
+const SUM_MAX: u64 = 1 << 50;
+
+const DISKS_MAX: usize = 1024;
+
+/// The last reports of brokers, by their ids.
+pub type Reports = BTreeMap<i32, Arc<Report>>;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Report {
+    disks: Vec<Disk>,
+}
+
+/// A file system with online log directories.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Disk {
+    pub total_bytes: u64,
+    /// The space that is neither free, nor in `replicas`, nor in deleted logs that wait for their removal.
+    pub other_bytes: u64,
+    /// False if it is full, hangs or is cordoned.
+    pub takes_replicas: bool,
+    pub replicas: Vec<Replica>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Replica {
+    pub key: Key,
+    /// On this disk. Remote segments do not count.
+    pub size_bytes: u64,
+    pub write_rate: WriteRate,
+}
+
+/// How fast a log grows while its replica is in sync.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct WriteRate {
+    pub bytes_per_second: u64,
+    /// For how long it was measured, up to five minutes.
+    pub measured_ms: u32,
+}
+
+impl Report {
+    /// Cuts numbers that no broker can have.
+    pub fn new(mut disks: Vec<Disk>) -> Self {
+        disks.truncate(DISKS_MAX);
+        let cut = |value: &mut u64, left: &mut u64| {
+            *value = (*value).min(*left);
+            *left -= *value;
+        };
+        let [mut total, mut used, mut rate] = [SUM_MAX; 3];
+        for disk in &mut disks {
+            cut(&mut disk.total_bytes, &mut total);
+            cut(&mut disk.other_bytes, &mut used);
+            for replica in &mut disk.replicas {
+                cut(&mut replica.size_bytes, &mut used);
+                cut(&mut replica.write_rate.bytes_per_second, &mut rate);
+            }
+        }
+        Self { disks }
+    }
+
+    pub fn disks(&self) -> &[Disk] {
+        &self.disks
+    }
+
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = &Replica> {
+        self.disks.iter().flat_map(|disk| &disk.replicas)
+    }
+
+    /// The value of [`TAG`]. A later release may append to it.
+    pub fn encode(&self) -> Bytes {
+        let mut field = Vec::new();
+        field.put_u64(self.disks.len() as u64);
+        for disk in &self.disks {
+            field.put_u64(disk.total_bytes);
+            field.put_u64(disk.other_bytes);
+            field.put_u8(disk.takes_replicas.into());
+            field.put_u64(disk.replicas.len() as u64);
+            for replica in &disk.replicas {
+                field.put_u128(replica.key.0.as_u128());
+                field.put_i32(replica.key.1);
+                field.put_u64(replica.size_bytes);
+                field.put_u64(replica.write_rate.bytes_per_second);
+                field.put_u32(replica.write_rate.measured_ms);
+            }
+        }
+        field.into()
+    }
+
+    /// `None` if the field ends early.
+    pub fn decode(mut field: &[u8]) -> Option<Self> {
+        let replica = |field: &mut &[u8]| {
+            Some(Replica {
+                key: (
+                    Uuid::from_u128(field.try_get_u128().ok()?),
+                    field.try_get_i32().ok()?,
+                ),
+                size_bytes: field.try_get_u64().ok()?,
+                write_rate: WriteRate {
+                    bytes_per_second: field.try_get_u64().ok()?,
+                    measured_ms: field.try_get_u32().ok()?,
+                },
+            })
+        };
+        let disk = |field: &mut &[u8]| {
+            Some(Disk {
+                total_bytes: field.try_get_u64().ok()?,
+                other_bytes: field.try_get_u64().ok()?,
+                takes_replicas: field.try_get_u8().ok()? != 0,
+                replicas: (0..field.try_get_u64().ok()?)
+                    .map(|_| replica(field))
+                    .collect::<Option<_>>()?,
+            })
+        };
+        let disks = (0..field.try_get_u64().ok()?)
+            .take(DISKS_MAX)
+            .map(|_| disk(&mut field));
+        Some(Self::new(disks.collect::<Option<_>>()?))
+    }
+}
+
+impl Disk {
+    pub fn used_bytes(&self) -> u64 {
+        self.other_bytes + self.replicas.iter().map(|it| it.size_bytes).sum::<u64>()
+    }
+}
+
+impl WriteRate {
+    /// Counts that the log has grown by `bytes` within `elapsed_ms`.
+    pub fn record(&mut self, bytes: u64, elapsed_ms: u32) {
+        let earlier_ms = self.measured_ms.min(WINDOW_MS.saturating_sub(elapsed_ms));
+        self.measured_ms = earlier_ms.saturating_add(elapsed_ms);
+        let earlier = self.bytes_per_second.saturating_mul(earlier_ms.into());
+        let sum = earlier.saturating_add(bytes.saturating_mul(1000));
+        self.bytes_per_second = sum / u64::from(self.measured_ms.max(1));
+    }
+
+    /// Whether a short burst can no longer dominate it.
+    pub(crate) fn is_settled(self) -> bool {
+        WINDOW_MS <= self.measured_ms
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn disk(size_bytes: u64) -> Disk {
+        let replica = Replica {
+            key: (Uuid::from_u128(7), 3),
+            size_bytes,
+            write_rate: WriteRate {
+                bytes_per_second: 5,
+                measured_ms: 6,
+            },
+        };
+        Disk {
+            total_bytes: 100,
+            other_bytes: 9,
+            takes_replicas: true,
+            replicas: vec![replica; 2],
+        }
+    }
+
+    #[test]
+    fn a_report_survives_its_encoding_and_a_part_of_it_is_refused() {
+        let report = Report::new(vec![disk(10), Disk::default()]);
+        let field = report.encode();
+        assert_eq!(Report::decode(&field), Some(report));
+        for end in 0..field.len() {
+            assert_eq!(Report::decode(&field[..end]), None);
+        }
+        assert_eq!(Report::decode(&[0xff; 100]), None);
+    }
+
+    #[test]
+    fn impossible_sizes_are_cut() {
+        let report = Report::new(vec![disk(u64::MAX); 3]);
+        let used: u64 = report.disks().iter().map(Disk::used_bytes).sum();
+        assert_eq!(used, SUM_MAX);
+    }
+
+    #[test]
+    fn a_write_rate_is_an_average_that_forgets() {
+        let mut rate = WriteRate::default();
+        rate.record(10_000, 10_000);
+        rate.record(30_000, 10_000);
+        assert_eq!((rate.bytes_per_second, rate.is_settled()), (2000, false));
+        (0..28).for_each(|_| rate.record(20_000, 10_000));
+        assert_eq!((rate.bytes_per_second, rate.is_settled()), (2000, true));
+        (0..90).for_each(|_| rate.record(0, 10_000));
+        assert!(rate.bytes_per_second < 100, "{rate:?}");
+    }
+}

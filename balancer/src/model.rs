@@ -1,0 +1,291 @@
+//! The cluster as it will be when the reassignments in progress and the moves planned so far have ended.
+//!
+//! Brokers, racks, topics and partitions are named by their positions in the model, because a plan looks them up millions of times.
+
+mod build;
+
+use std::{collections::BTreeMap, ops::Range};
+
+use cluster::PartitionInfo;
+use uuid::Uuid;
+
+use crate::{
+    Move, Reason, Settings,
+    obstacles::{Cause, Goal, Obstacles},
+    status::{BrokerState, Load},
+};
+
+#[derive(Clone)]
+pub(crate) struct Model<'a> {
+    pub(crate) settings: &'a Settings,
+    /// Ascending by id.
+    pub(crate) brokers: Vec<Broker<'a>>,
+    pub(crate) topics: Vec<Topic<'a>>,
+    pub(crate) partitions: Vec<Partition<'a>>,
+    /// Whether nearly all writes go to partitions whose rates have settled.
+    pub(crate) knows_write_rates: bool,
+    pub(crate) moves: Vec<Move>,
+    pub(crate) obstacles: Obstacles,
+}
+
+#[derive(Clone)]
+pub(crate) struct Broker<'a> {
+    pub(crate) id: i32,
+    /// Brokers without a rack share one.
+    pub(crate) rack: usize,
+    pub(crate) rack_name: Option<&'a str>,
+    pub(crate) state: BrokerState,
+    pub(crate) is_decommissioned: bool,
+    pub(crate) space: Space,
+    pub(crate) load: Load,
+    /// By the image alone, in which a moving replica is at both ends.
+    pub(crate) present: Load,
+}
+
+/// A broker's disks together. All zero without a report.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Space {
+    pub(crate) total_bytes: u64,
+    pub(crate) other_bytes: u64,
+    /// The largest replica that one of the disks could hold. `None` if none takes replicas.
+    pub(crate) replica_bytes_max: Option<u64>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Topic<'a> {
+    pub(crate) id: Uuid,
+    pub(crate) name: &'a str,
+    pub(crate) partitions: Range<usize>,
+    /// The replication factor that an operator has asked for.
+    pub(crate) factor: Option<usize>,
+    pub(crate) is_excluded: bool,
+    /// `sordini.leader.racks`, without the racks that no broker has.
+    pub(crate) leader_racks: Vec<usize>,
+    /// For each [`Role`]: how many of the topic's partitions each broker has.
+    counts: [BTreeMap<usize, u32>; 2],
+}
+
+#[derive(Clone)]
+pub(crate) struct Partition<'a> {
+    pub(crate) topic: usize,
+    pub(crate) index: i32,
+    pub(crate) info: &'a PartitionInfo,
+    /// The first is the preferred leader.
+    pub(crate) replicas: Vec<usize>,
+    /// Of its largest replica. A smaller one may still grow.
+    pub(crate) size_bytes: u64,
+    pub(crate) write_rate: u64,
+    /// An operator's reassignment is in progress.
+    pub(crate) is_reassigned: bool,
+    /// It has moved too recently to move for an even load.
+    pub(crate) is_resting: bool,
+}
+
+/// What a broker is for a partition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Replica,
+    PreferredLeader,
+}
+
+impl Model<'_> {
+    pub(crate) fn position_of(&self, id: i32) -> Option<usize> {
+        self.brokers.binary_search_by_key(&id, |it| it.id).ok()
+    }
+
+    pub(crate) fn topic_of(&self, partition: usize) -> &Topic<'_> {
+        &self.topics[self.partitions[partition].topic]
+    }
+
+    /// How many replicas besides `leaving` share the rack of `broker`.
+    pub(crate) fn rack_mates(
+        &self,
+        partition: usize,
+        broker: usize,
+        leaving: Option<usize>,
+    ) -> usize {
+        let others = self.partitions[partition]
+            .replicas
+            .iter()
+            .filter(|it| **it != broker && Some(**it) != leaving);
+        others
+            .filter(|it| self.brokers[**it].rack == self.brokers[broker].rack)
+            .count()
+    }
+
+    /// The place of a broker's rack in the topic's `sordini.leader.racks`. Racks that are not listed share the last place.
+    pub(crate) fn rank(&self, partition: usize, broker: usize) -> usize {
+        let racks = &self.topic_of(partition).leader_racks;
+        racks
+            .iter()
+            .position(|it| *it == self.brokers[broker].rack)
+            .unwrap_or(racks.len())
+    }
+
+    /// The best rank of the replicas besides `leaving`.
+    pub(crate) fn best_rank(&self, partition: usize, leaving: Option<usize>) -> usize {
+        let staying = self.partitions[partition]
+            .replicas
+            .iter()
+            .filter(|it| Some(**it) != leaving);
+        staying
+            .map(|it| self.rank(partition, *it))
+            .min()
+            .unwrap_or(usize::MAX)
+    }
+
+    /// Whether a broker can take a new replica of the partition, and then uses at most `used_bytes_max` of its total.
+    pub(crate) fn fits(
+        &self,
+        partition: usize,
+        broker: usize,
+        used_bytes_max: fn(u64, &Settings) -> u64,
+    ) -> bool {
+        let (partition, target) = (&self.partitions[partition], &self.brokers[broker]);
+        target.is_target()
+            && !partition.replicas.contains(&broker)
+            && Some(partition.size_bytes) <= target.space.replica_bytes_max
+            && target.used_bytes() + partition.size_bytes
+                <= used_bytes_max(target.space.total_bytes, self.settings)
+    }
+
+    /// Plans that `to` takes the place of `from`, or is added.
+    pub(crate) fn copy(
+        &mut self,
+        partition: usize,
+        from: Option<usize>,
+        to: usize,
+        reason: Reason,
+    ) {
+        let mut replicas = self.partitions[partition].replicas.clone();
+        match replicas.iter_mut().find(|it| Some(**it) == from) {
+            Some(place) => *place = to,
+            None => replicas.push(to),
+        }
+        self.assign(partition, replicas, reason);
+    }
+
+    /// Plans that the replica on `to` becomes the preferred leader.
+    pub(crate) fn prefer(&mut self, partition: usize, to: usize, reason: Reason) {
+        let mut replicas = self.partitions[partition].replicas.clone();
+        replicas.sort_by_key(|it| *it != to);
+        self.assign(partition, replicas, reason);
+    }
+
+    /// Plans a move to these replicas. They are sorted by `sordini.leader.racks`, so that elections follow it.
+    pub(crate) fn assign(&mut self, at: usize, mut replicas: Vec<usize>, reason: Reason) {
+        replicas.sort_by_key(|it| self.rank(at, *it));
+        let (partition, topic) = (&self.partitions[at], self.topic_of(at));
+        let ids = |replicas: &[usize]| replicas.iter().map(|it| self.brokers[*it].id).collect();
+        let is_copy = replicas.iter().any(|it| !partition.replicas.contains(it));
+        self.moves.push(Move {
+            topic: topic.name.to_owned(),
+            topic_id: topic.id,
+            index: partition.index,
+            partition_epoch: partition.info.partition_epoch,
+            before: ids(&partition.replicas),
+            after: ids(&replicas),
+            reason,
+            size_bytes: if is_copy { partition.size_bytes } else { 0 },
+        });
+        self.discharge(at);
+        self.partitions[at].replicas = replicas;
+        self.charge(at);
+    }
+
+    pub(crate) fn block(&mut self, goal: Goal, cause: Cause, partition: usize) {
+        let Partition { topic, index, .. } = self.partitions[partition];
+        self.obstacles
+            .note_partition(goal, cause, self.topics[topic].name, index);
+    }
+
+    fn charge(&mut self, at: usize) {
+        let partition = &self.partitions[at];
+        for (place, broker) in partition.replicas.iter().enumerate() {
+            self.brokers[*broker].load.add(partition, place == 0);
+            for counts in &mut self.topics[partition.topic].counts[..=usize::from(place == 0)] {
+                *counts.entry(*broker).or_default() += 1;
+            }
+        }
+    }
+
+    fn discharge(&mut self, at: usize) {
+        let partition = &self.partitions[at];
+        for (place, broker) in partition.replicas.iter().enumerate() {
+            self.brokers[*broker].load.remove(partition, place == 0);
+            for counts in &mut self.topics[partition.topic].counts[..=usize::from(place == 0)] {
+                counts.entry(*broker).and_modify(|count| *count -= 1);
+            }
+        }
+    }
+}
+
+impl Broker<'_> {
+    /// Whether it may get replicas now.
+    pub(crate) fn is_target(&self) -> bool {
+        self.state == BrokerState::Active && !self.is_decommissioned
+    }
+
+    /// Whether it is a target, or becomes one by a restart or an upgrade.
+    pub(crate) fn may_be_target(&self) -> bool {
+        !matches!(self.state, BrokerState::Cordoned | BrokerState::Dead) && !self.is_decommissioned
+    }
+
+    pub(crate) fn is_down(&self) -> bool {
+        matches!(self.state, BrokerState::Offline | BrokerState::Dead)
+    }
+
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.space.other_bytes + self.load.size_bytes
+    }
+}
+
+impl Topic<'_> {
+    pub(crate) fn count(&self, role: Role, broker: usize) -> u32 {
+        self.counts[role as usize]
+            .get(&broker)
+            .copied()
+            .unwrap_or(0)
+    }
+
+    pub(crate) fn count_max(&self, role: Role) -> u32 {
+        self.counts[role as usize]
+            .values()
+            .copied()
+            .max()
+            .unwrap_or(0)
+    }
+}
+
+impl Partition<'_> {
+    /// Whether all replicas are in sync, and no reassignment is in progress.
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.info.has_leader()
+            && !self.info.is_reassigning()
+            && self.info.isr.len() == self.info.replicas.len()
+    }
+
+    /// The brokers that have this role.
+    pub(crate) fn holders(&self, role: Role) -> &[usize] {
+        match role {
+            Role::Replica => &self.replicas,
+            Role::PreferredLeader => self.replicas.get(..1).unwrap_or_default(),
+        }
+    }
+}
+
+impl Load {
+    fn add(&mut self, partition: &Partition<'_>, is_leader: bool) {
+        self.replicas += 1;
+        self.leaders += u64::from(is_leader);
+        self.size_bytes += partition.size_bytes;
+        self.write_rate += partition.write_rate;
+    }
+
+    fn remove(&mut self, partition: &Partition<'_>, is_leader: bool) {
+        self.replicas -= 1;
+        self.leaders -= u64::from(is_leader);
+        self.size_bytes -= partition.size_bytes;
+        self.write_rate -= partition.write_rate;
+    }
+}

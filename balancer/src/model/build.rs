@@ -1,0 +1,182 @@
+//! Builds the model from the image and the brokers' reports.
+
+use std::collections::{BTreeSet, HashMap};
+
+use cluster::ClusterImage;
+
+use super::{Broker, Model, Partition, Space, Topic};
+use crate::{
+    Input, Key,
+    directories::limit_bytes,
+    load::{self, Reports, WriteRate},
+    obstacles::Obstacles,
+    status::{BrokerState, Load},
+    tasks::Tasks,
+};
+
+/// Write rates count as known if at most one in so many bytes goes to a partition whose rate has not settled.
+const UNSETTLED_ONE_IN: u64 = 20;
+
+impl<'a> Model<'a> {
+    pub(crate) fn new(
+        input: Input<'a>,
+        tasks: &Tasks,
+        is_dead: impl Fn(i32) -> bool,
+        is_resting: impl Fn(Key) -> bool,
+    ) -> Self {
+        let mut model = Self {
+            settings: input.settings,
+            brokers: brokers(input, tasks, is_dead),
+            topics: Vec::with_capacity(input.image.topic_count()),
+            partitions: Vec::new(),
+            knows_write_rates: false,
+            moves: Vec::new(),
+            obstacles: Obstacles::default(),
+        };
+        for topic in input.image.topics() {
+            model.add_topic(input.image, topic, tasks, &is_resting);
+        }
+        model.weigh(input.reports);
+        for at in 0..model.partitions.len() {
+            model.charge(at);
+            let partition = &model.partitions[at];
+            for id in &partition.info.replicas {
+                if let Some(broker) = model.position_of(*id) {
+                    model.brokers[broker]
+                        .present
+                        .add(partition, *id == partition.info.preferred_leader());
+                }
+            }
+        }
+        model
+    }
+
+    fn add_topic(
+        &mut self,
+        image: &'a ClusterImage,
+        topic: &'a cluster::Topic,
+        tasks: &Tasks,
+        is_resting: impl Fn(Key) -> bool,
+    ) {
+        let first = self.partitions.len();
+        for (&index, info) in &topic.partitions {
+            let staying = info
+                .replicas
+                .iter()
+                .filter(|id| !info.removing_replicas.contains(id));
+            let is_own = || {
+                tasks
+                    .moves
+                    .get(&(topic.id, index))
+                    .is_some_and(|it| it.is_in_progress(info))
+            };
+            self.partitions.push(Partition {
+                topic: self.topics.len(),
+                index,
+                info,
+                replicas: staying.filter_map(|id| self.position_of(*id)).collect(),
+                size_bytes: 0,
+                write_rate: 0,
+                is_reassigned: info.is_reassigning() && !is_own(),
+                is_resting: is_resting((topic.id, index)),
+            });
+        }
+        let rack = |name| {
+            self.brokers
+                .iter()
+                .find(|it| it.rack_name == Some(name))
+                .map(|it| it.rack)
+        };
+        let leader_racks = self.settings.leader_racks_of(image, &topic.name);
+        self.topics.push(Topic {
+            id: topic.id,
+            name: &topic.name,
+            partitions: first..self.partitions.len(),
+            factor: tasks.factors.get(&topic.id).copied(),
+            is_excluded: self.settings.excludes(&topic.name),
+            leader_racks: leader_racks.into_iter().filter_map(rack).collect(),
+            counts: Default::default(),
+        });
+    }
+
+    /// Gives each partition the size of its largest replica, and the write rate that was measured for longest.
+    fn weigh(&mut self, reports: &Reports) {
+        let topics: HashMap<_, _> = self
+            .topics
+            .iter()
+            .map(|it| (it.id, &it.partitions))
+            .collect();
+        let mut rates = vec![WriteRate::default(); self.partitions.len()];
+        for replica in reports.values().flat_map(|it| it.replicas()) {
+            // A topic's partitions are numbered from 0, without gaps.
+            let (topic_id, index) = replica.key;
+            let at = usize::try_from(index)
+                .ok()
+                .and_then(|index| (*topics.get(&topic_id)?).clone().nth(index));
+            let Some(at) = at else { continue };
+            let partition = &mut self.partitions[at];
+            partition.size_bytes = partition.size_bytes.max(replica.size_bytes);
+            if rates[at].measured_ms < replica.write_rate.measured_ms {
+                rates[at] = replica.write_rate;
+                partition.write_rate = replica.write_rate.bytes_per_second;
+            }
+        }
+        let all: u64 = rates.iter().map(|it| it.bytes_per_second).sum();
+        let unsettled: u64 = rates
+            .iter()
+            .filter(|it| !it.is_settled())
+            .map(|it| it.bytes_per_second)
+            .sum();
+        self.knows_write_rates = unsettled <= all / UNSETTLED_ONE_IN;
+    }
+}
+
+/// The registered brokers, and those that only partitions name.
+fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -> Vec<Broker<'a>> {
+    let image = input.image;
+    let partitions = image.topics().flat_map(|topic| topic.partitions.values());
+    let unregistered = partitions
+        .flat_map(|it| &it.replicas)
+        .filter(|id| !image.brokers.contains_key(id));
+    let ids: BTreeSet<i32> = image.brokers.keys().chain(unregistered).copied().collect();
+    let mut racks = HashMap::new();
+    let broker = |id: i32| {
+        let registered = image.brokers.get(&id).map(|it| &**it);
+        let report = input.reports.get(&id);
+        let state = match registered {
+            _ if is_dead(id) => BrokerState::Dead,
+            None => BrokerState::Offline,
+            Some(it) if !it.is_active() => BrokerState::Offline,
+            Some(it) if it.is_cordoned() => BrokerState::Cordoned,
+            Some(_) if report.is_some() => BrokerState::Active,
+            Some(it) if it.features.contains_key(load::FEATURE) => BrokerState::Unreported,
+            Some(_) => BrokerState::Unsupported,
+        };
+        let disks = report.map_or(&[][..], |it| it.disks());
+        let open = disks.iter().filter(|it| it.takes_replicas);
+        let rack_name = registered.and_then(|it| it.rack.as_deref());
+        let next_rack = racks.len();
+        Broker {
+            id,
+            rack: *racks.entry(rack_name).or_insert(next_rack),
+            rack_name,
+            state,
+            is_decommissioned: tasks
+                .decommissions
+                .get(&id)
+                .is_some_and(|it| it.holds_for(registered)),
+            space: Space {
+                total_bytes: disks.iter().map(|it| it.total_bytes).sum(),
+                other_bytes: disks.iter().map(|it| it.other_bytes).sum(),
+                replica_bytes_max: open
+                    .map(|it| {
+                        limit_bytes(it.total_bytes, input.settings).saturating_sub(it.other_bytes)
+                    })
+                    .max(),
+            },
+            load: Load::default(),
+            present: Load::default(),
+        }
+    };
+    ids.into_iter().map(broker).collect()
+}

@@ -1,0 +1,97 @@
+//! One change of a partition's replicas, with its reason.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// A topic's id and a partition's index.
+pub type Key = (Uuid, i32);
+
+/// Adds at most one replica. With equal lists it only elects the preferred leader.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    pub topic: String,
+    pub topic_id: Uuid,
+    pub index: i32,
+    /// The state that the move was planned on. The controller drops the move if the partition has changed since.
+    pub partition_epoch: i32,
+    pub before: Vec<i32>,
+    /// The first is the preferred leader.
+    pub after: Vec<i32>,
+    pub reason: Reason,
+    /// What the added replica must copy. 0 if there is none.
+    pub size_bytes: u64,
+}
+
+/// The goal that a move serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reason {
+    ReplicationFactor,
+    Decommission,
+    DeadBroker,
+    Racks,
+    DiskLimit,
+    LeaderRacks,
+    Bytes,
+    WriteRate,
+    Replicas,
+    Leaders,
+    /// A goal of a newer release.
+    #[serde(other)]
+    Other,
+}
+
+/// The names are stored in the metadata.
+const REASONS: [(Reason, &str); 10] = [
+    (Reason::ReplicationFactor, "replication-factor"),
+    (Reason::Decommission, "decommission"),
+    (Reason::DeadBroker, "dead-broker"),
+    (Reason::Racks, "racks"),
+    (Reason::DiskLimit, "disk-limit"),
+    (Reason::LeaderRacks, "leader-racks"),
+    (Reason::Bytes, "bytes"),
+    (Reason::WriteRate, "write-rate"),
+    (Reason::Replicas, "replicas"),
+    (Reason::Leaders, "leaders"),
+];
+
+impl Move {
+    pub fn key(&self) -> Key {
+        (self.topic_id, self.index)
+    }
+
+    pub fn added(&self) -> Option<i32> {
+        self.after
+            .iter()
+            .copied()
+            .find(|id| !self.before.contains(id))
+    }
+
+    pub fn removed(&self) -> impl Iterator<Item = i32> {
+        self.before
+            .iter()
+            .copied()
+            .filter(|id| !self.after.contains(id))
+    }
+}
+
+impl Reason {
+    /// Whether the move evens out the load, and repairs nothing.
+    pub fn evens_out(self) -> bool {
+        Self::Bytes <= self
+    }
+
+    pub(crate) fn parse(name: &str) -> Self {
+        let known = REASONS.into_iter().find(|(_, it)| *it == name);
+        known.map_or(Self::Other, |(reason, _)| reason)
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let known = REASONS.into_iter().find(|(it, _)| it == self);
+        f.write_str(known.map_or("other", |(_, name)| name))
+    }
+}

@@ -1,0 +1,137 @@
+//! Why a goal is not reached, in sentences for the operator.
+
+use std::{collections::BTreeMap, fmt};
+
+use crate::status::BrokerState;
+
+/// A sentence names so many partitions.
+const NAMED_MAX: usize = 5;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Goal {
+    Factor(usize),
+    /// Of a broker.
+    Decommission(i32),
+    Replace(i32),
+    Racks,
+    DiskLimit(i32),
+    LeaderRacks,
+    Even,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Cause {
+    TooFewBrokers,
+    FewerRacks,
+    NoRoom,
+    /// The only possible targets are not [active](BrokerState::Active). This is one of them.
+    Unavailable(i32, BrokerState),
+    NoLeader,
+    OutOfSync,
+    Reassigned,
+    TooManyDead,
+    NoReplicaInRack,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Obstacles(BTreeMap<(Goal, Cause), Partitions>);
+
+#[derive(Debug, Clone, Default)]
+struct Partitions {
+    named: Vec<String>,
+    count: usize,
+}
+
+impl Obstacles {
+    /// Notes an obstacle that concerns no single partition.
+    pub(crate) fn note(&mut self, goal: Goal, cause: Cause) {
+        self.0.entry((goal, cause)).or_default();
+    }
+
+    pub(crate) fn note_partition(&mut self, goal: Goal, cause: Cause, topic: &str, index: i32) {
+        let partitions = self.0.entry((goal, cause)).or_default();
+        partitions.count += 1;
+        if partitions.named.len() < NAMED_MAX {
+            partitions.named.push(format!("{topic}-{index}"));
+        }
+    }
+
+    pub(crate) fn blocks(&self, goal: Goal) -> bool {
+        self.0.keys().any(|(it, _)| *it == goal)
+    }
+
+    pub(crate) fn sentences(&self, is_meant: impl Fn(Goal, Cause) -> bool) -> Vec<String> {
+        let meant = self
+            .0
+            .iter()
+            .filter(|((goal, cause), _)| is_meant(*goal, *cause));
+        meant
+            .map(|((goal, cause), partitions)| format!("{goal}: {cause}{partitions}."))
+            .collect()
+    }
+}
+
+impl fmt::Display for Goal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Factor(factor) => write!(f, "The replication factor cannot become {factor}"),
+            Self::Decommission(id) => write!(f, "Broker {id} cannot be emptied"),
+            Self::Replace(id) => {
+                write!(f, "The replicas of the dead broker {id} cannot be replaced")
+            }
+            Self::Racks => f.write_str("Replicas cannot be spread over more racks"),
+            Self::DiskLimit(id) => write!(
+                f,
+                "The disks of broker {id} stay above sordini.balancer.disk.max.percent"
+            ),
+            Self::LeaderRacks => {
+                f.write_str("Leaders are not in the first of sordini.leader.racks")
+            }
+            Self::Even => f.write_str("Balancing waits"),
+        }
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::TooFewBrokers => {
+                "all other brokers have a replica already, or are cordoned, dead or decommissioned"
+            }
+            Self::FewerRacks => {
+                "partitions would be left in fewer racks, which --ignore-racks allows"
+            }
+            Self::NoRoom => "no suitable broker has room below sordini.balancer.disk.max.percent",
+            Self::Unavailable(id, BrokerState::Unsupported) => {
+                return write!(
+                    f,
+                    "broker {id} is needed as a target, but runs Apache Kafka or an older sordini"
+                );
+            }
+            Self::Unavailable(id, BrokerState::Unreported) => {
+                return write!(f, "broker {id} has not reported its load");
+            }
+            Self::Unavailable(id, state) => return write!(f, "broker {id} is {state}"),
+            Self::NoLeader => "partitions have no leader, so nothing can be copied",
+            Self::OutOfSync => "replicas that would stay are not in sync",
+            Self::Reassigned => "an operator's reassignment is in progress",
+            Self::TooManyDead => {
+                "more than a third of the brokers are offline, and the copies could fill the others"
+            }
+            Self::NoReplicaInRack => {
+                "partitions have no replica there, and only the mode heal or a balancing moves one"
+            }
+        })
+    }
+}
+
+impl fmt::Display for Partitions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let named = self.named.join(", ");
+        match self.count - self.named.len() {
+            _ if self.count == 0 => Ok(()),
+            0 => write!(f, " ({named})"),
+            more => write!(f, " ({named} and {more} more)"),
+        }
+    }
+}

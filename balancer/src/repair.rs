@@ -1,0 +1,354 @@
+//! The goals that a partition or a disk either meets or misses. Each plans what it can, and notes why it leaves the rest.
+
+use std::cmp::Reverse;
+
+use crate::{
+    Reason, Settings,
+    directories::{limit_bytes, relief_order, target_bytes},
+    model::{Model, Role},
+    obstacles::{Cause, Goal},
+    status::BrokerState,
+};
+
+/// Removes the surplus replicas of topics whose replication factor is lowered. All others must be in sync.
+pub(crate) fn lower_factors(model: &mut Model<'_>) {
+    for at in 0..model.partitions.len() {
+        let Some(factor) = model
+            .topic_of(at)
+            .factor
+            .filter(|it| *it < model.partitions[at].replicas.len())
+        else {
+            continue;
+        };
+        let info = model.partitions[at].info;
+        let is_in_sync = |broker: usize| info.isr.contains(&model.brokers[broker].id);
+        let mut staying = model.partitions[at].replicas.clone();
+        while factor < staying.len() {
+            let surplus = staying.iter().copied().max_by_key(|&it| {
+                let broker = &model.brokers[it];
+                let rack_mates = staying
+                    .iter()
+                    .filter(|other| model.brokers[**other].rack == broker.rack)
+                    .count();
+                let counts = (
+                    model.topic_of(at).count(Role::Replica, it),
+                    broker.load.replicas,
+                );
+                (
+                    !is_in_sync(it),
+                    broker.is_decommissioned,
+                    rack_mates,
+                    model.rank(at, it),
+                    counts,
+                )
+            });
+            staying.retain(|it| Some(*it) != surplus);
+        }
+        let are_in_sync = staying.iter().all(|it| is_in_sync(*it));
+        match check_idle(model, at).and(are_in_sync.then_some(()).ok_or(Cause::OutOfSync)) {
+            Ok(()) => model.assign(at, staying, Reason::ReplicationFactor),
+            Err(cause) => model.block(Goal::Factor(factor), cause, at),
+        }
+    }
+}
+
+pub(crate) fn raise_factors(model: &mut Model<'_>) {
+    let lacks = |model: &Model<'_>, at: usize| {
+        model
+            .topic_of(at)
+            .factor
+            .filter(|it| model.partitions[at].replicas.len() < *it)
+    };
+    for at in largest_first(model, |at| lacks(model, at).is_some()) {
+        while let Some(factor) = lacks(model, at) {
+            match target_in_best_rack(model, at, None) {
+                Ok(to) => model.copy(at, None, to, Reason::ReplicationFactor),
+                Err(cause) => {
+                    model.block(Goal::Factor(factor), cause, at);
+                    break;
+                }
+            }
+        }
+    }
+}
+
+pub(crate) fn empty_decommissioned(model: &mut Model<'_>) {
+    for from in 0..model.brokers.len() {
+        if !model.brokers[from].is_decommissioned {
+            continue;
+        }
+        for at in replicas_on(model, from) {
+            match target_in_best_rack(model, at, Some(from)) {
+                Ok(to) => model.copy(at, Some(from), to, Reason::Decommission),
+                Err(cause) => model.block(Goal::Decommission(model.brokers[from].id), cause, at),
+            }
+        }
+    }
+}
+
+/// A missing replica is worse than a shared rack, so any target will do.
+pub(crate) fn replace_dead(model: &mut Model<'_>) {
+    let members = || {
+        model
+            .brokers
+            .iter()
+            .filter(|it| !it.is_down() || 0 < it.present.replicas)
+    };
+    let are_too_many = members().count() < 3 * members().filter(|it| it.is_down()).count();
+    for from in 0..model.brokers.len() {
+        let broker = &model.brokers[from];
+        if broker.state != BrokerState::Dead || broker.is_decommissioned {
+            continue;
+        }
+        let goal = Goal::Replace(broker.id);
+        for at in replicas_on(model, from) {
+            let target = match are_too_many {
+                true => Err(Cause::TooManyDead),
+                false => best_target(model, at, Some(from), limit_bytes, |_| true).map_or_else(
+                    || target_in_best_rack(model, at, Some(from)),
+                    |to| check_idle(model, at).map(|()| to),
+                ),
+            };
+            match target {
+                Ok(to) => model.copy(at, Some(from), to, Reason::DeadBroker),
+                Err(cause) => model.block(goal, cause, at),
+            }
+        }
+    }
+}
+
+pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
+    let mut racks: Vec<usize> = (0..model.brokers.len())
+        .filter(|it| model.brokers[*it].is_target())
+        .collect();
+    racks.sort_by_key(|it| model.brokers[*it].rack);
+    racks.dedup_by_key(|it| model.brokers[*it].rack);
+    for at in 0..model.partitions.len() {
+        let partition = &model.partitions[at];
+        if !partition.is_healthy() || model.topic_of(at).is_excluded {
+            continue;
+        }
+        let crowding = |it: &usize| {
+            (
+                model.rack_mates(at, *it, None),
+                model.topic_of(at).count(Role::Replica, *it),
+            )
+        };
+        let Some(from) = partition.replicas.iter().copied().max_by_key(crowding) else {
+            continue;
+        };
+        let mates = model.rack_mates(at, from, None);
+        let is_better = |to: usize| model.rack_mates(at, to, Some(from)) < mates;
+        let is_free =
+            |to: usize| model.brokers[to].is_target() && !partition.replicas.contains(&to);
+        // One broker stands for each rack, so that most partitions need no look at all brokers.
+        let has_better_rack = 0 < mates && racks.iter().any(|it| is_better(*it));
+        if !has_better_rack || !(0..model.brokers.len()).any(|to| is_free(to) && is_better(to)) {
+            continue;
+        }
+        match best_target(model, at, Some(from), limit_bytes, is_better) {
+            Some(to) => model.copy(at, Some(from), to, Reason::Racks),
+            None => model.block(Goal::Racks, Cause::NoRoom, at),
+        }
+    }
+}
+
+pub(crate) fn relieve_disks(model: &mut Model<'_>) {
+    for from in 0..model.brokers.len() {
+        let excess = |model: &Model<'_>| {
+            let broker = &model.brokers[from];
+            broker
+                .used_bytes()
+                .saturating_sub(limit_bytes(broker.space.total_bytes, model.settings))
+        };
+        let broker = &model.brokers[from];
+        if broker.space.total_bytes == 0
+            || broker.is_down()
+            || broker.is_decommissioned
+            || excess(model) == 0
+        {
+            continue;
+        }
+        let mut candidates = replicas_on(model, from);
+        // A full follower has left the ISR, so the partition need not be healthy.
+        candidates.retain(|&at| {
+            let partition = &model.partitions[at];
+            0 < partition.size_bytes
+                && partition.info.has_leader()
+                && !partition.info.is_reassigning()
+                && !model.topic_of(at).is_excluded
+        });
+        while let excess @ 1.. = excess(model) {
+            // The candidates are sorted, so the best is at the border between those that suffice and those that do not.
+            let size = |at: usize| model.partitions[at].size_bytes;
+            let border = candidates.partition_point(|at| excess <= size(*at));
+            let near = (border.saturating_sub(1)..=border).filter(|it| *it < candidates.len());
+            let Some(best) = near.min_by_key(|it| relief_order(size(candidates[*it]), excess))
+            else {
+                model
+                    .obstacles
+                    .note(Goal::DiskLimit(model.brokers[from].id), Cause::NoRoom);
+                break;
+            };
+            let at = candidates.remove(best);
+            let keeps_racks =
+                |to| model.rack_mates(at, to, Some(from)) <= model.rack_mates(at, from, None);
+            if let Some(to) = best_target(model, at, Some(from), target_bytes, keeps_racks) {
+                model.copy(at, Some(from), to, Reason::DiskLimit);
+            }
+        }
+    }
+}
+
+/// Sorts the replicas of each partition by `sordini.leader.racks`. With `may_copy`, a partition without a replica in the first rack gets one.
+pub(crate) fn pin_leaders(model: &mut Model<'_>, may_copy: bool) {
+    for at in 0..model.partitions.len() {
+        let (partition, topic) = (&model.partitions[at], model.topic_of(at));
+        if topic.leader_racks.is_empty()
+            || !partition.info.has_leader()
+            || partition.info.is_reassigning()
+        {
+            continue;
+        }
+        if 0 < model.best_rank(at, None) {
+            match may_copy && !topic.is_excluded {
+                true => copy_to_leader_rack(model, at),
+                false => model.block(Goal::LeaderRacks, Cause::NoReplicaInRack, at),
+            }
+        }
+        let replicas = &model.partitions[at].replicas;
+        if !replicas.is_sorted_by_key(|it| model.rank(at, *it)) {
+            model.assign(at, replicas.clone(), Reason::LeaderRacks);
+        }
+    }
+}
+
+/// Elects the preferred leaders that are in sync again, and in a better rack than the leaders that have stood in for them.
+pub(crate) fn return_pinned_leaders(model: &mut Model<'_>) {
+    for at in 0..model.partitions.len() {
+        let (replicas, info) = (&model.partitions[at].replicas, model.partitions[at].info);
+        if model.topic_of(at).leader_racks.is_empty() || info.is_reassigning() {
+            continue;
+        }
+        let is_unmoved = replicas
+            .iter()
+            .map(|it| &model.brokers[*it].id)
+            .eq(&info.replicas);
+        if let (Some(leader), Some(&preferred)) = (model.position_of(info.leader), replicas.first())
+            && is_unmoved
+            && model.rank(at, preferred) < model.rank(at, leader)
+            && info.isr.contains(&info.preferred_leader())
+        {
+            model.assign(at, replicas.clone(), Reason::LeaderRacks);
+        }
+    }
+}
+
+fn copy_to_leader_rack(model: &mut Model<'_>, at: usize) {
+    let is_in_rack = |to: usize| model.rank(at, to) == 0;
+    let crowding = |it: &usize| {
+        (
+            model.rack_mates(at, *it, None),
+            model.rank(at, *it),
+            model.topic_of(at).count(Role::Replica, *it),
+        )
+    };
+    let from = model.partitions[at]
+        .replicas
+        .iter()
+        .copied()
+        .max_by_key(crowding);
+    let in_rack = || {
+        (0..model.brokers.len())
+            .filter(|it| is_in_rack(*it))
+            .map(|it| &model.brokers[it])
+    };
+    let cause = match best_target(model, at, from, target_bytes, is_in_rack) {
+        Some(to) if model.partitions[at].is_healthy() => {
+            return model.copy(at, from, to, Reason::LeaderRacks);
+        }
+        Some(_) => Cause::OutOfSync,
+        None if in_rack().any(|it| it.is_target()) => Cause::NoRoom,
+        None => in_rack()
+            .find(|it| it.may_be_target())
+            .map_or(Cause::TooFewBrokers, |it| {
+                Cause::Unavailable(it.id, it.state)
+            }),
+    };
+    model.block(Goal::LeaderRacks, cause, at);
+}
+
+/// A target in a rack with as few other replicas as any broker could offer. The move waits for such a broker, and takes no worse rack.
+fn target_in_best_rack(model: &Model<'_>, at: usize, from: Option<usize>) -> Result<usize, Cause> {
+    let replicas = &model.partitions[at].replicas;
+    let possible = || {
+        (0..model.brokers.len())
+            .filter(|it| model.brokers[*it].may_be_target() && !replicas.contains(it))
+    };
+    let mates_min = possible()
+        .map(|to| model.rack_mates(at, to, from))
+        .min()
+        .ok_or(Cause::TooFewBrokers)?;
+    check_idle(model, at)?;
+    let is_in_best_rack = |to: usize| model.rack_mates(at, to, from) == mates_min;
+    best_target(model, at, from, limit_bytes, is_in_best_rack).ok_or_else(|| {
+        let mut best = possible()
+            .filter(|it| is_in_best_rack(*it))
+            .map(|it| &model.brokers[it]);
+        best.find(|it| !it.is_target())
+            .map_or(Cause::NoRoom, |it| Cause::Unavailable(it.id, it.state))
+    })
+}
+
+/// Of the brokers that fit and are allowed, the one that serves the later goals best.
+fn best_target(
+    model: &Model<'_>,
+    at: usize,
+    from: Option<usize>,
+    used_bytes_max: fn(u64, &Settings) -> u64,
+    is_allowed: impl Fn(usize) -> bool,
+) -> Option<usize> {
+    let (topic, size_bytes) = (model.topic_of(at), model.partitions[at].size_bytes);
+    let best_rank = model.best_rank(at, from);
+    let fitting = (0..model.brokers.len())
+        .filter(|to| model.fits(at, *to, used_bytes_max) && is_allowed(*to));
+    fitting.min_by_key(|&to| {
+        let broker = &model.brokers[to];
+        // An empty partition would leave the share unchanged, and the next would go to the same broker.
+        let share = (size_bytes != 0).then(|| {
+            (u128::from(broker.load.size_bytes) << 64) / u128::from(broker.space.total_bytes.max(1))
+        });
+        let racks = (
+            model.rack_mates(at, to, from),
+            model.rank(at, to).min(best_rank),
+        );
+        (
+            racks,
+            topic.count(Role::Replica, to),
+            share,
+            broker.load.replicas,
+        )
+    })
+}
+
+/// Whether the balancer can start a move of the partition, now or after its own.
+fn check_idle(model: &Model<'_>, at: usize) -> Result<(), Cause> {
+    match &model.partitions[at] {
+        partition if !partition.info.has_leader() => Err(Cause::NoLeader),
+        partition if partition.is_reassigned => Err(Cause::Reassigned),
+        _ => Ok(()),
+    }
+}
+
+fn replicas_on(model: &Model<'_>, broker: usize) -> Vec<usize> {
+    largest_first(model, |at| model.partitions[at].replicas.contains(&broker))
+}
+
+/// Large partitions are placed while there is most room.
+fn largest_first(model: &Model<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<usize> {
+    let mut meant: Vec<usize> = (0..model.partitions.len())
+        .filter(|at| is_meant(*at))
+        .collect();
+    meant.sort_by_key(|at| Reverse(model.partitions[*at].size_bytes));
+    meant
+}

@@ -1,0 +1,135 @@
+//! Which moves of a plan start now.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use cluster::ClusterImage;
+
+use crate::{
+    Key, Move,
+    directories::limit_bytes,
+    model::Model,
+    tasks::{OwnMove, Update},
+};
+
+/// The most moves of one round that copy nothing. Each can change a leader, which its clients notice.
+const INSTANT_MAX: usize = 100;
+
+/// What the controller is to decide, all in one batch.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Actions {
+    pub start: Vec<Move>,
+    /// Reassignments that the balancer has started.
+    pub cancel: Vec<Key>,
+    pub updates: Vec<Update>,
+    /// Decommissioned brokers that have no replicas and whose process has ended.
+    pub unregister: Vec<i32>,
+}
+
+impl Actions {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// What the moves in progress occupy.
+#[derive(Default)]
+struct Slots<'a> {
+    /// By broker id: the copies that it sends as the leader, or receives.
+    copies: BTreeMap<i32, usize>,
+    /// By broker id: the bytes of the copies that start in this round.
+    arriving_bytes: BTreeMap<i32, u64>,
+    instant_count: usize,
+    /// The internal topics in which a leader is about to change. Its successor must load the partition, so they change one at a time.
+    reloading: BTreeSet<&'a str>,
+}
+
+/// `in_progress` are the balancer's reassignments.
+///
+/// A repair helps whenever it starts, so one that must wait is passed over. The other moves are only known to help in the plan's order, so
+/// the first that must wait ends the round.
+pub(crate) fn startable(
+    model: &Model<'_>,
+    image: &ClusterImage,
+    in_progress: &[(Key, &OwnMove)],
+) -> Vec<Move> {
+    let mut slots = Slots::default();
+    for ((topic_id, index), own) in in_progress {
+        let Some(topic) = image.topic_by_id(*topic_id) else {
+            continue;
+        };
+        let Some(info) = topic.partitions.get(index) else {
+            continue;
+        };
+        slots.count_copy(info.leader, own.target);
+        if info.removing_replicas.contains(&info.leader) {
+            slots.reloading.insert(&topic.name);
+        }
+    }
+    let (mut started, mut seen, mut has_passed_over) = (Vec::new(), HashSet::new(), false);
+    for planned in &model.moves {
+        let is_first = seen.insert(planned.key());
+        let is_next = !has_passed_over || !planned.reason.evens_out();
+        match is_first && is_next && slots.take(model, image, planned).is_some() {
+            true => started.push(planned.clone()),
+            false => has_passed_over = true,
+        }
+    }
+    started
+}
+
+impl<'a> Slots<'a> {
+    fn take(&mut self, model: &Model<'_>, image: &ClusterImage, planned: &'a Move) -> Option<()> {
+        let info = image
+            .topic_by_id(planned.topic_id)?
+            .partitions
+            .get(&planned.index)?;
+        let changes_leader = match planned.added() {
+            Some(_) => !planned.after.contains(&info.leader),
+            None => planned.after.first() != Some(&info.leader),
+        };
+        let reloads = changes_leader && model.settings.is_internal(&planned.topic);
+        if info.is_reassigning() || reloads && self.reloading.contains(&*planned.topic) {
+            return None;
+        }
+        match planned.added() {
+            Some(target) => self.take_copy(model, info.leader, target, planned.size_bytes)?,
+            None if self.instant_count < INSTANT_MAX => self.instant_count += 1,
+            None => return None,
+        }
+        self.reloading.extend(reloads.then_some(&*planned.topic));
+        Some(())
+    }
+
+    /// The plan may count on room that other moves have yet to make.
+    fn take_copy(
+        &mut self,
+        model: &Model<'_>,
+        leader: i32,
+        target: i32,
+        size_bytes: u64,
+    ) -> Option<()> {
+        let is_busy = |id| {
+            self.copies
+                .get(&id)
+                .is_some_and(|it| model.settings.moves_per_broker <= *it)
+        };
+        if is_busy(leader) || is_busy(target) {
+            return None;
+        }
+        let broker = &model.brokers[model.position_of(target)?];
+        let arriving_bytes = self.arriving_bytes.entry(target).or_default();
+        let used_bytes = broker.space.other_bytes + broker.present.size_bytes + *arriving_bytes;
+        if limit_bytes(broker.space.total_bytes, model.settings) < used_bytes + size_bytes {
+            return None;
+        }
+        *arriving_bytes += size_bytes;
+        self.count_copy(leader, target);
+        Some(())
+    }
+
+    fn count_copy(&mut self, leader: i32, target: i32) {
+        for id in [leader, target] {
+            *self.copies.entry(id).or_default() += 1;
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! The balancer of one active controller: its rounds, and the little that it remembers between them.
+//!
+//! A new controller remembers nothing. It therefore counts the absence of every broker from zero.
+
+mod describe;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use cluster::ClusterImage;
+
+use crate::{
+    Actions, Key, Mode, Reason, Settings, checks,
+    load::Reports,
+    model::{Broker, Model},
+    obstacles::Goal,
+    plan::{Balancing, plan},
+    schedule,
+    status::{BrokerState, Call, Status},
+    tasks::{self, Decommission, OwnMove, Tasks, Update},
+};
+
+/// How long a partition that an operator has moved is left where it is, and how long the balancer's own copies count.
+const REST_MS: i64 = 60 * 60 * 1000;
+
+/// For an even load, a partition is copied at most so often for each of its replicas within [`REST_MS`]. A load that stands still needs fewer.
+const COPIES_PER_REPLICA: usize = 6;
+
+/// A move is cancelled when its target has been fenced for so long. A restart takes less, and keeps what was copied.
+const TARGET_TIMEOUT_MS: i64 = 60 * 1000;
+
+/// [`Call::Describe`] lists so many planned moves.
+const DESCRIBED_MAX: usize = 20;
+
+#[derive(Debug, Default)]
+pub struct Balancer {
+    /// By broker id (ms).
+    fenced_since: BTreeMap<i32, i64>,
+    rests: HashMap<Key, Rest>,
+    /// The mode `continuous` has begun a balancing, which goes on below the tolerance.
+    has_begun: bool,
+}
+
+/// What the balancer decides on.
+#[derive(Debug, Clone, Copy)]
+pub struct Input<'a> {
+    pub image: &'a ClusterImage,
+    /// Only of registered brokers, and at most a minute old.
+    pub reports: &'a Reports,
+    pub settings: &'a Settings,
+    /// The fenced brokers whose process is known to have ended. Another fenced broker may be starting.
+    pub ended: &'a BTreeSet<i32>,
+    /// In ms, on a clock that never goes back.
+    pub now: i64,
+}
+
+#[derive(Debug)]
+pub struct Round {
+    pub actions: Actions,
+    /// Before the actions.
+    pub status: Status,
+}
+
+/// Keeps a load that swings from moving one partition again and again.
+#[derive(Debug, Default)]
+struct Rest {
+    /// For an even load, how many more times the partition may be copied before `until`.
+    copies_left: usize,
+    until: i64,
+}
+
+impl Balancer {
+    /// Notes which brokers are fenced, and returns whether a [round](Self::round) could do anything. It needs no reports.
+    pub fn observe(&mut self, image: &ClusterImage, settings: &Settings, now: i64) -> bool {
+        let is_fenced = |id: &i32| image.brokers.get(id).is_some_and(|it| it.fenced);
+        self.fenced_since.retain(|id, _| is_fenced(id));
+        for id in image.brokers.keys().filter(|id| is_fenced(id)) {
+            self.fenced_since.entry(*id).or_insert(now);
+        }
+        self.rests.retain(|_, rest| now < rest.until);
+        let mut tasks = Tasks::of(image);
+        tasks
+            .decommissions
+            .retain(|id, task| *task == Decommission::Draining || image.brokers.contains_key(id));
+        settings.mode != Mode::Off || tasks != Tasks::default() || settings.pins_leaders(image)
+    }
+
+    /// An operator has reassigned the partition, or has cancelled its move. For an hour the balancer moves it only for repairs.
+    pub fn leave_alone(&mut self, key: Key, now: i64) {
+        let until = now.saturating_add(REST_MS);
+        self.rests.insert(
+            key,
+            Rest {
+                copies_left: 0,
+                until,
+            },
+        );
+    }
+
+    /// Plans, and returns what is to be done now.
+    pub fn round(&mut self, input: Input<'_>) -> Round {
+        self.observe(input.image, input.settings, input.now);
+        let tasks = Tasks::of(input.image);
+        let (model, is_balancing) = self.plan(input, &tasks);
+        let in_progress = in_progress(input.image, &tasks);
+        let start = schedule::startable(&model, input.image, &in_progress);
+        for started in start
+            .iter()
+            .filter(|it| it.reason.evens_out() && it.added().is_some())
+        {
+            let rest = self.rests.entry(started.key()).or_insert(Rest {
+                copies_left: COPIES_PER_REPLICA * started.after.len(),
+                until: input.now.saturating_add(REST_MS),
+            });
+            rest.copies_left = rest.copies_left.saturating_sub(1);
+        }
+        let is_idle = in_progress.is_empty() && model.moves.iter().all(|it| it.before == it.after);
+        let is_balanced = is_idle && !model.obstacles.blocks(Goal::Even);
+        self.has_begun = is_balancing && !is_balanced && input.settings.mode == Mode::Continuous;
+
+        let mut updates = finished(&model, input.image, &tasks);
+        updates
+            .extend((tasks.is_balance_requested && is_balanced).then_some(Update::Balance(false)));
+        let is_gone = |it: &&Broker<'_>| {
+            it.is_decommissioned && it.present.replicas == 0 && input.ended.contains(&it.id)
+        };
+        let hopeless = in_progress
+            .iter()
+            .filter(|(_, own)| self.is_hopeless(&model, own, input.now));
+        let actions = Actions {
+            start,
+            cancel: hopeless.map(|(key, _)| *key).collect(),
+            updates,
+            unregister: model
+                .brokers
+                .iter()
+                .filter(is_gone)
+                .map(|it| it.id)
+                .collect(),
+        };
+        let status = describe::status(
+            &model,
+            input,
+            &tasks,
+            is_balancing && !is_balanced || tasks.is_balance_requested,
+            DESCRIBED_MAX,
+        );
+        Round { actions, status }
+    }
+
+    /// What a client's call changes, and the status once that is decided. An error is a message for the client.
+    pub fn call(&mut self, input: Input<'_>, call: &Call) -> Result<Round, String> {
+        self.observe(input.image, input.settings, input.now);
+        let mut tasks = Tasks::of(input.image);
+        let actions = checks::apply(input, call, &mut tasks)?;
+        let (model, is_balancing) = self.plan(input, &tasks);
+        checks::check_plan(input, call, &model)?;
+        let moves_max = match call {
+            Call::Plan { moves_max } => *moves_max,
+            _ => DESCRIBED_MAX,
+        };
+        let has_moves = !model.moves.is_empty() || !in_progress(input.image, &tasks).is_empty();
+        let status = describe::status(
+            &model,
+            input,
+            &tasks,
+            is_balancing && has_moves || tasks.is_balance_requested,
+            moves_max,
+        );
+        for key in &actions.cancel {
+            self.leave_alone(*key, input.now);
+        }
+        Ok(Round { actions, status })
+    }
+
+    fn plan<'a>(&self, input: Input<'a>, tasks: &Tasks) -> (Model<'a>, bool) {
+        let is_dead = |id: i32| {
+            let is_registered = input.image.brokers.contains_key(&id);
+            let timeout_ms = input.settings.broker_failure_ms;
+            timeout_ms.is_some_and(|it| !is_registered || self.has_been_fenced(id, it, input.now))
+        };
+        let is_resting = |key| self.rests.get(&key).is_some_and(|it| it.copies_left == 0);
+        let mut model = Model::new(input, tasks, is_dead, is_resting);
+        let balancing = match input.settings.mode {
+            _ if tasks.is_balance_requested => Balancing::Yes,
+            Mode::Continuous if self.has_begun => Balancing::Yes,
+            Mode::Continuous => Balancing::IfDue,
+            Mode::Off | Mode::Heal => Balancing::No,
+        };
+        let is_balancing = plan(&mut model, balancing);
+        (model, is_balancing)
+    }
+
+    /// Whether the target of a move cannot finish it, or must not.
+    fn is_hopeless(&self, model: &Model<'_>, own: &OwnMove, now: i64) -> bool {
+        model
+            .position_of(own.target)
+            .map(|it| &model.brokers[it])
+            .is_none_or(|target| {
+                let is_full =
+                    target.state == BrokerState::Active && target.space.replica_bytes_max.is_none();
+                is_full
+                    || target.is_decommissioned
+                    || target.state == BrokerState::Dead
+                    || self.has_been_fenced(target.id, TARGET_TIMEOUT_MS, now)
+            })
+    }
+
+    fn has_been_fenced(&self, id: i32, duration_ms: i64, now: i64) -> bool {
+        self.fenced_since
+            .get(&id)
+            .is_some_and(|since| duration_ms <= now - since)
+    }
+}
+
+/// The balancer's reassignments.
+pub(crate) fn in_progress<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(Key, &'a OwnMove)> {
+    let moves = tasks
+        .moves
+        .iter()
+        .filter(|(key, _)| tasks::own_move(image, **key).is_some());
+    moves.map(|(key, own)| (*key, own)).collect()
+}
+
+/// Removes the moves, factors and decommissions that are done or have lost their subject.
+fn finished(model: &Model<'_>, image: &ClusterImage, tasks: &Tasks) -> Vec<Update> {
+    let moves = tasks
+        .moves
+        .keys()
+        .filter(|key| tasks::own_move(image, **key).is_none());
+    let planned = model
+        .moves
+        .iter()
+        .filter(|it| it.reason == Reason::Leaders || it.reason == Reason::ReplicationFactor);
+    let planned: BTreeSet<_> = planned.map(|it| it.topic_id).collect();
+    let factors = tasks.factors.iter().filter(|(id, factor)| {
+        let mut partitions = image
+            .topic_by_id(**id)
+            .into_iter()
+            .flat_map(|it| it.partitions.values());
+        !planned.contains(*id)
+            && partitions.all(|it| it.replicas.len() == **factor && !it.is_reassigning())
+    });
+    let decommissions =
+        tasks
+            .decommissions
+            .iter()
+            .filter(|(id, task)| match image.brokers.get(id) {
+                Some(broker) => !task.holds_for(Some(broker)),
+                None => **task == Decommission::Draining && model.position_of(**id).is_none(),
+            });
+    let moves = moves.map(|key| Update::Move(*key, None));
+    let factors = factors.map(|(id, _)| Update::Factor(*id, None));
+    moves
+        .chain(factors)
+        .chain(decommissions.map(|(id, _)| Update::Decommission(*id, None)))
+        .collect()
+}

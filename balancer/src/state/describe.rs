@@ -1,0 +1,115 @@
+//! The [`Status`] of a plan.
+
+use std::collections::HashMap;
+
+use super::in_progress;
+use crate::{
+    Input, Key, LEADER_RACKS, Move, Settings,
+    model::Model,
+    status::{BrokerStatus, Moving, Status},
+    tasks::Tasks,
+};
+
+/// It lists the first `moves_max` planned moves.
+pub(super) fn status(
+    model: &Model<'_>,
+    input: Input<'_>,
+    tasks: &Tasks,
+    is_balancing: bool,
+    moves_max: usize,
+) -> Status {
+    let moving = moving(model, input, tasks);
+    let copying = moving
+        .iter()
+        .map(|it| it.started.size_bytes - it.copied_bytes);
+    let remaining_bytes = copying
+        .chain(model.moves.iter().map(|it| it.size_bytes))
+        .fold(0, u64::saturating_add);
+    let brokers = model.brokers.iter().map(|it| BrokerStatus {
+        id: it.id,
+        rack: it.rack_name.map(str::to_owned),
+        state: it.state,
+        is_decommissioned: it.is_decommissioned,
+        total_bytes: it.space.total_bytes,
+        other_bytes: it.space.other_bytes,
+        now: it.present,
+        after: it.load,
+    });
+    let mut factors: Vec<_> = model
+        .topics
+        .iter()
+        .filter_map(|it| Some((it.name.to_owned(), it.factor?)))
+        .collect();
+    factors.sort();
+    Status {
+        settings: settings(input.settings),
+        is_balancing,
+        factors,
+        brokers: brokers.collect(),
+        moving,
+        planned: model.moves.iter().take(moves_max).cloned().collect(),
+        planned_count: model.moves.len(),
+        remaining_bytes,
+        obstacles: model.obstacles.sentences(|_, _| true),
+    }
+}
+
+fn moving(model: &Model<'_>, input: Input<'_>, tasks: &Tasks) -> Vec<Moving> {
+    let own: HashMap<Key, _> = in_progress(input.image, tasks).into_iter().collect();
+    let partitions = model
+        .partitions
+        .iter()
+        .filter(|it| it.info.is_reassigning());
+    let moving = partitions.filter_map(|partition| {
+        let (topic, info) = (&model.topics[partition.topic], partition.info);
+        let key = (topic.id, partition.index);
+        let own = own.get(&key)?;
+        let mut reported = input
+            .reports
+            .get(&own.target)
+            .into_iter()
+            .flat_map(|it| it.replicas());
+        Some(Moving {
+            started: Move {
+                topic: topic.name.to_owned(),
+                topic_id: topic.id,
+                index: partition.index,
+                partition_epoch: info.partition_epoch,
+                before: own.before.clone(),
+                after: info
+                    .replicas
+                    .iter()
+                    .copied()
+                    .filter(|id| !info.removing_replicas.contains(id))
+                    .collect(),
+                reason: own.reason,
+                size_bytes: partition.size_bytes,
+            },
+            copied_bytes: reported
+                .find(|it| it.key == key)
+                .map_or(0, |it| it.size_bytes.min(partition.size_bytes)),
+        })
+    });
+    moving.collect()
+}
+
+/// DescribeConfigs leaves these out unless they are set for the whole cluster.
+fn settings(settings: &Settings) -> Vec<(String, String)> {
+    let patterns = settings.exclude_topics.iter().map(|it| it.pattern.as_str());
+    let own = [
+        ("mode", settings.mode.to_string()),
+        (
+            "broker.failure.ms",
+            settings.broker_failure_ms.unwrap_or(-1).to_string(),
+        ),
+        ("disk.max.percent", settings.disk_max_percent.to_string()),
+        ("exclude.topics", patterns.collect::<Vec<_>>().join(",")),
+        ("moves.per.broker", settings.moves_per_broker.to_string()),
+        ("throttled.rate", settings.throttled_rate.to_string()),
+        ("tolerance.percent", settings.tolerance_percent.to_string()),
+    ];
+    let own = own.map(|(name, value)| (format!("sordini.balancer.{name}"), value));
+    own.into_iter()
+        .chain([(LEADER_RACKS.to_owned(), settings.leader_racks.join(","))])
+        .collect()
+}

@@ -1,0 +1,164 @@
+//! The calls that clients make to the balancer, and what it reports.
+//!
+//! Clients of other releases read these types as JSON, so a new field needs a default.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Move;
+
+/// Each call returns the [`Status`] after it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Call {
+    /// Changes nothing.
+    Describe,
+    /// Changes nothing. The status is what it would be after [`Call::Execute`], with up to `moves_max` planned moves.
+    Plan { moves_max: usize },
+    /// Starts one balancing, whatever the mode.
+    Execute,
+    /// Ends a requested balancing and all changes of replication factors, and cancels their moves.
+    Cancel,
+    /// Moves all replicas off a broker. Without `ignores_racks` it is refused if a partition would be left in fewer racks.
+    Decommission { id: i32, ignores_racks: bool },
+    /// The broker takes replicas again, and the moves off it are cancelled.
+    Recommission { id: i32 },
+    /// Is refused as a whole if one of the topics cannot have the factor.
+    SetFactor { topics: Vec<String>, factor: usize },
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Status {
+    /// The keys with their values, the mode first.
+    pub settings: Vec<(String, String)>,
+    /// The load is being evened out, on request or in the mode `continuous`.
+    pub is_balancing: bool,
+    /// The topics that are being given this replication factor.
+    pub factors: Vec<(String, usize)>,
+    /// Ascending by id. It includes unregistered brokers that still have replicas.
+    pub brokers: Vec<BrokerStatus>,
+    /// The balancer's reassignments in progress.
+    pub moving: Vec<Moving>,
+    /// The first of the moves that have not started, in their order.
+    pub planned: Vec<Move>,
+    pub planned_count: usize,
+    /// What the moves in progress and all planned ones still have to copy.
+    pub remaining_bytes: u64,
+    /// Sentences on what cannot be done now, and why.
+    pub obstacles: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BrokerStatus {
+    pub id: i32,
+    pub rack: Option<String>,
+    pub state: BrokerState,
+    pub is_decommissioned: bool,
+    /// The size of its disks. 0 without a report.
+    pub total_bytes: u64,
+    /// What they hold besides replicas.
+    pub other_bytes: u64,
+    /// A replica that is being added counts at both ends.
+    pub now: Load,
+    /// When all moves have ended.
+    pub after: Load,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum BrokerState {
+    /// Only such a broker gets replicas.
+    Active,
+    /// All its log directories are cordoned.
+    Cordoned,
+    /// It runs Apache Kafka or an older sordini, which report no load.
+    Unsupported,
+    /// Its report is late.
+    Unreported,
+    /// It is fenced or shutting down.
+    Offline,
+    /// It has been fenced for `sordini.balancer.broker.failure.ms`, or is not registered.
+    Dead,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Load {
+    pub replicas: u64,
+    /// The partitions whose preferred leader the broker is.
+    pub leaders: u64,
+    pub size_bytes: u64,
+    /// Bytes a second, averaged over five minutes.
+    pub write_rate: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Moving {
+    #[serde(flatten)]
+    pub started: Move,
+    /// By the target's last report.
+    pub copied_bytes: u64,
+}
+
+impl Call {
+    /// Whether it needs ALTER on the cluster. The others need DESCRIBE.
+    pub fn is_change(&self) -> bool {
+        !matches!(self, Self::Describe | Self::Plan { .. })
+    }
+}
+
+impl Status {
+    /// `sordini.balancer.mode`
+    pub fn mode(&self) -> &str {
+        self.settings.first().map_or("off", |(_, value)| value)
+    }
+
+    pub fn broker(&self, id: i32) -> Option<&BrokerStatus> {
+        self.brokers.iter().find(|it| it.id == id)
+    }
+
+    /// The moves in progress and the planned ones.
+    pub fn remaining_count(&self) -> usize {
+        self.moving.len() + self.planned_count
+    }
+}
+
+impl BrokerStatus {
+    /// How full its disks are with this load, from 0 to 1 and beyond. `None` without a report.
+    pub fn disk_share(&self, load: &Load) -> Option<f64> {
+        let used = self.other_bytes.saturating_add(load.size_bytes);
+        (0 < self.total_bytes).then(|| used as f64 / self.total_bytes as f64)
+    }
+}
+
+/// An infinitive, without names that a client has chosen.
+impl fmt::Display for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Describe => f.write_str("describe the cluster"),
+            Self::Plan { .. } => f.write_str("plan a balancing"),
+            Self::Execute => f.write_str("balance the cluster"),
+            Self::Cancel => f.write_str("cancel its moves"),
+            Self::Decommission { id, .. } => write!(f, "decommission broker {id}"),
+            Self::Recommission { id } => write!(f, "keep broker {id}"),
+            Self::SetFactor { topics, factor } => write!(
+                f,
+                "give {} topic(s) the replication factor {factor}",
+                topics.len()
+            ),
+        }
+    }
+}
+
+impl fmt::Display for BrokerState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Active => "active",
+            Self::Cordoned => "cordoned",
+            Self::Unsupported => "unsupported",
+            Self::Unreported => "unreported",
+            Self::Offline => "offline",
+            Self::Dead => "dead",
+        })
+    }
+}

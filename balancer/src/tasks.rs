@@ -1,0 +1,208 @@
+//! What operators have asked of the balancer, and which reassignments are its own, as the metadata holds them.
+//!
+//! Apache Kafka has no record for these. Each kind is therefore the configs of a topic that cannot exist, because no name has a colon. No
+//! request shows them, and no AlterConfigs replaces them.
+
+use std::collections::BTreeMap;
+
+use cluster::{Broker, ClusterImage, PartitionInfo, ResourceKind};
+use protocol::records::metadata::ConfigRecord;
+use uuid::Uuid;
+
+use crate::{Key, Move, Reason, settings::items};
+
+const BALANCE: &str = "sordini:balance";
+const DECOMMISSIONS: &str = "sordini:decommissions";
+const FACTORS: &str = "sordini:factors";
+const MOVES: &str = "sordini:moves";
+
+const REQUESTED: &str = "requested";
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Tasks {
+    /// One balancing runs, whatever the mode.
+    pub is_balance_requested: bool,
+    /// By broker id.
+    pub decommissions: BTreeMap<i32, Decommission>,
+    /// The replication factors that topics are being given, by topic id.
+    pub factors: BTreeMap<Uuid, usize>,
+    pub moves: BTreeMap<Key, OwnMove>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Decommission {
+    /// Holds for any broker with the id.
+    Draining,
+    /// The broker was unregistered, and had these log directories. It stays decommissioned if a supervisor starts it again. A broker with
+    /// other directories may have its id.
+    Done(Vec<Uuid>),
+}
+
+/// A reassignment that the balancer has started. It throttles and cancels no others.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OwnMove {
+    pub reason: Reason,
+    pub target: i32,
+    /// The replicas that a cancellation restores.
+    pub before: Vec<i32>,
+}
+
+/// A change of [`Tasks`]. `None` and `false` remove a task.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Update {
+    Balance(bool),
+    Decommission(i32, Option<Decommission>),
+    Factor(Uuid, Option<usize>),
+    Move(Key, Option<OwnMove>),
+}
+
+impl Tasks {
+    /// Skips entries that it cannot read.
+    pub fn of(image: &ClusterImage) -> Self {
+        let entries = |kind| {
+            image
+                .config(ResourceKind::Topic, kind)
+                .into_iter()
+                .flat_map(|it| it.iter())
+        };
+        let decommission =
+            |(id, value): (&String, &String)| Some((id.parse().ok()?, Decommission::parse(value)));
+        let factor = |(id, value): (&String, &String)| {
+            Some((id.parse().ok()?, value.parse().ok().filter(|it| 0 < *it)?))
+        };
+        let own_move = |(key, value): (&String, &String)| {
+            let (topic_id, index) = key.split_once(':')?;
+            Some((
+                (topic_id.parse().ok()?, index.parse().ok()?),
+                OwnMove::parse(value)?,
+            ))
+        };
+        Self {
+            is_balance_requested: entry(image, BALANCE, REQUESTED).is_some(),
+            decommissions: entries(DECOMMISSIONS).filter_map(decommission).collect(),
+            factors: entries(FACTORS).filter_map(factor).collect(),
+            moves: entries(MOVES).filter_map(own_move).collect(),
+        }
+    }
+}
+
+/// Whether the broker with this id is being emptied, or has been. It gets no new replicas.
+pub fn is_decommissioned(image: &ClusterImage, id: i32) -> bool {
+    let task = entry(image, DECOMMISSIONS, &id.to_string()).map(Decommission::parse);
+    task.is_some_and(|it| it.holds_for(image.brokers.get(&id).map(|it| &**it)))
+}
+
+/// The reassignment of a partition, if one is in progress and is the balancer's.
+pub fn own_move(image: &ClusterImage, key: Key) -> Option<OwnMove> {
+    let own = OwnMove::parse(entry(image, MOVES, &name_of(key))?)?;
+    let partition = image.topic_by_id(key.0)?.partitions.get(&key.1)?;
+    own.is_in_progress(partition).then_some(own)
+}
+
+impl Decommission {
+    /// `broker` is the registration of its id.
+    pub(crate) fn holds_for(&self, broker: Option<&Broker>) -> bool {
+        match self {
+            Self::Draining => true,
+            Self::Done(directories) => {
+                broker.is_some_and(|it| it.log_dirs.iter().any(|it| directories.contains(it)))
+            }
+        }
+    }
+
+    fn parse(value: &str) -> Self {
+        match value.strip_prefix("done:") {
+            Some(directories) => Self::Done(
+                items(directories)
+                    .filter_map(|it| it.parse().ok())
+                    .collect(),
+            ),
+            None => Self::Draining,
+        }
+    }
+
+    fn value(&self) -> String {
+        match self {
+            Self::Draining => "draining".to_owned(),
+            Self::Done(directories) => format!("done:{}", list(directories)),
+        }
+    }
+}
+
+impl OwnMove {
+    /// `None` for a move that adds no replica, and so ends at once.
+    pub fn of(started: &Move) -> Option<Self> {
+        Some(Self {
+            reason: started.reason,
+            target: started.added()?,
+            before: started.before.clone(),
+        })
+    }
+
+    /// False once the move has ended, or an operator has replaced it.
+    pub(crate) fn is_in_progress(&self, partition: &PartitionInfo) -> bool {
+        partition.adding_replicas == [self.target]
+            && partition.replicas.len() == self.before.len() + 1
+            && self.before.iter().all(|id| partition.replicas.contains(id))
+    }
+
+    fn parse(value: &str) -> Option<Self> {
+        let mut fields = value.split(':');
+        Some(Self {
+            reason: Reason::parse(fields.next()?),
+            target: fields.next()?.parse().ok()?,
+            before: items(fields.next()?)
+                .map(|it| it.parse().ok())
+                .collect::<Option<_>>()?,
+        })
+    }
+
+    fn value(&self) -> String {
+        format!("{}:{}:{}", self.reason, self.target, list(&self.before))
+    }
+}
+
+impl Update {
+    pub fn record(&self) -> ConfigRecord {
+        let (kind, name, value) = match self {
+            Self::Balance(is_requested) => (
+                BALANCE,
+                REQUESTED.to_owned(),
+                is_requested.then(|| true.to_string()),
+            ),
+            Self::Decommission(id, task) => (
+                DECOMMISSIONS,
+                id.to_string(),
+                task.as_ref().map(Decommission::value),
+            ),
+            Self::Factor(topic_id, factor) => (
+                FACTORS,
+                topic_id.to_string(),
+                factor.map(|it| it.to_string()),
+            ),
+            Self::Move(key, own) => (MOVES, name_of(*key), own.as_ref().map(OwnMove::value)),
+        };
+        ConfigRecord {
+            resource_type: ResourceKind::Topic.id(),
+            resource_name: kind.to_owned(),
+            name,
+            value,
+        }
+    }
+}
+
+fn entry<'a>(image: &'a ClusterImage, kind: &str, name: &str) -> Option<&'a str> {
+    Some(image.config(ResourceKind::Topic, kind)?.get(name)?)
+}
+
+fn name_of((topic_id, index): Key) -> String {
+    format!("{topic_id}:{index}")
+}
+
+fn list(items: &[impl ToString]) -> String {
+    items
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",")
+}

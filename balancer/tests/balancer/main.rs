@@ -1,0 +1,5 @@
+//! The balancer on a model of a cluster, in which copies end when a test says so.
+
+mod cluster;
+mod random;
+mod scenarios;
