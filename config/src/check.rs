@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    Config, Error,
+    Config, Error, balancing,
     dynamic::{Ignored, Layer},
     key::{Key, Update, Value},
     open_listeners::{CHANGEABLE, JUDGED_BY_THE_BROKER},
@@ -101,6 +101,7 @@ impl Config {
         proposed: &BTreeMap<String, String>,
         existing: &BTreeMap<String, String>,
     ) -> Result<(), Refused> {
+        balancing::check_broker(proposed, existing)?;
         let judged = |settings: &BTreeMap<String, String>| {
             let mut settings = settings.clone();
             settings.retain(|name, _| !JUDGED_BY_THE_BROKER.contains(&name.as_str()));

@@ -10,6 +10,7 @@
 //! `table` has every key with its type, default and range. `describe` builds the entries of DescribeConfigs from them.
 
 mod authorizer;
+mod balancing;
 mod check;
 mod cluster;
 mod console;
@@ -227,6 +228,7 @@ pub struct Config {
     settings: Settings,
     warnings: Vec<String>,
     idle: Vec<String>,
+    balancer: balancer::Settings,
     deleted_topic_retention_ms: Option<i64>,
     keeps_abandoned_remote_segments: bool,
 }
@@ -275,6 +277,12 @@ impl Config {
     /// Has this key of the broker been set explicitly?
     pub fn is_set(&self, name: &str) -> bool {
         self.settings.is_set(name)
+    }
+
+    /// `sordini.balancer.*` and `sordini.leader.racks`
+    #[doc(hidden)]
+    pub fn balancer(&self) -> &balancer::Settings {
+        &self.balancer
     }
 
     /// `sordini.deleted.topic.retention.ms`
@@ -476,6 +484,7 @@ impl Config {
             settings: Settings::default(),
             warnings: Vec::new(),
             idle: Vec::new(),
+            balancer: balancing::read(&mut read),
             deleted_topic_retention_ms: read.optional_long("sordini.deleted.topic.retention.ms"),
             keeps_abandoned_remote_segments: read.boolean("sordini.remote.log.keep.abandoned"),
         };

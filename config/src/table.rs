@@ -813,6 +813,20 @@ pub(super) static INTERNAL: &[Key] = keys! {
 
 /// Our own keys. DescribeConfigs shows only Kafka's: a tool that knows those must not trip over these.
 pub(super) static SORDINI: &[Key] = keys! {
+    "sordini.balancer.broker.failure.ms": Long = "1800000", AtLeast(-1), ClusterWide;
+        "How long a broker is offline before the balancer replaces its replicas; -1 is never.";
+    "sordini.balancer.disk.max.percent": Int = "80", Between(1, 100), ClusterWide;
+        "How full a move may make a disk. In the modes heal and continuous, replicas leave a disk that is fuller.";
+    "sordini.balancer.exclude.topics": List = "", Any, ClusterWide;
+        "Regular expressions for topics whose replicas leave only a broker that is decommissioned or dead.";
+    "sordini.balancer.mode": String = "off", OneOf(&["off", "heal", "continuous"]), ClusterWide;
+        "What the balancer does by itself: heal replaces dead brokers, repairs racks and relieves disks; continuous also evens out the load.";
+    "sordini.balancer.moves.per.broker": Int = "5", AtLeast(1), ClusterWide;
+        "How many replicas a broker sends and receives at once for the balancer.";
+    "sordini.balancer.throttled.rate": Long = "104857600", AtLeast(102_400), ClusterWide;
+        "Bytes a second that a broker receives for the balancer's moves, beyond what producers write to those partitions.";
+    "sordini.balancer.tolerance.percent": Int = "10", Between(1, 100), ClusterWide;
+        "By how much the loads of two brokers may differ, in percent of the average.";
     "sordini.console.hosts": List = "", Any, ReadOnly;
         "Further host names by which browsers may reach the console; * allows all.";
     "sordini.console.listener": String = "127.0.0.1:9480", Address, ReadOnly;
@@ -831,6 +845,8 @@ pub(super) static SORDINI: &[Key] = keys! {
         "How many of the newest bytes of each followed partition stay in the page cache; -1 leaves that to the kernel.";
     "sordini.initial.controllers": List = "", Any, ReadOnly;
         "The voters with which a new dynamic quorum begins, as id@host:port:directory; each of them formats itself at its first start.";
+    "sordini.leader.racks": List = "", Any, ClusterWide;
+        "The racks in which leaders belong, best first, for topics without their own list.";
     "sordini.log.dir.hang.timeout.ms": Long = "5000", AtLeast(2000), ReadOnly;
         "How long writes to a log directory may wait without any returning, before other replicas take over its partitions.";
     "sordini.log.dir.reserve.bytes": Long = "-1", AtLeast(-1), ReadOnly;
@@ -873,7 +889,7 @@ pub(super) static DYNAMIC_ONLY: &[Key] = keys! {
         "Bytes a second that moves between log directories may use.";
 };
 
-/// The keys that a topic may override. Those of schema validation are not Apache Kafka's.
+/// The keys that a topic may override. Those of schema validation and leader racks are not Apache Kafka's.
 pub(super) static TOPIC: &[Key] = keys! {
     "cleanup.policy": List = "delete", ListOf(&["compact", "delete"]) => "log.cleanup.policy";
         "What happens to old segments: delete, compact, both, or neither.";
@@ -968,6 +984,8 @@ pub(super) static TOPIC: &[Key] = keys! {
         "The age at which a new segment is begun.";
     "sordini.key.payload.validation": Boolean = "false", Any;
         "Whether a record's key must also be valid by its schema. It implies confluent.key.schema.validation.";
+    "sordini.leader.racks": List = "", Any => "sordini.leader.racks";
+        "The racks in which the topic's leaders belong, best first.";
     "sordini.value.payload.validation": Boolean = "false", Any;
         "Whether a record's value must also be valid by its schema. It implies confluent.value.schema.validation.";
     "unclean.leader.election.enable": Boolean = "false", Any => "unclean.leader.election.enable";

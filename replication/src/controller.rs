@@ -20,6 +20,8 @@ pub mod acls;
 mod activation;
 mod announcing;
 pub mod balance;
+#[doc(hidden)]
+pub mod balancing;
 pub mod brokers;
 mod change;
 pub mod config;

@@ -316,6 +316,19 @@ impl Partition {
         self.flush_if_held();
     }
 
+    /// Lowers `min.insync.replicas` until the next leadership or configuration, if the partition is in this epoch.
+    pub(crate) fn limit_min_isr(&self, partition_epoch: i32, max: usize) {
+        let Ok(role) = self.lock() else { return };
+        let current = self.leadership();
+        if current.partition_epoch == partition_epoch && max < current.min_insync_replicas {
+            self.leadership.store(Arc::new(Leadership {
+                min_insync_replicas: max,
+                ..Leadership::clone(&current)
+            }));
+            self.advance(&role);
+        }
+    }
+
     fn apply_config(&self, role: &Role, config: &Config) {
         self.rules.store(Arc::new(config.rules.clone()));
         self.log().set_config(config.log.clone());

@@ -6,9 +6,11 @@
 //! follower   what to fetch next, and where to truncate                                     pure
 //! fetchers   which partitions are fetched from which broker
 //! fetcher    the task that fetches from one leader
+//! requests   its Fetch requests                                                            pure
 //! answer     what a Fetch response does to a log
 //! starts     checkpoints the log start offsets that a follower reports
 //! cache      releases the page cache of followed logs
+//! moves      how fast the balancer's moves are copied                                      pure
 //! throttle   how fast throttled partitions may be fetched                                  pure
 //! ```
 //!
@@ -35,6 +37,8 @@ mod fetcher;
 pub mod fetchers;
 pub mod follower;
 pub mod leader;
+mod moves;
+mod requests;
 pub mod sender;
 mod starts;
 mod starved;

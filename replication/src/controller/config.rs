@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use balancer::LEADER_RACKS;
 use protocol::records::metadata::{
     ClearElrRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord,
 };
@@ -368,6 +369,13 @@ fn check_record(
             "The configuration value cannot be added because it exceeds the maximum value size of \
              32767 bytes.",
         ),
+        // A rack that has lost its last broker blocks no other change.
+        Some(value)
+            if record.name == LEADER_RACKS
+                && overrides(image, resource).get(LEADER_RACKS) != Some(value) =>
+        {
+            balancer::check_leader_racks(image, value).or_else(|why| invalid(&why))
+        }
         _ => Ok(()),
     }
 }

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use balancer::tasks::is_decommissioned;
+
 use super::dice::Dice;
 use crate::cluster::ClusterImage;
 
@@ -16,10 +18,15 @@ pub(super) fn place(
     count: i32,
     factor: i16,
 ) -> Result<Vec<Vec<i32>>, String> {
+    let ids = image.brokers.keys().copied();
+    let leaving: Vec<i32> = ids.filter(|id| is_decommissioned(image, *id)).collect();
     let brokers = image.brokers.values();
-    let usable = brokers.filter(|broker| !broker.is_cordoned());
+    let usable = brokers.filter(|broker| !broker.is_cordoned() && !leaving.contains(&broker.id));
     let candidates = usable.map(|broker| (broker.id, broker.rack.as_deref(), broker.fenced));
-    place_on(candidates, dice, count, factor)
+    place_on(candidates, dice, count, factor).map_err(|why| match leaving.is_empty() {
+        true => why,
+        false => format!("{why} The brokers {leaving:?} are decommissioned, and take no replicas."),
+    })
 }
 
 /// The same on these brokers, which have racks and can all serve: for tools that propose where partitions go.

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use balancer::Actions;
 use network::clock;
 use protocol::records::metadata::RegisterControllerRecord;
 use security::acl::{Acl, filter::Filter};
 use storage::directory::space::{Class, Purpose};
 
 use super::{
-    Controller, acls, balance,
+    Controller, acls, balance, balancing,
     brokers::{self, Registration},
     config::{self, Operation, Replacement},
     controllers,
@@ -329,6 +330,14 @@ impl Controller {
         may_change_factor: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
         self.propose(move |scene| reassignments::alter(scene, &reassignments, may_change_factor))
+            .await
+    }
+
+    /// Returns the actions that were still valid.
+    #[doc(hidden)]
+    pub async fn apply_balancing(&self, actions: Actions) -> Result<Actions, Error> {
+        let reports = Arc::clone(&self.shared.disks);
+        self.propose(move |scene| balancing::decide(scene, actions, &lock(&reports)))
             .await
     }
 

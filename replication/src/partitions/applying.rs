@@ -233,9 +233,13 @@ impl Partitions {
         for topic in self.index.load().by_id.values() {
             let config = config_of(topic.name());
             self.prepare_note(topic.id(), &config);
-            topic
-                .iter()
-                .for_each(|partition| partition.configure(&config));
+            let infos = image.topic_by_id(topic.id()).map(|it| &it.partitions);
+            for partition in topic.iter() {
+                partition.configure(&config);
+                if let Some(info) = infos.and_then(|it| it.get(&partition.name().index)) {
+                    limit_min_isr(partition, info);
+                }
+            }
         }
     }
 
@@ -481,6 +485,7 @@ impl Partitions {
                     self.prepare_note(topic.id, &config);
                     partition.configure(&config);
                 }
+                limit_min_isr(partition, info);
                 changed.push(partition);
             }
             self.fetchers.follow(changed);
@@ -556,6 +561,31 @@ pub(super) fn leadership(info: &PartitionInfo, config: &Config) -> Leadership {
         partition_epoch: info.partition_epoch,
         replicas: info.replicas.clone(),
         isr: info.isr.clone(),
-        min_insync_replicas: config.min_insync_replicas,
+        min_insync_replicas: config.min_insync_replicas.min(min_isr_max(info)),
+    }
+}
+
+/// Call this after each new configuration of a partition, which restores its whole `min.insync.replicas`.
+pub(super) fn limit_min_isr(partition: &Partition, info: &PartitionInfo) {
+    if min_isr_max(info) < info.replicas.len() {
+        partition.limit_min_isr(info.partition_epoch, min_isr_max(info));
+    }
+}
+
+/// A partition with fewer replicas than `min.insync.replicas` needs only those. A replica that is being added must not raise that number, or
+/// `acks=all` would be refused until it has caught up.
+///
+/// The controller does count it, and so takes the high watermark for frozen. That is safe while all other replicas are in the ISR: none is then
+/// eligible to lead from outside, and the reassignment ends when the new one joins.
+fn min_isr_max(info: &PartitionInfo) -> usize {
+    match info.adding_replicas[..] {
+        [added]
+            if info.removing_replicas.len() <= 1
+                && !info.isr.contains(&added)
+                && info.isr.len() + 1 == info.replicas.len() =>
+        {
+            info.isr.len()
+        }
+        _ => usize::MAX,
     }
 }

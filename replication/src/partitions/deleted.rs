@@ -27,6 +27,7 @@ use super::Partitions;
 use crate::{
     cluster::Configs,
     mutex::lock,
+    partition::Home,
     undelete::{Deletion, LogCopy},
 };
 
@@ -60,6 +61,8 @@ pub(super) struct Doomed {
     at: i64,
     directory: Arc<Directory>,
     name: String,
+    /// 0 if the log was not open.
+    size_bytes: u64,
 }
 
 /// The logs of a deleted topic in one directory.
@@ -201,6 +204,27 @@ impl Partitions {
         notes.map(|kept| kept.expired_at.is_none()).max()
     }
 
+    /// The size of the deleted logs in `directory` that wait for their removal.
+    #[doc(hidden)]
+    pub fn deleted_bytes(&self, directory: &Arc<Directory>) -> u64 {
+        let deleted = lock(&self.deleted);
+        let logs = deleted
+            .logs
+            .iter()
+            .filter(|it| Arc::ptr_eq(&it.directory, directory));
+        let topics = deleted
+            .topics
+            .values()
+            .filter(|it| Arc::ptr_eq(&it.directory, directory));
+        let copies = topics
+            .flat_map(|it| it.note.copies.values())
+            .filter(|it| is_removable(it));
+        let sizes = logs
+            .map(|it| it.size_bytes)
+            .chain(copies.map(|it| it.size_bytes));
+        sizes.fold(0, u64::saturating_add)
+    }
+
     pub(super) fn doom(&self, logs: impl IntoIterator<Item = Doomed>) {
         lock(&self.deleted).logs.extend(logs);
     }
@@ -275,6 +299,16 @@ impl Doomed {
             at: now.saturating_add(delay_ms),
             directory: Arc::clone(directory),
             name,
+            size_bytes: 0,
+        }
+    }
+
+    /// The log of `home`, which was renamed to `name`.
+    pub(super) fn of(home: &Home, name: String, now: i64) -> Self {
+        let delay_ms = home.log.config().file_delete_delay_ms;
+        Self {
+            size_bytes: home.log.size(),
+            ..Self::new(&home.directory, name, now, delay_ms)
         }
     }
 }

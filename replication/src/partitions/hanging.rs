@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use storage::directory::Directory;
 
-use super::{Partitions, applying::leadership};
+use super::{
+    Partitions,
+    applying::{leadership, limit_min_isr},
+};
 use crate::{mutex::lock, partition::Partition};
 
 impl Partitions {
@@ -49,6 +52,7 @@ impl Partitions {
                     || self.hangs(partition),
                     now,
                 );
+                limit_min_isr(partition, info);
             }
         }
         self.fetchers.follow(&partitions);

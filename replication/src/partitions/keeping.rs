@@ -60,8 +60,7 @@ impl Partitions {
             } else if let Some(folder) = rename(&home, fate.name_of(&name.to_string()), fate)
                 && fate == State::Deleted
             {
-                let delay_ms = home.log.config().file_delete_delay_ms;
-                self.doom([Doomed::new(&home.directory, folder, now, delay_ms)]);
+                self.doom([Doomed::of(&home, folder, now)]);
             }
         }
         for removal in image.removals_since(previous) {

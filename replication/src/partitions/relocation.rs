@@ -282,10 +282,7 @@ impl Partitions {
         }
         let state = self.lock();
         match renamed {
-            Ok(doomed) => {
-                let delay = left.log.config().file_delete_delay_ms;
-                self.doom([Doomed::new(&left.directory, doomed, clock(), delay)]);
-            }
+            Ok(doomed) => self.doom([Doomed::of(&left, doomed, clock())]),
             Err(err) => {
                 let dir = left.directory.path().display();
                 error!(partition = name, %dir, %err, "cannot delete the log that has been moved away");

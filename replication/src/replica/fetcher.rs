@@ -22,7 +22,7 @@ use bytes::Bytes;
 use kafka_protocol::{
     messages::{
         BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, TopicName,
-        fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState},
+        fetch_request::ReplicaState,
         fetch_response::PartitionData,
         list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
     },
@@ -33,17 +33,21 @@ use protocol::error::ErrorCode;
 use storage::directory::space::{Class, Purpose};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::{error, info, warn};
-use uuid::Uuid;
 
 use super::{
     answer::{Answer, Trouble, purpose},
     cache::Releaser,
-    fetchers::{Command, FetcherId, Handover, Lane, Progress, Settings, Shared},
+    fetchers::{Command, FetcherId, Handover, Lane, Progress, Shared},
     follower::{Key, Position, Source, Wanted},
+    moves::Backlog,
+    requests::{caller, forgotten, request},
     starts::StartOffsets,
     starved::Starved,
 };
-use crate::partition::{Error as PartitionError, Partition};
+use crate::{
+    mutex::lock,
+    partition::{Error as PartitionError, Partition},
+};
 
 /// The newest version of Fetch that is sent.
 const FETCH: i16 = 18;
@@ -92,6 +96,7 @@ pub(super) async fn run(
         handover,
         source: Source::default(),
         partitions: HashMap::new(),
+        moves: HashMap::new(),
         starts: StartOffsets::default(),
         starved: Starved::default(),
         connection: None,
@@ -212,6 +217,8 @@ struct Fetcher {
     releaser: Releaser,
     source: Source,
     partitions: HashMap<Key, (Arc<Partition>, Arc<Progress>)>,
+    /// The partitions that the balancer is moving to this broker.
+    moves: HashMap<Key, Backlog>,
     starts: StartOffsets,
     starved: Starved,
     /// `None` before the first request, and after a failure.
@@ -233,9 +240,17 @@ impl Fetcher {
                 let key = (name.topic_id, name.index);
                 self.source.follow(key, leader_epoch, partition.position());
                 self.starved.remove(key);
+                self.moves.remove(&key);
+                let now = self.shared.now();
+                if self.shared.move_rate(&partition).is_some() {
+                    self.moves.insert(key, Backlog::default());
+                    // Many small partitions need one Fetch each.
+                    if let Some(due) = lock(&self.shared.moves).due(now) {
+                        self.source.throttle(key, due);
+                    }
+                }
                 if !partition.is_in_isr() && !has_room(&partition, 0) {
-                    self.source
-                        .throttle(key, self.shared.now() + FULL_DISK_DELAY_MS);
+                    self.source.throttle(key, now + FULL_DISK_DELAY_MS);
                 }
                 self.partitions.insert(key, (partition, progress));
             }
@@ -246,6 +261,7 @@ impl Fetcher {
     fn leave(&mut self, key: Key) {
         self.source.leave(key);
         self.starved.remove(key);
+        self.moves.remove(&key);
         self.partitions.remove(&key);
     }
 
@@ -444,8 +460,10 @@ impl Fetcher {
                         self.releaser
                             .appended(&partition, &progress.unreleased, size);
                         self.moved(key, &partition, position);
+                        let offsets = position.offset - wanted.position.offset;
+                        let due = self.count_move(key, &partition, size, offsets, lag).await;
                         // A replica that has everything may be in sync. It must not slow producers down.
-                        if let Some(until) = throttled_until.filter(|_| 0 < lag) {
+                        if let Some(until) = throttled_until.max(due).filter(|_| 0 < lag) {
                             self.source.throttle(key, until);
                         }
                         if asked.is_none() {
@@ -456,6 +474,27 @@ impl Fetcher {
                 }
             }
         }
+    }
+
+    /// If the balancer is moving the partition here: counts a response for the limit, and returns when the next is due.
+    async fn count_move(
+        &mut self,
+        key: Key,
+        partition: &Partition,
+        size: usize,
+        offsets: i64,
+        lag: i64,
+    ) -> Option<i64> {
+        let backlog = self.moves.get_mut(&key).filter(|it| !it.has_caught_up())?;
+        let progress = backlog.progress(size as u64, offsets, lag);
+        if lag == 0 {
+            // The next Fetch ends the move, and the old replica is deleted. A failure takes the directory offline, which is logged.
+            let _ = partition.flush(partition.position().offset).await;
+        }
+        let (rate, now) = (self.shared.move_rate(partition)?, self.shared.now());
+        let mut budget = lock(&self.shared.moves);
+        budget.spend(progress, rate, now);
+        budget.due(now)
     }
 
     fn moved(&mut self, key: Key, partition: &Arc<Partition>, position: Position) {
@@ -621,53 +660,4 @@ async fn blocking<T: Send + 'static>(
     let done = task::spawn_blocking(move || work(&partition)).await;
     // Joining fails only if the broker stops.
     done.unwrap_or(Err(Trouble::Here(PartitionError::ShuttingDown)))
-}
-
-fn caller(settings: &Settings, FetcherId { share, lane, .. }: FetcherId) -> Caller {
-    let suffix = match lane {
-        Lane::Current => "",
-        Lane::Backlog => "-backlog",
-    };
-    let client_id = format!("broker-{}-fetcher-{share}{suffix}", settings.node_id);
-    settings.security.caller(&client_id)
-}
-
-/// A Fetch of these partitions without a session.
-fn request(settings: &Settings, wanted: Vec<(Key, Wanted)>) -> FetchRequest {
-    let mut topics: Vec<FetchTopic> = Vec::new();
-    for ((topic_id, index), wanted) in wanted {
-        let partition = FetchPartition::default()
-            .with_partition(index)
-            .with_current_leader_epoch(wanted.leader_epoch)
-            .with_fetch_offset(wanted.position.offset)
-            .with_last_fetched_epoch(wanted.position.last_epoch)
-            .with_log_start_offset(wanted.position.log_start_offset)
-            .with_partition_max_bytes(settings.partition_max_bytes);
-        match topics.last_mut() {
-            Some(topic) if topic.topic_id == topic_id => topic.partitions.push(partition),
-            _ => topics.push(
-                FetchTopic::default()
-                    .with_topic_id(topic_id)
-                    .with_partitions(vec![partition]),
-            ),
-        }
-    }
-    FetchRequest::default()
-        .with_max_wait_ms(i32::try_from(settings.wait_max.as_millis()).unwrap_or(i32::MAX))
-        .with_min_bytes(settings.min_bytes)
-        .with_max_bytes(settings.response_max_bytes)
-        .with_topics(topics)
-}
-
-fn forgotten(keys: Vec<Key>) -> Vec<ForgottenTopic> {
-    let mut by_topic: HashMap<Uuid, Vec<i32>> = HashMap::new();
-    for (topic_id, index) in keys {
-        by_topic.entry(topic_id).or_default().push(index);
-    }
-    let topics = by_topic.into_iter().map(|(topic_id, partitions)| {
-        ForgottenTopic::default()
-            .with_topic_id(topic_id)
-            .with_partitions(partitions)
-    });
-    topics.collect()
 }

@@ -28,6 +28,7 @@ use super::{
     cache::Unreleased,
     fetcher,
     follower::{Key, Wanted},
+    moves::Budget,
     throttle::Throttle,
 };
 use crate::{
@@ -73,6 +74,10 @@ pub struct Settings {
 /// Is told of a partition whose next records the leader has only in remote storage, and of the request that has shown it.
 pub type MovedToTier = dyn Fn(&Arc<Partition>, Wanted) + Send + Sync;
 
+/// The bytes a second for all of the balancer's moves to this broker, if the partition is one of them.
+#[doc(hidden)]
+pub type MoveRate = dyn Fn(&Name) -> Option<u64> + Send + Sync;
+
 /// What all fetchers share.
 pub(super) struct Shared {
     pub(super) settings: Settings,
@@ -82,6 +87,8 @@ pub(super) struct Shared {
     losses: Mutex<HashMap<i32, Instant>>,
     began: Instant,
     moved_to_tier: OnceLock<Box<MovedToTier>>,
+    move_rate: OnceLock<Box<MoveRate>>,
+    pub(super) moves: Mutex<Budget>,
 }
 
 impl Shared {
@@ -89,6 +96,12 @@ impl Shared {
         if let Some(moved) = self.moved_to_tier.get() {
             moved(partition, asked);
         }
+    }
+
+    /// `None` unless the balancer is moving the partition to this broker.
+    pub(super) fn move_rate(&self, partition: &Partition) -> Option<u64> {
+        let rate = self.move_rate.get().filter(|_| !partition.is_in_isr())?;
+        rate(partition.name())
     }
 
     /// Notes that a broker's connection has ended, or that a new one is refused.
@@ -209,7 +222,7 @@ pub(super) struct FetcherId {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Lane {
-    /// Every partition begins a leader epoch here.
+    /// Every partition begins a leader epoch here, unless the balancer is moving it to this broker.
     Current,
     /// For replicas that lack committed records, until they are in sync.
     Backlog,
@@ -263,6 +276,12 @@ impl Fetchers {
         let _ = self.shared.moved_to_tier.set(moved);
     }
 
+    /// Sets the function that recognizes the balancer's moves. It must not block. Only the first one that is set counts.
+    #[doc(hidden)]
+    pub fn throttle_moves(&self, rate: Box<MoveRate>) {
+        let _ = self.shared.move_rate.set(rate);
+    }
+
     pub fn new(settings: Settings, limits: Limits) -> Self {
         let (span, spans_max) = settings.quota_window;
         let span_ms = i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
@@ -274,6 +293,8 @@ impl Fetchers {
             losses: Mutex::default(),
             began: Instant::now(),
             moved_to_tier: OnceLock::new(),
+            move_rate: OnceLock::new(),
+            moves: Mutex::default(),
         };
         Self {
             shared: Arc::new(shared),
@@ -306,15 +327,17 @@ impl Fetchers {
         let fetcher = is_followed.then(|| FetcherId {
             broker: leadership.leader,
             share: self.share_of(key),
-            lane: Lane::Current,
+            lane: match self.shared.move_rate(partition) {
+                Some(_) => Lane::Backlog,
+                None => Lane::Current,
+            },
         });
         let leader_epoch = leadership.leader_epoch;
         if let Some(told) = state.followed.get(&key) {
-            let began_with = FetcherId {
-                lane: Lane::Current,
-                ..told.fetcher
-            };
-            if Some(began_with) == fetcher && told.leader_epoch == leader_epoch {
+            let source = |it: FetcherId| (it.broker, it.share);
+            if fetcher.map(source) == Some(source(told.fetcher))
+                && told.leader_epoch == leader_epoch
+            {
                 return;
             }
             if Some(told.fetcher) != fetcher {

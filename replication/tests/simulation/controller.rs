@@ -3,11 +3,12 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use balancer::Actions;
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use sordini_replication::{
     cluster::{ClusterImage, PartitionInfo, Resource, ResourceKind},
     controller::{
-        Decision, Scene, balance,
+        Decision, Scene, balance, balancing,
         brokers::{self, Registration},
         config::{self, ConfigRules, Operation, OperationKind},
         dice::Dice,
@@ -341,6 +342,11 @@ impl Controller {
 
     pub(crate) fn prefer_leaders(&mut self) {
         self.decide(|scene| balance::prefer(scene));
+    }
+
+    /// Returns the actions that were carried out.
+    pub(crate) fn balance(&mut self, actions: Actions) -> Actions {
+        self.decide(|scene| balancing::decide(scene, actions, &BTreeMap::new()))
     }
 
     pub(crate) fn find_leaders(&mut self) {

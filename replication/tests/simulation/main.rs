@@ -1,5 +1,6 @@
 //! A cluster in one thread: several brokers, lost, late and repeated messages, crashes that lose what was not synced, full
-//! disks and clocks that jump, all chosen by one seed. A second test adds the steps of an operator, and nodes whose files differ.
+//! disks and clocks that jump, all chosen by one seed. A second test adds the steps of an operator, and nodes whose files differ. A
+//! third adds the balancer.
 //!
 //! Partitions, logs, leaders, followers, leases, the witnesses' evidence and the controller's decisions are the product's. Modelled are the network, the disks,
 //! the clocks, and the controllers' agreement: their decisions are one sequential log, of which brokers hear late.
@@ -52,12 +53,14 @@ const FOUND_WITH_OPERATOR: &[u64] = &[177, 2725, 74700, 96552, 97217];
 #[derive(Debug, Clone, Copy, Default)]
 struct Scenario {
     has_operator: bool,
+    has_balancer: bool,
     lie: Option<Lie>,
     mistake: Option<Mistake>,
 }
 
 const WITH_OPERATOR: Scenario = Scenario {
     has_operator: true,
+    has_balancer: false,
     lie: None,
     mistake: None,
 };
@@ -70,6 +73,15 @@ fn what_is_committed_stays_whatever_happens() {
 #[test]
 fn what_is_committed_stays_whatever_an_operator_does() {
     check(WITH_OPERATOR, FOUND_WITH_OPERATOR);
+}
+
+#[test]
+fn what_is_committed_stays_whatever_the_balancer_moves() {
+    let scenario = Scenario {
+        has_balancer: true,
+        ..WITH_OPERATOR
+    };
+    check(scenario, &[]);
 }
 
 /// Each of these would lose committed records.

@@ -1,6 +1,7 @@
 //! The cluster, one step at a time: what happens next is chosen by the seed. After each step the [checker](crate::truth)
 //! looks at it.
 
+mod balancing;
 mod operator;
 mod witnesses;
 
@@ -13,7 +14,7 @@ use bytes::Bytes;
 use protocol::batch::Batch;
 use sordini_replication::{cluster::PartitionInfo, partition::Partition};
 
-use self::operator::Operator;
+use self::{balancing::Balancing, operator::Operator};
 use crate::{
     Scenario, TOPIC,
     broker::{Machine, below},
@@ -49,6 +50,7 @@ pub(crate) struct World {
     /// How many of the controller's images were checked.
     checked: usize,
     operator: Option<Operator>,
+    balancing: Option<Balancing>,
     has_faults: bool,
     allows_unclean: bool,
     has_witnesses: bool,
@@ -97,6 +99,7 @@ impl World {
             leaders: BTreeMap::new(),
             checked: 0,
             operator,
+            balancing: None,
             has_faults: false,
             allows_unclean: random.chance(20),
             has_witnesses: random.chance(70),
@@ -113,6 +116,7 @@ impl World {
             random,
         };
         world.begin(partitions, factor);
+        world.balancing = scenario.has_balancer.then(|| Balancing::new(seed));
         world
     }
 
@@ -265,6 +269,7 @@ impl World {
         };
         self.probe_neighbours();
         self.operate()?;
+        self.balance()?;
         self.check_leaders()?;
         let Some(id) = touched else { return Ok(()) };
         self.look_at(id)?;
@@ -852,6 +857,7 @@ impl World {
                 && replicas.iter().all(has_all)
         };
         self.producers.iter().all(Producer::is_done)
+            && self.balancing.as_ref().is_none_or(|it| it.is_idle)
             && self.controller.partitions().into_iter().all(is_whole)
     }
 

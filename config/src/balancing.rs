@@ -1,0 +1,75 @@
+//! The keys of the balancer.
+
+use std::collections::BTreeMap;
+
+use balancer::{LEADER_RACKS, Mode, Settings, TopicPattern};
+use protocol::topic_name;
+
+use crate::{Refused, settings::Reader};
+
+const EXCLUDE_TOPICS: &str = "sordini.balancer.exclude.topics";
+const THROTTLED_RATE: &str = "sordini.balancer.throttled.rate";
+
+/// Each plan matches every topic against every pattern.
+const PATTERNS_MAX: usize = 100;
+
+pub(super) fn read(read: &mut Reader<'_>) -> Settings {
+    let internal_topics = [
+        topic_name::OFFSETS,
+        topic_name::TRANSACTIONS,
+        topic_name::SHARE_STATE,
+        tiered::metadata::TOPIC,
+        &read.text("sordini.registry.topic"),
+    ];
+    Settings {
+        internal_topics: internal_topics.map(str::to_owned).into(),
+        mode: match &*read.text("sordini.balancer.mode") {
+            "heal" => Mode::Heal,
+            "continuous" => Mode::Continuous,
+            _ => Mode::Off,
+        },
+        broker_failure_ms: Some(read.long("sordini.balancer.broker.failure.ms"))
+            .filter(|it| 0 <= *it),
+        disk_max_percent: read.size("sordini.balancer.disk.max.percent") as u64,
+        tolerance_percent: read.size("sordini.balancer.tolerance.percent") as u64,
+        moves_per_broker: read.size("sordini.balancer.moves.per.broker"),
+        throttled_rate: read.long(THROTTLED_RATE).unsigned_abs(),
+        exclude_topics: patterns(read),
+        leader_racks: read.list(LEADER_RACKS),
+        min_insync_replicas: read.size("min.insync.replicas"),
+    }
+}
+
+/// Refuses a new value for one broker that only the active controller reads. It would have no effect.
+pub(super) fn check_broker(
+    proposed: &BTreeMap<String, String>,
+    existing: &BTreeMap<String, String>,
+) -> Result<(), Refused> {
+    let is_of_cluster = |name: &str| {
+        name == LEADER_RACKS || name.starts_with("sordini.balancer.") && name != THROTTLED_RATE
+    };
+    match proposed
+        .iter()
+        .find(|(name, value)| is_of_cluster(name) && existing.get(*name) != Some(value))
+    {
+        Some((name, _)) => Err(Refused::InvalidRequest(format!(
+            "{name} can only be set for all brokers at once."
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn patterns(read: &mut Reader<'_>) -> Vec<TopicPattern> {
+    let texts = read.list(EXCLUDE_TOPICS);
+    let patterns = match texts.len() {
+        ..=PATTERNS_MAX => texts.iter().map(|it| TopicPattern::new(it)).collect(),
+        _ => None,
+    };
+    patterns.unwrap_or_else(|| {
+        read.refuse(
+            EXCLUDE_TOPICS,
+            &format!("it must be a list of at most {PATTERNS_MAX} regular expressions"),
+        );
+        Vec::new()
+    })
+}

@@ -1,0 +1,98 @@
+//! How fast a broker copies the replicas that the balancer moves to it (pure).
+//!
+//! Only progress counts for the limit. The records that producers write meanwhile come on top, or a busy partition would never catch up.
+
+/// Time that was not used is saved up to this (µs), so that the latency of a Fetch does not lower the rate.
+const SAVED_MAX_US: i64 = 250_000;
+
+/// All moves to this broker together.
+#[derive(Debug, Default)]
+pub(super) struct Budget {
+    /// When the bytes so far are paid for (µs).
+    paid_at_us: i64,
+}
+
+/// One replica that is being copied.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    /// The lowest lag so far, in records.
+    lag_min: Option<i64>,
+}
+
+impl Budget {
+    /// `rate` is in bytes a second, and `now` in ms.
+    pub(super) fn spend(&mut self, bytes: u64, rate: u64, now: i64) {
+        let cost_us =
+            i64::try_from(bytes.saturating_mul(1_000_000) / rate.max(1)).unwrap_or(i64::MAX);
+        let from_us = self.paid_at_us.max(now.saturating_mul(1000) - SAVED_MAX_US);
+        self.paid_at_us = from_us.saturating_add(cost_us);
+    }
+
+    /// When the next records may be fetched (ms), unless that is now.
+    pub(super) fn due(&self, now: i64) -> Option<i64> {
+        Some(self.paid_at_us / 1000).filter(|due| now < *due)
+    }
+}
+
+impl Backlog {
+    /// The part of a response's `size_bytes` that is progress. It has advanced the log by `offsets`, and leaves it `lag` behind.
+    pub(super) fn progress(&mut self, size_bytes: u64, offsets: i64, lag: i64) -> u64 {
+        let gained = self
+            .lag_min
+            .map_or(offsets, |lowest| lowest.saturating_sub(lag));
+        self.lag_min = Some(self.lag_min.map_or(lag, |lowest| lowest.min(lag)));
+        match u64::try_from(offsets) {
+            Ok(all @ 1..) => {
+                size_bytes.saturating_mul(gained.clamp(0, offsets).unsigned_abs()) / all
+            }
+            _ => 0,
+        }
+    }
+
+    pub(super) fn has_caught_up(&self) -> bool {
+        self.lag_min == Some(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RATE: u64 = 1_000_000;
+
+    /// How long (ms) a copy of 10 MB in records of 1,000 bytes takes, with 1 ms for a Fetch of up to 100 records.
+    fn copy(written_per_ms: i64) -> i64 {
+        let (mut budget, mut backlog) = (Budget::default(), Backlog::default());
+        let (mut now, mut offset) = (0, 0);
+        while !backlog.has_caught_up() {
+            now = budget.due(now).unwrap_or(now) + 1;
+            let lag = 10_000 + now * written_per_ms - offset;
+            let count = lag.min(100);
+            offset += count;
+            budget.spend(
+                backlog.progress(1000 * count.unsigned_abs(), count, lag - count),
+                RATE,
+                now,
+            );
+        }
+        now
+    }
+
+    #[test]
+    fn a_copy_keeps_to_the_rate_also_if_producers_write_faster_than_that() {
+        for written_per_ms in [0, 1, 20] {
+            let took_ms = copy(written_per_ms);
+            assert!(
+                (9500..10_500).contains(&took_ms),
+                "{took_ms} ms with {written_per_ms} records/ms"
+            );
+        }
+    }
+
+    #[test]
+    fn an_idle_hour_allows_only_a_short_burst() {
+        let (mut budget, now) = (Budget::default(), 3_600_000);
+        budget.spend(RATE, RATE, now);
+        assert_eq!(budget.due(now), Some(now + 750));
+    }
+}
