@@ -11,6 +11,7 @@ mod hangs;
 pub(crate) mod isr;
 pub(crate) mod late_transactions;
 pub(crate) mod listeners;
+mod load;
 pub(crate) mod membership;
 mod parts;
 mod refusals;
@@ -23,6 +24,7 @@ use std::{
     time::Instant,
 };
 
+use balancer::Mode;
 use config::{Config, Ignored, Refused};
 use coordinator::group::GroupCoordinator;
 use network::{clock, oauth::jwks};
@@ -31,7 +33,7 @@ use replication::{
     controller::Controller,
     replica::throttle::Throttle,
 };
-use tokio::task::JoinHandle;
+use tokio::{sync::Notify, task::JoinHandle};
 use tracing::{error, warn};
 
 pub(crate) use self::parts::Parts;
@@ -88,6 +90,8 @@ pub struct Broker {
     leader_throttle: Mutex<Throttle>,
     pub(crate) cleaner: Cleaner,
     pub(crate) hangs: Hangs,
+    /// The active controller has asked for a report of the load.
+    load_wanted: Notify,
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
     clients_faults: LogThrottle,
     refusals: Mutex<Refusals>,
@@ -99,6 +103,13 @@ impl Deref for Broker {
     fn deref(&self) -> &Host {
         &self.host
     }
+}
+
+/// While the balancer may move replicas between directories, its limit holds unless Kafka's is set.
+fn relocation_rate(config: &Config) -> Option<u64> {
+    let balancer = config.balancer();
+    let own = (Mode::Heal <= balancer.mode).then_some(balancer.throttled_rate);
+    config.fetching.relocation_rate.or(own)
 }
 
 impl Broker {
@@ -188,7 +199,7 @@ impl Broker {
             let config = self.config();
             self.partitions().fetchers().limit(config.fetching.limits);
             self.partitions()
-                .limit_relocations(config.fetching.relocation_rate);
+                .limit_relocations(relocation_rate(&config));
             *applied = overrides;
         }
         drop(applied);

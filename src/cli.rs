@@ -77,6 +77,8 @@ enum Command {
     Completions { shell: Shell },
     #[command(flatten)]
     Tool(Box<Tool>),
+    /// Show and even out the load of the brokers
+    Balance(tools::BalanceOptions),
     /// Recover a quorum of controllers that has lost its majority
     Metadata(tools::MetadataOptions),
     /// Verify tiered storage, rebuild its metadata, restore a topic from the bucket, and delete unknown objects
@@ -105,6 +107,7 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
         Some(Command::Config(node)) => (node, false),
         Some(Command::Completions { shell }) => return completions(shell),
         Some(Command::Tool(tool)) => return tools::run(*tool),
+        Some(Command::Balance(options)) => return tools::run_balance(options),
         Some(Command::Metadata(options)) => return tools::run_metadata(options),
         Some(Command::Tiered(options)) => return tools::run_tiered(*options),
     };
@@ -125,8 +128,10 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
 /// Says what is wrong with the command line, or what was asked of it. Kafka's tools end with 1 where others end with 2.
 fn tell(err: &clap::Error) -> ExitCode {
     let first = std::env::args_os().nth(1).unwrap_or_default();
-    let is_tool =
-        first == "metadata" || first == "tiered" || Tool::has_subcommand(&first.to_string_lossy());
+    let is_tool = ["balance", "metadata", "tiered"]
+        .iter()
+        .any(|it| first == *it)
+        || Tool::has_subcommand(&first.to_string_lossy());
     // Nothing is left to tell if the stream is closed.
     let _ = match !is_tool && may_quote_override(err) {
         true => Arguments::command()

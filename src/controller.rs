@@ -7,10 +7,12 @@
 
 mod addresses;
 mod balance;
+mod balancing;
 pub(crate) mod config_rules;
 pub(crate) mod fencings;
 mod firewalls;
 pub(crate) mod internal_topics;
+mod loads;
 pub(crate) mod observers;
 mod probe;
 mod silence;
@@ -39,8 +41,10 @@ use tracing::{info, warn};
 
 use self::{
     addresses::Addresses,
+    balancing::Balancing,
     fencings::{Cause, Fencings},
     firewalls::Searches,
+    loads::Loads,
     observers::Observers,
     probe::Connection,
     silence::Reports,
@@ -74,6 +78,8 @@ pub(crate) struct ActiveController {
     fencings: Mutex<Fencings>,
     searches: Mutex<Searches>,
     observers: Mutex<Observers>,
+    pub(crate) loads: Loads,
+    balancing: Balancing,
     /// Why brokers were refused. They come again soon.
     log_throttle: LogThrottle,
 }
@@ -103,6 +109,8 @@ impl ActiveController {
             sessions: Mutex::new(Sessions::new(timeout_ms)),
             searches: Mutex::default(),
             observers: Mutex::default(),
+            loads: Loads::default(),
+            balancing: Balancing::default(),
             log_throttle: LogThrottle::default(),
         }
     }
@@ -152,7 +160,7 @@ impl ActiveController {
         if let Some(topics) = internal_topics::unreplicated(&self.fixed_config, &image) {
             self.complain(format!(
                 "the cluster has several brokers, but only one replica of {topics}: the cluster's own state depends on a single \
-                 disk. `sordini reassign-partitions` adds replicas"
+                 disk. `sordini topics --alter --topic '.*' --replication-factor 3` adds replicas to all topics"
             ));
         }
         Ok(epoch)
@@ -355,7 +363,7 @@ impl ActiveController {
         Ok(fenced)
     }
 
-    /// While this controller is active: fences brokers that have ended before, or that fall silent.
+    /// While this controller is active: fences brokers that have ended before or that fall silent, and runs the balancer.
     pub(crate) async fn watch_sessions(&self) {
         let mut active = self.controller.active();
         loop {
@@ -365,8 +373,10 @@ impl ActiveController {
             };
             tokio::select! {
                 () = self.look_after_all() => (),
+                () = self.run_balancer() => (),
                 changed = active.wait_for(|now| *now != Some(epoch)) => if changed.is_err() { return },
             }
+            self.stop_balancer();
             lock(&self.sessions).step_down(epoch);
             self.reports.iter().for_each(Reports::forget);
         }

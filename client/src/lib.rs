@@ -12,6 +12,8 @@
 //!
 //! The client uses the codec that is in the binary anyway. librdkafka would add megabytes of C.
 
+#[doc(hidden)]
+pub mod balancing;
 pub mod consumer;
 pub mod producer;
 pub mod registry;

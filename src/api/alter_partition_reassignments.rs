@@ -1,7 +1,11 @@
 //! AlterPartitionReassignments (key 45), v0-v1: partitions move to other brokers, or such a move is taken back (KIP-455).
 //!
 //! Versions: v1 may forbid that a partition gets more or fewer replicas.
+//!
+//! A request with a tagged field of sordini's own is a call to the balancer: see [`client::balancing`].
 
+use balancer::status::{Call, Status};
+use client::balancing::TAG;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     alter_partition_reassignments_response::{
@@ -10,11 +14,14 @@ use kafka_protocol::messages::{
 };
 use replication::{controller::reassignments::Reassignment, error::Refusal};
 use security::acl::Operation;
+use tracing::info;
 
 use crate::{
     broker::Broker,
     request::{Context, Error},
 };
+
+const LOG: &str = "sordini::balancer";
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -25,6 +32,20 @@ pub(crate) async fn handle(
     let response = AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(may_change_factor)
         .with_error_message(None);
+    if let Some(field) = req.unknown_tagged_fields.get(&TAG) {
+        return match ctx
+            .within(req.timeout_ms, call_balancer(broker, ctx, field))
+            .await
+            .flatten()
+        {
+            // A status has only strings and numbers, so this does not fail.
+            Ok(status) => response.with_unknown_tagged_field(
+                TAG,
+                serde_json::to_vec(&status).unwrap_or_default().into(),
+            ),
+            Err(err) => refused(response, &err),
+        };
+    }
     if let Err(forbidden) = ctx.access.cluster(Operation::ALTER) {
         // Unlike other refusals, Apache Kafka tells this one of every partition, too.
         let err = Error::from(forbidden);
@@ -38,6 +59,16 @@ pub(crate) async fn handle(
         return refused(response.with_responses(topics.collect()), &err);
     }
     let wanted = wanted(&req);
+    if let Some(controller) = broker.link().active() {
+        let image = controller.image();
+        controller.note_reassignments(wanted.iter().filter_map(|it| {
+            let topic = image.topic(&it.topic)?;
+            topic
+                .partitions
+                .contains_key(&it.index)
+                .then_some((topic.id, it.index))
+        }));
+    }
     let altered = async {
         let controller = broker.controller()?;
         let altered = controller.alter_partition_reassignments(wanted, may_change_factor);
@@ -58,6 +89,34 @@ pub(crate) async fn handle(
             .with_name(topic.name)
     });
     response.with_responses(topics.collect())
+}
+
+async fn call_balancer(broker: &Broker, ctx: &Context, field: &[u8]) -> Result<Status, Error> {
+    /// Holds the names of some 4,000 topics of the greatest length.
+    const CALL_BYTES_MAX: usize = 1 << 20;
+    if CALL_BYTES_MAX < field.len() {
+        return Err(Error::InvalidRequest(
+            "The call to the balancer names too many topics.",
+        ));
+    }
+    let call: Call = serde_json::from_slice(field).map_err(|_| {
+        Error::InvalidRequest("This release of the balancer does not know the call.")
+    })?;
+    let is_change = call.is_change();
+    ctx.access.cluster(if is_change {
+        Operation::ALTER
+    } else {
+        Operation::DESCRIBE
+    })?;
+    let controller = broker.link().active();
+    let controller = controller.ok_or(replication::error::Error::NotController { leader: None })?;
+    let described = call.to_string();
+    let status = controller.call_balancer(call).await?;
+    if is_change {
+        let (principal, client_id) = (&ctx.principal, ctx.client_id.as_deref());
+        info!(target: LOG, %principal, client_address = %ctx.peer, client_id, "a client has asked the balancer to {described}");
+    }
+    Ok(status)
 }
 
 fn wanted(req: &AlterPartitionReassignmentsRequest) -> Vec<Reassignment> {

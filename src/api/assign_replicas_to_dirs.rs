@@ -1,5 +1,8 @@
 //! AssignReplicasToDirs (key 73), v0: a broker says in which of its directories replicas are (KIP-858).
+//!
+//! A tagged field of sordini's own carries the broker's load for the balancer, in a request without directories.
 
+use balancer::load::{self, Report};
 use kafka_protocol::messages::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
     assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData},
@@ -16,6 +19,19 @@ pub(crate) async fn handle(
 ) -> AssignReplicasToDirsResponse {
     let (id, epoch) = (req.broker_id.0, req.broker_epoch);
     let image = controller.image();
+    if let Some(field) = req.unknown_tagged_fields.get(&load::TAG) {
+        let is_registered = image.brokers.get(&id).is_some_and(|it| it.epoch == epoch);
+        let code = match Report::decode(field) {
+            None => ErrorCode::InvalidRequest.code(),
+            Some(_) if !is_registered => ErrorCode::StaleBrokerEpoch.code(),
+            Some(_) if !controller.decisions().is_active() => ErrorCode::NotController.code(),
+            Some(report) => {
+                controller.loads.take(id, epoch, report);
+                0
+            }
+        };
+        return AssignReplicasToDirsResponse::default().with_error_code(code);
+    }
     let mut places = Vec::new();
     let directories = req.directories.iter().map(|directory| {
         let topics = directory.topics.iter().map(|topic| {

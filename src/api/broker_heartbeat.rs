@@ -3,8 +3,9 @@
 //! Versions: v1 directories that have failed (KIP-858), v2 directories that take no new partitions (KIP-1066).
 //!
 //! In every version tagged fields of sordini's own carry the reports of a witness, the ends of logs without a leader, the states of
-//! directories, and the lease.
+//! directories, the lease, and the request for a report of the load.
 
+use balancer::load;
 use bytes::Bytes;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use protocol::messages::cordoned_log_dirs;
@@ -36,6 +37,9 @@ pub(crate) async fn handle(
     let status = answer(controller, &req).await;
     if req.unknown_tagged_fields.contains_key(&lease::TAG) {
         response = response.with_unknown_tagged_field(lease::TAG, grant(controller).encode());
+    }
+    if controller.loads.wants(req.broker_id.0, req.broker_epoch) {
+        response = response.with_unknown_tagged_field(load::TAG, Bytes::new());
     }
     match status {
         Ok(status) => response

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, atomic::AtomicI64};
 
+use arc_swap::ArcSwap;
 use config::Config;
 use network::{clock, stream::Security};
 use replication::{
@@ -13,11 +14,12 @@ use replication::{
 use crate::host::router::Router;
 
 pub(super) fn fetchers(
-    config: &Config,
+    dynamic: &Arc<ArcSwap<Config>>,
     broker_epoch: &Arc<AtomicI64>,
     router: &Router,
     security: &Security,
 ) -> Fetchers {
+    let config = dynamic.load_full();
     let (images, topics) = (router.watch_image(), router.watch_image());
     let listener = config.inter_broker_listener_name.clone();
     let address_of = move |broker: i32| {
@@ -51,5 +53,12 @@ pub(super) fn fetchers(
         // Consumers read from followers then.
         cached_bytes: fetching.cached_bytes.filter(|_| !config.reads_in_rack),
     };
-    Fetchers::new(settings, fetching.limits)
+    let fetchers = Fetchers::new(settings, fetching.limits);
+    let (dynamic, images) = (Arc::clone(dynamic), router.watch_image());
+    fetchers.throttle_moves(Box::new(move |partition| {
+        let own =
+            balancer::tasks::own_move(&images.borrow(), (partition.topic_id, partition.index))?;
+        (own.target == node_id).then(|| dynamic.load().balancer().throttled_rate)
+    }));
+    fetchers
 }

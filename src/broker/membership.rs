@@ -338,6 +338,9 @@ impl Broker {
                     self.membership
                         .witness
                         .set_wanted(fields.contains_key(&witnesses::TAG));
+                    if fields.contains_key(&balancer::load::TAG) {
+                        self.load_wanted.notify_one();
+                    }
                     if response.is_fenced && !is_fenced {
                         warn!(
                             target: LOG,

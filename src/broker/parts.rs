@@ -74,13 +74,14 @@ impl Broker {
             config.num_recovery_threads_per_data_dir,
             Box::new(config_of),
             fetchers(
-                &config,
+                &parts.config,
                 &epoch,
                 parts.link.router(),
                 &parts.outgoing.brokers,
             ),
             now,
         )?;
+        partitions.limit_relocations(super::relocation_rate(&config));
         let host = Arc::new(Host::new(
             parts.config,
             epoch,
@@ -108,6 +109,7 @@ impl Broker {
             leader_throttle: Mutex::new(config.fetching.throttle()),
             cleaner: Cleaner::default(),
             hangs: super::Hangs::default(),
+            load_wanted: tokio::sync::Notify::new(),
             clients_faults: LogThrottle::default(),
             refusals: Mutex::default(),
         }))

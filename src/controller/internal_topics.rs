@@ -6,8 +6,12 @@
 
 use config::{Config, InternalTopic};
 use protocol::topic_name;
-use replication::{cluster::ClusterImage, controller::topics::NewTopic};
+use replication::{
+    cluster::{ClusterImage, ResourceKind, Topic},
+    controller::topics::NewTopic,
+};
 
+pub(super) const MIN_ISR: &str = "min.insync.replicas";
 pub(crate) const OFFSETS_REPLICATION_FACTOR: &str = "offsets.topic.replication.factor";
 pub(crate) const STATE_LOG_REPLICATION_FACTOR: &str = "transaction.state.log.replication.factor";
 pub(crate) const STATE_LOG_MIN_ISR: &str = "transaction.state.log.min.isr";
@@ -114,6 +118,24 @@ pub(crate) fn unreplicated(config: &Config, image: &ClusterImage) -> Option<Stri
     let mut names: Vec<&str> = topics.map(|topic| &*topic.name).collect();
     names.sort_unstable();
     (1 < image.brokers.len() && !names.is_empty()).then(|| names.join(", "))
+}
+
+/// The `min.insync.replicas` with which an internal topic would be created now, if it has 1, and would still survive the loss of a broker.
+pub(super) fn higher_min_isr(
+    config: &Config,
+    image: &ClusterImage,
+    topic: &Topic,
+) -> Option<usize> {
+    let current = image
+        .config(ResourceKind::Topic, &topic.name)?
+        .get(MIN_ISR)?;
+    let (_, new) = new_topic(config, image, &topic.name)?
+        .configs
+        .into_iter()
+        .find(|(name, _)| name == MIN_ISR)?;
+    let new: usize = new?.parse().ok()?;
+    let has_spare = topic.partitions.values().all(|it| new < it.replicas.len());
+    (current == "1" && 1 < new && has_spare).then_some(new)
 }
 
 /// How the internal topic `name` is created. `None` for an ordinary topic, and for that of tiered storage while it is off.

@@ -306,6 +306,13 @@ metrics! {
     LOG_DIRECTORY_FULL = "sordini_log_directory_full", Gauge, Count;
         "1 where a directory refuses producers for lack of space, 0 where it does not.";
 
+    BALANCER_MOVES = "sordini_balancer_moves", Gauge, Count;
+        "The balancer's moves by their state, moving or planned. 0 on all nodes but the active controller.";
+    BALANCER_REMAINING_BYTES = "sordini_balancer_remaining_bytes", Gauge, Bytes;
+        "What the balancer's moves still have to copy.";
+    BALANCER_OBSTACLES = "sordini_balancer_obstacles", Gauge, Count;
+        "The reasons for which the balancer waits or cannot reach a goal. `sordini balance --describe` lists them.";
+
     ACTIVE_CONTROLLER_COUNT = "kafka_controller_kafkacontroller_activecontrollercount", Gauge, Count;
         "1 on the active controller, 0 elsewhere.";
     ACTIVE_BROKER_COUNT = "kafka_controller_kafkacontroller_activebrokercount", Gauge, Count;

@@ -53,6 +53,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         broker.spawn_until_stop(run_timers),
         broker.spawn_until_stop(|broker| async move { match broker.watch_for_hangs().await {} }),
         broker.spawn_until_stop(call_controller),
+        broker.spawn_until_stop(|broker| async move { broker.measure_load().await }),
         broker.spawn_until_stop(tier),
         broker.spawn_until_stop(keep_history),
         broker.spawn_until_stop(|broker| async move { broker.services.registry.follow().await }),

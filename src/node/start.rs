@@ -340,6 +340,7 @@ fn registration(
 ) -> Registration {
     let mut features = features::tolerated();
     features.insert(recovery::FEATURE.to_owned(), (0, 1));
+    features.insert(balancer::load::FEATURE.to_owned(), (0, 1));
     // A node that is the whole quorum sends no heartbeats, and no other could fence it.
     if config.uses_witnesses && !link.is_alone() {
         features.insert(witnesses::FEATURE.to_owned(), (0, 1));

@@ -1,5 +1,7 @@
 //! The cluster as this node knows it, under the names of Apache Kafka's controller.
 
+use balancer::status::Status;
+
 use crate::{
     broker::Broker,
     controller::fencings::{Cause, Fencings},
@@ -31,7 +33,27 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     to.gauge(&list::LAST_APPLIED_RECORD_OFFSET, &[], image.offset as f64);
     if let Some(controller) = broker.link().own() {
         scrape_fencings(&controller.fencings(), to);
+        scrape_balancer(&controller.balancer_status().unwrap_or_default(), to);
     }
+}
+
+fn scrape_balancer(status: &Status, to: &mut Scrape<'_>) {
+    for (state, count) in [
+        ("moving", status.moving.len()),
+        ("planned", status.planned_count),
+    ] {
+        to.gauge(&list::BALANCER_MOVES, &[("state", state)], count as f64);
+    }
+    to.gauge(
+        &list::BALANCER_REMAINING_BYTES,
+        &[],
+        status.remaining_bytes as f64,
+    );
+    to.gauge(
+        &list::BALANCER_OBSTACLES,
+        &[],
+        status.obstacles.len() as f64,
+    );
 }
 
 fn scrape_fencings(fencings: &Fencings, to: &mut Scrape<'_>) {

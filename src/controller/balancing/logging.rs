@@ -1,0 +1,60 @@
+//! What the balancer writes to the node's log.
+
+use std::time::{Duration, Instant};
+
+use balancer::{Actions, status::Status, tasks::Update};
+use replication::cluster::ClusterImage;
+use tracing::{info, warn};
+
+const LOG: &str = "sordini::balancer";
+
+/// Obstacles that last are repeated after this time. Others are logged at most once in a tenth of it.
+const REPEAT: Duration = Duration::from_secs(600);
+
+/// The obstacles that were logged last, and when.
+#[derive(Default)]
+pub(super) struct Logged(Option<(Vec<String>, Instant)>);
+
+impl Logged {
+    pub(super) fn status(&mut self, status: &Status) {
+        let is_due = |(logged, at): &(Vec<String>, Instant)| match *logged == status.obstacles {
+            true => REPEAT <= at.elapsed(),
+            false => REPEAT / 10 <= at.elapsed(),
+        };
+        if !status.obstacles.is_empty() && self.0.as_ref().is_none_or(is_due) {
+            for obstacle in &status.obstacles {
+                warn!(target: LOG, "{obstacle}");
+            }
+            self.0 = Some((status.obstacles.clone(), Instant::now()));
+        }
+    }
+}
+
+/// `image` is from before the actions.
+pub(super) fn actions(image: &ClusterImage, done: &Actions) {
+    let name = |id| image.topic_by_id(id).map(|it| &*it.name);
+    for started in &done.start {
+        let (partition, reason) = (
+            format!("{}-{}", started.topic, started.index),
+            started.reason,
+        );
+        let (from, to, size_bytes) = (&started.before, &started.after, started.size_bytes);
+        info!(target: LOG, partition, ?from, ?to, %reason, size_bytes, "the balancer moves a partition");
+    }
+    for (id, index) in &done.cancel {
+        let partition = name(*id).map(|topic| format!("{topic}-{index}"));
+        info!(target: LOG, partition, "the balancer has cancelled a move");
+    }
+    for update in &done.updates {
+        match update {
+            Update::Balance(false) => info!(target: LOG, "the balancing has ended"),
+            Update::Factor(id, None) => {
+                info!(target: LOG, topic = name(*id), "the change of a replication factor has ended")
+            }
+            _ => (),
+        }
+    }
+    for broker in &done.unregister {
+        info!(target: LOG, broker, "a decommissioned broker is empty and has stopped, so it is unregistered");
+    }
+}
