@@ -1,5 +1,7 @@
 //! `sordini cluster`: the equivalent of `kafka-cluster.sh`.
 
+mod decommission;
+
 use clap::{Args, Subcommand};
 use client::{Client, refused};
 use kafka_protocol::messages::{
@@ -35,6 +37,8 @@ enum Action {
         #[arg(long)]
         include_fenced_brokers: bool,
     },
+    /// Move all replicas off a broker, living or dead, so that it can be removed
+    Decommission(decommission::Options),
     /// Forget a broker that will not come back
     Unregister {
         #[command(flatten)]
@@ -68,6 +72,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             connection,
             include_fenced_brokers,
         } => list_endpoints(&connection, include_fenced_brokers, console).await,
+        Action::Decommission(options) => decommission::run(options, console).await,
         Action::Unregister { connection, id } => {
             let mut client = connection.open("sordini-cluster", console).await?;
             let request = UnregisterBrokerRequest::default().with_broker_id(id.into());

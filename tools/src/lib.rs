@@ -11,6 +11,7 @@
 
 mod acls;
 mod api_versions;
+mod balance;
 mod cluster;
 mod configs;
 mod console;
@@ -56,7 +57,7 @@ pub use metadata::Options as MetadataOptions;
 use tokio::runtime::Builder;
 
 #[doc(hidden)]
-pub use self::tiered::Options as TieredOptions;
+pub use self::{balance::Options as BalanceOptions, tiered::Options as TieredOptions};
 
 #[derive(Debug, Subcommand)]
 pub enum Tool {
@@ -266,6 +267,17 @@ pub fn run(tool: Tool) -> ExitCode {
     run_on(runtime, &manner, name, async |console| {
         dispatch(tool, console).await
     })
+}
+
+/// Runs `sordini balance` to its end.
+#[doc(hidden)]
+pub fn run_balance(options: BalanceOptions) -> ExitCode {
+    run_on(
+        Builder::new_current_thread(),
+        &PLAIN,
+        "balance",
+        async |console| balance::run(options, console).await,
+    )
 }
 
 /// Runs `sordini tiered` to its end.

@@ -1,9 +1,9 @@
 //! `sordini metadata-quorum`: the equivalent of `kafka-metadata-quorum.sh`.
 
-mod voters;
+pub(super) mod voters;
 
 use clap::{Args, Subcommand};
-use client::{refused, topic_name};
+use client::{Client, refused, topic_name};
 use kafka_protocol::messages::{
     DescribeQuorumRequest,
     describe_quorum_request::{PartitionData, TopicData},
@@ -77,23 +77,7 @@ async fn describe(
     }
     let mut client = connection.open(CLIENT_ID, console).await?;
     let cluster_id = client.cluster_id().await?;
-    let partition = PartitionData::default().with_partition_index(0);
-    let topic = TopicData::default()
-        .with_topic_name(topic_name("__cluster_metadata"))
-        .with_partitions(vec![partition]);
-    let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let response = client.any(2, &request).await?;
-    refused(response.error_code, response.error_message.as_ref())?;
-    let nodes = response.nodes;
-    let quorum = response
-        .topics
-        .into_iter()
-        .flat_map(|topic| topic.partitions)
-        .next();
-    let quorum = quorum.ok_or_else(|| {
-        Failure::Refused("the answer does not describe __cluster_metadata".to_owned())
-    })?;
-    refused(quorum.error_code, quorum.error_message.as_ref())?;
+    let (quorum, nodes) = state(&mut client).await?;
     if replication {
         for line in replication_lines(&quorum, human_readable, clock::now()) {
             console.tabbed(&line)?;
@@ -121,6 +105,29 @@ async fn describe(
         console.line(&format!("{name:<23} {value}"))?;
     }
     Ok(())
+}
+
+async fn state(
+    client: &mut Client,
+) -> Result<(describe_quorum_response::PartitionData, Vec<Node>), Failure> {
+    let partition = PartitionData::default().with_partition_index(0);
+    let topic = TopicData::default()
+        .with_topic_name(topic_name("__cluster_metadata"))
+        .with_partitions(vec![partition]);
+    let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+    let response = client.any(2, &request).await?;
+    refused(response.error_code, response.error_message.as_ref())?;
+    let nodes = response.nodes;
+    let quorum = response
+        .topics
+        .into_iter()
+        .flat_map(|topic| topic.partitions)
+        .next();
+    let quorum = quorum.ok_or_else(|| {
+        Failure::Refused("the answer does not describe __cluster_metadata".to_owned())
+    })?;
+    refused(quorum.error_code, quorum.error_message.as_ref())?;
+    Ok((quorum, nodes))
 }
 
 /// How far the slowest voter is behind the leader: in records, and in milliseconds or -1.

@@ -4,7 +4,7 @@
 //! sets the limits on how fast they go, and takes them off when everything is done.
 
 pub(super) mod cluster;
-mod plan;
+pub(super) mod plan;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

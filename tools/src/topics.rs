@@ -2,6 +2,7 @@
 
 mod deleted;
 mod describe;
+mod factor;
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,7 @@ pub struct Options {
     /// Describe topics
     #[arg(long)]
     describe: bool,
-    /// Add partitions to a topic
+    /// Add partitions to a topic, or change its replication factor
     #[arg(long)]
     alter: bool,
     /// Delete topics
@@ -54,7 +55,7 @@ pub struct Options {
     /// The number of partitions
     #[arg(long, value_name = "count", allow_negative_numbers = true)]
     partitions: Option<String>,
-    /// The number of replicas of each partition
+    /// The number of replicas of each partition; with --alter, --wait shows the progress until they are there
     #[arg(long, value_name = "count", allow_negative_numbers = true)]
     replication_factor: Option<String>,
     /// The brokers of each partition: ':' between brokers, ',' between partitions
@@ -123,6 +124,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         list(&options, &mut client, console).await
     } else if options.describe {
         describe::run(&options, &mut client, console).await
+    } else if options.alter && options.replication_factor.is_some() {
+        factor::alter(&options, &mut client, console).await
     } else if options.alter {
         alter(&options, &mut client).await
     } else {
@@ -152,14 +155,17 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
     if options.undelete {
         required(options.topic.as_deref(), "topic")?;
     }
-    if options.alter {
+    if options.alter && options.replication_factor.is_none() {
         required(options.partitions.as_deref(), "partitions")?;
     }
     let assigned = ("replica-assignment", options.replica_assignment.is_some());
     let factor = ("replication-factor", options.replication_factor.is_some());
     if options.create {
         not_together(("partitions", options.partitions.is_some()), assigned)?;
-        not_together(factor, assigned)?;
+    }
+    not_together(factor, assigned)?;
+    if options.alter {
+        not_together(("partitions", options.partitions.is_some()), factor)?;
     }
     let narrowed = [
         (
@@ -183,7 +189,10 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
     only_with(("deleted", options.deleted), ("list", options.list))?;
     only_with(("if-not-exists", options.if_not_exists), create)?;
     only_with(("config", !options.config.is_empty()), create)?;
-    only_with(factor, create)
+    match options.alter {
+        true => Ok(()),
+        false => only_with(factor, create),
+    }
 }
 
 fn only_with(option: (&str, bool), action: (&str, bool)) -> Result<(), Failure> {

@@ -20,7 +20,7 @@ use super::{
 use crate::words;
 
 const IGNORED: &str = "Remove the setting, if the cluster can do without the class.";
-const NO_METRICS: &str = "Scrape /metrics instead. Cruise Control, which needs its reporter, cannot balance sordini's brokers.";
+const NO_METRICS: &str = "Scrape /metrics instead. `sordini balance` takes the place of Cruise Control, which needs its reporter.";
 
 /// The keys of Java classes with which a node starts all the same. They may have the prefix of a listener.
 const PLUG_INS: [(&str, Kind, &str); 14] = [

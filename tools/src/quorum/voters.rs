@@ -185,6 +185,48 @@ fn metadata_directory(config: &Config) -> Result<(String, Uuid), Failure> {
     })
 }
 
+/// What has become of a node's vote.
+pub(crate) enum Vote {
+    /// It had none.
+    None,
+    Removed,
+    /// It keeps it, because the voters cannot change.
+    Static,
+    /// It keeps it, because there is no other.
+    Last,
+}
+
+/// Removes node `id` from the voters, if it is one and that is possible.
+pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> Result<Vote, Failure> {
+    let (quorum, _) = super::state(client).await?;
+    let directory = match quorum
+        .current_voters
+        .iter()
+        .find(|it| it.replica_id.0 == id)
+    {
+        None => return Ok(Vote::None),
+        Some(_) if quorum.current_voters.len() == 1 => return Ok(Vote::Last),
+        Some(voter) if voter.replica_directory_id.is_nil() => return Ok(Vote::Static),
+        Some(voter) => voter.replica_directory_id,
+    };
+    let request = RemoveRaftVoterRequest::default()
+        .with_cluster_id(None)
+        .with_voter_id(id)
+        .with_voter_directory_id(directory);
+    match send(client, &request, |it| {
+        refused(it.error_code, it.error_message.as_ref())
+    })
+    .await?
+    {
+        Ok(()) => Ok(Vote::Removed),
+        Err(refusal) if refusal.code == ErrorCode::UnsupportedVersion => Ok(Vote::Static),
+        Err(refusal) => Err(Failure::Refused(format!(
+            "Node {id} is still a voter: {}",
+            explained(&refusal)
+        ))),
+    }
+}
+
 /// Sends the request again while the controller that gets it is not the active one.
 async fn send<R: Request>(
     client: &mut Client,

@@ -36,7 +36,7 @@ pub(crate) struct Underway {
 
 /// The directory of a replica, and the one that it is moving to.
 #[derive(Debug, Clone)]
-pub(super) struct Home {
+pub(crate) struct Home {
     pub(super) current: String,
     pub(super) future: Option<String>,
 }

@@ -183,7 +183,7 @@ pub(super) fn replicas(assignment: &Assignment) -> impl Iterator<Item = Replica>
 }
 
 /// The reassignment file for this assignment. Kafka's keys stand in Kafka's order, which a map would not keep.
-pub(super) fn to_json(assignment: &Assignment, homes: &BTreeMap<Replica, Home>) -> String {
+pub(crate) fn to_json(assignment: &Assignment, homes: &BTreeMap<Replica, Home>) -> String {
     let partitions = assignment.iter().map(|((topic, index), replicas)| {
         let dir = |broker: &i32| {
             let home = homes.get(&(topic.clone(), *index, *broker));

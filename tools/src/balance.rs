@@ -1,0 +1,117 @@
+//! `sordini balance`: shows and evens out the brokers' load. Kafka has no such tool.
+
+mod foreign;
+pub(super) mod progress;
+pub(super) mod report;
+
+use std::collections::BTreeMap;
+
+use balancer::status::{Call, Status};
+use clap::Args;
+use client::{Client, Error};
+use protocol::error::ErrorCode;
+
+use crate::{
+    Connection, Failure, console::Console, one_action, reassign_partitions::plan::to_json,
+};
+
+#[derive(Debug, Args)]
+#[command(mut_arg("wait", |it| it.help("With --execute: show the progress until the balancing has ended")))]
+pub struct Options {
+    #[command(flatten)]
+    connection: Connection,
+    /// Show the settings, each broker's load, the moves in progress, and what blocks them
+    #[arg(long)]
+    describe: bool,
+    /// Show the moves of a balancing with their reasons, and the load afterwards; changes nothing
+    #[arg(long)]
+    plan: bool,
+    /// With --plan: print only a file for `reassign-partitions --execute`
+    #[arg(long, requires = "plan")]
+    json: bool,
+    /// Start one balancing, whatever the mode
+    #[arg(long)]
+    execute: bool,
+    /// End a balancing and all changes of replication factors, and cancel their moves; a decommission goes on
+    #[arg(long)]
+    cancel: bool,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    let actions = [
+        options.describe,
+        options.plan,
+        options.execute,
+        options.cancel,
+    ];
+    one_action(&actions, "--describe, --plan, --execute or --cancel")?;
+    let mut client = options.connection.open("sordini-balance", console).await?;
+    if options.describe {
+        report::describe(&client.call_balancer(&Call::Describe).await?, console)
+    } else if options.plan {
+        let status = plan(&mut client, console).await?;
+        match options.json {
+            true => console.bytes(format!("{}\n", reassignment(&status)).as_bytes()),
+            false => report::plan(&status, console),
+        }
+    } else if options.execute {
+        execute(&mut client, options.connection.wait, console).await
+    } else {
+        cancel(&mut client, console).await
+    }
+}
+
+async fn plan(client: &mut Client, console: &mut Console) -> Result<Status, Failure> {
+    let call = Call::Plan {
+        moves_max: usize::MAX,
+    };
+    match client.call_balancer(&call).await {
+        Err(Error::Refused(refusal)) if refusal.code == ErrorCode::UnsupportedVersion => {
+            console.error(&format!(
+                "{refusal} This plan has the default settings, and knows no write rates."
+            ));
+            foreign::plan(client, &call).await
+        }
+        status => Ok(status?),
+    }
+}
+
+/// Each partition with the replicas after its last move.
+fn reassignment(status: &Status) -> String {
+    let moves = status.planned.iter().filter(|it| it.before != it.after);
+    let assignment = moves.map(|it| ((it.topic.clone(), it.index), it.after.clone()));
+    to_json(&assignment.collect(), &BTreeMap::new())
+}
+
+async fn execute(client: &mut Client, waits: bool, console: &mut Console) -> Result<(), Failure> {
+    let status = client.call_balancer(&Call::Execute).await?;
+    console.line(&format!(
+        "The balancing has started: {}.",
+        report::remaining(&status)
+    ))?;
+    if !waits {
+        return progress::advise(&status, console);
+    }
+    let status = progress::until(client, status, console, |it| !it.is_balancing).await?;
+    console.paragraph("The balancing has ended.")?;
+    report::brokers(&status, console)?;
+    report::obstacles(&status, console)
+}
+
+async fn cancel(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
+    let status = client.call_balancer(&Call::Cancel).await?;
+    console.line("The moves in progress are cancelled. Those that have ended stay.")?;
+    if status
+        .brokers
+        .iter()
+        .any(|it| it.is_decommissioned && 0 < it.now.replicas)
+    {
+        console.line(
+            "A decommission goes on. `sordini cluster decommission --id ID --cancel` ends it.",
+        )?;
+    }
+    match status.mode() {
+        "off" => Ok(()),
+        mode => console.line(&format!("sordini.balancer.mode is {mode}, so the balancer may start other moves. The mode off stops that.")),
+    }
+}

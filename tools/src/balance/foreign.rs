@@ -1,0 +1,135 @@
+//! A plan for a cluster whose active controller has no balancer. The tool runs the balancer itself, on what Kafka's requests tell.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use balancer::{
+    Balancer, Input,
+    load::{Disk, Replica, Report, Reports, WriteRate},
+    status::{Call, Status},
+};
+use client::{Client, refused};
+use config::{Config, Sources};
+use kafka_protocol::messages::{
+    BrokerId, DescribeLogDirsRequest, describe_log_dirs_response::DescribeLogDirsResult,
+};
+use protocol::records::metadata::{
+    MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+};
+use replication::cluster::ClusterImage;
+
+use crate::{Failure, reassign_partitions::cluster::underway};
+
+pub(super) async fn plan(client: &mut Client, call: &Call) -> Result<Status, Failure> {
+    let image = image(client).await?;
+    let mut reports = Reports::new();
+    for id in image.brokers.keys() {
+        let response = client
+            .at(*id, 4, &DescribeLogDirsRequest::default().with_topics(None))
+            .await?;
+        refused(response.error_code, None)?;
+        let online = response.results.iter().filter(|it| it.error_code == 0);
+        reports.insert(
+            *id,
+            Arc::new(Report::new(online.map(|it| disk(&image, it)).collect())),
+        );
+    }
+    let defaults =
+        Config::load(&Sources::default()).map_err(|err| Failure::Refused(err.to_string()))?;
+    let mut settings = defaults.balancer().clone();
+    // Metadata leaves out the brokers that are offline, which the balancer would take for dead.
+    settings.broker_failure_ms = None;
+    let input = Input {
+        image: &image,
+        reports: &reports,
+        settings: &settings,
+        ended: &BTreeSet::new(),
+        now: 0,
+    };
+    let round = Balancer::default().call(input, call);
+    Ok(round.map_err(Failure::Refused)?.status)
+}
+
+async fn image(client: &mut Client) -> Result<ClusterImage, Failure> {
+    let moving = underway(client.timeout_ms(), client).await?;
+    let metadata = client.metadata(None).await?;
+    let ids = |ids: &[BrokerId]| ids.iter().map(|it| it.0).collect();
+    let mut records: Vec<MetadataRecord> = Vec::new();
+    for broker in &metadata.brokers {
+        records.push(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
+            broker_id: broker.node_id.0,
+            rack: broker.rack.as_ref().map(ToString::to_string),
+            fenced: false,
+            ..RegisterBrokerRecord::default()
+        }));
+    }
+    for topic in &metadata.topics {
+        let (name, topic_id) = (
+            topic
+                .name
+                .as_ref()
+                .map(|it| it.to_string())
+                .unwrap_or_default(),
+            topic.topic_id,
+        );
+        records.push(MetadataRecord::Topic(TopicRecord {
+            name: name.clone(),
+            topic_id,
+        }));
+        let mut partitions: Vec<_> = topic.partitions.iter().collect();
+        partitions.sort_by_key(|it| it.partition_index);
+        for partition in partitions {
+            let reassignment = moving.get(&(name.clone(), partition.partition_index));
+            records.push(MetadataRecord::Partition(PartitionRecord {
+                partition_id: partition.partition_index,
+                topic_id,
+                replicas: ids(&partition.replica_nodes),
+                isr: ids(&partition.isr_nodes),
+                leader: partition.leader_id.0,
+                adding_replicas: reassignment.map(|it| it.adding.clone()).unwrap_or_default(),
+                removing_replicas: reassignment
+                    .map(|it| it.removing.clone())
+                    .unwrap_or_default(),
+                ..PartitionRecord::default()
+            }));
+        }
+    }
+    let mut image = ClusterImage::empty("");
+    for (offset, record) in (0..).zip(&records) {
+        let replayed = image.replay(offset, record);
+        replayed.map_err(|err| {
+            Failure::Refused(format!("The cluster's metadata contradicts itself: {err}"))
+        })?;
+    }
+    Ok(image)
+}
+
+/// Each log directory counts as a disk of its own.
+fn disk(image: &ClusterImage, directory: &DescribeLogDirsResult) -> Disk {
+    let bytes = |count: i64| u64::try_from(count).unwrap_or(0);
+    let topics = directory
+        .topics
+        .iter()
+        .filter_map(|it| Some((image.topic(&it.name)?.id, &it.partitions)));
+    let logs = topics.flat_map(|(id, partitions)| {
+        partitions
+            .iter()
+            .filter(|it| !it.is_future_key)
+            .map(move |it| (id, it))
+    });
+    let replicas = logs.map(|(id, it)| Replica {
+        key: (id, it.partition_index),
+        size_bytes: bytes(it.partition_size),
+        write_rate: WriteRate::default(),
+    });
+    let replicas: Vec<Replica> = replicas.collect();
+    let used_bytes = bytes(directory.total_bytes).saturating_sub(bytes(directory.usable_bytes));
+    Disk {
+        total_bytes: bytes(directory.total_bytes),
+        other_bytes: replicas
+            .iter()
+            .map(|it| it.size_bytes)
+            .fold(used_bytes, u64::saturating_sub),
+        takes_replicas: true,
+        replicas,
+    }
+}

@@ -1,0 +1,164 @@
+//! The balancer's status as text.
+
+use balancer::{
+    Move,
+    status::{BrokerStatus, Load, Status},
+};
+
+use crate::{
+    Failure,
+    console::Console,
+    joined,
+    table::{growing, or_dash},
+};
+
+pub(super) fn describe(status: &Status, console: &mut Console) -> Result<(), Failure> {
+    for (name, value) in &status.settings {
+        console.line(&format!("{name}={value}"))?;
+    }
+    brokers(status, console)?;
+    console.line("")?;
+    if status.is_balancing {
+        console.line("A balancing is in progress.")?;
+    }
+    for (topic, factor) in &status.factors {
+        console.line(&format!(
+            "Topic {topic} is getting the replication factor {factor}."
+        ))?;
+    }
+    match status.remaining_count() {
+        0 => console.line("No move is in progress or planned.")?,
+        _ => console.line(&format!("Left: {}.", remaining(status)))?,
+    }
+    moves(status, console)?;
+    obstacles(status, console)
+}
+
+pub(super) fn plan(status: &Status, console: &mut Console) -> Result<(), Failure> {
+    match status.remaining_count() {
+        0 => console.line("A balancing would move nothing.")?,
+        _ => console.line(&format!("A balancing would make {}.", remaining(status)))?,
+    }
+    moves(status, console)?;
+    brokers(status, console)?;
+    obstacles(status, console)
+}
+
+/// `3 move(s), with 1.5 GiB to copy`.
+pub(crate) fn remaining(status: &Status) -> String {
+    format!(
+        "{} move(s), with {} to copy",
+        status.remaining_count(),
+        size(status.remaining_bytes)
+    )
+}
+
+/// A value that the moves change is shown as `now -> afterwards`.
+pub(super) fn brokers(status: &Status, console: &mut Console) -> Result<(), Failure> {
+    let row = |it: &BrokerStatus| {
+        let change = |cell: &dyn Fn(&Load) -> String| match (cell(&it.now), cell(&it.after)) {
+            (now, after) if now == after => now,
+            (now, after) => format!("{now} -> {after}"),
+        };
+        vec![
+            it.id.to_string(),
+            or_dash(it.rack.as_ref()),
+            format!(
+                "{}{}",
+                it.state,
+                if it.is_decommissioned {
+                    ",decommissioned"
+                } else {
+                    ""
+                }
+            ),
+            change(&|load| load.replicas.to_string()),
+            change(&|load| load.leaders.to_string()),
+            change(&|load| size(load.size_bytes)),
+            change(&|load| {
+                or_dash(
+                    it.disk_share(load)
+                        .map(|share| format!("{:.0}%", 100.0 * share)),
+                )
+            }),
+            change(&|load| size(load.write_rate) + "/s"),
+        ]
+    };
+    let columns = [
+        "BROKER", "RACK", "STATE", "REPLICAS", "LEADERS", "SIZE", "DISK", "WRITES",
+    ];
+    table(
+        &columns,
+        &Vec::from_iter(status.brokers.iter().map(row)),
+        console,
+    )
+}
+
+pub(super) fn obstacles(status: &Status, console: &mut Console) -> Result<(), Failure> {
+    status
+        .obstacles
+        .iter()
+        .try_for_each(|it| console.paragraph(it))
+}
+
+fn moves(status: &Status, console: &mut Console) -> Result<(), Failure> {
+    let row = |it: &Move, state: String| {
+        let partition = format!("{}-{}", it.topic, it.index);
+        let copied = or_dash(it.added().map(|_| size(it.size_bytes)));
+        vec![
+            partition,
+            joined(&it.before, ","),
+            joined(&it.after, ","),
+            it.reason.to_string(),
+            copied,
+            state,
+        ]
+    };
+    let moving = status
+        .moving
+        .iter()
+        .map(|it| row(&it.started, format!("{} copied", size(it.copied_bytes))));
+    let rows: Vec<_> = moving
+        .chain(
+            status
+                .planned
+                .iter()
+                .map(|it| row(it, "planned".to_owned())),
+        )
+        .collect();
+    if !rows.is_empty() {
+        table(
+            &["PARTITION", "FROM", "TO", "REASON", "SIZE", "STATE"],
+            &rows,
+            console,
+        )?;
+    }
+    match status.planned_count.saturating_sub(status.planned.len()) {
+        0 => Ok(()),
+        more => console.line(&format!("And {more} more.")),
+    }
+}
+
+fn table(
+    headings: &[&'static str],
+    rows: &[Vec<String>],
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let columns: Vec<_> = headings.iter().map(|it| growing(it, it.len())).collect();
+    // Two blanks part the columns, because cells have blanks too.
+    let padded = |row: &Vec<String>| row.iter().map(|cell| format!("{cell} ")).collect();
+    console.line("")?;
+    console.table(&columns, &Vec::from_iter(rows.iter().map(padded)))
+}
+
+fn size(bytes: u64) -> String {
+    let units = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+    match bytes.checked_ilog(1024) {
+        None | Some(0) => format!("{bytes} B"),
+        Some(power) => format!(
+            "{:.1} {}",
+            bytes as f64 / 1024_u64.pow(power) as f64,
+            units[power as usize - 1]
+        ),
+    }
+}

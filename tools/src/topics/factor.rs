@@ -1,0 +1,66 @@
+//! `sordini topics --alter --replication-factor`, which Kafka's tool refuses. The balancer adds or removes the replicas.
+
+use balancer::status::{Call, Status};
+use client::Client;
+
+use super::{Options, existing, number};
+use crate::{
+    Failure,
+    balance::{progress, report},
+    console::Console,
+};
+
+/// How often the broker is asked for the result, which it learns a moment after the controller.
+const CHECKS_MAX: usize = 20;
+
+pub(super) async fn alter(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let factor = number(options.replication_factor.as_deref(), "replication-factor")?;
+    let factor = factor.and_then(|it| usize::try_from(it).ok()).unwrap_or(0);
+    let topics = existing(options, client).await?;
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let status = client
+        .call_balancer(&Call::SetFactor {
+            topics: topics.clone(),
+            factor,
+        })
+        .await?;
+    console.line(&format!(
+        "{} topic(s) are getting the replication factor {factor}: {}.",
+        topics.len(),
+        report::remaining(&status)
+    ))?;
+    if !options.connection.wait {
+        return progress::advise(&status, console);
+    }
+    let is_done = |status: &Status| {
+        status
+            .factors
+            .iter()
+            .all(|(topic, _)| topics.binary_search(topic).is_err())
+    };
+    progress::until(client, status, console, is_done).await?;
+    for _ in 0..CHECKS_MAX {
+        let metadata = client.metadata(None).await?;
+        let meant = metadata.topics.iter().filter(|it| {
+            it.name
+                .as_ref()
+                .is_some_and(|name| topics.binary_search(&name.to_string()).is_ok())
+        });
+        if meant
+            .flat_map(|it| &it.partitions)
+            .all(|it| it.replica_nodes.len() == factor)
+        {
+            return console.line(&format!("All their partitions have {factor} replica(s)."));
+        }
+        client.pause().await;
+    }
+    Err(Failure::Refused(format!(
+        "The change has ended, but not all partitions have {factor} replica(s). It may have been cancelled."
+    )))
+}
