@@ -8,6 +8,7 @@
 mod common;
 
 mod authentication;
+mod balancing;
 mod cli;
 mod cluster;
 mod compaction;

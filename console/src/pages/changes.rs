@@ -6,6 +6,7 @@
 //! A change is made of Kafka's own requests, or of the registry's, so the broker authorizes and audits it as any client's.
 
 mod access;
+mod balancing;
 mod command;
 mod configs;
 mod form;
@@ -37,7 +38,7 @@ use crate::{
     ui::{self, Failure, Level, Page, Section},
 };
 
-const ACTIONS: [&Action; 20] = [
+const ACTIONS: [&Action; 22] = [
     &topics::CREATE,
     &topics::DELETE,
     &undelete::UNDELETE,
@@ -55,6 +56,8 @@ const ACTIONS: [&Action; 20] = [
     &partitions::REASSIGN,
     &partitions::CANCEL_REASSIGNMENT,
     &partitions::ABORT_TRANSACTION,
+    &balancing::EXECUTE,
+    &balancing::CANCEL,
     &subjects::REGISTER,
     &subjects::DELETE,
     &subjects::SET_COMPATIBILITY,

@@ -1,5 +1,6 @@
 //! The list of nodes with the quorum and the reassignments, and the routes of a node's pages.
 
+pub(super) mod balance;
 pub(super) mod disk;
 pub(super) mod findings;
 pub(super) mod survey;
@@ -20,6 +21,7 @@ use crate::{
 pub(super) fn routes() -> Router {
     Router::new()
         .route("/nodes", get(list))
+        .route("/nodes/balance", get(balance::page))
         .route("/node", get(node::page))
         .route("/node/settings", get(node::settings))
 }
@@ -38,7 +40,8 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
             (ui::card("Reassignments", reassignments(&cx)))
         }
     };
-    let page = Page::new(&cx, Section::Nodes, "Nodes");
+    let balance = html! { @if !matches!(survey.quorum, Quorum::Forbidden) { a.button href="/nodes/balance" { "Balance" } } };
+    let page = Page::new(&cx, Section::Nodes, "Nodes").actions(balance);
     Ok(page.missing(&survey.missing()).live().body(body))
 }
 

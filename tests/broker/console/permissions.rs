@@ -50,6 +50,7 @@ const FACTS: &[(&str, &[Acl])] = &[
 const ROUTES: &[(&str, &[Acl], &[&str])] = &[
     ("/", &[], &["the-directory"]),
     ("/nodes", &[], &[]),
+    ("/nodes/balance", &[CLUSTER], &[]),
     ("/node?id=1", &[CLUSTER], &["the-directory"]),
     ("/node/settings?id=1&q=idle", &[CLUSTER_CONFIGS], &[cluster::BROKER_SETTING]),
     ("/topics", &[], &["the-topic"]),

@@ -1,0 +1,116 @@
+//! Starting and cancelling a balancing.
+
+use balancer::{
+    Move,
+    status::{BrokerStatus, Call},
+};
+use maud::html;
+
+use super::{
+    Action,
+    command::Command,
+    plan::{Back, Plan, finding, table},
+};
+use crate::{
+    context::Cx,
+    pages::{
+        nodes::balance::{call, change, remaining},
+        words::{count, known, nodes},
+    },
+    ui::{Failure, Level, Section, fmt, link},
+};
+
+/// A preview lists so many moves.
+const MOVES_MAX: usize = 100;
+
+pub(super) const EXECUTE: Action = Action {
+    name: "balance",
+    title: "Balance the cluster",
+    section: Section::Nodes,
+    fields: &[],
+    plan: |cx, _| Box::pin(execute(cx)),
+};
+
+pub(super) const CANCEL: Action = Action {
+    name: "cancel-balancing",
+    title: "Cancel the balancing",
+    section: Section::Nodes,
+    fields: &[],
+    plan: |cx, _| Box::pin(cancel(cx)),
+};
+
+async fn execute(cx: Cx) -> Result<Plan, Failure> {
+    let status = call(
+        &cx,
+        &Call::Plan {
+            moves_max: MOVES_MAX,
+        },
+    )
+    .await?;
+    let effect = match status.remaining_count() {
+        0 => html! { "A balancing would move nothing." },
+        _ => {
+            html! { "The balancer makes " (remaining(&status)) ". It plans anew as the load changes, so the moves can differ from these." }
+        }
+    };
+    let broker = |it: &BrokerStatus| {
+        [
+            link::node(it.id),
+            change(it, |load| count(load.replicas)),
+            change(it, |load| count(load.leaders)),
+            change(it, |load| fmt::bytes(load.size_bytes)),
+            change(it, |load| fmt::byte_rate(load.write_rate as f64)),
+        ]
+    };
+    let planned = |it: &Move| {
+        let size = known(it.added().map(|_| fmt::bytes(it.size_bytes)));
+        [
+            link::partition(&it.topic, it.index),
+            nodes(&it.before),
+            nodes(&it.after),
+            html! { (it.reason) },
+            size,
+        ]
+    };
+    let details = html! {
+        (table(["Node", "Replicas", "Leaders", "Logs", "Writes"], status.brokers.iter().map(broker)))
+        @if !status.planned.is_empty() { (table(["Partition", "From", "To", "Reason", "Size"], status.planned.iter().map(planned))) }
+    };
+    let command = Command::new(&cx, "balance").words("--execute");
+    let plan = Plan::new(&cx, command, back(), |mut client, _| async move {
+        let status = client.call_balancer(&Call::Execute).await?;
+        Ok(format!(
+            "The balancing has started: {}.",
+            remaining(&status)
+        ))
+    });
+    let obstacles = status
+        .obstacles
+        .iter()
+        .map(|it| finding(Level::Warning, html! { (it) }));
+    Ok(plan
+        .effect(effect)
+        .findings(obstacles)
+        .details("The load afterwards, and the first moves", details))
+}
+
+async fn cancel(cx: Cx) -> Result<Plan, Failure> {
+    let status = call(&cx, &Call::Describe).await?;
+    let effect = html! {
+        "The balancing and all changes of replication factors end. Moves in progress are cancelled, and those that have ended stay. "
+        "A decommission goes on."
+    };
+    let warning = html! { "The mode is " code { (status.mode()) } ", so the balancer may start other moves." };
+    let command = Command::new(&cx, "balance").words("--cancel");
+    let plan = Plan::new(&cx, command, back(), |mut client, _| async move {
+        client.call_balancer(&Call::Cancel).await?;
+        Ok("Cancelled the moves in progress.".to_owned())
+    });
+    Ok(plan
+        .effect(effect)
+        .warning_if(status.mode() != "off", warning))
+}
+
+fn back() -> Back {
+    Back::to("the balance", "/nodes/balance", &[])
+}
