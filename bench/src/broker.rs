@@ -250,8 +250,13 @@ impl Broker {
         Ok(self.dir.clone())
     }
 
+    /// What it has logged since its start.
+    pub(crate) fn log(&self) -> Result<String> {
+        Ok(fs::read_to_string(self.dir.join("log"))?)
+    }
+
     fn last_words(&self) -> String {
-        let log = fs::read_to_string(self.dir.join("log")).unwrap_or_default();
+        let log = self.log().unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         lines[lines.len().saturating_sub(10)..].join("\n")
     }

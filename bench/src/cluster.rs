@@ -80,10 +80,23 @@ transaction.state.log.min.isr=2
         Ok(())
     }
 
+    /// Starts one more node that is only a broker, and returns at once.
+    pub(crate) fn start_broker(&self, bench: &Bench, id: i32) -> Result<Broker> {
+        let own = format!(
+            "process.roles=broker\nlisteners=PLAINTEXT://127.0.0.1:{}\n",
+            port(self.side, id)
+        );
+        self.spawn_with(bench, id, &own)
+    }
+
     fn spawn(&self, bench: &Bench, id: i32) -> Result<Broker> {
+        self.spawn_with(bench, id, "")
+    }
+
+    fn spawn_with(&self, bench: &Bench, id: i32, own: &str) -> Result<Broker> {
         let dir = self.dir.join(id.to_string());
         std::fs::create_dir_all(&dir)?;
-        let properties = format!("{}node.id={id}\n", self.properties);
+        let properties = format!("{}node.id={id}\n{own}", self.properties);
         Broker::spawn(bench, self.side, port(self.side, id), &dir, &properties)
     }
 
@@ -133,6 +146,25 @@ transaction.state.log.min.isr=2
             .first()
             .and_then(|it| self.running.get(&it.leader));
         leader.ok_or_else(|| format!("{topic} has no leader").into())
+    }
+
+    pub(crate) fn others(&self, id: i32) -> impl Iterator<Item = &Broker> {
+        self.running
+            .iter()
+            .filter(move |(other, _)| **other != id)
+            .map(|(_, it)| it)
+    }
+
+    /// Whether sordini's balancer has nothing to do.
+    pub(crate) fn is_balanced(&self, bench: &Bench) -> Result<bool> {
+        let mut describe = Command::new(&bench.sordini);
+        let described = kafka::run(describe.args([
+            "balance",
+            "--describe",
+            "--bootstrap-server",
+            &self.address(),
+        ]))?;
+        Ok(described.contains("No move is in progress or planned."))
     }
 
     /// The controller that decides now.

@@ -1,6 +1,7 @@
 //! The rows, one file per group that shares its brokers and its load.
 
 mod acls;
+mod balancing;
 mod catch_up;
 mod changes;
 mod compaction;
@@ -66,6 +67,7 @@ pub(crate) enum Group {
     Replicas,
     Elections,
     Frozen,
+    Balancing,
 }
 
 impl Group {
@@ -114,6 +116,7 @@ impl Group {
             Group::Replicas => "Three nodes: many partitions",
             Group::Elections => "Three nodes: new leaders after a kill",
             Group::Frozen => "Three nodes: new leaders after a node freezes",
+            Group::Balancing => "Three nodes become four",
         }
     }
 
@@ -155,6 +158,7 @@ impl Group {
             Group::Replicas => replicas::measure(bench),
             Group::Elections => elections::after_kill(bench),
             Group::Frozen => elections::after_freeze(bench),
+            Group::Balancing => balancing::measure(bench),
         }
     }
 }
