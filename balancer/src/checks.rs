@@ -65,6 +65,7 @@ pub(crate) fn apply(input: Input<'_>, call: &Call, tasks: &mut Tasks) -> Result<
                 std::mem::take(&mut tasks.is_balance_requested).then_some(Update::Balance(false)),
             );
         }
+        Call::Decommission { id, .. } if has_left(image, tasks, id) => (),
         Call::Decommission { id, .. } => {
             tasks.decommissions.insert(id, Decommission::Draining);
             actions
@@ -95,7 +96,12 @@ pub(crate) fn apply(input: Input<'_>, call: &Call, tasks: &mut Tasks) -> Result<
 /// Refuses a call whose work the plan cannot finish. An operator's reassignment only delays it.
 pub(crate) fn check_plan(input: Input<'_>, call: &Call, model: &Model<'_>) -> Result<(), String> {
     let sentences = match *call {
-        Call::Decommission { id, .. } if is_decommissioned(input.image, id) => Vec::new(),
+        Call::Decommission { id, .. }
+            if is_decommissioned(input.image, id)
+                || has_left(input.image, &Tasks::of(input.image), id) =>
+        {
+            Vec::new()
+        }
         Call::Decommission { id, ignores_racks } => {
             model
                 .position_of(id)
@@ -127,6 +133,14 @@ pub(crate) fn check_plan(input: Input<'_>, call: &Call, model: &Model<'_>) -> Re
         true => Ok(()),
         false => Err(sentences.join(" ")),
     }
+}
+
+/// Whether the broker was decommissioned to the end, and no partition has come back with a replica there.
+fn has_left(image: &ClusterImage, tasks: &Tasks, id: i32) -> bool {
+    let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
+    matches!(tasks.decommissions.get(&id), Some(Decommission::Done(_)))
+        && !image.brokers.contains_key(&id)
+        && !partitions.any(|it| it.replicas.contains(&id))
 }
 
 /// Returns the topic's id.

@@ -45,6 +45,8 @@ pub(crate) struct Broker<'a> {
 /// A broker's disks together. All zero without a report.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Space {
+    pub(crate) size_bytes: u64,
+    /// The part of the size that replicas may count on.
     pub(crate) total_bytes: u64,
     pub(crate) other_bytes: u64,
     /// The largest replica that one of the disks could hold. `None` if none takes replicas.

@@ -17,6 +17,8 @@ pub(crate) enum Goal {
     DiskLimit(i32),
     LeaderRacks,
     Even,
+    /// The end of the moves in progress.
+    Moves,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +33,7 @@ pub(crate) enum Cause {
     Reassigned,
     TooManyDead,
     NoReplicaInRack,
+    NoProgress,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -88,6 +91,7 @@ impl fmt::Display for Goal {
                 f.write_str("Leaders are not in the first of sordini.leader.racks")
             }
             Self::Even => f.write_str("Balancing waits"),
+            Self::Moves => f.write_str("Moves in progress wait"),
         }
     }
 }
@@ -118,6 +122,7 @@ impl fmt::Display for Cause {
             Self::TooManyDead => {
                 "more than a third of the brokers are offline, and the copies could fill the others"
             }
+            Self::NoProgress => "their targets have copied nothing for five minutes, and the logs of those brokers may say why",
             Self::NoReplicaInRack => {
                 "partitions have no replica there, and only the mode heal or a balancing moves one"
             }

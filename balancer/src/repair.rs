@@ -77,10 +77,18 @@ pub(crate) fn empty_decommissioned(model: &mut Model<'_>) {
         if !model.brokers[from].is_decommissioned {
             continue;
         }
+        let id = model.brokers[from].id;
+        let is_leaving = |at: usize| {
+            model.partitions[at].is_reassigned
+                && model.partitions[at].info.removing_replicas.contains(&id)
+        };
+        for at in largest_first(model, is_leaving) {
+            model.block(Goal::Decommission(id), Cause::Reassigned, at);
+        }
         for at in replicas_on(model, from) {
             match target_in_best_rack(model, at, Some(from)) {
                 Ok(to) => model.copy(at, Some(from), to, Reason::Decommission),
-                Err(cause) => model.block(Goal::Decommission(model.brokers[from].id), cause, at),
+                Err(cause) => model.block(Goal::Decommission(id), cause, at),
             }
         }
     }

@@ -12,7 +12,7 @@ use crate::{
     Actions, Key, Mode, Reason, Settings, checks,
     load::Reports,
     model::{Broker, Model},
-    obstacles::Goal,
+    obstacles::{Cause, Goal},
     plan::{Balancing, plan},
     schedule,
     status::{BrokerState, Call, Status},
@@ -28,6 +28,9 @@ const COPIES_PER_REPLICA: usize = 6;
 /// A move is cancelled when its target has been fenced for so long. A restart takes less, and keeps what was copied.
 const TARGET_TIMEOUT_MS: i64 = 60 * 1000;
 
+/// A move whose copy has not grown for so long is an obstacle. It is cancelled if the target has no such log, as after a disk has failed.
+const STALL_MS: i64 = 5 * 60 * 1000;
+
 /// [`Call::Describe`] lists so many planned moves.
 const DESCRIBED_MAX: usize = 20;
 
@@ -36,6 +39,8 @@ pub struct Balancer {
     /// By broker id (ms).
     fenced_since: BTreeMap<i32, i64>,
     rests: HashMap<Key, Rest>,
+    /// Of the moves in progress.
+    copies: HashMap<Key, Progress>,
     /// The mode `continuous` has begun a balancing, which goes on below the tolerance.
     has_begun: bool,
 }
@@ -68,6 +73,16 @@ struct Rest {
     until: i64,
 }
 
+/// A new replica, by its broker's reports.
+#[derive(Debug, Clone, Copy)]
+struct Progress {
+    target: i32,
+    /// `None` if the report lacks it.
+    size_bytes: Option<u64>,
+    /// When the size has last changed.
+    since: i64,
+}
+
 impl Balancer {
     /// Notes which brokers are fenced, and returns whether a [round](Self::round) could do anything. It needs no reports.
     pub fn observe(&mut self, image: &ClusterImage, settings: &Settings, now: i64) -> bool {
@@ -80,7 +95,16 @@ impl Balancer {
         let mut tasks = Tasks::of(image);
         tasks
             .decommissions
-            .retain(|id, task| *task == Decommission::Draining || image.brokers.contains_key(id));
+            .retain(|id, task| match image.brokers.get(id) {
+                None => *task == Decommission::Draining,
+                // An empty broker may run for ever, as a controller.
+                Some(broker) => {
+                    let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
+                    broker.fenced
+                        || !task.holds_for(Some(broker))
+                        || partitions.any(|it| it.replicas.contains(id))
+                }
+            });
         settings.mode != Mode::Off || tasks != Tasks::default() || settings.pins_leaders(image)
     }
 
@@ -100,8 +124,9 @@ impl Balancer {
     pub fn round(&mut self, input: Input<'_>) -> Round {
         self.observe(input.image, input.settings, input.now);
         let tasks = Tasks::of(input.image);
-        let (model, is_balancing) = self.plan(input, &tasks);
         let in_progress = in_progress(input.image, &tasks);
+        self.note_copies(input, &in_progress);
+        let (model, is_balancing) = self.plan(input, &tasks);
         let start = schedule::startable(&model, input.image, &in_progress);
         for started in start
             .iter()
@@ -123,9 +148,12 @@ impl Balancer {
         let is_gone = |it: &&Broker<'_>| {
             it.is_decommissioned && it.present.replicas == 0 && input.ended.contains(&it.id)
         };
-        let hopeless = in_progress
-            .iter()
-            .filter(|(_, own)| self.is_hopeless(&model, own, input.now));
+        let hopeless = in_progress.iter().filter(|(key, own)| {
+            self.is_hopeless(&model, own, input.now)
+                || self
+                    .stalled(*key, input.now)
+                    .is_some_and(|it| it.size_bytes.is_none())
+        });
         let actions = Actions {
             start,
             cancel: hopeless.map(|(key, _)| *key).collect(),
@@ -187,7 +215,54 @@ impl Balancer {
             Mode::Off | Mode::Heal => Balancing::No,
         };
         let is_balancing = plan(&mut model, balancing);
+        for (key, _) in in_progress(input.image, tasks) {
+            let Some(topic) = input.image.topic_by_id(key.0) else {
+                continue;
+            };
+            let cause = match topic
+                .partitions
+                .get(&key.1)
+                .is_some_and(|it| it.has_leader())
+            {
+                false => Cause::NoLeader,
+                true if self.stalled(key, input.now).is_some() => Cause::NoProgress,
+                true => continue,
+            };
+            model
+                .obstacles
+                .note_partition(Goal::Moves, cause, &topic.name, key.1);
+        }
         (model, is_balancing)
+    }
+
+    fn note_copies(&mut self, input: Input<'_>, in_progress: &[(Key, &OwnMove)]) {
+        let copy = |(key, own): &(Key, &OwnMove)| {
+            let mut reported = input
+                .reports
+                .get(&own.target)
+                .into_iter()
+                .flat_map(|it| it.replicas());
+            let size_bytes = reported.find(|it| it.key == *key).map(|it| it.size_bytes);
+            let unchanged = self
+                .copies
+                .get(key)
+                .filter(|it| (it.target, it.size_bytes) == (own.target, size_bytes));
+            (
+                *key,
+                unchanged.copied().unwrap_or(Progress {
+                    target: own.target,
+                    size_bytes,
+                    since: input.now,
+                }),
+            )
+        };
+        self.copies = in_progress.iter().map(copy).collect();
+    }
+
+    fn stalled(&self, key: Key, now: i64) -> Option<&Progress> {
+        self.copies
+            .get(&key)
+            .filter(|it| STALL_MS <= now - it.since)
     }
 
     /// Whether the target of a move cannot finish it, or must not.

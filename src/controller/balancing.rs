@@ -34,6 +34,9 @@ const LOG: &str = "sordini::balancer";
 /// While the balancer has work, it asks for reports this often (ms).
 const REPORT_INTERVAL_MS: i64 = 10_000;
 
+/// The same while a client follows the progress (ms).
+const WATCHED_INTERVAL_MS: i64 = 2000;
+
 /// A call that plans waits for reports of at most this age (ms).
 const FRESH_MS: i64 = 500;
 
@@ -76,7 +79,10 @@ impl ActiveController {
         let calls = lock(&self.balancing.calls).clone().ok_or_else(inactive)?;
         match call {
             Call::Cancel | Call::Recommission { .. } => (),
-            Call::Describe => self.loads.wait(&self.image(), REPORT_INTERVAL_MS).await,
+            Call::Describe => {
+                self.loads.request(WATCHED_INTERVAL_MS);
+                self.loads.wait(&self.image(), REPORT_INTERVAL_MS).await;
+            }
             _ => self.loads.wait(&self.image(), FRESH_MS).await,
         }
         let (sender, outcome) = oneshot::channel();
@@ -129,7 +135,12 @@ impl ActiveController {
                     () = &mut next_round => break,
                     // A call whose client has timed out changes nothing.
                     Some((call, outcome)) = calls.recv() => if !outcome.is_closed() {
+                        let (started, is_change) = (Instant::now(), call.is_change());
                         let _ = outcome.send(runner.call(call).await);
+                        // Clients that only look get half of a core at most.
+                        if !is_change {
+                            tokio::time::sleep(started.elapsed()).await;
+                        }
                     },
                 }
             }
@@ -142,7 +153,7 @@ impl ActiveController {
         self.loads.forget();
     }
 
-    /// The fenced brokers whose sessions have ended.
+    /// The fenced brokers whose sessions have ended. A voter is expected back.
     fn ended_brokers(&self, image: &ClusterImage) -> BTreeSet<i32> {
         let Ok(sessions) = self.sessions() else {
             return BTreeSet::new();
@@ -150,7 +161,7 @@ impl ActiveController {
         let fenced = image
             .brokers
             .values()
-            .filter(|it| it.fenced && it.id != self.node_id);
+            .filter(|it| it.fenced && !self.controller.voters().ids().any(|id| id == it.id));
         let ended = fenced.filter(|it| !sessions.is_alive(it.id, it.epoch, clock::steady_now()));
         ended.map(|it| it.id).collect()
     }

@@ -176,6 +176,16 @@ fn moves_are_throttled_reassignments_which_outlive_their_controller_and_leave_no
         refused.contains("The brokers [4] are decommissioned"),
         "{refused}"
     );
+    let refused = tool(
+        nodes,
+        leader,
+        "topics --create --topic there --replica-assignment 4",
+    )
+    .expect_err("it is leaving");
+    assert!(
+        refused.contains("broker 4, but it is decommissioned"),
+        "{refused}"
+    );
     nodes.kill(active);
     let emptied = ok(nodes, leader, "cluster decommission --id 4 --wait");
     assert!(
@@ -197,6 +207,7 @@ fn moves_are_throttled_reassignments_which_outlive_their_controller_and_leave_no
     nodes.until("it is unregistered", leader, |it| {
         !registered(it).contains(&BROKER)
     });
+    ok(nodes, leader, "cluster decommission --id 4 --wait");
     // A supervisor starts it again.
     nodes.start_but(BROKER, &[ANY_DISK]);
     until(|| ok(nodes, leader, "balance --describe").contains("active,decommissioned"));

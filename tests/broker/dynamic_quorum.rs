@@ -27,6 +27,27 @@ const DIRECTORIES: [&str; 3] = [
 const AUTO_JOIN: &str = "controller.quorum.auto.join.enable=true";
 
 #[test]
+fn a_decommission_removes_the_vote_of_a_dead_voter_and_then_its_registration() {
+    let mut cluster = Cluster::new();
+    for (id, flag) in [(1, "--standalone"), (2, "-N"), (3, "-N")] {
+        cluster.configure(id, &[&cluster.servers(), AUTO_JOIN]);
+        cluster.format(id, flag).expect("it is formatted");
+        cluster.start(id);
+    }
+    cluster.until_serving(&[1, 2, 3]);
+    cluster.until_voters(1, &[1, 2, 3]);
+    cluster.nodes.kill(3);
+    let command = format!(
+        "cluster decommission --id 3 --wait -b {}",
+        cluster.nodes.addresses(1)[0]
+    );
+    let printed = tool(&command).expect("it is empty");
+    assert!(printed.contains("Node 3 is no longer a voter"), "{printed}");
+    cluster.until_voters(1, &[1, 2]);
+    cluster.nodes.until_told(&[1, 2], "so it is unregistered");
+}
+
+#[test]
 fn a_standalone_controller_grows_to_three_under_load_and_is_lost() {
     let mut cluster = Cluster::new();
     for (id, flag) in [(1, "--standalone"), (2, "-N"), (3, "-N")] {

@@ -8,7 +8,7 @@ use super::{Broker, Model, Partition, Space, Topic};
 use crate::{
     Input, Key,
     directories::limit_bytes,
-    load::{self, Reports, WriteRate},
+    load::{self, Disk, Reports, WriteRate},
     obstacles::Obstacles,
     status::{BrokerState, Load},
     tasks::Tasks,
@@ -87,14 +87,22 @@ impl<'a> Model<'a> {
                 .find(|it| it.rack_name == Some(name))
                 .map(|it| it.rack)
         };
-        let leader_racks = self.settings.leader_racks_of(image, &topic.name);
+        let mut leader_racks = Vec::new();
+        for known in self
+            .settings
+            .leader_racks_of(image, &topic.name)
+            .into_iter()
+            .filter_map(rack)
+        {
+            leader_racks.extend((!leader_racks.contains(&known)).then_some(known));
+        }
         self.topics.push(Topic {
             id: topic.id,
             name: &topic.name,
             partitions: first..self.partitions.len(),
             factor: tasks.factors.get(&topic.id).copied(),
             is_excluded: self.settings.excludes(&topic.name),
-            leader_racks: leader_racks.into_iter().filter_map(rack).collect(),
+            leader_racks,
             counts: Default::default(),
         });
     }
@@ -154,6 +162,13 @@ fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -
         };
         let disks = report.map_or(&[][..], |it| it.disks());
         let open = disks.iter().filter(|it| it.takes_replicas);
+        // New replicas cannot use the room on a closed disk, and would overfill the open ones.
+        let usable = |it: &Disk| match it.takes_replicas || open.clone().next().is_none() {
+            true => it.total_bytes,
+            false => it
+                .total_bytes
+                .min((it.used_bytes() * 100).div_ceil(input.settings.disk_max_percent)),
+        };
         let rack_name = registered.and_then(|it| it.rack.as_deref());
         let next_rack = racks.len();
         Broker {
@@ -166,7 +181,8 @@ fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -
                 .get(&id)
                 .is_some_and(|it| it.holds_for(registered)),
             space: Space {
-                total_bytes: disks.iter().map(|it| it.total_bytes).sum(),
+                size_bytes: disks.iter().map(|it| it.total_bytes).sum(),
+                total_bytes: disks.iter().map(usable).sum(),
                 other_bytes: disks.iter().map(|it| it.other_bytes).sum(),
                 replica_bytes_max: open
                     .map(|it| {

@@ -30,7 +30,7 @@ pub(super) fn status(
         rack: it.rack_name.map(str::to_owned),
         state: it.state,
         is_decommissioned: it.is_decommissioned,
-        total_bytes: it.space.total_bytes,
+        total_bytes: it.space.size_bytes,
         other_bytes: it.space.other_bytes,
         now: it.present,
         after: it.load,

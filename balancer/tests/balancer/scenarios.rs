@@ -395,3 +395,57 @@ fn a_broker_relieves_a_disk_by_the_smallest_replica_that_suffices_and_fits() {
     assert_eq!(relieve(&[50, 150, 700], &[700]), Some((50, 1)));
     assert_eq!(relieve(&[50, 750], &[]), None);
 }
+
+#[test]
+fn a_move_that_cannot_end_is_named_or_cancelled() {
+    let mut cluster = Cluster::new(&["", ""]);
+    cluster.add_topic("t", [(vec![1], GIB)]);
+    cluster.call(decommission(1)).unwrap();
+    cluster.round();
+    cluster.round();
+    // The target's reports never have the replica.
+    cluster.now += 5 * MINUTE_MS;
+    let round = cluster.round();
+    assert!(
+        round.status.obstacles[0].contains("copied nothing") && round.actions.cancel.len() == 1,
+        "{round:?}"
+    );
+    cluster.round();
+    cluster.set_fenced(1, true);
+    assert!(cluster.round().status.obstacles[0].contains("no leader"));
+
+    let mut cluster = loaded(4);
+    cluster.set(cluster.key("t", 1), vec![2, 4, 3], vec![4], vec![3], 2);
+    assert!(
+        cluster.call(decommission(3)).unwrap().obstacles[0].contains("an operator's reassignment")
+    );
+}
+
+#[test]
+fn the_room_on_a_cordoned_disk_does_not_count() {
+    let mut cluster = Cluster::new(&["", ""]);
+    cluster.stripe("t", 6, 1, 1, 100 * GIB);
+    let disk = |takes_replicas| Disk {
+        total_bytes: 500 * GIB,
+        takes_replicas,
+        ..Disk::default()
+    };
+    let mut reports = cluster.reports();
+    reports.insert(2, Report::new(vec![disk(true), disk(false)]).into());
+    let refused = cluster.with(&reports, |balancer, input| {
+        balancer.call(input, &decommission(1))
+    });
+    assert!(refused.unwrap_err().contains("room"));
+}
+
+#[test]
+fn an_emptied_broker_that_runs_is_no_work() {
+    let mut cluster = loaded(4);
+    cluster.call(decommission(3)).unwrap();
+    cluster.settle();
+    assert!(
+        !cluster
+            .balancer
+            .observe(&cluster.image, &cluster.settings, cluster.now)
+    );
+}

@@ -76,6 +76,7 @@ fn begun<'a>(
         ));
     }
     let mut adding = difference(target, &partition.replicas);
+    topics::check_staying(change.scene.image, &adding)?;
     let mut removing = difference(&partition.replicas, target);
     adding.sort_unstable();
     removing.sort_unstable();

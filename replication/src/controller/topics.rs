@@ -305,6 +305,22 @@ pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(
     Ok(())
 }
 
+/// Refuses new replicas on a decommissioned broker, whose operator may be about to wipe its disks.
+pub(super) fn check_staying(image: &ClusterImage, new_replicas: &[i32]) -> Result<(), Refusal> {
+    match new_replicas
+        .iter()
+        .find(|id| balancer::tasks::is_decommissioned(image, **id))
+    {
+        None => Ok(()),
+        Some(id) => Err(Refusal::new(
+            Reason::InvalidReplicaAssignment,
+            format!(
+                "The manual partition assignment includes broker {id}, but it is decommissioned."
+            ),
+        )),
+    }
+}
+
 fn assign(
     image: &ClusterImage,
     index: i32,
@@ -312,6 +328,7 @@ fn assign(
     factor: Option<usize>,
 ) -> Result<Placement, Refusal> {
     check_replicas(image, replicas)?;
+    check_staying(image, replicas)?;
     let invalid = |message: String| Refusal::new(Reason::InvalidReplicaAssignment, message);
     if let Some(factor) = factor
         && replicas.len() != factor

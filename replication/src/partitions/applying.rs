@@ -575,13 +575,14 @@ pub(super) fn limit_min_isr(partition: &Partition, info: &PartitionInfo) {
 /// A partition with fewer replicas than `min.insync.replicas` needs only those. A replica that is being added must not raise that number, or
 /// `acks=all` would be refused until it has caught up.
 ///
-/// The controller does count it, and so takes the high watermark for frozen. That is safe while all other replicas are in the ISR: none is then
-/// eligible to lead from outside, and the reassignment ends when the new one joins.
+/// The controller does count it, and so takes the high watermark for frozen. That is safe while all other replicas are in the ISR and none is
+/// eligible to lead from outside: the reassignment ends when the new one joins.
 fn min_isr_max(info: &PartitionInfo) -> usize {
     match info.adding_replicas[..] {
         [added]
             if info.removing_replicas.len() <= 1
                 && !info.isr.contains(&added)
+                && info.eligible_leader_replicas.is_empty()
                 && info.isr.len() + 1 == info.replicas.len() =>
         {
             info.isr.len()

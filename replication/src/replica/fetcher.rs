@@ -78,6 +78,9 @@ const CHECKPOINT_WAIT_MS: i32 = 10;
 /// the next write, and hold that write up for `replica.lag.time.max.ms`.
 const FULL_DISK_DELAY_MS: i64 = 3000;
 
+/// How often a moved replica that waits for its flush is checked.
+const SYNC_CHECK_MS: i64 = 5;
+
 /// Runs until `commands` ends. Counts the responses of its session in `fetches`.
 pub(super) async fn run(
     shared: Arc<Shared>,
@@ -97,6 +100,8 @@ pub(super) async fn run(
         source: Source::default(),
         partitions: HashMap::new(),
         moves: HashMap::new(),
+        syncing: HashMap::new(),
+        woken_at: 0,
         starts: StartOffsets::default(),
         starved: Starved::default(),
         connection: None,
@@ -219,6 +224,10 @@ struct Fetcher {
     partitions: HashMap<Key, (Arc<Partition>, Arc<Progress>)>,
     /// The partitions that the balancer is moving to this broker.
     moves: HashMap<Key, Backlog>,
+    /// Those of them that are not fetched until they are flushed up to this offset.
+    syncing: HashMap<Key, i64>,
+    /// When waits were last checked (ms). A request ends no other wait.
+    woken_at: i64,
     starts: StartOffsets,
     starved: Starved,
     /// `None` before the first request, and after a failure.
@@ -248,6 +257,7 @@ impl Fetcher {
                     if let Some(due) = lock(&self.shared.moves).due(now) {
                         self.source.throttle(key, due);
                     }
+                    self.sync_move(key, &partition);
                 }
                 if !partition.is_in_isr() && !has_room(&partition, 0) {
                     self.source.throttle(key, now + FULL_DISK_DELAY_MS);
@@ -262,12 +272,14 @@ impl Fetcher {
         self.source.leave(key);
         self.starved.remove(key);
         self.moves.remove(&key);
+        self.syncing.remove(&key);
         self.partitions.remove(&key);
     }
 
     /// Fetches partitions again when their wait is over, or when their disk has room.
     fn wake(&mut self) {
         let now = self.shared.now();
+        self.woken_at = now;
         let fits = |key, size| {
             self.partitions
                 .get(&key)
@@ -276,6 +288,16 @@ impl Fetcher {
         for key in self.starved.take_fitting(now, fits) {
             self.source.throttle(key, now);
         }
+        self.syncing.retain(|key, end| {
+            let waits = self
+                .partitions
+                .get(key)
+                .is_some_and(|(it, _)| it.log().flushed_offset() < *end);
+            if waits {
+                self.source.throttle(*key, now + SYNC_CHECK_MS);
+            }
+            waits
+        });
         self.source.wake(now);
     }
 
@@ -305,7 +327,7 @@ impl Fetcher {
                 self.source.moved(key, partition.position());
             }
         }
-        let ask = self.source.ask(self.shared.now());
+        let ask = self.source.ask(self.woken_at);
         let mut request = request(&self.shared.settings, ask.wanted)
             .with_session_id(ask.session_id)
             .with_session_epoch(ask.session_epoch)
@@ -461,7 +483,7 @@ impl Fetcher {
                             .appended(&partition, &progress.unreleased, size);
                         self.moved(key, &partition, position);
                         let offsets = position.offset - wanted.position.offset;
-                        let due = self.count_move(key, &partition, size, offsets, lag).await;
+                        let due = self.count_move(key, &partition, size, offsets, lag);
                         // A replica that has everything may be in sync. It must not slow producers down.
                         if let Some(until) = throttled_until.max(due).filter(|_| 0 < lag) {
                             self.source.throttle(key, until);
@@ -477,7 +499,7 @@ impl Fetcher {
     }
 
     /// If the balancer is moving the partition here: counts a response for the limit, and returns when the next is due.
-    async fn count_move(
+    fn count_move(
         &mut self,
         key: Key,
         partition: &Partition,
@@ -488,13 +510,22 @@ impl Fetcher {
         let backlog = self.moves.get_mut(&key).filter(|it| !it.has_caught_up())?;
         let progress = backlog.progress(size as u64, offsets, lag);
         if lag == 0 {
-            // The next Fetch ends the move, and the old replica is deleted. A failure takes the directory offline, which is logged.
-            let _ = partition.flush(partition.position().offset).await;
+            self.sync_move(key, partition);
         }
         let (rate, now) = (self.shared.move_rate(partition)?, self.shared.now());
         let mut budget = lock(&self.shared.moves);
         budget.spend(progress, rate, now);
         budget.due(now)
+    }
+
+    /// The next Fetch may end the move, and the old replica is then deleted. It waits until the copy is on disk, and for ever if that fails.
+    fn sync_move(&mut self, key: Key, partition: &Partition) {
+        let end = partition.position().offset;
+        if partition.log().flushed_offset() < end {
+            drop(partition.flush(end));
+            self.syncing.insert(key, end);
+            self.source.throttle(key, self.shared.now() + SYNC_CHECK_MS);
+        }
     }
 
     fn moved(&mut self, key: Key, partition: &Arc<Partition>, position: Position) {
