@@ -47,7 +47,7 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
         .collect::<Result<_>>()?;
     let row = |work: &str, unit, wanted, figure: fn(&Run) -> f64| Row {
         wanted,
-        ..Row::alone(work, unit, Samples::new(runs.iter().map(figure).collect()))
+        ..Row::alone(work, unit, Samples::new(runs.iter().map(figure)))
     };
     let rows = vec![
         row(
