@@ -88,26 +88,19 @@ class Node:
     def has_in_metadata_log(self, text: str) -> bool:
         return any(text.encode() in segment.read_bytes() for segment in self.metadata.glob("*.log"))
 
-    def until(self, what: str, holds: Callable[[], bool], timeout_s: float = run.WAIT_TIMEOUT, interval_s: float = 0.05) -> None:
+    def until(self, what: str, holds: Callable[[], bool], timeout_s: float = run.WAIT_TIMEOUT) -> None:
         deadline = time.monotonic() + timeout_s
         while not holds():
             if self.process and self.process.poll() is not None:
                 raise run.Failure(f"{self.program} has exited with {self.process.returncode}: see {self.logs[-1]}")
             if deadline < time.monotonic():
                 raise run.Failure(f"not within {timeout_s} s: {what}")
-            time.sleep(interval_s)
+            time.sleep(0.05)
 
     @property
     def pid(self) -> int:
         assert self.process
         return self.process.pid
-
-    def cpu_s(self) -> float:
-        """By the id that clock_getcpuclockid(3) gives on Linux. /proc counts only ticks of 10 ms."""
-        return time.clock_gettime(~self.pid << 3 | 2)
-
-    def memory_mib(self, field: str) -> float:
-        return int(re.findall(rf"{field}:\s*(\d+)", pathlib.Path(f"/proc/{self.pid}/status").read_text())[0]) / 1024
 
 
 class Program:

@@ -71,10 +71,10 @@ class Client:
             if code:
                 raise run.Failure(f"{name} is not created: {message}")
 
-    def produce(self, topic: str, records: bytes, *, partitions: int = 1, transactional_id: str | None = None, error: int = 0,
+    def produce(self, topic: str, records: bytes, *, transactional_id: str | None = None, error: int = 0,
                 leader: Address | None = None) -> None:
-        """Sends the batch to the first partitions, which have one leader, until each responds with `error`."""
-        data = array([string(topic) + array(pack("i", index) + blob(records) for index in range(partitions))])
+        """Sends the batch to partition 0, until it responds with `error`."""
+        data = array([string(topic) + array([pack("i", 0) + blob(records)])])
 
         def send() -> None:
             response = self.call(leader or self.leader(topic), PRODUCE, 3, string(transactional_id) + pack("hi", -1, 30_000) + data)
@@ -123,9 +123,8 @@ class Client:
         coordinator = until(lambda: self.coordinator(group, GROUP))
         self.call(coordinator, HEARTBEAT, 0, string(group) + pack("i", member[0]) + string(member[1]))
 
-    def commit(self, group: str, topic: str, offset: int, member: tuple[int, str] = (-1, ""), *, partitions: int = 1,
-               metadata: str = "") -> None:
-        offsets = array([string(topic) + array(pack("iq", index, offset) + string(metadata) for index in range(partitions))])
+    def commit(self, group: str, topic: str, offset: int, member: tuple[int, str] = (-1, ""), *, metadata: str = "") -> None:
+        offsets = array([string(topic) + array([pack("iq", 0, offset) + string(metadata)])])
         request = string(group) + pack("i", member[0]) + string(member[1]) + pack("q", -1) + offsets
 
         def send() -> None:

@@ -11,7 +11,6 @@ import http.client
 import json
 import pathlib
 import signal
-import time
 from typing import Any
 
 from nodes import HERE, Node, Program, run, sordini
@@ -21,8 +20,6 @@ FORMATS = ("AVRO", "PROTOBUF", "JSON")
 SUBJECT_NOT_FOUND, SCHEMA_NOT_FOUND = 40401, 40403
 CHECK_ID = "confluent.value.schema.validation=true"
 CHECK_PAYLOAD = "sordini.value.payload.validation=true"
-# Short, because starts are measured.
-POLL_S = 0.0005
 SETTINGS = {
     "controller.listener.names": "CONTROLLER",
     "inter.broker.listener.name": "BROKER",
@@ -46,17 +43,13 @@ class Broker:
         processes.callback(self.node.stop, signal.SIGKILL)
         processes.callback(self.connection.close)
 
-    def start(self, *, registry: bool = True) -> float:
-        """Returns the milliseconds until the first response to ApiVersions."""
+    def start(self, *, registry: bool = True) -> None:
         listener = {"sordini.registry.listener": f"127.0.0.1:{self.registry_port}"} if registry else {}
         self.node.configure(SETTINGS | listener | {"controller.quorum.voters": f"1@{self.node.controller_address}"})
-        began = time.monotonic()
         self.node.start("sordini", {})
-        self.node.until("sordini responds", lambda: run.api_keys(self.node.port), interval_s=POLL_S)
-        start_ms = (time.monotonic() - began) * 1000
+        self.node.until("sordini responds", lambda: run.api_keys(self.node.port))
         port = self.registry_port if registry else self.node.port
-        self.node.until(f"sordini listens on port {port}", lambda: run.listens(self.node.pid, port), interval_s=POLL_S)
-        return start_ms
+        self.node.until(f"sordini listens on port {port}", lambda: run.listens(self.node.pid, port))
 
     def stop(self) -> None:
         self.connection.close()

@@ -62,10 +62,10 @@ class Broker:
         self.data = self.node.metadata.parent
         processes.callback(self.node.stop, signal.SIGKILL)
 
-    def start(self, program: str, store: dict[str, str], jvm: dict[str, str] = SMALL_JVM) -> None:
+    def start(self, program: str, store: dict[str, str]) -> None:
         self.node.configure(SETTINGS | store | {"controller.quorum.voters": f"1@{self.node.controller_address}"})
         # The plug-in has its keys in the settings, and must never look for others at a cloud's metadata address.
-        self.node.start(program, jvm | {"AWS_EC2_METADATA_DISABLED": "true"} if program == "kafka" else {})
+        self.node.start(program, SMALL_JVM | {"AWS_EC2_METADATA_DISABLED": "true"} if program == "kafka" else {})
         self.node.until(f"{program} listens", self.node.listens, run.START_TIMEOUT)
         self.clients = Clients(self.processes, self.node)
         self.node.until(f"{program} leads {METADATA_TOPIC}", lambda: self.clients.offset(METADATA_TOPIC, LATEST) >= 0)

@@ -124,11 +124,7 @@ class SeaweedFs:
         listing = self.get(f"{self.endpoint}/tiered?list-type=2&prefix={topic}-")
         return sorted(re.findall(r"<Key>([^<]*\.log)</Key>", listing))
 
-    def download(self, keys: list[str]) -> None:
-        """One after the other, by one connection."""
-        self.get(*(word for key in keys for word in ("--output", "/dev/null", f"{self.endpoint}/tiered/{key}")))
-
-    def get(self, *arguments: str) -> str:
+    def get(self, url: str) -> str:
         signature = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "test:testtest", "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
-        command = ["curl", "--silent", "--show-error", "--fail", "--fail-early", "--noproxy", "*", *signature, *arguments]
+        command = ["curl", "--silent", "--show-error", "--fail", "--noproxy", "*", *signature, url]
         return subprocess.check_output(command, text=True)

@@ -1,8 +1,4 @@
-// franz-go with its client for the registry. It has the commands that ../broker.py lists, and this one:
-//
-//	load TOPIC FORMAT none|lz4 RECORDS    writes random orders at a steady rate, and prints their mean size
-//
-// After an error the program panics.
+// franz-go with its client for the registry. It has the commands that ../broker.py lists. After an error the program panics.
 package main
 
 import (
@@ -47,8 +43,6 @@ func execute(words []string) any {
 		return "ok"
 	case "read":
 		return read(ctx, topic, format, Must(strconv.Atoi(words[3])))
-	case "load":
-		return load(ctx, topic, format, compressions[words[3]], Must(strconv.Atoi(words[4])))
 	}
 	panic("unknown command " + words[0])
 }

@@ -14,12 +14,6 @@
 //	end TOPIC PRODUCER commit|abort         ends that transaction
 //	read TOPIC OFFSET LEVEL                 reads to the end, checks each value, and prints a summary
 //	values TOPIC                            prints the keys and values of all partitions
-//
-//	fill TOPIC BYTES                        writes records of 1 KiB as fast as possible
-//	drain TOPIC END                         reads from offset 0 to END, and prints the seconds
-//	crowd TOPIC SECONDS OFFSET...           reads from each offset to the next with a consumer of its own; prints bytes and errors
-//	probe TOPIC                             begins to write a record each millisecond
-//	p99                                     ends that, and prints the 99th percentile of the latency in ms
 package main
 
 import (
@@ -70,22 +64,6 @@ func execute(words []string) any {
 		return read(words[1], number(2), int8(number(3)))
 	case "values":
 		return values(words[1])
-	case "fill":
-		fill(words[1], number(2))
-	case "drain":
-		began := time.Now()
-		Must(drain(always, words[1], 0, number(2)))
-		return time.Since(began).Seconds()
-	case "crowd":
-		var offsets []int64
-		for at := 3; at < len(words); at++ {
-			offsets = append(offsets, number(at))
-		}
-		return crowd(words[1], time.Duration(number(2))*time.Second, offsets)
-	case "probe":
-		stopProbe = startProbe(words[1])
-	case "p99":
-		return stopProbe()
 	default:
 		panic("unknown command " + words[0])
 	}

@@ -7,7 +7,6 @@ use std::{
     ops::Range,
     path::Path,
     process::{Child, Command, Stdio},
-    time::Instant,
 };
 
 use bytes::Bytes;
@@ -568,34 +567,6 @@ fn the_objects_of_aivens_plug_in_are_restored_and_rebuilt() {
         }
     }
     cluster.expect("verify --read-records", 0, &["Checked 4 segments"]);
-}
-
-#[test]
-#[ignore = "a measurement: see docs/benchmarks.md"]
-fn rebuilding_takes_time_in_proportion_to_the_objects() {
-    for object_count in [10_000, 100_000] {
-        let cluster = Cluster::one(&["remote.log.manager.task.interval.ms=30000"]);
-        cluster.create(&[("retention.ms", "-1")]);
-        let (first, count) = (cluster.segment("t", 0, 0..1), (object_count + 2) / 3);
-        for offset in 0..count {
-            let partition = first.partition;
-            plant(
-                cluster.bucket.path(),
-                &Segment {
-                    partition,
-                    ..old_segment(0, offset..offset + 1)
-                },
-            );
-        }
-        for command in ["rebuild", "rebuild --execute", "verify"] {
-            let started = Instant::now();
-            cluster.expect(command, 0, &[&format!(" {count} segments")]);
-            eprintln!(
-                "{object_count} objects, {command}: {:.2?}",
-                started.elapsed()
-            );
-        }
-    }
 }
 
 impl Cluster {
