@@ -47,6 +47,7 @@ var (
 	warmUp     = flag.Duration("warm-up", 2*time.Second, "load before the measured window")
 	duration   = flag.Duration("duration", 10*time.Second, "the measured window")
 	pids       = flag.String("pids", "", "processes whose CPU time in the window is added up, separated by commas")
+	configs    = map[string]*string{}
 )
 
 // A run numbers its records from 0. The key holds the number, and the number gives the planned time of sending.
@@ -72,6 +73,7 @@ type sample struct {
 }
 
 func main() {
+	flag.Func("topic-config", "a config of a new topic as `key=value`; may be repeated", addConfig)
 	flag.Parse()
 	if *rate < 1 || *partitions < consumerCount || *warmUp < 0 || recordsIn(*duration) < 1 {
 		check(fmt.Errorf("the load needs %d partitions and a record in the measured window", consumerCount))
@@ -103,6 +105,15 @@ func main() {
 	}
 }
 
+func addConfig(config string) error {
+	key, value, found := strings.Cut(config, "=")
+	if !found || key == "" {
+		return errors.New("expected key=value")
+	}
+	configs[key] = &value
+	return nil
+}
+
 func recordsIn(d time.Duration) int {
 	return int(d.Seconds() * float64(*rate))
 }
@@ -128,7 +139,7 @@ func (r *run) client(options ...kgo.Opt) *kgo.Client {
 func createTopic(admin *kadm.Client) (ends kadm.ListedOffsets) {
 	ctx := context.Background()
 	admin.SetTimeoutMillis(int32(timeout.Milliseconds()))
-	_, err := admin.CreateTopic(ctx, int32(*partitions), int16(*replicas), nil, *topic)
+	_, err := admin.CreateTopic(ctx, int32(*partitions), int16(*replicas), configs, *topic)
 	if !errors.Is(err, kerr.TopicAlreadyExists) {
 		check(err)
 	}
