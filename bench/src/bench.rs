@@ -1,4 +1,4 @@
-//! What every row works with: the two programs, the sizes, and a scratch directory that is gone afterwards.
+//! What every row works with: the programs, the sizes, and a scratch directory that is gone afterwards.
 
 use std::{
     env, fs,
@@ -9,18 +9,18 @@ use std::{
 
 use crate::{
     Options, Result, Size,
-    broker::{Broker, Side},
+    broker::Side,
     kafka::{self, Kafka},
-    turns::BySide,
+    load::Generator,
 };
 
-const MB: u64 = 1_000_000;
-const GB: u64 = 1_000 * MB;
+pub(crate) const MB: u64 = 1_000_000;
 
 pub(crate) struct Bench {
     pub(crate) runs: u32,
     pub(crate) sides: Vec<Side>,
     pub(crate) sizes: Sizes,
+    pub(crate) generator: Generator,
     pub(crate) kafka: Kafka,
     /// The broker, and the tools that ask either side.
     pub(crate) sordini: PathBuf,
@@ -31,141 +31,48 @@ pub(crate) struct Bench {
 
 /// How much work a run is.
 pub(crate) struct Sizes {
-    /// Payload of one throughput run.
-    pub(crate) load_bytes: u64,
-    pub(crate) small_records: u64,
-    /// With every append on the disk before it is answered.
-    pub(crate) flushed_bytes: u64,
-    pub(crate) latency_records: u32,
-    /// What the second consumer reads from the disk.
-    pub(crate) cold_bytes: u64,
-    pub(crate) tail_seconds: u64,
-    /// The log directory whose opening is timed.
-    pub(crate) start_partitions: i32,
-    pub(crate) start_bytes: u64,
-    pub(crate) connections: usize,
-    pub(crate) partitions: i32,
-    /// Commits of a hundred partitions.
-    pub(crate) commits: u64,
-    pub(crate) groups: i64,
-    /// Of one group that all join at the same time.
-    pub(crate) members: usize,
-    /// New groups with one consumer, one after the other.
-    pub(crate) joins: u32,
-    pub(crate) transactions: u32,
-    pub(crate) transactional_ids: u32,
-    /// What a share group reads at once.
-    pub(crate) shared_records: u64,
-    /// What it reads one by one.
-    pub(crate) shared_singly: u64,
-    pub(crate) share_partitions: usize,
-    /// Of a Kafka Streams application.
-    pub(crate) tasks: usize,
-    /// Clients that log in at the same time.
-    pub(crate) logins: usize,
-    pub(crate) acls: usize,
-    /// With one record each.
-    pub(crate) requests: u32,
-    /// The log that is compacted. Of ten records, nine are outdated.
-    pub(crate) compact_bytes: u64,
-    /// With a replica on each of three nodes.
-    pub(crate) replicated_partitions: i32,
-    /// What a node that was away has missed.
-    pub(crate) missed_bytes: u64,
     /// The measured part of a run under the load of production.
     pub(crate) window: Duration,
     pub(crate) kafka_warm_up: Duration,
-    /// The larger topics of the load of production.
-    pub(crate) spread_partitions: [i32; 2],
-    /// What the loop that looks for stalls writes in a run at 50 MB/s.
-    pub(crate) paced_bytes: u64,
-    /// What that loop writes in a run at full speed.
-    pub(crate) unpaced_bytes: u64,
-    /// Quotas, users and topics, beside which one is changed. Ascending.
-    pub(crate) entities: [usize; 2],
-    /// With three replicas, when a node is killed.
-    pub(crate) elected_partitions: [i32; 2],
-    pub(crate) large_node_partitions: i32,
-    /// How long the CPU time of the idle large node is measured.
-    pub(crate) idle: Duration,
+    /// The larger topic of the load of production, and the topic that a starting broker opens.
+    pub(crate) spread_partitions: i32,
+    /// Keys and values of one bulk run.
+    pub(crate) bulk_bytes: u64,
+    pub(crate) small_records: u64,
+    pub(crate) latency_records: u32,
+    pub(crate) transactions: u32,
+    pub(crate) connections: usize,
+    pub(crate) many_partitions: i32,
+    /// The window that holds the copying to a fourth node. It also sets how much data the nodes have.
+    pub(crate) balancing_window: Duration,
 }
 
 impl Sizes {
     fn of(size: Size) -> Sizes {
         match size {
             Size::Full => Sizes {
-                load_bytes: 2 * GB,
-                small_records: 5_000_000,
-                flushed_bytes: 250 * MB,
-                latency_records: 45_000,
-                cold_bytes: 8 * GB,
-                tail_seconds: 10,
-                start_partitions: 1_000,
-                start_bytes: 10 * GB,
-                connections: 5_000,
-                partitions: 10_000,
-                commits: 16_000,
-                groups: 10_000,
-                members: 1_000,
-                joins: 10,
-                transactions: 500,
-                transactional_ids: 10_000,
-                shared_records: 500_000,
-                shared_singly: 15_000,
-                share_partitions: 10_000,
-                tasks: 100,
-                logins: 1_000,
-                acls: 100_000,
-                requests: 100_000,
-                compact_bytes: 10 * GB,
-                replicated_partitions: 3_000,
-                missed_bytes: 5 * GB,
-                window: Duration::from_secs(8),
-                kafka_warm_up: Duration::from_secs(120),
-                spread_partitions: [1_000, 10_000],
-                paced_bytes: 750 * MB,
-                unpaced_bytes: 4 * GB,
-                entities: [2_000, 20_000],
-                elected_partitions: [3_000, 30_000],
-                large_node_partitions: 100_000,
-                idle: Duration::from_secs(15),
+                window: Duration::from_secs(5),
+                kafka_warm_up: Duration::from_secs(90),
+                spread_partitions: 1_000,
+                bulk_bytes: 500 * MB,
+                small_records: 1_500_000,
+                latency_records: 2_000,
+                transactions: 200,
+                connections: 2_000,
+                many_partitions: 10_000,
+                balancing_window: Duration::from_secs(8),
             },
             Size::Small => Sizes {
-                load_bytes: 100 * MB,
-                small_records: 200_000,
-                flushed_bytes: 20 * MB,
-                latency_records: 1_500,
-                cold_bytes: 200 * MB,
-                tail_seconds: 2,
-                start_partitions: 50,
-                start_bytes: 100 * MB,
-                connections: 200,
-                partitions: 200,
-                commits: 800,
-                groups: 200,
-                members: 50,
-                joins: 2,
-                transactions: 50,
-                transactional_ids: 200,
-                shared_records: 20_000,
-                shared_singly: 1_500,
-                share_partitions: 200,
-                tasks: 20,
-                logins: 50,
-                acls: 2_000,
-                requests: 5_000,
-                compact_bytes: 200 * MB,
-                replicated_partitions: 60,
-                missed_bytes: 100 * MB,
                 window: Duration::from_secs(1),
                 kafka_warm_up: Duration::from_secs(2),
-                spread_partitions: [200, 1_100],
-                paced_bytes: 50 * MB,
-                unpaced_bytes: 100 * MB,
-                entities: [120, 1_200],
-                elected_partitions: [60, 600],
-                large_node_partitions: 500,
-                idle: Duration::from_secs(1),
+                spread_partitions: 200,
+                bulk_bytes: 50 * MB,
+                small_records: 100_000,
+                latency_records: 300,
+                transactions: 20,
+                connections: 200,
+                many_partitions: 200,
+                balancing_window: Duration::from_secs(1),
             },
         }
     }
@@ -181,14 +88,11 @@ impl Bench {
         // What an interrupted run has left.
         remove(&scratch)?;
         fs::create_dir_all(&scratch)?;
-        let mut sizes = Sizes::of(options.sizes);
-        if let Some(megabytes) = options.compact {
-            sizes.compact_bytes = megabytes * MB;
-        }
         Ok(Bench {
             runs: options.runs,
             sides,
-            sizes,
+            sizes: Sizes::of(options.sizes),
+            generator: Generator::build()?,
             kafka: Kafka::fetch()?,
             sordini: sordini()?,
             // A broker runs in its own directory.
@@ -202,21 +106,12 @@ impl Bench {
         })
     }
 
-    /// A fresh directory of that name, for a broker's data or anything else.
-    pub(crate) fn dir(&self, name: &str) -> Result<PathBuf> {
-        let dir = self.scratch.join(name);
+    /// Empties the directory for a side's brokers, and returns it. No broker of that side may be running.
+    pub(crate) fn dir(&self, side: Side) -> Result<PathBuf> {
+        let dir = self.scratch.join(side.to_string());
         remove(&dir)?;
         fs::create_dir_all(&dir)?;
         Ok(dir)
-    }
-
-    /// A fresh broker of each side that takes part.
-    pub(crate) fn brokers(&self, group: &str) -> Result<BySide<Broker>> {
-        BySide::try_new(&self.sides, |side| self.broker(side, group))
-    }
-
-    pub(crate) fn broker(&self, side: Side, group: &str) -> Result<Broker> {
-        Broker::start(self, side, &self.dir(&format!("{group}-{side}"))?)
     }
 }
 

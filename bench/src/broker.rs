@@ -22,8 +22,6 @@ use nix::{
 
 use crate::{Result, bench::Bench, probe, process};
 
-/// A line for `server.properties`. Without it a broker checks every log for retention each second.
-pub(crate) const DEFAULT_RETENTION: &str = "log.retention.check.interval.ms=300000\n";
 /// What `ulimit -n` says for both, where the machine allows it: 10,000 partitions must do with it.
 const OPEN_FILES: u64 = 20_000;
 const START_LIMIT: Duration = Duration::from_secs(300);
@@ -40,6 +38,9 @@ pub(crate) enum Side {
 
 /// What the load goes to: one node, or a cluster of several.
 pub(crate) trait Subject {
+    /// The start of a row's name, in a table that has one node and three.
+    const LABEL: &str;
+
     /// The nodes that run.
     fn nodes(&self) -> Vec<&Broker>;
 
@@ -49,7 +50,7 @@ pub(crate) trait Subject {
         addresses.collect::<Vec<_>>().join(",")
     }
 
-    /// What `work` returns, and the processor time that all nodes spent on it.
+    /// What `work` returns, and the CPU time that all nodes spent on it.
     fn cpu_time_of<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<(T, Duration)> {
         let spent = || -> Result<Duration> {
             let nodes = self.nodes();
@@ -62,6 +63,8 @@ pub(crate) trait Subject {
 }
 
 impl Subject for Broker {
+    const LABEL: &str = "one node";
+
     fn nodes(&self) -> Vec<&Broker> {
         vec![self]
     }
@@ -102,17 +105,8 @@ pub(crate) struct Broker {
 
 impl Broker {
     /// Starts a broker in `dir`, where its data may already be, and waits until it answers.
-    pub(crate) fn start(bench: &Bench, side: Side, dir: &Path) -> Result<Broker> {
-        Broker::start_with(bench, side, dir, "")
-    }
-
-    /// The same with more lines in its `server.properties`.
-    pub(crate) fn start_with(
-        bench: &Bench,
-        side: Side,
-        dir: &Path,
-        properties: &str,
-    ) -> Result<Broker> {
+    /// `properties` are further lines for its `server.properties`.
+    pub(crate) fn start(bench: &Bench, side: Side, dir: &Path, properties: &str) -> Result<Broker> {
         let mut broker = Broker::spawn(bench, side, side.port(), dir, properties)?;
         broker.until_it_answers()?;
         Ok(broker)
@@ -207,6 +201,12 @@ impl Broker {
         self.process.id()
     }
 
+    // Far below 2^53 KiB.
+    #[allow(clippy::cast_precision_loss)]
+    pub(crate) fn resident_kib(&self) -> Result<f64> {
+        Ok(process::resident_kib(self.pid())? as f64)
+    }
+
     pub(crate) fn port(&self) -> u16 {
         self.port
     }
@@ -216,17 +216,12 @@ impl Broker {
         self.dir.join("data")
     }
 
-    /// Where the files of a partition are.
-    pub(crate) fn partition_dir(&self, topic: &str, partition: i32) -> PathBuf {
-        self.data_dir().join(format!("{topic}-{partition}"))
-    }
-
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         Ok(kill(Pid::from_raw(i32::try_from(self.pid())?), signal)?)
     }
 
     /// SIGTERM, and wait: the clean stop.
-    pub(crate) fn stop(mut self) -> Result<PathBuf> {
+    pub(crate) fn stop(mut self) -> Result<()> {
         self.signal(Signal::SIGTERM)?;
         let deadline = Instant::now() + STOP_LIMIT;
         while self.process.try_wait()?.is_none() {
@@ -240,14 +235,14 @@ impl Broker {
             }
             thread::sleep(Duration::from_millis(5));
         }
-        Ok(self.dir.clone())
+        Ok(())
     }
 
     /// kill -9.
-    pub(crate) fn kill(mut self) -> Result<PathBuf> {
+    pub(crate) fn kill(mut self) -> Result<()> {
         self.process.kill()?;
         self.process.wait()?;
-        Ok(self.dir.clone())
+        Ok(())
     }
 
     /// What it has logged since its start.
@@ -271,8 +266,7 @@ impl Drop for Broker {
 }
 
 /// The same settings for both: a node that is broker and controller, Kafka's defaults for everything
-/// that matters, no wait for other members in new groups, and a housekeeping that comes by often enough
-/// to be part of what is measured.
+/// that matters, and no wait for other members in new groups.
 fn server_properties(port: u16, dir: &Path) -> String {
     let controller = port + 1;
     let metrics = port + 2;
@@ -288,14 +282,7 @@ log.dirs={}
 offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
-share.coordinator.state.topic.replication.factor=1
-share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
-group.consumer.assignment.interval.ms=0
-group.share.assignment.interval.ms=0
-group.streams.assignment.interval.ms=0
-group.streams.initial.rebalance.delay.ms=0
-log.retention.check.interval.ms=1000
 log.segment.delete.delay.ms=1000
 sordini.metrics.listener=127.0.0.1:{metrics}
 sordini.console.listener=127.0.0.1:0

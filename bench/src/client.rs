@@ -12,9 +12,7 @@ use std::{
 use futures_executor::block_on;
 use rdkafka::{
     ClientConfig, ClientContext, Offset, TopicPartitionList,
-    admin::{
-        AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier, TopicReplication,
-    },
+    admin::{AdminClient, AdminOptions, NewTopic, TopicReplication},
     client::DefaultClientContext,
     consumer::{BaseConsumer, Consumer},
     error::{KafkaError, RDKafkaErrorCode},
@@ -25,7 +23,7 @@ use rdkafka::{
 
 use crate::{Result, broker::Subject};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) const KEY_SIZE: usize = 8;
 /// `default.replication.factor` of the broker.
 const AS_CONFIGURED: TopicReplication<'static> = TopicReplication::Fixed(-1);
@@ -76,8 +74,8 @@ pub(crate) fn create_topics(
 ) -> Result<()> {
     let admin: AdminClient<DefaultClientContext> = config(&broker.address(), &[]).create()?;
     let options = AdminOptions::new()
-        .request_timeout(Some(PATIENCE))
-        .operation_timeout(Some(PATIENCE));
+        .request_timeout(Some(TIMEOUT))
+        .operation_timeout(Some(TIMEOUT));
     let topics: Vec<NewTopic<'_>> = topics
         .iter()
         .map(|topic| {
@@ -89,24 +87,6 @@ pub(crate) fn create_topics(
         .collect();
     for created in block_on(admin.create_topics(&topics, &options))? {
         created.map_err(|(topic, code)| format!("cannot create {topic}: {code}"))?;
-    }
-    Ok(())
-}
-
-/// Replaces what a topic has of its own configuration.
-pub(crate) fn configure_topic(
-    broker: &impl Subject,
-    topic: &str,
-    settings: &[(&str, &str)],
-) -> Result<()> {
-    let admin: AdminClient<DefaultClientContext> = config(&broker.address(), &[]).create()?;
-    let options = AdminOptions::new().request_timeout(Some(PATIENCE));
-    let topic = AlterConfig::new(ResourceSpecifier::Topic(topic));
-    let topic = settings
-        .iter()
-        .fold(topic, |topic, (key, value)| topic.set(key, value));
-    for done in block_on(admin.alter_configs([&topic], &options))? {
-        done.map_err(|(_, code)| format!("cannot configure the topic: {code}"))?;
     }
     Ok(())
 }
@@ -124,7 +104,7 @@ pub(crate) struct Partition {
 /// The partitions of a topic, or of all topics.
 pub(crate) fn partitions(broker: &impl Subject, topic: Option<&str>) -> Result<Vec<Partition>> {
     let client: BaseConsumer = config(&broker.address(), &[]).create()?;
-    let metadata = client.fetch_metadata(topic, PATIENCE)?;
+    let metadata = client.fetch_metadata(topic, TIMEOUT)?;
     let partitions = metadata
         .topics()
         .iter()
@@ -170,15 +150,6 @@ impl ProducerContext for Refusals {
 /// Produces it all and returns how long it took until the last record was acknowledged. Each record
 /// has a key of its own.
 pub(crate) fn produce(broker: &impl Subject, load: Load<'_>) -> Result<Duration> {
-    produce_with_keys(broker, load, |number| number)
-}
-
-/// The same with the key that `key_of` gives the record of a number.
-pub(crate) fn produce_with_keys(
-    broker: &impl Subject,
-    load: Load<'_>,
-    key_of: impl Fn(u64) -> u64,
-) -> Result<Duration> {
     let mut config = config(&broker.address(), load.settings);
     // Enough for every batch to be full: the broker is to be measured, not the client's queue.
     config
@@ -188,13 +159,19 @@ pub(crate) fn produce_with_keys(
     // The connection is not part of the work.
     producer
         .client()
-        .fetch_metadata(Some(load.topic), PATIENCE)?;
+        .fetch_metadata(Some(load.topic), TIMEOUT)?;
     let value = vec![b'x'; load.record_size.saturating_sub(KEY_SIZE)];
     let partitions = u64::try_from(load.partitions)?;
+    if config.get("enable.idempotence") == Some("true") {
+        // Nor is the producer id, which librdkafka requests on a timer of half a second.
+        let first: BaseRecord<'_, (), _> = BaseRecord::to(load.topic).payload(&value[..]);
+        producer.send(first).map_err(|(err, _)| err)?;
+        producer.flush(TIMEOUT)?;
+    }
 
     let begin = Instant::now();
     for number in 0..load.records {
-        let key = key_of(number).to_be_bytes();
+        let key = number.to_be_bytes();
         let partition = i32::try_from(number % partitions)?;
         let mut record = BaseRecord::to(load.topic)
             .partition(partition)
@@ -205,7 +182,7 @@ pub(crate) fn produce_with_keys(
                 return Err(err.into());
             }
             record = refused;
-            wait_for_answers(&producer);
+            wait_for_responses(&producer);
         }
         if number % 256 == 0 {
             producer.poll(Duration::ZERO);
@@ -215,11 +192,11 @@ pub(crate) fn produce_with_keys(
     let mut in_flight = producer.in_flight_count();
     let mut progress_at = Instant::now();
     while in_flight > 0 {
-        wait_for_answers(&producer);
+        wait_for_responses(&producer);
         let left = producer.in_flight_count();
         if left < in_flight {
             progress_at = Instant::now();
-        } else if progress_at.elapsed() > PATIENCE {
+        } else if progress_at.elapsed() > TIMEOUT {
             return Err("the records are not acknowledged".into());
         }
         in_flight = left;
@@ -238,7 +215,7 @@ pub(crate) fn produce_with_keys(
 }
 
 /// Not by `poll` with a timeout: that spins through its last millisecond, on a processor that the broker needs.
-fn wait_for_answers(producer: &BaseProducer<Refusals>) {
+fn wait_for_responses(producer: &BaseProducer<Refusals>) {
     let in_flight = producer.in_flight_count();
     producer.poll(Duration::ZERO);
     if in_flight <= producer.in_flight_count() {
@@ -248,18 +225,13 @@ fn wait_for_answers(producer: &BaseProducer<Refusals>) {
 
 /// Reads that many records of partition 0 from its beginning and returns how long it took from the
 /// first to the last.
-pub(crate) fn consume(address: &str, topic: &str, records: u64) -> Result<Duration> {
-    consume_with(address, topic, records, &[])
-}
-
-/// The same with settings of the client's own.
-pub(crate) fn consume_with(
+pub(crate) fn consume(
     address: &str,
     topic: &str,
     records: u64,
     settings: &[(&str, &str)],
 ) -> Result<Duration> {
-    let consumer = consumer_with(address, topic, Offset::Beginning, settings)?;
+    let consumer = consumer(address, topic, Offset::Beginning, settings)?;
     let mut begin = None;
     for _ in 0..records {
         next(&consumer)?;
@@ -269,11 +241,7 @@ pub(crate) fn consume_with(
 }
 
 /// A consumer of partition 0 alone. librdkafka wants the name of a group even where none is used.
-pub(crate) fn consumer(address: &str, topic: &str, from: Offset) -> Result<BaseConsumer> {
-    consumer_with(address, topic, from, &[])
-}
-
-fn consumer_with(
+pub(crate) fn consumer(
     address: &str,
     topic: &str,
     from: Offset,
@@ -288,10 +256,10 @@ fn consumer_with(
 }
 
 pub(crate) fn next(consumer: &BaseConsumer) -> Result<rdkafka::message::BorrowedMessage<'_>> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     // Other events than records, such as a new assignment, end a poll too.
     while Instant::now() < deadline {
-        if let Some(message) = consumer.poll(PATIENCE) {
+        if let Some(message) = consumer.poll(TIMEOUT) {
             return Ok(message?);
         }
     }

@@ -32,6 +32,8 @@ pub(crate) struct Cluster {
 }
 
 impl Subject for Cluster {
+    const LABEL: &str = "three nodes";
+
     fn nodes(&self) -> Vec<&Broker> {
         self.running.values().collect()
     }
@@ -39,16 +41,11 @@ impl Subject for Cluster {
 
 impl Cluster {
     /// Fresh nodes with these lines more in their `server.properties`.
-    pub(crate) fn start(
-        bench: &Bench,
-        side: Side,
-        name: &str,
-        properties: &str,
-    ) -> Result<Cluster> {
+    pub(crate) fn start(bench: &Bench, side: Side, properties: &str) -> Result<Cluster> {
         let voters = IDS.map(|id| format!("{id}@127.0.0.1:{}", port(side, id) + 1));
         let mut cluster = Cluster {
             side,
-            dir: bench.dir(&format!("{name}-{side}"))?,
+            dir: bench.dir(side)?,
             properties: format!(
                 "controller.quorum.voters={}
 default.replication.factor=3
@@ -101,16 +98,16 @@ transaction.state.log.min.isr=2
     }
 
     pub(crate) fn kill(&mut self, id: i32) -> Result<()> {
-        self.take(id)?.kill().map(drop)
+        self.take(id)?.kill()
     }
 
     pub(crate) fn stop(&mut self, id: i32) -> Result<()> {
-        self.take(id)?.stop().map(drop)
+        self.take(id)?.stop()
     }
 
-    /// Sends the signal to a node, and returns the time until the Metadata of both other nodes names other leaders for all its
+    /// Sends SIGSTOP to a node, and returns the time until the Metadata of both other nodes names other leaders for all its
     /// partitions. The node is killed afterwards.
-    pub(crate) fn fail_over(&mut self, id: i32, signal: Signal) -> Result<Duration> {
+    pub(crate) fn freeze(&mut self, id: i32) -> Result<Duration> {
         let victim = self.take(id)?;
         if !Wire::connect(&victim)?.leaders()?.contains(&id) {
             return Err(format!("node {id} leads no partition").into());
@@ -118,7 +115,7 @@ transaction.state.log.min.isr=2
         let others = self.running.values().map(Wire::connect);
         let others: Vec<Wire> = others.collect::<Result<_>>()?;
         let begin = Instant::now();
-        victim.signal(signal)?;
+        victim.signal(Signal::SIGSTOP)?;
         for mut other in others {
             while other
                 .leaders()?

@@ -1,4 +1,4 @@
-//! Apache Kafka 4.4.0 and its tools, fetched once from Maven Central and kept outside the checkout.
+//! Apache Kafka 4.4.0, fetched once from Maven Central and kept outside the checkout.
 
 use std::{
     env, fs,
@@ -9,8 +9,6 @@ use std::{
 use crate::Result;
 
 pub(crate) const VERSION: &str = "4.4.0";
-const TOOLS_VERSION: &str = "4.3.1";
-const STREAMS_VERSION: &str = "4.3.1";
 const CLUSTER_ID: &str = "sordini-bench-clusterA";
 
 /// The heap and the collector of `kafka-server-start.sh`.
@@ -27,8 +25,7 @@ const SERVER_FLAGS: [&str; 8] = [
 
 #[derive(Debug)]
 pub(crate) struct Kafka {
-    broker_jars: PathBuf,
-    tools_jars: PathBuf,
+    jars: PathBuf,
 }
 
 impl Kafka {
@@ -36,61 +33,23 @@ impl Kafka {
     pub(crate) fn fetch() -> Result<Kafka> {
         let cache = cache_dir()?;
         Ok(Kafka {
-            broker_jars: fetch_jars("broker.xml", &cache.join(format!("kafka-{VERSION}")))?,
-            tools_jars: fetch_jars(
-                "tools.xml",
-                &cache.join(format!("kafka-tools-{TOOLS_VERSION}")),
-            )?,
+            jars: fetch_jars("broker.xml", &cache.join(format!("kafka-{VERSION}")))?,
         })
     }
 
     /// `kafka-storage.sh format`: Kafka does not start on an unformatted directory.
     pub(crate) fn format(&self, properties: &Path) -> Result<()> {
-        let mut java = java(&self.broker_jars, &["-Xmx256m"]);
+        let mut java = java(&self.jars, &["-Xmx256m"]);
         java.args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"])
             .arg(properties);
         run(&mut java).map(drop)
     }
 
     pub(crate) fn broker(&self, properties: &Path) -> Command {
-        let mut java = java(&self.broker_jars, &SERVER_FLAGS);
+        let mut java = java(&self.jars, &SERVER_FLAGS);
         java.arg("kafka.Kafka").arg(properties);
         java
     }
-
-    /// A class of the tools jars, with a Java file of ours (in `bench/kafka`) compiled beside it.
-    pub(crate) fn tool(&self, class: &str, companion: &str, scratch: &Path) -> Result<Command> {
-        compiled(&self.tools_jars, class, companion, scratch)
-    }
-
-    /// An application of Kafka Streams, a class of ours that leaves its state in `scratch`.
-    pub(crate) fn application(&self, class: &str, scratch: &Path) -> Result<Command> {
-        let jars = cache_dir()?.join(format!("kafka-streams-{STREAMS_VERSION}"));
-        let jars = fetch_jars("streams.xml", &jars)?;
-        let mut java = compiled(&jars, class, &format!("{class}.java"), scratch)?;
-        java.current_dir(scratch);
-        Ok(java)
-    }
-}
-
-/// Runs a class of the jars, or of the Java file of ours that is compiled with them.
-fn compiled(jars: &Path, class: &str, file: &str, scratch: &Path) -> Result<Command> {
-    let classes = scratch.join("classes");
-    let mut javac = Command::new("javac");
-    javac
-        .arg("-cp")
-        .arg(jars.join("*"))
-        .arg("-d")
-        .arg(&classes)
-        .arg(source(file));
-    run(&mut javac)?;
-
-    let mut java = Command::new("java");
-    java.arg("-Xmx512m")
-        .arg("-cp")
-        .arg(format!("{}:{}/*", classes.display(), jars.display()))
-        .arg(class);
-    Ok(java)
 }
 
 /// The version of the Java that runs the opponent, in its own words.

@@ -8,9 +8,6 @@ use std::{
 
 use crate::{Result, bench, broker::Subject, kafka};
 
-/// The value, the key and the header of a record, in bytes.
-pub(crate) const RECORD_SIZE: usize = 1024 + 16 + 10;
-
 /// The compiled program.
 pub(crate) struct Generator(PathBuf);
 
@@ -19,19 +16,28 @@ pub(crate) struct Shape {
     /// Records per second.
     pub(crate) rate: u32,
     pub(crate) partitions: i32,
+    /// The topic has `flush.messages=1`.
+    pub(crate) synced: bool,
+}
+
+impl Shape {
+    pub(crate) const MODERATE: Shape = Shape {
+        rate: 5_000,
+        partitions: 100,
+        synced: false,
+    };
+    pub(crate) const HEAVY: Shape = Shape {
+        rate: 50_000,
+        ..Shape::MODERATE
+    };
 }
 
 /// What the clients saw in the measured window.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Window {
     pub(crate) p99_ms: f64,
-    pub(crate) max_ms: f64,
     /// Of all nodes together.
     pub(crate) cores: f64,
-    pub(crate) client_cores: f64,
-    pub(crate) produces_per_second: f64,
-    pub(crate) batches_per_second: f64,
-    pub(crate) fetches_per_second: f64,
 }
 
 impl Generator {
@@ -43,7 +49,7 @@ impl Generator {
         Ok(Generator(program))
     }
 
-    /// Loads the topic of that many partitions, which has a replica on each node. The window follows a warm-up of a quarter of
+    /// Loads the topic of that shape, which has a replica on each node. The window follows a warm-up of a quarter of
     /// its length. Fails if a record is lost.
     pub(crate) fn run(
         &self,
@@ -53,9 +59,15 @@ impl Generator {
     ) -> Result<Window> {
         let nodes = subject.nodes();
         let pids: Vec<String> = nodes.iter().map(|node| node.pid().to_string()).collect();
-        let line = kafka::run(Command::new(&self.0).args([
+        let mut command = Command::new(&self.0);
+        let mut topic = format!("load-{}", shape.partitions);
+        if shape.synced {
+            topic += "-synced";
+            command.arg("-topic-config=flush.messages=1");
+        }
+        let line = kafka::run(command.args([
             format!("-bootstrap-server={}", subject.address()),
-            format!("-topic=load-{}", shape.partitions),
+            format!("-topic={topic}"),
             format!("-partitions={}", shape.partitions),
             format!("-replicas={}", nodes.len()),
             format!("-rate={}", shape.rate),
@@ -70,15 +82,9 @@ impl Generator {
                 .ok_or_else(|| format!("no {name} in: {line}"))?
                 .parse()?)
         };
-        let seconds = field("seconds")?;
         Ok(Window {
             p99_ms: field("p99_ms")?,
-            max_ms: field("max_ms")?,
             cores: field("cores")?,
-            client_cores: field("load_cores")?,
-            produces_per_second: field("produces")? / seconds,
-            batches_per_second: field("batches")? / seconds,
-            fetches_per_second: field("fetches")? / seconds,
         })
     }
 }

@@ -28,20 +28,11 @@ pub(crate) fn cpu_time(pid: u32) -> Result<Duration> {
 
 /// Resident memory in KiB, the mapped part of files included.
 pub(crate) fn resident_kib(pid: u32) -> Result<u64> {
-    status_field(pid, "status", "VmRSS:")
-}
-
-/// Bytes the process has caused to be read from a disk, whether by read, sendfile or a page fault.
-pub(crate) fn disk_read_bytes(pid: u32) -> Result<u64> {
-    status_field(pid, "io", "read_bytes:")
-}
-
-fn status_field(pid: u32, file: &str, name: &str) -> Result<u64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/{file}"))?;
-    let line = text.lines().find_map(|line| line.strip_prefix(name));
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     line.and_then(|rest| rest.split_whitespace().next())
         .and_then(|number| number.parse().ok())
-        .ok_or_else(|| format!("/proc/{pid}/{file} has no {name}").into())
+        .ok_or_else(|| format!("/proc/{pid}/status has no VmRSS").into())
 }
 
 /// Whether this very process listens on the port: a benchmark must not measure a stranger.

@@ -1,171 +1,165 @@
 //! From rows to a table, on the terminal and in docs/benchmarks.md. There each table stands between two marker comments.
-//! Everything outside of them is written by hand. Targets are on the terminal only: the page says what was measured.
+//! The benchmark leaves everything outside of them as it is.
 
-use std::{fs, io, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+};
 
-use crate::{Result, broker::Side, stats::Samples, turns::BySide};
+use crate::{Result, broker::Side, rows::Table, stats::Samples, turns::BySide};
 
-/// One line of a table: a figure of both brokers, and what it should be.
-#[derive(Debug)]
-pub(crate) struct Row {
-    pub(crate) work: String,
-    pub(crate) unit: &'static str,
-    pub(crate) sordini: Option<Samples>,
-    pub(crate) kafka: Option<Samples>,
-    pub(crate) wanted: Wanted,
+const COLUMNS: [&str; 6] = ["work", "unit", "sordini", "Kafka", "ratio", "last release"];
+
+/// Publishes each table as soon as all its parts are measured, so that a later failure does not lose it.
+pub(crate) struct Report {
+    /// The file that gets the tables too.
+    page: Option<PathBuf>,
+    /// A part that has failed is `None`.
+    parts: BTreeMap<Table, Vec<Option<Measured>>>,
 }
 
-/// The bar for our figure; `Ratio` is ours by Kafka's.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Wanted {
-    RatioAtLeast(f64),
-    RatioAtMost(f64),
-    AtMost(f64),
-    /// Printed to explain another row.
-    Nothing,
+/// The rows of one part of a table.
+#[derive(Debug)]
+pub(crate) struct Measured {
+    pub(crate) rows: Vec<Row>,
+    /// How often each side had its turn.
+    pub(crate) runs: u32,
+    /// Sentences on the size of a run. The parts of a table have the same.
+    pub(crate) note: String,
+}
+
+/// One figure of each broker that took part.
+#[derive(Debug)]
+pub(crate) struct Row {
+    work: String,
+    unit: &'static str,
+    sordini: Option<Samples>,
+    kafka: Option<Samples>,
+    released: Option<Samples>,
+}
+
+pub(crate) fn page() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks.md")
+}
+
+impl Report {
+    pub(crate) fn new(page: Option<PathBuf>) -> Report {
+        Report {
+            page,
+            parts: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn add(&mut self, table: Table, part: Result<Measured>) -> Result<()> {
+        // The reason is on the terminal only, because it may name this machine's paths.
+        let part = part.inspect_err(|err| eprintln!("sordini-bench: {}: {err}", table.name()));
+        let parts = self.parts.entry(table).or_default();
+        parts.push(part.ok());
+        if parts.len() < table.part_count() {
+            return Ok(());
+        }
+        let section = section(table.title(), parts);
+        self.publish(&table.name(), &section)
+    }
+
+    /// Prints a section, and puts it between its markers in the page, or at the end of the page.
+    pub(crate) fn publish(&self, name: &str, section: &str) -> Result<()> {
+        println!("{section}\n");
+        let Some(path) = &self.page else {
+            return Ok(());
+        };
+        let page = match fs::read_to_string(path) {
+            Err(err) if err.kind() == io::ErrorKind::NotFound => String::new(),
+            page => page?,
+        };
+        Ok(fs::write(path, replace_section(&page, name, section))?)
+    }
+
+    /// Fails if a table has failed.
+    pub(crate) fn outcome(&self) -> Result<()> {
+        let tables = self.parts.iter();
+        let failed = tables.filter(|(_, parts)| parts.iter().any(Option::is_none));
+        let names = Vec::from_iter(failed.map(|(table, _)| table.name()));
+        if names.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("not measured: {}", names.join(", ")).into())
+        }
+    }
 }
 
 impl<T> BySide<Vec<T>> {
-    /// One figure of every run of both.
+    /// One figure of every run of each side.
     pub(crate) fn row(
         &self,
         work: impl Into<String>,
         unit: &'static str,
         figure: impl Fn(&T) -> f64,
-        wanted: Wanted,
     ) -> Row {
         Row {
             work: work.into(),
             unit,
             sordini: self.samples(Side::Sordini, &figure),
             kafka: self.samples(Side::Kafka, &figure),
-            wanted,
+            released: self.samples(Side::Released, &figure),
         }
     }
 }
 
 impl Row {
-    /// A row without a figure of Kafka's and without a target.
-    pub(crate) fn alone(
-        work: impl Into<String>,
-        unit: &'static str,
-        samples: Option<Samples>,
-    ) -> Row {
-        Row {
-            work: work.into(),
-            unit,
-            sordini: samples,
-            kafka: None,
-            wanted: Wanted::Nothing,
-        }
-    }
-
     fn ratio(&self) -> Option<f64> {
         let kafka = self.kafka.as_ref()?.median();
         (kafka > 0.0).then_some(self.sordini.as_ref()?.median() / kafka)
     }
 
-    fn reached(&self) -> Option<bool> {
-        match self.wanted {
-            Wanted::RatioAtLeast(bar) => self.ratio().map(|ratio| ratio >= bar),
-            Wanted::RatioAtMost(bar) => self.ratio().map(|ratio| ratio <= bar),
-            Wanted::AtMost(bar) => self.sordini.as_ref().map(|samples| samples.median() <= bar),
-            Wanted::Nothing => None,
-        }
-    }
-
     /// For the [`COLUMNS`].
-    fn cells(&self) -> [String; 7] {
-        let target = match self.wanted {
-            Wanted::RatioAtLeast(bar) => format!("≥ {bar} ×"),
-            Wanted::RatioAtMost(bar) => format!("≤ {bar} ×"),
-            Wanted::AtMost(bar) => format!("≤ {bar}"),
-            Wanted::Nothing => String::new(),
-        };
-        // A ratio of two ratios means nothing.
-        let is_ratio = matches!(self.unit, "times" | "share");
+    fn cells(&self) -> [String; 6] {
+        let cell = |samples: &Option<Samples>| samples.as_ref().map(spread).unwrap_or_default();
         [
             self.work.clone(),
             self.unit.to_owned(),
-            self.sordini.as_ref().map(spread).unwrap_or_default(),
-            self.kafka.as_ref().map(spread).unwrap_or_default(),
-            self.ratio()
-                .filter(|_| !is_ratio)
-                .map(ratio)
-                .unwrap_or_default(),
-            target,
-            self.reached()
-                .map(|reached| if reached { "yes" } else { "no" }.to_owned())
-                .unwrap_or_default(),
+            cell(&self.sordini),
+            cell(&self.kafka),
+            self.ratio().map(ratio).unwrap_or_default(),
+            cell(&self.released),
         ]
     }
 }
 
-/// The page has those before `target`.
-const COLUMNS: [&str; 7] = [
-    "work", "unit", "sordini", "Kafka", "ratio", "target", "reached",
-];
-
-/// Where a table goes.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Output {
-    Terminal,
-    Page,
-}
-
-/// A headed table, with how it was taken.
-pub(crate) fn section(title: &str, rows: &Measured, output: Output) -> String {
-    let mut section = format!("### {title}\n\n{}", table(&rows.rows, output));
-    let has_both = |row: &Row| row.sordini.is_some() && row.kafka.is_some();
-    let turns = if rows.rows.iter().any(has_both) {
-        "in turns"
-    } else {
-        "alone"
+fn section(title: &str, parts: &[Option<Measured>]) -> String {
+    let parts: Option<Vec<&Measured>> = parts.iter().map(Option::as_ref).collect();
+    let Some(parts @ [first, ..]) = parts.as_deref() else {
+        return format!("### {title}\n\nThe last measurement of this table failed.");
     };
-    section += &match rows.runs {
-        1 => format!("\nOne run, {turns}."),
-        runs => format!("\nMedian (least to most) of {runs} runs, {turns}."),
+    let runs = match first.runs {
+        1 => "One run.".to_owned(),
+        runs => format!("Median (least to most) of {runs} runs."),
     };
-    for note in &rows.notes {
-        section += &format!(" {note}");
-    }
-    section + "\n"
+    let table = table(parts.iter().flat_map(|part| &part.rows));
+    format!("### {title}\n\n{table}\n{runs} {}", first.note)
 }
 
-/// Why is in the terminal only: it may name this machine's paths.
-pub(crate) fn failed_section(title: &str) -> String {
-    format!("### {title}\n\nNot measured: the last run of this row failed.\n")
-}
-
-/// What a group of rows brings home.
-#[derive(Debug)]
-pub(crate) struct Measured {
-    pub(crate) rows: Vec<Row>,
-    /// How often each side had its turn.
-    pub(crate) runs: u32,
-    /// Sentences about what was done, or why a row is missing.
-    pub(crate) notes: Vec<String>,
-}
-
-fn table(rows: &[Row], output: Output) -> String {
-    let columns = match output {
-        Output::Terminal => COLUMNS.len(),
-        Output::Page => COLUMNS.len() - 2,
-    };
-    let lines: Vec<[String; 7]> = std::iter::once(COLUMNS.map(str::to_owned))
-        .chain(rows.iter().map(Row::cells))
+/// Leaves out the columns that are empty.
+fn table<'a>(rows: impl IntoIterator<Item = &'a Row>) -> String {
+    let mut lines = vec![COLUMNS.map(str::to_owned)];
+    lines.extend(rows.into_iter().map(Row::cells));
+    let columns: Vec<(usize, usize)> = (0..COLUMNS.len())
+        .filter(|&column| lines[1..].iter().any(|line| !line[column].is_empty()))
+        .map(|column| {
+            let widths = lines.iter().map(|line| line[column].chars().count());
+            (column, widths.fold(0, usize::max))
+        })
         .collect();
-    let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max();
-    let widths: Vec<usize> = (0..columns).filter_map(width).collect();
 
     let mut text = String::new();
     for (number, line) in lines.iter().enumerate() {
-        for (cell, &width) in line.iter().zip(&widths) {
-            text += &format!("| {cell:width$} ");
+        for &(column, width) in &columns {
+            text += &format!("| {:width$} ", line[column]);
         }
         text += "|\n";
         if number == 0 {
-            for width in &widths {
+            for (_, width) in &columns {
                 text += &format!("|{}", "-".repeat(width + 2));
             }
             text += "|\n";
@@ -215,17 +209,6 @@ fn ratio(value: f64) -> String {
     }
 }
 
-/// Puts a section between its markers in docs/benchmarks.md, or at the end of the file.
-pub(crate) fn write(name: &str, section: &str) -> Result<()> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks.md");
-    let page = match fs::read_to_string(&path) {
-        Err(err) if err.kind() == io::ErrorKind::NotFound => String::new(),
-        page => page?,
-    };
-    fs::write(&path, replace_section(&page, name, section))?;
-    Ok(())
-}
-
 fn replace_section(page: &str, name: &str, section: &str) -> String {
     let (begin, end) = (format!("<!-- {name} -->"), format!("<!-- /{name} -->"));
     let section = format!("{begin}\n{}\n{end}", section.trim_end());
@@ -243,29 +226,41 @@ fn replace_section(page: &str, name: &str, section: &str) -> String {
 mod tests {
     use super::*;
 
-    fn row(sordini: f64, kafka: Option<f64>, wanted: Wanted) -> Row {
+    fn row(sordini: f64, kafka: Option<f64>) -> Row {
         let samples = |value| Samples::new([value]);
         Row {
             work: "produce".into(),
             unit: "MB/s",
             sordini: samples(sordini),
             kafka: kafka.and_then(samples),
-            wanted,
+            released: None,
         }
     }
 
     #[test]
-    fn a_ratio_is_judged_only_when_both_took_part() {
+    fn a_table_has_the_rows_of_all_its_parts_or_none() {
+        let part = |sordini| {
+            Some(Measured {
+                rows: vec![row(sordini, None)],
+                runs: 1,
+                note: "A note.".into(),
+            })
+        };
         assert_eq!(
-            row(600.0, Some(400.0), Wanted::RatioAtLeast(1.5)).reached(),
-            Some(true)
+            section("Title", &[part(100.0), part(200.0)]),
+            "### Title
+
+| work    | unit | sordini |
+|---------|------|---------|
+| produce | MB/s | 100     |
+| produce | MB/s | 200     |
+
+One run. A note."
         );
         assert_eq!(
-            row(599.0, Some(400.0), Wanted::RatioAtLeast(1.5)).reached(),
-            Some(false)
+            section("Title", &[part(100.0), None]),
+            "### Title\n\nThe last measurement of this table failed."
         );
-        assert_eq!(row(600.0, None, Wanted::RatioAtLeast(1.5)).reached(), None);
-        assert_eq!(row(51.0, None, Wanted::AtMost(50.0)).reached(), Some(false));
     }
 
     #[test]
@@ -280,17 +275,9 @@ mod tests {
     }
 
     #[test]
-    fn targets_are_on_the_terminal_and_not_on_the_page() {
-        let rows = [row(612.345, Some(405.0), Wanted::RatioAtLeast(1.5))];
+    fn a_table_has_columns_only_for_the_brokers_that_took_part() {
         assert_eq!(
-            table(&rows, Output::Terminal),
-            "| work    | unit | sordini | Kafka | ratio | target  | reached |
-|---------|------|---------|-------|-------|---------|---------|
-| produce | MB/s | 612     | 405   | 1.5 × | ≥ 1.5 × | yes     |
-"
-        );
-        assert_eq!(
-            table(&rows, Output::Page),
+            table(&[row(612.345, Some(405.0))]),
             "| work    | unit | sordini | Kafka | ratio |
 |---------|------|---------|-------|-------|
 | produce | MB/s | 612     | 405   | 1.5 × |
@@ -311,17 +298,8 @@ mod tests {
             (0.0, 1.0, ""),
             (1.0, 0.0, ""),
         ] {
-            let [.., ratio, _, _] = row(sordini, Some(kafka), Wanted::Nothing).cells();
+            let [.., ratio, _] = row(sordini, Some(kafka)).cells();
             assert_eq!(ratio, shown);
         }
-    }
-
-    #[test]
-    fn two_ratios_are_not_divided_by_each_other() {
-        let slowdown = Row {
-            unit: "times",
-            ..row(22.7, Some(0.19), Wanted::AtMost(1.3))
-        };
-        assert_eq!(slowdown.cells()[4..], ["", "≤ 1.3", "no"]);
     }
 }

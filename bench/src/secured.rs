@@ -13,31 +13,13 @@ use rustls::{
     pki_types::{CertificateDer, pem::PemObject},
 };
 
-use crate::{
-    Result,
-    bench::Bench,
-    broker::{Broker, Side},
-    probe,
-};
+use crate::{Result, broker::Side, probe};
 
 pub(crate) type Encrypted = StreamOwned<ClientConnection, TcpStream>;
 
-/// The ports after those of clients, controllers and metrics.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Listener {
-    Ssl = 3,
-    /// For clients that log in with SCRAM-SHA-256.
-    SaslSsl = 4,
-}
-
-impl Listener {
-    pub(crate) fn port(self, plain: u16) -> u16 {
-        plain + self as u16
-    }
-
-    pub(crate) fn address(self, broker: &Broker) -> String {
-        format!("127.0.0.1:{}", self.port(broker.port()))
-    }
+/// The port after those of clients, controllers and metrics.
+pub(crate) fn port(side: Side) -> u16 {
+    side.port() + 3
 }
 
 /// A file of the product's tests: a certificate for this machine, and who has signed it.
@@ -46,25 +28,19 @@ pub(crate) fn store(name: &str) -> PathBuf {
     stores.join(name)
 }
 
-/// Starts a broker in `dir` that has these listeners beside its own. With Apache Kafka's backlog of 50, a crowd of clients would
-/// measure how long TCP waits before it tries again.
-pub(crate) fn start(bench: &Bench, side: Side, dir: &Path) -> Result<Broker> {
+/// The lines of `server.properties` that give a single node a listener for TLS.
+pub(crate) fn properties(side: Side) -> String {
     let plain = side.port();
-    let properties = format!(
-        "listeners=PLAINTEXT://127.0.0.1:{plain},CONTROLLER://127.0.0.1:{},SSL://127.0.0.1:{},SASL_SSL://127.0.0.1:{}
-listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL
+    format!(
+        "listeners=PLAINTEXT://127.0.0.1:{plain},CONTROLLER://127.0.0.1:{},SSL://127.0.0.1:{}
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL
 ssl.keystore.type=PEM
 ssl.keystore.location={}
-socket.listen.backlog.size=1024
-sasl.enabled.mechanisms=SCRAM-SHA-256
-listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
 ",
         plain + 1,
-        Listener::Ssl.port(plain),
-        Listener::SaslSsl.port(plain),
+        port(side),
         store("server-all.pem").display()
-    );
-    Broker::start_with(bench, side, dir, &properties)
+    )
 }
 
 /// Whom clients trust. Each connection agrees on keys of its own, as those of separate clients do.

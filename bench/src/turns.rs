@@ -27,12 +27,16 @@ impl<T> BySide<T> {
             .map(|(_, value)| value)
     }
 
+    pub(crate) fn insert(&mut self, side: Side, value: T) {
+        self.0.push((side, value));
+    }
+
     /// Ends a side's part, and drops its value.
     pub(crate) fn remove(&mut self, side: Side) {
         self.0.retain(|(one, _)| *one != side);
     }
 
-    pub(crate) fn get_mut(&mut self, side: Side) -> Option<&mut T> {
+    fn get_mut(&mut self, side: Side) -> Option<&mut T> {
         self.0
             .iter_mut()
             .find(|(one, _)| *one == side)
@@ -40,27 +44,10 @@ impl<T> BySide<T> {
     }
 }
 
-impl<A, B> BySide<(A, B)> {
-    pub(crate) fn unzip(self) -> (BySide<A>, BySide<B>) {
-        let pairs = self
-            .0
-            .into_iter()
-            .map(|(side, (a, b))| ((side, a), (side, b)));
-        let (first, second) = pairs.unzip();
-        (BySide(first), BySide(second))
-    }
-}
-
 impl<T> BySide<Vec<T>> {
     /// One figure out of every run of a side.
     pub(crate) fn samples(&self, side: Side, figure: impl Fn(&T) -> f64) -> Option<Samples> {
         Samples::new(self.get(side)?.iter().map(figure))
-    }
-
-    /// Sordini's figure divided by that of another side, for each round.
-    pub(crate) fn ratios(&self, other: Side, figure: impl Fn(&T) -> f64) -> Option<Samples> {
-        let rounds = self.get(Side::Sordini)?.iter().zip(self.get(other)?);
-        Samples::new(rounds.map(|(ours, theirs)| figure(ours) / figure(theirs)))
     }
 }
 
@@ -74,7 +61,17 @@ pub(crate) fn in_turns<S, T>(
     turns(subjects, |_| runs, work)
 }
 
-/// Where the bar is for our own figure: Kafka, which takes far longer, has one turn for comparison.
+/// The same after one run against each subject that is not counted.
+pub(crate) fn in_turns_after_warm_up<S, T>(
+    subjects: &mut BySide<S>,
+    runs: u32,
+    mut work: impl FnMut(Side, &mut S) -> Result<T>,
+) -> Result<BySide<Vec<T>>> {
+    in_turns(subjects, 1, &mut work)?;
+    in_turns(subjects, runs, work)
+}
+
+/// For work that restarts brokers. Kafka takes minutes for it, and so has only one turn.
 pub(crate) fn kafka_once<T>(
     sides: &[Side],
     runs: u32,
@@ -83,6 +80,13 @@ pub(crate) fn kafka_once<T>(
     let mut subjects = BySide::try_new(sides, Ok)?;
     let runs_of = |side| if side == Side::Kafka { 1 } else { runs };
     turns(&mut subjects, runs_of, |side, _| work(side))
+}
+
+pub(crate) fn sordini_alone<T>(
+    runs: u32,
+    mut work: impl FnMut() -> Result<T>,
+) -> Result<BySide<Vec<T>>> {
+    BySide::try_new(&[Side::Sordini], |_| (0..runs).map(|_| work()).collect())
 }
 
 fn turns<S, T>(

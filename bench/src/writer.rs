@@ -23,7 +23,7 @@ const EVERY: Duration = Duration::from_millis(1);
 const RECORD_SIZE: usize = 1024;
 /// Acknowledged before anything is noted, and after it is over.
 const RECORDS_AROUND: usize = 500;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A producer looks for the new leader as soon as it notices that the old one is gone.
 const SETTINGS: [(&str, &str); 9] = [
@@ -40,35 +40,28 @@ const SETTINGS: [(&str, &str); 9] = [
 
 /// What was noted of the records that were acknowledged meanwhile.
 #[derive(Debug, Default)]
-pub(crate) struct Noted {
+struct Noted {
     /// Between two acknowledgements.
-    pub(crate) longest_gap: Duration,
-    /// From `send` to the acknowledgement of each record.
-    pub(crate) micros: Vec<u64>,
+    longest_gap: Duration,
+    count: usize,
     last: Option<Instant>,
     refused: Option<KafkaError>,
 }
 
-struct Notes {
-    begin: Instant,
-    noted: Mutex<Noted>,
-}
+#[derive(Default)]
+struct Notes(Mutex<Noted>);
 
 impl Notes {
     fn lock(&self) -> MutexGuard<'_, Noted> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn now(&self) -> usize {
-        usize::try_from(self.begin.elapsed().as_micros()).unwrap_or(usize::MAX)
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits for so many more acknowledgements.
     fn wait_for(&self, records: usize) -> Result<()> {
-        let wanted = self.lock().micros.len() + records;
+        let wanted = self.lock().count + records;
         let begin = Instant::now();
-        while self.lock().micros.len() < wanted {
-            if begin.elapsed() > PATIENCE {
+        while self.lock().count < wanted {
+            if begin.elapsed() > TIMEOUT {
                 return Err("the records are not acknowledged".into());
             }
             thread::sleep(EVERY);
@@ -80,11 +73,10 @@ impl Notes {
 impl ClientContext for Notes {}
 
 impl ProducerContext for Notes {
-    /// When the record was sent, in microseconds since `begin`.
-    type DeliveryOpaque = usize;
+    type DeliveryOpaque = ();
 
-    fn delivery(&self, result: &DeliveryResult<'_>, sent: usize) {
-        let (now, micros) = (Instant::now(), self.now().saturating_sub(sent));
+    fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
+        let now = Instant::now();
         let mut noted = self.lock();
         if let Err((err, _)) = result {
             noted.refused = Some(err.clone());
@@ -93,31 +85,26 @@ impl ProducerContext for Notes {
         if let Some(last) = noted.last.replace(now) {
             noted.longest_gap = noted.longest_gap.max(now - last);
         }
-        noted.micros.push(micros as u64);
+        noted.count += 1;
     }
 }
 
-/// Writes to a partition while `work` goes on, and until it is clear how long the last gap was. Fails if a record is refused.
+/// Writes to a partition while `work` goes on, and returns the longest gap between two acknowledgements. Fails if a record is refused.
 pub(crate) fn write_during(
     address: &str,
     topic: &str,
     partition: i32,
     work: impl FnOnce() -> Result<()>,
-) -> Result<Noted> {
-    let notes = Notes {
-        begin: Instant::now(),
-        noted: Mutex::default(),
-    };
+) -> Result<Duration> {
     let config = client::config(address, &SETTINGS);
-    let producer: ThreadedProducer<Notes> = config.create_with_context(notes)?;
+    let producer: ThreadedProducer<Notes> = config.create_with_context(Notes::default())?;
     let notes = producer.client().context();
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| {
             let value = [b'x'; RECORD_SIZE];
             while !is_over.load(Ordering::Relaxed) {
-                let record: BaseRecord<'_, (), _, _> =
-                    BaseRecord::with_opaque_to(topic, notes.now());
+                let record: BaseRecord<'_, (), _> = BaseRecord::to(topic);
                 // The queue is full while nobody leads. Whatever is left out then is not missed.
                 let _ = producer.send(record.partition(partition).payload(&value));
                 thread::sleep(EVERY);
@@ -139,6 +126,6 @@ pub(crate) fn write_during(
     let mut noted = mem::take(&mut *notes.lock());
     match noted.refused.take() {
         Some(err) => Err(format!("a record was refused: {err}").into()),
-        None => Ok(noted),
+        None => Ok(noted.longest_gap),
     }
 }

@@ -8,25 +8,23 @@ use std::{
 use crate::{
     Result,
     bench::Bench,
-    broker::{Broker, DEFAULT_RETENTION, Side, Subject},
+    broker::{Broker, Side, Subject},
     client,
     cluster::Cluster,
     load::{Generator, Shape},
-    report::{Measured, Row, Wanted},
-    stats::Samples,
+    report::Measured,
+    turns::sordini_alone,
 };
 
-const LOAD: Shape = Shape {
-    rate: 5_000,
-    partitions: 100,
-};
+const LOAD: Shape = Shape::MODERATE;
 
 /// The partitions of the topics that are filled first, and their shares of a window's length.
 const TOPICS: [(i32, u32); 4] = [(6, 1), (12, 4), (18, 2), (24, 4)];
 const FILL_RATE: u32 = 30_000;
 
 const NEW: i32 = 4;
-const RUNS_MAX: u32 = 3;
+/// A run takes more than a minute, so this table has a third of the runs of the others.
+const RUNS_DIVISOR: u32 = 3;
 const POLL: Duration = Duration::from_millis(20);
 const LIMIT: Duration = Duration::from_secs(300);
 
@@ -41,80 +39,58 @@ struct Run {
 }
 
 pub(super) fn measure(bench: &Bench) -> Result<Measured> {
-    let (generator, count) = (Generator::build()?, bench.runs.min(RUNS_MAX));
-    let runs: Vec<Run> = (0..count)
-        .map(|_| grow(bench, &generator))
-        .collect::<Result<_>>()?;
-    let row = |work: &str, unit, wanted, figure: fn(&Run) -> f64| Row {
-        wanted,
-        ..Row::alone(work, unit, Samples::new(runs.iter().map(figure)))
-    };
+    let count = bench.runs.div_ceil(RUNS_DIVISOR);
+    let runs = sordini_alone(count, || grow(bench, &bench.generator))?;
     let rows = vec![
-        row(
-            "from the new broker's start to the first move",
-            "s",
-            Wanted::AtMost(15.0),
-            |it| it.first_move_s,
-        ),
-        row(
+        runs.row("from the new broker's start to the first move", "s", |it| {
+            it.first_move_s
+        }),
+        runs.row(
             "greatest difference of bytes afterwards",
             "% of the average",
-            Wanted::AtMost(10.0),
             |it| it.bytes_spread,
         ),
-        row(
+        runs.row(
             "greatest difference of leaders afterwards",
             "% of the average",
-            Wanted::AtMost(10.0),
             |it| it.leaders_spread,
         ),
-        row(
+        runs.row(
             "bytes moved, divided by the least for 10 %",
             "times",
-            Wanted::AtMost(1.25),
             |it| it.moved_by_least,
         ),
-        row("p99 before", "ms", Wanted::Nothing, |it| it.p99_before_ms),
-        row("p99 meanwhile", "ms", Wanted::Nothing, |it| {
-            it.p99_meanwhile_ms
-        }),
-        row(
-            "meanwhile, divided by before",
-            "times",
-            Wanted::AtMost(2.0),
-            |it| it.p99_meanwhile_ms / it.p99_before_ms,
-        ),
-        row(
+        runs.row("p99 before", "ms", |it| it.p99_before_ms),
+        runs.row("p99 meanwhile", "ms", |it| it.p99_meanwhile_ms),
+        runs.row(
             "moves under more load and in a rolling restart",
             "moves",
-            Wanted::AtMost(0.0),
             |it| it.later_moves,
         ),
     ];
     let note = format!(
-        "{} records/s with acks=all, beside four idle topics of unequal size. No record was lost.",
+        "The load has {} records/s, beside four idle topics of unequal size. No record was lost.",
         LOAD.rate
     );
     Ok(Measured {
         rows,
         runs: count,
-        notes: vec![note],
+        note,
     })
 }
 
 fn grow(bench: &Bench, generator: &Generator) -> Result<Run> {
     // The nodes share the machine's disk, however full it is.
-    let settings = format!(
-        "{DEFAULT_RETENTION}sordini.balancer.mode=continuous\nsordini.balancer.disk.max.percent=100\n"
-    );
-    let mut cluster = Cluster::start(bench, Side::Sordini, "balancing", &settings)?;
-    let window = bench.sizes.window;
+    let settings = "sordini.balancer.mode=continuous\nsordini.balancer.disk.max.percent=100\n";
+    let mut cluster = Cluster::start(bench, Side::Sordini, settings)?;
+    let window = bench.sizes.balancing_window;
     for (partitions, share) in TOPICS {
         generator.run(
             &cluster,
             Shape {
                 rate: FILL_RATE,
                 partitions,
+                ..LOAD
             },
             window * share / 4,
         )?;

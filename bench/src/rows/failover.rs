@@ -1,6 +1,6 @@
-//! The longest time without an acknowledgement, `acks=all`, while nodes are killed and restarted.
+//! How long a partition is unavailable when one of three nodes is killed, is restarted or freezes.
 
-use std::time::Duration;
+use std::{thread, time::Duration};
 
 use crate::{
     Result,
@@ -8,7 +8,7 @@ use crate::{
     broker::{Side, Subject},
     client,
     cluster::Cluster,
-    report::{Measured, Wanted},
+    report::Measured,
     turns::kafka_once,
     writer::write_during,
 };
@@ -18,52 +18,50 @@ const TOPIC: &str = "failover";
 const PARTITIONS: i32 = 3;
 /// Leaders return soon, so that each round begins as the first one.
 const PROPERTIES: &str = "leader.imbalance.check.interval.seconds=1\n";
+/// The followers are idle again after this time.
+const SETTLE: Duration = Duration::from_secs(2);
 
 struct Run {
     leader_killed: Duration,
     controller_killed: Duration,
     restarted: Duration,
+    frozen: Duration,
 }
 
 pub(super) fn measure(bench: &Bench) -> Result<Measured> {
     let runs = kafka_once(&bench.sides, bench.runs, |side| measure_once(bench, side))?;
     let millis = |duration: Duration| duration.as_secs_f64() * 1e3;
     let rows = vec![
-        runs.row(
-            "the partition's leader is killed",
-            "ms",
-            |run| millis(run.leader_killed),
-            Wanted::AtMost(300.0),
-        ),
+        runs.row("the leader is killed", "ms", |run| {
+            millis(run.leader_killed)
+        }),
         runs.row(
             "the leader is killed, and was the active controller",
             "ms",
             |run| millis(run.controller_killed),
-            Wanted::AtMost(500.0),
         ),
+        runs.row("rolling restart", "ms", |run| millis(run.restarted)),
         runs.row(
-            "all nodes are restarted, one after the other",
+            "the leader freezes, and was the active controller",
             "ms",
-            |run| millis(run.restarted),
-            Wanted::AtMost(50.0),
+            |run| millis(run.frozen),
         ),
     ];
-    let note = "The longest gap between two acknowledgements. librdkafka writes a record each millisecond with acks=all and \
-                short back-offs. No record is refused. Kafka was measured once.";
     Ok(Measured {
         rows,
         runs: bench.runs,
-        notes: vec![note.into()],
+        note: "Kafka has one run.".into(),
     })
 }
 
 fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
-    let mut cluster = Cluster::start(bench, side, "failover", PROPERTIES)?;
+    let mut cluster = Cluster::start(bench, side, PROPERTIES)?;
     client::create_topic(&cluster, TOPIC, PARTITIONS, &[])?;
     Ok(Run {
         leader_killed: kill(bench, &mut cluster, false)?,
         controller_killed: kill(bench, &mut cluster, true)?,
         restarted: restart_all(bench, &mut cluster)?,
+        frozen: freeze(bench, &mut cluster)?,
     })
 }
 
@@ -75,23 +73,29 @@ fn kill(bench: &Bench, cluster: &mut Cluster, is_active_controller: bool) -> Res
     let mut partitions = partitions.iter();
     let written = partitions.find(|it| (it.leader == active) == is_active_controller);
     let written = written.ok_or("the nodes do not share the partitions")?;
-    let noted = write_during(&cluster.address(), TOPIC, written.index, || {
+    let gap = write_during(&cluster.address(), TOPIC, written.index, || {
         cluster.kill(written.leader)
     })?;
     cluster.start_again(bench, written.leader)?;
-    Ok(noted.longest_gap)
+    Ok(gap)
 }
 
 fn restart_all(bench: &Bench, cluster: &mut Cluster) -> Result<Duration> {
     cluster.until_whole()?;
     let partitions = client::partitions(cluster, Some(TOPIC))?;
-    let noted = write_during(&cluster.address(), TOPIC, 0, || {
+    write_during(&cluster.address(), TOPIC, 0, || {
         for id in partitions.iter().map(|it| it.leader) {
             cluster.stop(id)?;
             cluster.start_again(bench, id)?;
             cluster.until_whole()?;
         }
         Ok(())
-    })?;
-    Ok(noted.longest_gap)
+    })
+}
+
+/// No producer runs, because a client waits for its own request timeout on a silent connection.
+fn freeze(bench: &Bench, cluster: &mut Cluster) -> Result<Duration> {
+    cluster.until_whole()?;
+    thread::sleep(SETTLE);
+    cluster.freeze(cluster.active_controller(bench)?)
 }

@@ -1,100 +1,155 @@
-//! Starting: from exec to the first ApiVersions answer, empty and with data, after a clean stop and
-//! after kill -9.
+//! The time from exec to the first ApiVersions response, and the resident memory between the starts.
 
-use std::{fs, time::Duration};
+use std::{thread, time::Duration};
+
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use crate::{
     Result,
-    bench::Bench,
-    broker::{Broker, Side},
+    bench::{Bench, MB},
+    broker::{Broker, Side, Subject},
     client::{self, Load},
-    report::{Measured, Wanted},
-    turns::{BySide, in_turns},
+    probe,
+    report::Measured,
+    secured::{self, Tls},
+    turns::kafka_once,
 };
 
-const TOPIC: &str = "many";
-const RECORD_SIZE: usize = 16 * 1024;
-const LOADED_RUNS_MAX: u32 = 3;
+/// A broker finishes the background work of a start or of a load in this time.
+const SETTLE: Duration = Duration::from_secs(2);
+
+struct Run {
+    empty: Duration,
+    after_stop: Duration,
+    after_kill: Duration,
+    idle_kib: f64,
+    loaded_kib: f64,
+    connection_kib: f64,
+    tls_connection_kib: f64,
+}
 
 pub(super) fn measure(bench: &Bench) -> Result<Measured> {
-    let runs_loaded = bench.runs.min(LOADED_RUNS_MAX);
-    let empty = start_empty(bench)?;
-    // Not in turns: two such directories do not fit into the page cache of a common machine.
-    let loaded = BySide::try_new(&bench.sides, |side| {
-        // Kafka reads all of its data after a kill.
-        let runs = if side == Side::Kafka { 1 } else { runs_loaded };
-        start_loaded(bench, side, runs)
-    })?;
-    let (after_stop, after_kill) = loaded.unzip();
-    let millis = |elapsed: &Duration| elapsed.as_secs_f64() * 1e3;
-    let (partitions, bytes) = (
-        bench.sizes.start_partitions,
-        bench.sizes.start_bytes / 1_000_000,
-    );
+    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
+
+    let runs = kafka_once(&bench.sides, bench.runs, |side| measure_once(bench, side))?;
+    let millis = |elapsed: Duration| elapsed.as_secs_f64() * 1e3;
     let rows = vec![
-        empty.row("empty", "ms", millis, Wanted::AtMost(50.0)),
-        after_stop.row(
-            format!("{partitions} partitions and {bytes} MB, after a clean stop"),
-            "ms",
-            millis,
-            Wanted::AtMost(150.0),
-        ),
-        after_kill.row(
-            format!("{partitions} partitions and {bytes} MB, after kill -9"),
-            "ms",
-            millis,
-            Wanted::AtMost(500.0),
-        ),
+        runs.row("start, empty", "ms", |run| millis(run.empty)),
+        runs.row("start with data, after a clean stop", "ms", |run| {
+            millis(run.after_stop)
+        }),
+        runs.row("start with data, after kill -9", "ms", |run| {
+            millis(run.after_kill)
+        }),
+        runs.row("memory, idle", "MiB", |run| run.idle_kib / 1024.0),
+        runs.row("memory after a bulk load", "MiB", |run| {
+            run.loaded_kib / 1024.0
+        }),
+        runs.row("memory of an idle connection", "KiB", |run| {
+            run.connection_kib
+        }),
+        runs.row("memory of an idle TLS connection", "KiB", |run| {
+            run.tls_connection_kib
+        }),
     ];
-    let note = format!("With data: {runs_loaded} runs of sordini, then one of Kafka.");
+    let sizes = &bench.sizes;
+    let note = format!(
+        "Kafka has one run. The bulk load has {megabytes} MB, and the data are another {megabytes} MB in {} partitions. \
+         There are {} connections of each kind.",
+        sizes.spread_partitions,
+        sizes.connections,
+        megabytes = sizes.bulk_bytes / MB
+    );
     Ok(Measured {
         rows,
         runs: bench.runs,
-        notes: vec![note],
+        note,
     })
 }
 
-fn start_empty(bench: &Bench) -> Result<BySide<Vec<Duration>>> {
-    // The very first start formats the directory and is not counted.
-    let mut dirs = BySide::try_new(&bench.sides, |side| bench.broker(side, "start")?.stop())?;
-    in_turns(&mut dirs, bench.runs, |side, dir| {
-        let broker = Broker::start(bench, side, dir)?;
-        let elapsed = broker.started_in();
-        broker.stop()?;
-        Ok(elapsed)
+fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
+    let (dir, tls) = (bench.dir(side)?, Tls::new()?);
+    let start = |properties: &str| Broker::start(bench, side, &dir, properties);
+
+    // The first start formats the directory, and is not timed. The connections come before any load, because a heap that
+    // has grown would hide them.
+    let broker = start(&secured::properties(side))?;
+    let (connection_kib, plain) =
+        connect_all(bench, &broker, || Ok(probe::connect(broker.port())?))?;
+    let (tls_connection_kib, encrypted) = connect_all(bench, &broker, || {
+        let mut connection = tls.connect(secured::port(side))?;
+        probe::ask(&mut connection)?;
+        Ok(connection)
+    })?;
+    drop((plain, encrypted));
+    broker.stop()?;
+
+    let broker = start("")?;
+    let (empty, idle_kib) = (broker.started_in(), settled_kib(&broker)?);
+    let bulk = fill(bench, &broker, "bulk", 1, 1024)?;
+    client::consume(&broker.address(), bulk.topic, bulk.records, &[])?;
+    let loaded_kib = settled_kib(&broker)?;
+    fill(
+        bench,
+        &broker,
+        "many",
+        bench.sizes.spread_partitions,
+        16 * 1024,
+    )?;
+    broker.kill()?;
+
+    let broker = start("")?;
+    let after_kill = broker.started_in();
+    broker.stop()?;
+    Ok(Run {
+        empty,
+        after_stop: start("")?.started_in(),
+        after_kill,
+        idle_kib,
+        loaded_kib,
+        connection_kib,
+        tls_connection_kib,
     })
 }
 
-/// After clean stops, and after kills.
-fn start_loaded(bench: &Bench, side: Side, runs: u32) -> Result<(Vec<Duration>, Vec<Duration>)> {
-    let broker = bench.broker(side, "start-loaded")?;
-    let partitions = bench.sizes.start_partitions;
-    client::create_topic(&broker, TOPIC, partitions, &[])?;
+/// Returns the memory that each connection adds, and the open connections.
+fn connect_all<C>(
+    bench: &Bench,
+    broker: &Broker,
+    connect: impl Fn() -> Result<C>,
+) -> Result<(f64, Vec<C>)> {
+    let before = settled_kib(broker)?;
+    let connections = (0..bench.sizes.connections).map(|_| connect());
+    let connections: Vec<C> = connections.collect::<Result<_>>()?;
+    let added = settled_kib(broker)? - before;
+    Ok((
+        added / f64::from(u32::try_from(connections.len())?),
+        connections,
+    ))
+}
+
+/// Creates a topic, and writes the bytes of a bulk run to it.
+fn fill(
+    bench: &Bench,
+    broker: &Broker,
+    topic: &'static str,
+    partitions: i32,
+    record_size: usize,
+) -> Result<Load<'static>> {
     let load = Load {
-        topic: TOPIC,
+        topic,
         partitions,
-        records: bench.sizes.start_bytes / RECORD_SIZE as u64,
-        record_size: RECORD_SIZE,
+        records: bench.sizes.bulk_bytes / record_size as u64,
+        record_size,
         settings: &[("acks", "1"), ("linger.ms", "50")],
     };
-    client::produce(&broker, load)?;
+    client::create_topic(broker, topic, partitions, &[])?;
+    client::produce(broker, load)?;
+    Ok(load)
+}
 
-    // Killed again as soon as it answers, a broker finds the same work at its next start.
-    let mut dir = broker.kill()?;
-    let mut after_kill = Vec::new();
-    for _ in 0..runs {
-        let broker = Broker::start(bench, side, &dir)?;
-        after_kill.push(broker.started_in());
-        dir = broker.kill()?;
-    }
-    dir = Broker::start(bench, side, &dir)?.stop()?;
-    let mut after_stop = Vec::new();
-    for _ in 0..runs {
-        let broker = Broker::start(bench, side, &dir)?;
-        after_stop.push(broker.started_in());
-        dir = broker.stop()?;
-    }
-    // Now and not at the end of the benchmark: it is 10 GB.
-    fs::remove_dir_all(dir)?;
-    Ok((after_stop, after_kill))
+fn settled_kib(broker: &Broker) -> Result<f64> {
+    thread::sleep(SETTLE);
+    broker.resident_kib()
 }

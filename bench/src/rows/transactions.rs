@@ -1,5 +1,4 @@
-//! Transactions: how many one producer makes in a second, and how soon a coordinator of many transactional ids
-//! is there again.
+//! Transactions: how many one producer commits in a second.
 
 use std::{
     thread,
@@ -15,12 +14,11 @@ use rdkafka::{
 use crate::{
     Result,
     bench::Bench,
-    broker::{Broker, Side, Subject},
-    client::{self, Load},
-    report::{Measured, Wanted},
+    broker::{Broker, Subject},
+    client::{self, Load, TIMEOUT},
+    report::Measured,
     stats::quantile,
-    turns::{in_turns, kafka_once},
-    wire::{CoordinatorOf, Wire},
+    turns::{BySide, in_turns_after_warm_up},
 };
 
 const INPUT: &str = "input";
@@ -29,10 +27,10 @@ const PARTITIONS: i32 = 10;
 /// Of a transaction.
 const RECORDS: u32 = 100;
 const RECORD_SIZE: usize = 1024;
-const PATIENCE: Duration = Duration::from_secs(60);
-/// One of so many, before they are counted.
-const WARM_UP_PART: u32 = 4;
-const RUNS_MAX: u32 = 3;
+/// These transactions open the connections, and are not counted.
+const FIRST: u32 = 5;
+/// A run has fewer rounds than transactions by this factor, because Apache Kafka needs several times as long for a round.
+const TRANSACTIONS_PER_ROUND: u32 = 5;
 
 struct Run {
     per_second: f64,
@@ -41,67 +39,45 @@ struct Run {
     rounds_per_second: f64,
 }
 
-pub(super) fn measure(bench: &Bench) -> Result<Measured> {
-    let mut brokers = bench.brokers("transactions")?;
+pub(super) fn measure(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
+    let transactions = bench.sizes.transactions;
+    let rounds = transactions / TRANSACTIONS_PER_ROUND;
     for broker in brokers.iter() {
         client::create_topic(broker, INPUT, 1, &[])?;
         client::create_topic(broker, OUTPUT, PARTITIONS, &[])?;
         let load = Load {
             topic: INPUT,
             partitions: 1,
-            records: u64::from(2 * bench.sizes.transactions * RECORDS),
+            records: u64::from((FIRST + rounds) * RECORDS),
             record_size: RECORD_SIZE,
             settings: &[],
         };
         client::produce(broker, load)?;
     }
-    let runs = in_turns(&mut brokers, bench.runs, |_, broker| {
-        measure_once(bench.sizes.transactions, broker)
+    let runs = in_turns_after_warm_up(brokers, bench.runs, |_, broker| {
+        measure_once(transactions, rounds, broker)
     })?;
     let rows = vec![
-        runs.row(
-            "transactions",
-            "per s",
-            |run| run.per_second,
-            Wanted::RatioAtLeast(2.0),
-        ),
-        runs.row(
-            "p99 of commit",
-            "ms",
-            |run| run.commit_p99_ms,
-            Wanted::RatioAtMost(0.4),
-        ),
-        runs.row(
-            "CPU of each transaction",
-            "µs",
-            |run| run.cpu_micros,
-            Wanted::Nothing,
-        ),
-        runs.row(
-            "consume, transform, produce: rounds",
-            "per s",
-            |run| run.rounds_per_second,
-            Wanted::RatioAtLeast(2.0),
-        ),
+        runs.row("transactions", "1/s", |run| run.per_second),
+        runs.row("p99 of a commit", "ms", |run| run.commit_p99_ms),
+        runs.row("CPU of a transaction", "µs", |run| run.cpu_micros),
+        runs.row("rounds of consume, transform, produce", "1/s", |run| {
+            run.rounds_per_second
+        }),
     ];
-    let note = format!(
-        "{} transactions a run. A commit is timed from when all records are acknowledged. A round reads {RECORDS} \
-         records, and writes them and the offsets in one transaction.",
-        bench.sizes.transactions
-    );
     Ok(Measured {
         rows,
         runs: bench.runs,
-        notes: vec![note],
+        note: format!("A run has {transactions} transactions and {rounds} rounds."),
     })
 }
 
 // Some thousand transactions, some thousand microseconds.
 #[allow(clippy::cast_precision_loss)]
-fn measure_once(transactions: u32, broker: &Broker) -> Result<Run> {
+fn measure_once(transactions: u32, rounds: u32, broker: &Broker) -> Result<Run> {
     let settings = [("transactional.id", "bench"), ("linger.ms", "0")];
     let producer: BaseProducer = client::config(&broker.address(), &settings).create()?;
-    producer.init_transactions(PATIENCE)?;
+    producer.init_transactions(TIMEOUT)?;
     let value = vec![b'x'; RECORD_SIZE];
     let mut commits = Vec::new();
     let mut transact = |count: u32| {
@@ -116,11 +92,10 @@ fn measure_once(transactions: u32, broker: &Broker) -> Result<Run> {
         }
         Ok(begin.elapsed())
     };
-    let warm_up = transactions / WARM_UP_PART;
-    transact(warm_up)?;
+    transact(FIRST)?;
     let (elapsed, cpu_time) = broker.cpu_time_of(|| transact(transactions))?;
 
-    let consumer = client::consumer(&broker.address(), INPUT, Offset::Beginning)?;
+    let consumer = client::consumer(&broker.address(), INPUT, Offset::Beginning, &[])?;
     let transform = |count: u32| {
         let begin = Instant::now();
         for _ in 0..count {
@@ -128,13 +103,13 @@ fn measure_once(transactions: u32, broker: &Broker) -> Result<Run> {
         }
         Result::Ok(begin.elapsed())
     };
-    transform(warm_up)?;
-    let rounds_elapsed = transform(transactions)?;
+    transform(FIRST)?;
+    let rounds_elapsed = transform(rounds)?;
     Ok(Run {
         per_second: f64::from(transactions) / elapsed.as_secs_f64(),
         commit_p99_ms: quantile(&mut commits, 0.99) as f64 / 1e3,
         cpu_micros: cpu_time.as_secs_f64() * 1e6 / f64::from(transactions),
-        rounds_per_second: f64::from(transactions) / rounds_elapsed.as_secs_f64(),
+        rounds_per_second: f64::from(rounds) / rounds_elapsed.as_secs_f64(),
     })
 }
 
@@ -152,7 +127,7 @@ fn transform(consumer: &BaseConsumer, producer: &BaseProducer) -> Result<()> {
     let group = consumer
         .group_metadata()
         .ok_or("a consumer without a group")?;
-    producer.send_offsets_to_transaction(&offsets, &group, PATIENCE)?;
+    producer.send_offsets_to_transaction(&offsets, &group, TIMEOUT)?;
     commit(producer)?;
     Ok(())
 }
@@ -174,49 +149,6 @@ fn commit(producer: &BaseProducer) -> Result<Duration> {
         thread::sleep(Duration::from_micros(50));
     }
     let begin = Instant::now();
-    producer.commit_transaction(PATIENCE)?;
-    Ok(begin.elapsed())
-}
-
-pub(super) fn restart(bench: &Bench) -> Result<Measured> {
-    let runs_each = bench.runs.min(RUNS_MAX);
-    let runs = kafka_once(&bench.sides, runs_each, |side| restart_once(bench, side))?;
-    let row = runs.row(
-        "from exec until one of them has its producer id",
-        "s",
-        Duration::as_secs_f64,
-        Wanted::AtMost(1.0),
-    );
-    let note = format!(
-        "Each of {} transactional ids has committed one transaction. The restart is after a clean stop. Kafka was \
-         measured once.",
-        bench.sizes.transactional_ids
-    );
-    Ok(Measured {
-        rows: vec![row],
-        runs: runs_each,
-        notes: vec![note],
-    })
-}
-
-fn restart_once(bench: &Bench, side: Side) -> Result<Duration> {
-    let broker = bench.broker(side, "transactional-ids")?;
-    client::create_topic(&broker, OUTPUT, PARTITIONS, &[])?;
-    let mut wire = Wire::connect(&broker)?;
-    let ids = (0..bench.sizes.transactional_ids).map(|number| format!("producer-{number}"));
-    let ids: Vec<String> = ids.collect();
-    wire.find(CoordinatorOf::Transactions, "producer")?;
-    for id in &ids {
-        let producer = wire.init_producer_id(id)?;
-        wire.commit_transaction(&producer, OUTPUT, 0)?;
-    }
-    let last = ids.last().ok_or("no transactional ids")?;
-
-    let dir = broker.stop()?;
-    let begin = Instant::now();
-    let broker = Broker::start(bench, side, &dir)?;
-    let mut wire = Wire::connect(&broker)?;
-    wire.find(CoordinatorOf::Transactions, last)?;
-    wire.init_producer_id(last)?;
+    producer.commit_transaction(TIMEOUT)?;
     Ok(begin.elapsed())
 }
