@@ -17,8 +17,8 @@
 //!   no epoch in common.
 //! - If a request names a partition twice, the partition is read once, at the last position given.
 //! - A request with a replica id is a follower's. It reads up to the log end offset, and its fetch offset is the follower's own log end
-//!   offset. An append wakes a waiting follower at once. A new high watermark does not, because that would double the follower's fetches
-//!   (KAFKA-9731).
+//!   offset. An append wakes a waiting follower at once. A new high watermark does so only in a session and with `replica.selector.class`, because that
+//!   doubles the follower's fetches (KAFKA-9731).
 //! - A consumer may also read from a follower, up to the high watermark that the follower knows, and waits there for more. The leader
 //!   redirects consumers to a replica in their own rack if `replica.selector.class` says so (KIP-392).
 //! - Other tasks read records in remote storage (`remote`). A fetch waits for them only while it has nothing else to return, and then for
@@ -133,6 +133,8 @@ struct Limits {
     max_bytes: usize,
     isolation: Isolation,
     follower: Option<Follower>,
+    /// The sender is a follower from which consumers may read.
+    follower_serves: bool,
     source: Source,
     /// The brokers in the consumer's rack, which are candidates for the preferred read replica.
     brokers_in_rack: Vec<i32>,
@@ -238,6 +240,7 @@ fn limits(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Limits {
             _ => Isolation::ReadCommitted,
         },
         follower,
+        follower_serves: follower.is_some() && broker.fixed_config().reads_in_rack,
         source: match follower {
             None if RACKS <= ctx.version => Source::AnyReplica,
             _ => Source::Leader,
@@ -462,14 +465,15 @@ impl Waiting {
         for read in &mut self.reads {
             match &self.plan.changes {
                 // Listening begins before the read, so that a change in between is not missed.
-                Some(changes) if !read.is_listening => read.listen(self.limits.isolation, changes),
+                Some(changes) if !read.is_listening => read.listen(&self.limits, changes),
                 Some(_) if read.is_idle(&self.limits) => continue,
                 _ => (),
             }
             let max_bytes = usize::try_from(read.entry.position.max_bytes).unwrap_or(0);
             let max_bytes = max_bytes.min(remaining_bytes);
             let found = read.read_log(&self.broker, max_bytes, size == 0, &self.limits);
-            is_urgent |= read.is_urgent();
+            is_urgent |=
+                read.is_urgent() || self.limits.follower_serves && read.has_new_high_watermark();
             has_more |= read.has_more();
             size += found;
             remaining_bytes = remaining_bytes.saturating_sub(found);

@@ -151,6 +151,8 @@ pub(crate) struct SessionEntry {
     pub(crate) number: u64,
     pub(crate) key: TopicIdPartition,
     pub(crate) position: FetchPosition,
+    /// In the session's last response. `None` without a session.
+    pub(crate) sent_high_watermark: Option<i64>,
     /// `None` until the session has listened to the partition.
     pub(crate) interest: Option<Arc<Interest>>,
 }
@@ -409,6 +411,7 @@ impl Plan {
                 number: order,
                 key,
                 position,
+                sent_high_watermark: None,
                 interest: None,
             });
         Self {
@@ -525,6 +528,7 @@ impl CachedPartition {
             number,
             key: self.key.clone(),
             position: self.position,
+            sent_high_watermark: Some(self.high_watermark),
             interest: self.interest.clone(),
         }
     }

@@ -13,12 +13,12 @@ const VERSION: i16 = 12;
 /// Whoever waits this long can only be woken.
 const LONG_MS: i32 = 3_600_000;
 
-/// Broker 1 leads in rack a, and broker 2 follows in rack b. Both have one record.
+/// Broker 1 leads in rack a, and broker 2 follows in rack b. Both have one record. The follower's fetches wait longer than a consumer does here.
 fn cluster() -> (TestBroker, TestBroker) {
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
     let properties = [("broker.rack", "a"), ("replica.selector.class", selector)];
     let leader = TestBroker::start_with_controller(&properties);
-    let follower = leader.join(&[("broker.rack", "b")]);
+    let follower = leader.join(&[("broker.rack", "b"), ("replica.fetch.wait.max.ms", "25000")]);
     let mut client = leader.client();
     client.create_topic_replicated("t", &[1, 2], &[("min.insync.replicas", "2")]);
     produce(&mut client, "one");

@@ -63,13 +63,35 @@ impl Interest {
         changes: &Arc<Changes>,
         number: u64,
     ) -> Self {
+        let reader = Reader {
+            isolation,
+            wakes_on_commit: isolation != Isolation::LogEnd,
+            changes: Arc::clone(changes),
+            number,
+        };
+        Self::of(partition, reader)
+    }
+
+    /// As [`Self::new`], for a follower that serves consumers. A new high watermark wakes it too.
+    #[doc(hidden)]
+    pub fn of_serving_follower(
+        partition: &Arc<Partition>,
+        changes: &Arc<Changes>,
+        number: u64,
+    ) -> Self {
+        let reader = Reader {
+            isolation: Isolation::LogEnd,
+            wakes_on_commit: true,
+            changes: Arc::clone(changes),
+            number,
+        };
+        Self::of(partition, reader)
+    }
+
+    fn of(partition: &Arc<Partition>, reader: Reader) -> Self {
         Self {
             partition: Arc::downgrade(partition),
-            reader: Arc::new(Reader {
-                isolation,
-                changes: Arc::clone(changes),
-                number,
-            }),
+            reader: Arc::new(reader),
         }
     }
 
@@ -98,6 +120,7 @@ impl Drop for Interest {
 #[derive(Debug)]
 struct Reader {
     isolation: Isolation,
+    wakes_on_commit: bool,
     changes: Arc<Changes>,
     number: u64,
 }
@@ -172,8 +195,8 @@ impl Listening {
         let wakes = match event {
             // Consumers see records only once they are committed.
             Event::Appended if !is_follower => return true,
-            // Waking followers here would double their fetches (KAFKA-9731).
-            Event::Committed => !is_follower,
+            // Waking followers here doubles their fetches (KAFKA-9731).
+            Event::Committed => self.reader.wakes_on_commit,
             Event::Appended | Event::LeaderChanged => true,
             Event::Other => false,
         };

@@ -8,7 +8,7 @@ use protocol::fetch::{
 };
 use replication::{
     partition::{
-        Error as PartitionError, Isolation, Partition, Read, Source,
+        Error as PartitionError, Partition, Read, Source,
         readers::{Changes, Interest},
     },
     replica::sender::Follower,
@@ -62,14 +62,19 @@ impl PartitionRead {
     }
 
     /// Subscribes the session to the partition's next change, and discards the last read.
-    pub(super) fn listen(&mut self, isolation: Isolation, changes: &Arc<Changes>) {
+    pub(super) fn listen(&mut self, limits: &Limits, changes: &Arc<Changes>) {
         let Some(partition) = &self.partition else {
             return;
         };
         let (known, number) = (self.entry.interest.take(), self.entry.number);
         let interest = known
-            .filter(|it| it.is_for(partition, isolation))
-            .unwrap_or_else(|| Arc::new(Interest::new(partition, isolation, changes, number)));
+            .filter(|it| it.is_for(partition, limits.isolation))
+            .unwrap_or_else(|| {
+                Arc::new(match limits.follower_serves {
+                    true => Interest::of_serving_follower(partition, changes, number),
+                    false => Interest::new(partition, limits.isolation, changes, number),
+                })
+            });
         interest.listen();
         self.entry.interest = Some(interest);
         self.outcome = Err(Error::NotReadYet);
@@ -184,6 +189,14 @@ impl PartitionRead {
     /// Must the response be sent without waiting for records?
     pub(super) fn is_urgent(&self) -> bool {
         self.outcome.is_err() || self.divergence.is_some() || self.preferred.is_some()
+    }
+
+    /// Is the high watermark above the one in the session's last response?
+    pub(super) fn has_new_high_watermark(&self) -> bool {
+        let known = self.entry.sent_high_watermark;
+        self.outcome
+            .as_ref()
+            .is_ok_and(|read| known.is_some_and(|known| known < read.high_watermark))
     }
 
     /// Whether the records can be sent without a disk read. Copies them into `inline` if they are smaller than `inline_max`.
