@@ -8,6 +8,7 @@
 //! .kafka_cleanshutdown                  there from a clean stop to the next start
 //! .sordini_starting                     the same file, from then until all logs are open
 //! .sordini_registration                 the broker's epoch, and the topics that it syncs at every append
+//! .sordini_journal_0, _1                the newest records of synced logs, from the first group commit to a clean stop
 //! .sordini_ballast                      holds space for the time when another program has filled the disk
 //! recovery-point-offset-checkpoint      below, a log is on the disk
 //! log-start-offset-checkpoint           below, records were deleted by request
@@ -26,11 +27,13 @@
 //! comes back when all logs have been looked at. A file that was deleted on purpose is not a failure.
 //! Neither is an append that finds no room: see `space`.
 //!
-//! `volume` is what its logs have of it; `positions` keeps the checkpoints; `flusher` has the threads that sync; `calls` shows a hang.
+//! `volume` is what its logs have of it; `positions` keeps the checkpoints; `flusher` has the threads that sync; `group_commit` is
+//! their journal; `calls` shows a hang.
 
 mod calls;
 mod deleted;
 mod flusher;
+mod group_commit;
 mod names;
 mod positions;
 mod registration;
@@ -53,7 +56,6 @@ use uuid::Uuid;
 
 #[doc(hidden)]
 pub use self::deleted::Returning;
-pub(crate) use self::volume::Volume;
 pub use self::{
     calls::Progress,
     flusher::Flushed,
@@ -65,6 +67,7 @@ use self::{
     names::found,
     volume::{Known, NO_NOTE},
 };
+pub(crate) use self::{group_commit::Frame, volume::Volume};
 use crate::{
     checkpoint::{self, Offsets},
     config::Config,
@@ -136,6 +139,7 @@ impl Directory {
         } else {
             Shutdown::PowerLost
         };
+        group_commit::replay::recover(&volume, &*lock, shutdown)?;
         let starting_path = path.join(STARTING);
         if clean.is_some() {
             let renamed = disk.rename(&clean_path, &starting_path);
@@ -157,6 +161,7 @@ impl Directory {
         };
         let threads = vec![
             start("flusher", Volume::run_flusher)?,
+            start("journal", Volume::run_journal)?,
             start("writeback", Volume::run_writeback)?,
         ];
         let directory = Directory {
@@ -299,6 +304,7 @@ impl Directory {
 
     /// Opens the log called `name`, or begins it.
     pub fn open_log(&self, name: &str, config: Config, now: i64) -> Result<Arc<Log>, Error> {
+        self.volume.release(name)?;
         let dir = self.volume.root.join(name);
         let start = match self.volume.disk.size(&dir) {
             Ok(_) => self.volume.start_of(name, self.shutdown),
@@ -407,6 +413,7 @@ impl Directory {
     /// Forgets a log that is not open. If its directory is there, it is renamed to a stray one, and the new name is returned.
     pub fn give_up(&self, name: &str) -> Result<Option<String>, Error> {
         self.volume.check()?;
+        self.volume.release(name)?;
         self.volume.forget(name);
         let (dir, stray) = (self.path().join(name), State::Stray.name_of(name));
         match self.volume.disk.rename(&dir, &self.path().join(&stray)) {
@@ -431,6 +438,7 @@ impl Directory {
     pub fn remove(&self, name: &str) -> Result<(), Error> {
         let dir = self.volume.root.join(name);
         let disk = &*self.volume.disk;
+        self.volume.release(name)?;
         self.abandon(name);
         let mut entries = match disk.list(&dir) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -514,13 +522,18 @@ impl Directory {
         self.volume.write_start_offsets()
     }
 
-    /// Has the log flushed up to `upto` and then calls `done`, from the flusher's thread.
+    /// Has the log flushed up to `upto` and then calls `done`, from the thread that has synced.
     pub fn flush_then(&self, log: &Arc<Log>, upto: i64, done: Flushed) {
-        self.volume.ask(Request {
-            log: Arc::clone(log),
-            upto,
-            done,
-        });
+        self.flush_all_then([(Arc::clone(log), upto, done)]);
+    }
+
+    /// As [`Self::flush_then`], for logs that can share one sync.
+    #[doc(hidden)]
+    pub fn flush_all_then(&self, flushes: impl IntoIterator<Item = (Arc<Log>, i64, Flushed)>) {
+        let requests = flushes
+            .into_iter()
+            .map(|(log, upto, done)| Request { log, upto, done });
+        self.volume.ask(requests);
     }
 
     /// Has the log flushed up to `upto` and waits for it.
@@ -570,6 +583,7 @@ impl Directory {
                 }
             }
         }
+        self.volume.remove_journal()?;
         logs.iter().for_each(|log| log.closed());
         self.volume.write_positions()?;
         if !self.is_sound.load(Ordering::Relaxed) {
@@ -587,6 +601,7 @@ impl Directory {
             // It has no result, and a panic of it has been printed.
             let _ = thread.join();
         }
+        self.volume.close_journal();
     }
 }
 

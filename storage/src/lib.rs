@@ -4,7 +4,7 @@
 //! Kafka API, no cluster. A [`directory::Directory`] holds partitions; each is a [`log::Log`].
 //!
 //! ```text
-//! directory   lock, checkpoints, going offline, the flusher        one per log.dirs entry
+//! directory   lock, checkpoints, going offline, group commit       one per log.dirs entry
 //!   log       append, read, truncate, flush, retain                one per partition
 //!     segment a .log file with its indexes                         one per 1 GiB or 7 days
 //!       files a bounded number of open file descriptors

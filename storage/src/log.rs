@@ -14,6 +14,7 @@ mod append;
 mod cache;
 mod compact;
 mod flush;
+mod journaling;
 mod lookup;
 mod pending;
 mod producers;
@@ -32,6 +33,7 @@ use std::{
     },
 };
 
+use self::journaling::Journaling;
 pub use self::{
     append::Appended,
     read::Slice,
@@ -67,11 +69,12 @@ pub struct Log {
     transactions: Mutex<Transactions>,
     /// Held by whoever flushes, so that a second one finds the work done.
     flushing: Mutex<()>,
+    journaling: Journaling,
     /// Held by whoever takes segments out of the log, until the directory says so on the disk. It is taken after `flushing`.
     removing: Mutex<()>,
     /// Held by whoever replaces the file of leader epochs: an append that begins an epoch, and a flush.
     epochs_file: Mutex<()>,
-    /// Bytes appended since the last flush began.
+    /// Bytes appended since the last flush of the log's own files began.
     unflushed: AtomicU64,
     /// How many more writes go into the tail cache. Each read at the end of the log renews it.
     writes_to_cache: AtomicU8,
@@ -126,6 +129,8 @@ struct View {
     start_offset: i64,
     end_offset: i64,
     flushed_offset: i64,
+    /// Below it, the log's own files are on the disk. The records up to `flushed_offset` may be only in the journal.
+    recovery_point: i64,
     /// By base offset; never empty, the last is the active one.
     segments: BTreeMap<i64, Arc<Segment>>,
     epochs: Epochs,
@@ -248,6 +253,7 @@ impl Log {
             || is_damaged;
         // Nobody has produced to a log that begins: there is nothing to load.
         let begins = active.size == 0 && segments.len() == 1 && snapshots.is_empty();
+        let journaling = Journaling::new((!changed).then_some(active.size));
         let writer = Writer {
             active,
             next_offset: end_offset,
@@ -278,6 +284,7 @@ impl Log {
                 start_offset,
                 end_offset,
                 flushed_offset,
+                recovery_point: flushed_offset,
                 segments,
                 epochs,
                 tail: Tail::default(),
@@ -287,6 +294,7 @@ impl Log {
                 ..Transactions::default()
             }),
             flushing: Mutex::new(()),
+            journaling,
             removing: Mutex::new(()),
             epochs_file: Mutex::new(()),
             unflushed: AtomicU64::new(0),
@@ -403,14 +411,22 @@ impl Log {
         self.view().segments.len()
     }
 
-    /// Bytes appended since the last flush began.
+    /// Bytes appended since the last flush of the log's own files began.
     pub fn unflushed_bytes(&self) -> u64 {
         self.unflushed.load(Ordering::Relaxed)
     }
 
     /// Moves the log's directory.
     pub(crate) fn rename(&self, to: PathBuf) -> Result<(), Error> {
-        let _writer = self.writer()?;
+        let _no_flush;
+        let mut _writer = self.writer()?;
+        // Other logs need not wait for a flush in progress. The writer's lock keeps them out of the journal.
+        if self.is_in_journal() {
+            drop(_writer);
+            _no_flush = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+            self.leave_journal()?;
+            _writer = self.writer()?;
+        }
         self.place.rename(to)?;
         let root = &self.place.volume.root;
         self.place
@@ -436,6 +452,13 @@ impl Log {
     fn hold_segments(&self) -> [MutexGuard<'_, ()>; 2] {
         [&self.flushing, &self.removing]
             .map(|one| one.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// As [`Self::hold_segments`], for a change that a replay of the journal must not undo.
+    fn hold_segments_to_rewrite(&self) -> Result<[MutexGuard<'_, ()>; 2], Error> {
+        let flushing = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+        self.leave_journal()?;
+        Ok([flushing, self.removing()])
     }
 
     fn removing(&self) -> MutexGuard<'_, ()> {

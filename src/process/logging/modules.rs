@@ -108,6 +108,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini_replication::quorum::voters::kafka",
     "sordini_replication::replica::fetcher",
     "sordini_replication::replica::fetchers",
+    "storage::directory::group_commit::replay",
     "storage::directory::positions",
     "storage::directory::volume",
     "storage::journal",

@@ -76,6 +76,7 @@ impl Directory {
         now: i64,
         look: impl FnOnce(&Log) -> Result<T, Error>,
     ) -> Result<T, Error> {
+        self.volume.release(folder)?;
         self.abandon(folder);
         let dir = self.path().join(folder);
         let log = Log::open_in(Arc::clone(&self.volume), dir, config, start, now)?.shared();

@@ -1,16 +1,17 @@
-//! The threads that sync: one for who waits, one for what has become too much.
+//! The three threads that sync. A caller that needs an offset to be durable asks, and is called back.
 //!
-//! Whoever needs an offset to be durable asks and is called back; all that came while one sync was under way share
-//! the next. What is unflushed in all logs together is kept below a bound by the other thread, so that a restart
-//! after a power cut has little to check; that is gigabytes at a time, for which nobody who asked shall wait. That
-//! thread also starts the steady write-back of segments with small batches.
+//! - `journal` serves the logs with `flush.messages` or `flush.ms`, by [group commit](super::group_commit). All requests that arrive during one
+//!   sync share the next.
+//! - `flusher` syncs the files of other logs, and of those that the journal cannot take. It syncs several logs side by side.
+//! - `writeback` does the work that no caller waits for: the journal's checkpoints, and the steady write-back of segments with small batches. It also
+//!   keeps the unflushed bytes of all logs below a bound, so that a start after a power cut has little to check.
 
 use std::sync::{
     Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak,
     atomic::{AtomicU64, Ordering},
 };
 
-use super::Volume;
+use super::{Volume, group_commit::Checkpoint};
 use crate::{error::Error, log::Log, segment::Segment};
 
 /// What may be unflushed in all logs of a directory before we step in. Checking it after a power cut
@@ -21,8 +22,11 @@ const UNFLUSHED_MAX: u64 = 2 << 30;
 /// A disk that works syncs this much in a moment, so such a flush shows whether it [hangs](super::calls).
 const SMALL_FLUSH: u64 = 16 << 20;
 
+/// A disk serves so many syncs at once in little more time than one.
+const THREADS_MAX: usize = 16;
+
 /// Called when a flush is done, with the offset below which the log is now durable: it is less than
-/// was asked for if the log was truncated meanwhile. Runs on the flusher: it must not block.
+/// was asked for if the log was truncated meanwhile. It runs on a thread that syncs, and must not block.
 pub type Flushed = Box<dyn FnOnce(Result<i64, Error>) + Send>;
 
 /// What there is to flush.
@@ -31,12 +35,17 @@ pub(super) struct Flusher {
     unflushed: AtomicU64,
     queue: Mutex<Queue>,
     asked: Condvar,
+    commit_queued: Condvar,
     pressed: Condvar,
 }
 
 #[derive(Default)]
 struct Queue {
     waiting: Vec<Request>,
+    committing: Vec<Request>,
+    /// The journal's thread is in a commit, and looks at `committing` afterwards without being woken.
+    is_committing: bool,
+    checkpoint: Option<Checkpoint>,
     /// Segments to write back, each once at most.
     grown: Vec<Weak<Segment>>,
     /// Too much is unflushed.
@@ -69,49 +78,103 @@ impl Volume {
         self.flusher.pressed.notify_all();
     }
 
-    pub(super) fn ask(&self, request: Request) {
+    pub(super) fn ask(&self, requests: impl Iterator<Item = Request>) {
+        let (committing, waiting) = requests.partition(|it| it.log.config().flushes());
+        self.enqueue(committing, waiting);
+    }
+
+    fn enqueue(&self, committing: Vec<Request>, waiting: Vec<Request>) {
         let mut queue = self.flusher.queue();
         if queue.closed {
             drop(queue);
-            let dir = self.root.clone();
-            (request.done)(Err(Error::Offline { dir }));
+            for request in committing.into_iter().chain(waiting) {
+                (request.done)(Err(self.offline()));
+            }
             return;
         }
-        queue.waiting.push(request);
+        let wakes = [
+            (
+                !committing.is_empty() && !queue.is_committing,
+                &self.flusher.commit_queued,
+            ),
+            (!waiting.is_empty(), &self.flusher.asked),
+        ];
+        queue.committing.extend(committing);
+        queue.waiting.extend(waiting);
         drop(queue);
-        self.flusher.asked.notify_all();
+        for (_, thread) in wakes.iter().filter(|(wakes, _)| *wakes) {
+            thread.notify_one();
+        }
+    }
+
+    pub(super) fn queue_checkpoint(&self, checkpoint: Checkpoint) {
+        let mut queue = self.flusher.queue();
+        // A stop flushes all logs itself, or leaves the journal to the next start.
+        queue.checkpoint = Some(checkpoint).filter(|_| !queue.closed);
+        self.flusher.pressed.notify_all();
+    }
+
+    pub(super) fn run_journal(&self) {
+        loop {
+            let mut queue = self.flusher.queue();
+            queue.is_committing = false;
+            while queue.committing.is_empty() {
+                if queue.closed {
+                    return;
+                }
+                queue = wait(&self.flusher.commit_queued, queue);
+            }
+            queue.is_committing = true;
+            let requests = std::mem::take(&mut queue.committing);
+            drop(queue);
+            self.commit_all(requests);
+        }
     }
 
     pub(super) fn run_flusher(&self) {
         loop {
-            let waiting = {
-                let mut queue = self.flusher.queue();
-                loop {
-                    if !queue.waiting.is_empty() {
-                        break std::mem::take(&mut queue.waiting);
-                    }
-                    if queue.closed {
-                        return;
-                    }
-                    queue = wait(&self.flusher.asked, queue);
+            let mut queue = self.flusher.queue();
+            while queue.waiting.is_empty() {
+                if queue.closed {
+                    return;
                 }
-            };
-            self.serve(waiting);
+                queue = wait(&self.flusher.asked, queue);
+            }
+            let mut requests = std::mem::take(&mut queue.waiting);
+            drop(queue);
+            requests.sort_by_key(|it| Arc::as_ptr(&it.log));
+            let mut by_log: Vec<Vec<Request>> = Vec::new();
+            for request in requests {
+                match by_log
+                    .last_mut()
+                    .filter(|it| Arc::ptr_eq(&it[0].log, &request.log))
+                {
+                    Some(same) => same.push(request),
+                    None => by_log.push(vec![request]),
+                }
+            }
+            side_by_side(by_log, |requests| self.flush(requests));
         }
     }
 
     pub(super) fn run_writeback(&self) {
         loop {
             let mut queue = self.flusher.queue();
-            while !queue.pressure && queue.grown.is_empty() && !queue.closed {
+            while !queue.pressure
+                && queue.grown.is_empty()
+                && queue.checkpoint.is_none()
+                && !queue.closed
+            {
                 queue = wait(&self.flusher.pressed, queue);
             }
             if queue.closed {
                 return;
             }
             let has_pressure = std::mem::take(&mut queue.pressure);
-            let grown = std::mem::take(&mut queue.grown);
+            let (grown, checkpoint) = (std::mem::take(&mut queue.grown), queue.checkpoint.take());
             drop(queue);
+            // A failure has taken the directory offline.
+            let _ = checkpoint.map(|it| self.checkpoint(it));
             for segment in grown.iter().filter_map(Weak::upgrade) {
                 segment.write_back_steps();
             }
@@ -121,50 +184,52 @@ impl Volume {
         }
     }
 
-    /// One sync for each log, whoever many wait for it.
-    fn serve(&self, mut waiting: Vec<Request>) {
-        // By log; the order of those who wait for the same stays.
-        waiting.sort_by_key(|request| Arc::as_ptr(&request.log));
-        let distinct = waiting.chunk_by(|a, b| Arc::ptr_eq(&a.log, &b.log));
-        let logs: Vec<Arc<Log>> = distinct.map(|group| Arc::clone(&group[0].log)).collect();
-        if logs.len() > 1 {
-            // All disks writes under way before the first is waited for.
-            for log in &logs {
-                log.start_writeback();
+    /// Makes one commit for all requests, and passes those that it has not served to the flusher.
+    fn commit_all(&self, mut requests: Vec<Request>) {
+        requests.sort_by_key(|it| Arc::as_ptr(&it.log));
+        let by_log = requests.chunk_by(|a, b| Arc::ptr_eq(&a.log, &b.log));
+        let due = by_log.filter(|same| same.iter().any(|it| it.log.flushed_offset() < it.upto));
+        // The flusher reports a failure to each caller.
+        let _ = self.commit(due.map(|same| &same[0].log));
+        let mut left = Vec::new();
+        for request in requests {
+            match request.log.flushed_offset() {
+                flushed if request.upto <= flushed => (request.done)(Ok(flushed)),
+                _ => left.push(request),
             }
         }
-        let mut waiting = waiting.into_iter().peekable();
-        for log in logs {
-            let mut group = Vec::new();
-            while let Some(request) = waiting.next_if(|request| Arc::ptr_eq(&request.log, &log)) {
-                group.push(request);
+        if !left.is_empty() {
+            self.enqueue(Vec::new(), left);
+        }
+    }
+
+    /// One sync of one log, however many wait for it.
+    fn flush(&self, requests: Vec<Request>) {
+        let upto = requests.iter().map(|it| it.upto).max().unwrap_or(0);
+        let mut requests = requests.into_iter();
+        let Some(first) = requests.next() else { return };
+        let log = &first.log;
+        let flushed = match log.flushed_offset() {
+            flushed if flushed >= upto => Ok(flushed),
+            _ if log.unflushed_bytes() <= SMALL_FLUSH && !log.is_flushing() => {
+                self.calls.flushes.count(|| log.flush())
             }
-            let upto = group.iter().map(|request| request.upto).max().unwrap_or(0);
-            let flushed = match log.flushed_offset() {
-                flushed if flushed >= upto => Ok(flushed),
-                _ if log.unflushed_bytes() <= SMALL_FLUSH && !log.is_flushing() => {
-                    self.calls.flushes.count(|| log.flush())
-                }
-                _ => log.flush(),
-            };
-            let mut failure = None;
-            for request in group {
-                let result = match &flushed {
-                    Ok(offset) => Ok(*offset),
-                    Err(Error::Gone { path }) => Err(Error::Gone { path: path.clone() }),
-                    Err(_) => Err(Error::Offline {
-                        dir: self.root.clone(),
-                    }),
-                };
-                match failure {
-                    None => failure = Some((request.done, result)),
-                    Some(_) => (request.done)(result),
-                }
-            }
-            // The first to wait gets the failure itself.
-            if let Some((done, result)) = failure {
-                done(flushed.or(result));
-            }
+            _ => log.flush(),
+        };
+        for request in requests {
+            (request.done)(match &flushed {
+                Ok(offset) => Ok(*offset),
+                Err(Error::Gone { path }) => Err(Error::Gone { path: path.clone() }),
+                Err(_) => Err(self.offline()),
+            });
+        }
+        // The first to wait gets the failure itself.
+        (first.done)(flushed);
+    }
+
+    fn offline(&self) -> Error {
+        Error::Offline {
+            dir: self.root.clone(),
         }
     }
 
@@ -194,9 +259,13 @@ impl Volume {
         }
     }
 
-    /// Has both threads end when they are done with what they have.
+    /// Has the threads end when they are done with what they have.
     pub(super) fn stop_flushing(&self) {
-        self.flusher.queue().closed = true;
+        let mut queue = self.flusher.queue();
+        queue.closed = true;
+        let unbegun = queue.checkpoint.take();
+        drop((queue, unbegun));
+        self.flusher.commit_queued.notify_all();
         self.flusher.asked.notify_all();
         self.flusher.pressed.notify_all();
     }
@@ -206,6 +275,23 @@ impl Flusher {
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Calls `work` for each item, on up to [`THREADS_MAX`] threads including this one.
+pub(super) fn side_by_side<T: Send>(items: Vec<T>, work: impl Fn(T) + Sync) {
+    let helpers = items.len().min(THREADS_MAX).saturating_sub(1);
+    let items = Mutex::new(items.into_iter());
+    let next = || items.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let run = || std::iter::from_fn(next).for_each(&work);
+    std::thread::scope(|scope| {
+        for _ in 0..helpers {
+            // If a thread cannot start, the others do its share.
+            let _ = std::thread::Builder::new()
+                .name("flusher".to_owned())
+                .spawn_scoped(scope, run);
+        }
+        run();
+    });
 }
 
 fn wait<'a, T>(condition: &Condvar, guard: MutexGuard<'a, T>) -> MutexGuard<'a, T> {

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
-use super::{Directory, LOCK};
+use super::{Directory, LOCK, Volume};
 use crate::{
     error::Error,
     files::read_small,
@@ -63,5 +63,12 @@ impl Directory {
     fn created(&self) -> u128 {
         let created = self.volume.disk.created(&self.path().join(LOCK));
         created.unwrap_or(0)
+    }
+}
+
+impl Volume {
+    /// Empties the note, because records of synced topics may be lost.
+    pub(super) fn forget_registration(&self) -> Result<(), Error> {
+        self.replace(&self.root.join(NAME), b"")
     }
 }

@@ -14,7 +14,8 @@ use std::{
 use uuid::Uuid;
 
 use super::{
-    META, calls::Calls, flusher::Flusher, names::is_live, positions::Positions, space::FileSystem,
+    META, calls::Calls, flusher::Flusher, group_commit::Journal, names::is_live,
+    positions::Positions, space::FileSystem,
 };
 use crate::{
     checkpoint,
@@ -46,6 +47,7 @@ pub(crate) struct Volume {
     /// Held by whoever writes a checkpoint of them.
     pub(super) writing: Mutex<()>,
     pub(super) flusher: Flusher,
+    pub(super) journal: Journal,
     pub(super) calls: Calls,
     logs: Mutex<Logs>,
     /// Logs that may have work for a timer. No other lock is taken under this one.
@@ -110,6 +112,7 @@ impl Volume {
             positions: Mutex::default(),
             writing: Mutex::default(),
             flusher: Flusher::default(),
+            journal: Journal::default(),
             calls: Calls::default(),
             logs: Mutex::default(),
             pending: Mutex::default(),
@@ -129,6 +132,21 @@ impl Volume {
     pub(super) fn set_lock(&self, lock: &Arc<dyn Lock>) {
         // Just begun: it cannot be set.
         let _ = self.lock.set(Arc::downgrade(lock));
+    }
+
+    pub(super) fn held_lock(&self) -> Option<Arc<dyn Lock>> {
+        self.lock.get().and_then(Weak::upgrade)
+    }
+
+    /// Takes the log of this name out of the journal, before another log gets its files or its name.
+    pub(super) fn release(&self, name: &str) -> Result<(), Error> {
+        let log = self
+            .logs()
+            .by_name
+            .get(name)
+            .and_then(|it| it.log.upgrade());
+        log.filter(|it| it.is_in_journal())
+            .map_or(Ok(()), |it| it.leave_journal_now())
     }
 
     /// Has `wake` called when a failure takes the directory offline; at once if one has already.
@@ -229,7 +247,7 @@ impl Volume {
     /// The next start is to take what was not synced for what a power cut has left, though the machine may
     /// stay up.
     pub(super) fn disown_page_cache(&self) {
-        let Some(lock) = self.lock.get().and_then(Weak::upgrade) else {
+        let Some(lock) = self.held_lock() else {
             return;
         };
         if let Err(err) = lock.leave_note(NO_NOTE) {

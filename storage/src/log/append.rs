@@ -335,6 +335,7 @@ impl Log {
             // The active segment is still empty.
             return Ok(());
         }
+        self.journaling.bar(writer);
         writer.active.seal()?;
         // Each segment has a snapshot at its base offset, from which truncation and recovery rebuild the producer state.
         self.producers_of(writer, now)?;

@@ -114,14 +114,6 @@ impl Log {
             Err(TryLockError::Poisoned(one)) => one.into_inner(),
             Err(TryLockError::WouldBlock) => return Ok(Compacted::default()),
         };
-        // What is compacted must be on the disk before, and be known to be: see recovery.
-        if self.flushed_offset() < dirty.end {
-            self.flush()?;
-        }
-        let volume = &self.place.volume;
-        volume.write_recovery_point(&self.name(), dirty.end)?;
-        // Records below the start are not looked at, and count as compacted. A crash must not bring them back.
-        volume.write_start_offsets()?;
         let truncations = {
             let writer = self.writer()?;
             // Truncated since somebody looked.
@@ -130,6 +122,15 @@ impl Log {
             }
             writer.truncations
         };
+        // What is compacted must be on the disk before, and be known to be: see recovery.
+        self.leave_journal_now()?;
+        if self.view().recovery_point < dirty.end {
+            self.flush()?;
+        }
+        let volume = &self.place.volume;
+        volume.write_recovery_point(&self.name(), dirty.end)?;
+        // Records below the start are not looked at, and count as compacted. A crash must not bring them back.
+        volume.write_start_offsets()?;
         let config = self.config();
         let records = u64::try_from(dirty.end - dirty.first_dirty).unwrap_or(0);
         let mut run = Run {

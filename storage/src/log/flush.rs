@@ -12,14 +12,26 @@ impl Log {
     /// Makes everything appended so far survive a power cut. Returns the offset below which it does.
     pub fn flush(&self) -> Result<i64, Error> {
         let _one = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+        let (flushed, active, size) = self.flush_files()?;
+        // A log that was deleted meanwhile has been flushed all the same.
+        if let Ok(writer) = self.writer()
+            && Arc::ptr_eq(&writer.active.segment, &active)
+        {
+            self.journaling.allow(&writer, size);
+        }
+        Ok(flushed)
+    }
+
+    /// Returns the flushed offset, and the segment that was active with its flushed size. The caller holds `flushing`.
+    pub(super) fn flush_files(&self) -> Result<(i64, Arc<Segment>, u64), Error> {
         // A segment that retention has just taken out is not synced. It must not come back after a power cut.
         let no_retention = self.removing();
         let mut writer = self.writer()?;
         let target = writer.next_offset;
-        if self.flushed_offset() == target && !writer.dir_changed && !writer.epochs_changed {
-            return Ok(target);
+        let (active, size) = (Arc::clone(&writer.active.segment), writer.active.size);
+        if self.view().recovery_point == target && !writer.dir_changed && !writer.epochs_changed {
+            return Ok((target, active, size));
         }
-        let active = Arc::clone(&writer.active.segment);
         let sealed = std::mem::take(&mut writer.unsynced);
         let dir_changed = std::mem::take(&mut writer.dir_changed);
         let epochs_changed = std::mem::take(&mut writer.epochs_changed);
@@ -48,12 +60,12 @@ impl Log {
         self.place.volume.flushed(bytes);
         // A truncation meanwhile has taken back what was flushed above it.
         let mut view = self.view_mut();
-        let flushed = target.min(view.end_offset);
-        view.flushed_offset = view.flushed_offset.max(flushed);
-        let flushed = view.flushed_offset;
+        view.recovery_point = view.recovery_point.max(target.min(view.end_offset));
+        view.flushed_offset = view.flushed_offset.max(view.recovery_point);
+        let (recovery_point, flushed) = (view.recovery_point, view.flushed_offset);
         drop(view);
-        self.place.volume.set_recovery_point(self, flushed);
-        Ok(flushed)
+        self.place.volume.set_recovery_point(self, recovery_point);
+        Ok((flushed, active, size))
     }
 
     /// Whether a flush would have to wait for another thread. What that one syncs does not count as unflushed any more.
@@ -140,7 +152,7 @@ impl Log {
     pub(crate) fn closed(&self) {
         let flushed = {
             let mut view = self.view_mut();
-            view.flushed_offset = view.end_offset;
+            (view.flushed_offset, view.recovery_point) = (view.end_offset, view.end_offset);
             view.segments.values().for_each(|segment| segment.close());
             view.end_offset
         };
@@ -168,13 +180,5 @@ impl Log {
         self.place.at("write", EPOCHS, |path| {
             replace(self.place.disk(), path, &content)
         })
-    }
-
-    /// Starts writing to the disk what is not there, without waiting for it.
-    pub(crate) fn start_writeback(&self) {
-        let newest = self.view().segments.values().next_back().cloned();
-        if let Some(segment) = newest {
-            segment.start_writeback();
-        }
     }
 }

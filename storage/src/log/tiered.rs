@@ -204,7 +204,7 @@ impl Log {
         Producers::decode(&state.producer_snapshot)
             .map_err(|_| invalid("the producer snapshot is damaged"))?;
 
-        let _alone = self.hold_segments();
+        let _alone = self.hold_segments_to_rewrite()?;
         let mut writer = self.writer()?;
         self.start_over(&mut writer, start_offset, &mut |_| (), now)?;
         // Beside the new segment, the empty one would make the remote records look like a gap.
@@ -226,7 +226,7 @@ impl Log {
         self.place.sync_dir()?;
         let mut view = self.view_mut();
         view.segments = BTreeMap::from([(offset, Arc::clone(&writer.active.segment))]);
-        (view.end_offset, view.flushed_offset) = (offset, offset);
+        (view.end_offset, view.flushed_offset, view.recovery_point) = (offset, offset, offset);
         (view.epochs, view.tail) = (epochs, Tail::default());
         Ok(())
     }

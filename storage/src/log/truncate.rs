@@ -65,9 +65,13 @@ impl Log {
     }
 
     fn cut(&self, to: i64, keep: Keep<'_>, now: i64) -> Result<i64, Error> {
-        let _alone = self.hold_segments();
+        let cuts = to < self.end_offset();
+        let _alone = match cuts {
+            true => self.hold_segments_to_rewrite()?,
+            false => self.hold_segments(),
+        };
         let mut writer = self.writer()?;
-        if to >= writer.next_offset {
+        if !cuts || to >= writer.next_offset {
             // An epoch in which this broker led and wrote nothing is not the new leader's. With it here, the two logs
             // would never be found to agree (KAFKA-10706).
             let end = writer.next_offset;
@@ -109,6 +113,7 @@ impl Log {
             let mut view = self.view_mut();
             view.end_offset = end;
             view.flushed_offset = view.flushed_offset.min(end);
+            view.recovery_point = view.recovery_point.min(end);
             view.tail = Tail::default();
             view.epochs.truncate_from_end(end);
             floor.set_size(size);
@@ -148,7 +153,7 @@ impl Log {
     /// Deletes everything; the next batch gets `new_start`. What a follower does when the leader's
     /// log begins after its own end.
     pub fn truncate_fully(&self, new_start: i64, now: i64) -> Result<(), Error> {
-        let _alone = self.hold_segments();
+        let _alone = self.hold_segments_to_rewrite()?;
         let mut writer = self.writer()?;
         self.start_over(&mut writer, new_start, &mut |_| (), now)
     }
@@ -186,7 +191,7 @@ impl Log {
             view.segments = BTreeMap::from([(new_start, Arc::clone(&active.segment))]);
             view.start_offset = new_start;
             view.end_offset = new_start;
-            view.flushed_offset = new_start;
+            (view.flushed_offset, view.recovery_point) = (new_start, new_start);
             view.tail = Tail::default();
             view.epochs.clear();
         }

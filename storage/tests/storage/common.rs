@@ -1,10 +1,20 @@
 //! What the tests of this crate share: small logs and batches to put into them.
 
-use std::path::Path;
+use std::{
+    path::Path,
+    sync::{Arc, mpsc},
+};
 
 use bytes::Bytes;
 use protocol::batch::{Batch, Builder, Header};
-use storage::{config::Config, directory::Directory, disk, log::Log, properties::Identity};
+use storage::{
+    config::Config,
+    directory::{Directory, Flushed},
+    disk,
+    error::Error,
+    log::Log,
+    properties::Identity,
+};
 
 pub(crate) const NOW: i64 = 1_700_000_000_000;
 
@@ -90,4 +100,14 @@ pub(crate) fn whole_batches(mut bytes: Bytes) -> Vec<Batch> {
         batches.push(Batch::parse(bytes.split_to(header.size)).unwrap());
     }
     batches
+}
+
+/// Flushes the logs to their ends by one call.
+pub(crate) fn flush_together(directory: &Directory, logs: &[Arc<Log>]) -> Vec<Result<i64, Error>> {
+    let (senders, receivers): (Vec<_>, Vec<_>) = logs.iter().map(|_| mpsc::channel()).unzip();
+    directory.flush_all_then(logs.iter().zip(senders).map(|(log, sender)| {
+        let done: Flushed = Box::new(move |result| sender.send(result).unwrap());
+        (Arc::clone(log), log.end_offset(), done)
+    }));
+    receivers.iter().map(|it| it.recv().unwrap()).collect()
 }

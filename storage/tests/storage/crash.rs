@@ -30,6 +30,24 @@ const FOUND: &[u64] = &[
 
 #[test]
 fn what_was_flushed_survives_whatever_happens() {
+    for_seeds(Life::new);
+}
+
+/// Checkpoints run on a thread of their own, so a seed may need several tries to fail again.
+#[test]
+fn what_was_committed_in_groups_survives_whatever_happens() {
+    for_seeds(|seed| {
+        let life = Life {
+            commits_groups: true,
+            ..Life::new(seed)
+        };
+        // The journal's files are then full after eight commits.
+        life.disk.set_size(1 << 20);
+        life
+    });
+}
+
+fn for_seeds(life: fn(u64) -> Life) {
     let seeds: Vec<u64> = match std::env::var("CRASH_SEED") {
         Ok(seed) => vec![seed.parse().expect("a number")],
         Err(_) => {
@@ -38,7 +56,7 @@ fn what_was_flushed_survives_whatever_happens() {
         }
     };
     for seed in seeds {
-        let result = std::panic::catch_unwind(|| Life::new(seed).live());
+        let result = std::panic::catch_unwind(|| life(seed).live());
         if let Err(panic) = result {
             eprintln!("CRASH_SEED={seed}");
             std::panic::resume_unwind(panic);
@@ -144,6 +162,8 @@ struct Life {
     disk: FaultyDisk,
     models: Vec<Model>,
     clock: i64,
+    /// The logs have `flush.messages=1`, and are flushed often and together.
+    commits_groups: bool,
 }
 
 impl Life {
@@ -153,6 +173,7 @@ impl Life {
             disk: FaultyDisk::new(seed, Path::new(ROOT)),
             models: LOGS.iter().map(|_| Model::default()).collect(),
             clock: NOW,
+            commits_groups: false,
         }
     }
 
@@ -211,9 +232,17 @@ impl Life {
     fn try_open(&mut self) -> Result<(Directory, Vec<Arc<Log>>), Error> {
         let root = Path::new(ROOT);
         let directory = Directory::open(self.disk.disk(), root, &identity(), 16, NOW)?;
+        let config = match self.commits_groups {
+            true => Config {
+                flush_messages: 1,
+                segment_bytes: 6000,
+                ..config()
+            },
+            false => config(),
+        };
         let logs = LOGS
             .iter()
-            .map(|name| directory.open_log(name, config(), self.clock))
+            .map(|name| directory.open_log(name, config.clone(), self.clock))
             .collect::<Result<Vec<_>, _>>()?;
         directory.recovered()?;
         Ok((directory, logs))
@@ -226,6 +255,7 @@ impl Life {
             self.clock += 1;
             let at = usize::try_from(self.random.below(LOGS.len() as u64)).unwrap();
             let done = match self.random.below(100) {
+                0..25 | 70..78 if self.commits_groups => self.commit(directory, logs),
                 0..70 => self.append(at, &logs[at]),
                 70..80 => self.flush(at, &logs[at]),
                 80..84 => self.truncate(at, &logs[at]),
@@ -351,6 +381,19 @@ impl Life {
         assert_eq!(flushed, model.end());
         model.flushed = flushed;
         model.undone.clear();
+        Ok(())
+    }
+
+    fn commit(&mut self, directory: &Directory, logs: &[Arc<Log>]) -> Result<(), Error> {
+        for (model, flushed) in self
+            .models
+            .iter_mut()
+            .zip(common::flush_together(directory, logs))
+        {
+            let flushed = flushed?;
+            assert_eq!(flushed, model.end());
+            model.flushed = flushed;
+        }
         Ok(())
     }
 

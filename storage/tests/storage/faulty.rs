@@ -63,6 +63,8 @@ struct State {
     dead: bool,
     boot: u64,
     note: String,
+    size: u64,
+    syncs: u64,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -174,6 +176,8 @@ impl FaultyDisk {
             dead: false,
             boot: 0,
             note: String::new(),
+            size: 1 << 30,
+            syncs: 0,
         };
         FaultyDisk {
             state: Arc::new(Mutex::new(state)),
@@ -197,6 +201,16 @@ impl FaultyDisk {
         FaultyDisk {
             state: Arc::new(Mutex::new(self.state().clone())),
         }
+    }
+
+    /// The size that it reports. It never runs full by itself.
+    pub(crate) fn set_size(&self, size: u64) {
+        self.state().size = size;
+    }
+
+    /// Of files, directories and the file system.
+    pub(crate) fn syncs(&self) -> u64 {
+        self.state().syncs
     }
 
     /// Something goes wrong after this many more changes.
@@ -298,6 +312,7 @@ impl State {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.calls += 1;
+        self.syncs += u64::from(sync);
         match self.fault {
             Some((at, Fault::SyncFails)) if self.calls >= at && sync => {
                 self.fault = None;
@@ -452,9 +467,10 @@ impl Disk for FaultyDisk {
     }
 
     fn space(&self, _path: &Path) -> io::Result<Space> {
+        let total = self.state().size;
         Ok(Space {
-            total: 1 << 30,
-            usable: 1 << 29,
+            total,
+            usable: total / 2,
         })
     }
 

@@ -10,6 +10,7 @@ mod crash;
 mod damage;
 mod disks;
 mod format;
+mod group_commit;
 mod idle;
 mod log;
 mod model;

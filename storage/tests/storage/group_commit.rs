@@ -1,0 +1,233 @@
+//! The journal: what it saves, and what its replay must never undo. `crash` has it under random faults.
+
+use std::{path::Path, sync::Arc};
+
+use protocol::batch::Builder;
+use storage::{
+    compaction::{Flow, Settings},
+    config::Config,
+    directory::{Directory, Registration, State},
+    disk::{Disk, Mode},
+    log::Log,
+};
+
+use crate::{
+    common::{NOW, flush_together, identity, offsets},
+    faulty::FaultyDisk,
+};
+
+const ROOT: &str = "/data";
+const NAME: &str = "t-0";
+const SEGMENT: &str = "/data/t-0/00000000000000000000.log";
+
+/// A power cut keeps some of what was not synced, so each story runs with several seeds.
+const SEEDS: std::ops::Range<u64> = 0..20;
+
+fn config() -> Config {
+    Config {
+        flush_messages: 1,
+        ..Config::default()
+    }
+}
+
+fn open(disk: &FaultyDisk) -> Directory {
+    Directory::open(disk.disk(), Path::new(ROOT), &identity(), 256, NOW).unwrap()
+}
+
+fn append(log: &Log, value: &str) {
+    let mut builder = Builder::new();
+    builder.push(NOW, Some(b"key"), Some(value.as_bytes()), &[]);
+    log.append(&builder.build().unwrap(), 0, NOW).unwrap();
+}
+
+fn commit(directory: &Directory, log: &Arc<Log>, value: &str) {
+    append(log, value);
+    directory.flush(log, log.end_offset()).unwrap();
+}
+
+/// The first of five records is in the segment, and the others are durable only by the journal.
+fn committed(seed: u64, config: Config) -> (FaultyDisk, Directory, Arc<Log>) {
+    let disk = FaultyDisk::new(seed, Path::new(ROOT));
+    let directory = open(&disk);
+    let log = directory.open_log(NAME, config, NOW).unwrap();
+    (0..5).for_each(|_| commit(&directory, &log, "old"));
+    assert_eq!(journal_files(&disk), 1);
+    (disk, directory, log)
+}
+
+fn after_power_cut(disk: &FaultyDisk, name: &str) -> (Directory, Arc<Log>) {
+    disk.lose_power();
+    let directory = open(disk);
+    assert_eq!(journal_files(disk), 0);
+    let log = directory.open_log(name, config(), NOW).unwrap();
+    (directory, log)
+}
+
+fn journal_files(disk: &FaultyDisk) -> usize {
+    disk.list(Path::new(ROOT))
+        .unwrap()
+        .iter()
+        .filter(|it| it.name.starts_with(".sordini_journal"))
+        .count()
+}
+
+#[test]
+fn one_sync_makes_many_logs_durable() {
+    let disk = FaultyDisk::new(1, Path::new(ROOT));
+    let directory = open(&disk);
+    let logs = Vec::from_iter((0..50).map(|index| {
+        directory
+            .open_log(&format!("t-{index}"), config(), NOW)
+            .unwrap()
+    }));
+    let mut syncs = 0;
+    for _ in 0..3 {
+        logs.iter().for_each(|log| append(log, "v"));
+        let before = disk.syncs();
+        assert!(flush_together(&directory, &logs).iter().all(Result::is_ok));
+        syncs = disk.syncs() - before;
+    }
+    assert_eq!(syncs, 1);
+    drop((logs, directory));
+    let (directory, _) = after_power_cut(&disk, NAME);
+    for index in 1..50 {
+        assert_eq!(
+            directory
+                .open_log(&format!("t-{index}"), config(), NOW)
+                .unwrap()
+                .end_offset(),
+            3
+        );
+    }
+}
+
+#[test]
+fn a_kill_and_then_a_power_cut_lose_nothing_and_a_clean_stop_leaves_no_journal() {
+    for seed in SEEDS {
+        let (disk, directory, log) = committed(seed, config());
+        drop((log, directory));
+        drop(open(&disk));
+        let (directory, log) = after_power_cut(&disk, NAME);
+        assert_eq!(log.end_offset(), 5);
+        (0..3).for_each(|_| commit(&directory, &log, "new"));
+        directory.close(1).unwrap();
+        assert_eq!(journal_files(&disk), 0);
+    }
+}
+
+#[test]
+fn a_replay_undoes_no_truncation() {
+    for seed in SEEDS {
+        let (disk, directory, log) = committed(seed, config());
+        log.truncate(2, NOW).unwrap();
+        drop((log, directory));
+        assert_eq!(after_power_cut(&disk, NAME).1.end_offset(), 2);
+    }
+}
+
+/// The new log begins with the same bytes, so only the revocation tells the two apart.
+#[test]
+fn a_replay_gives_a_new_log_nothing_of_a_deleted_or_moved_one_which_keeps_its_records() {
+    for seed in SEEDS {
+        let (disk, directory, log) = committed(seed, config());
+        let renamed = directory.rename(&log, NAME, State::Deleted).unwrap();
+        let new = directory.open_log(NAME, config(), NOW).unwrap();
+        commit(&directory, &new, "old");
+        drop((log, new, directory));
+        let (directory, new) = after_power_cut(&disk, NAME);
+        assert_eq!(new.end_offset(), 1);
+        assert_eq!(
+            directory
+                .open_log(&renamed, config(), NOW)
+                .unwrap()
+                .end_offset(),
+            5
+        );
+    }
+}
+
+#[test]
+fn a_replay_undoes_no_compaction() {
+    let config = Config {
+        segment_bytes: 400,
+        compact: true,
+        delete: false,
+        min_cleanable_dirty_ratio: 0.0,
+        ..config()
+    };
+    let settings = Settings {
+        map_bytes: 1 << 20,
+        map_load_factor: 0.9,
+        buffer_bytes: 700,
+        decompressed_max: 1 << 20,
+    };
+    let (disk, directory, log) = committed(1, config);
+    directory
+        .note_registration(&Registration::default())
+        .unwrap();
+    commit(&directory, &log, "in the next segment");
+    let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
+    log.compact(&dirty, &settings, NOW, &mut |_| Flow::Continue)
+        .unwrap();
+    drop((log, directory));
+    let (directory, log) = after_power_cut(&disk, NAME);
+    assert_eq!(
+        (offsets(&log, 0), directory.registration().is_some()),
+        (vec![4, 5], true)
+    );
+}
+
+/// Apache Kafka may have run in between.
+#[test]
+fn a_replay_overwrites_no_records_of_another_program_and_then_claims_nothing() {
+    let (disk, directory, log) = committed(1, config());
+    directory
+        .note_registration(&Registration::default())
+        .unwrap();
+    drop((log, directory));
+    let start = storage::log::Start::clean();
+    let foreign = Log::open(
+        disk.disk(),
+        Path::new(SEGMENT).parent().unwrap(),
+        Config::default(),
+        start,
+        NOW,
+    )
+    .unwrap();
+    foreign.truncate(1, NOW).unwrap();
+    append(&foreign, "new");
+    foreign.close().unwrap();
+    let size = disk
+        .open(Path::new(SEGMENT), Mode::Open)
+        .unwrap()
+        .size()
+        .unwrap();
+    let (directory, log) = after_power_cut(&disk, NAME);
+    assert_eq!(
+        (log.end_offset(), log.size(), directory.registration()),
+        (2, size, None)
+    );
+}
+
+#[test]
+fn the_journal_is_bounded() {
+    let disk = FaultyDisk::new(1, Path::new(ROOT));
+    disk.set_size(16 << 20);
+    let directory = open(&disk);
+    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    (0..500).for_each(|_| commit(&directory, &log, "v"));
+    for name in [".sordini_journal_0", ".sordini_journal_1"] {
+        assert!(disk.size(&Path::new(ROOT).join(name)).unwrap() <= 64 << 10);
+    }
+    drop((log, directory));
+    assert_eq!(after_power_cut(&disk, NAME).1.end_offset(), 500);
+}
+
+/// Otherwise requests that keep coming would hide a flusher that hangs.
+#[test]
+fn a_commit_without_a_write_does_not_count_as_progress_of_the_disk() {
+    let (_disk, directory, log) = committed(1, config());
+    let before = directory.progress();
+    directory.flush(&log, log.end_offset()).unwrap();
+    assert_eq!(directory.progress(), before);
+}
