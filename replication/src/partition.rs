@@ -6,7 +6,8 @@
 //!
 //! Positions: `log_start_offset <= high_watermark <= log_end_offset`, and `flushed <= log_end_offset`.
 
-mod committing;
+#[doc(hidden)]
+pub mod committing;
 mod deleting;
 mod error;
 pub mod following;

@@ -44,7 +44,7 @@ use kafka_protocol::{
 use protocol::{batch::Header, error::ErrorCode, topic_name};
 use replication::{
     admission::Admitted,
-    partition::{Appended, Partition},
+    partition::{Appended, Partition, committing::GroupCommit},
     partitions::TopicPartitions,
 };
 use security::acl::{Operation, access::Forbidden};
@@ -112,6 +112,7 @@ pub(crate) struct Waiting {
     topics: Vec<TopicWrites>,
     /// Does the response wait for the high watermark?
     awaits_replicas: bool,
+    flushes: GroupCommit,
     deadline: Instant,
     version: i16,
     listener: Arc<str>,
@@ -355,6 +356,7 @@ impl Request {
         let mut waiting = Waiting {
             topics,
             awaits_replicas,
+            flushes: GroupCommit::default(),
             deadline: self.deadline,
             version: self.version,
             listener: self.listener,
@@ -362,6 +364,10 @@ impl Request {
         let is_committed = waiting
             .writes()
             .all(|write| write.is_committed(awaits_replicas));
+        if !is_committed {
+            waiting.flushes =
+                GroupCommit::begin(waiting.writes().filter_map(PartitionWrite::appended));
+        }
         match (acks, is_committed) {
             (Acks::None, true) => return Produced::Done(Outcome::NoResponse),
             (Acks::None, false) => return Produced::Flushing(waiting),
@@ -463,6 +469,7 @@ impl Waiting {
     }
 
     async fn wait(&mut self) {
+        std::mem::take(&mut self.flushes).wait().await;
         for write in self.topics.iter_mut().flat_map(|topic| &mut topic.writes) {
             write.committed(self.awaits_replicas, self.deadline).await;
         }
@@ -584,10 +591,12 @@ impl PartitionWrite {
     }
 
     fn is_committed(&self, replicated: bool) -> bool {
-        match (&self.partition, &self.outcome) {
-            (Some(partition), Ok(appended)) => partition.is_committed(appended, replicated),
-            _ => true,
-        }
+        self.appended()
+            .is_none_or(|(partition, appended)| partition.is_committed(appended, replicated))
+    }
+
+    fn appended(&self) -> Option<(&Arc<Partition>, &Appended)> {
+        self.partition.as_ref().zip(self.outcome.as_ref().ok())
     }
 
     async fn committed(&mut self, replicated: bool, deadline: Instant) {

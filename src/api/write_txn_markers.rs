@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     },
 };
 use protocol::{error::ErrorCode, messages::WriteTxnMarkersRequest};
-use replication::partition::{Appended, Partition, marker::Marker};
+use replication::partition::{Appended, Partition, committing::GroupCommit, marker::Marker};
 use security::acl::access::Forbidden;
 
 use security::acl::Operation;
@@ -83,6 +83,15 @@ pub(crate) async fn handle(
         }
     }
     let deadline = ctx.received_at + broker.config().groups.offsets_commit_timeout;
+    let outcomes = writes.iter().flat_map(|it| &it.outcomes);
+    let appends = outcomes.filter_map(|(_, outcome)| {
+        outcome
+            .as_ref()
+            .ok()
+            .map(|(partition, appended)| (partition, appended))
+    });
+    let flushes = GroupCommit::begin(appends);
+    flushes.wait().await;
     let mut results = Vec::with_capacity(writes.len());
     for write in writes {
         results.push(write.answer(deadline, &mut budget).await);

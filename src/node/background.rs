@@ -1,13 +1,17 @@
 //! A broker's background tasks: they follow the cluster image, check the log directories, apply retention, compact logs, write
 //! checkpoints, move segments to remote storage and read the schema registry's topic.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    pin::pin,
+    sync::{Arc, mpsc},
+    time::Duration,
+};
 
 use config::TopicChange;
 use network::{clock, task};
 use replication::{cluster::ClusterImage, partition::Partition};
 use storage::{
-    directory::Directory,
+    directory::{Directory, Flushed},
     error::Error,
     log::{Log, Postponed},
 };
@@ -201,12 +205,13 @@ fn finish_pending(broker: &Broker) {
     let now = clock::now();
     let mut pending = Vec::new();
     for directory in broker.partitions().responsive() {
-        for log in directory.pending_logs() {
-            if log.flush_due(now) {
-                flush(broker, directory, &log);
-            }
-            pending.push(log);
-        }
+        let logs = directory.pending_logs();
+        flush(
+            broker,
+            directory,
+            logs.iter().filter(|it| it.flush_due(now)),
+        );
+        pending.extend(logs);
     }
     let now = clock::now();
     for directory in broker.partitions().responsive() {
@@ -221,19 +226,26 @@ fn finish_pending(broker: &Broker) {
     }
 }
 
-/// The high watermark waits for this flush if the request that has appended is gone.
-fn flush(broker: &Broker, directory: &Directory, log: &Arc<Log>) {
-    let name = log.name();
-    if let Err(err) = directory.flush(log, log.end_offset())
-        && !matches!(err, Error::Gone { .. })
-    {
-        error!(target: LOG, partition = name, %err, "cannot flush");
-    }
-    if let Some((topic, index)) = name.rsplit_once('-')
-        && let Ok(index) = index.parse()
-        && let Ok(partition) = broker.partitions().partition(topic, index)
-    {
-        partition.commit_flushed();
+/// Flushes the logs together. A high watermark waits for this flush if the request that has appended is gone.
+fn flush<'a>(broker: &Broker, directory: &Directory, logs: impl Iterator<Item = &'a Arc<Log>>) {
+    let (sender, outcomes) = mpsc::channel();
+    directory.flush_all_then(logs.map(move |log| {
+        let (sender, name) = (sender.clone(), log.name());
+        let done: Flushed = Box::new(move |outcome| drop(sender.send((name, outcome))));
+        (Arc::clone(log), log.end_offset(), done)
+    }));
+    for (name, outcome) in outcomes {
+        if let Err(err) = outcome
+            && !matches!(err, Error::Gone { .. })
+        {
+            error!(target: LOG, partition = name, %err, "cannot flush");
+        }
+        if let Some((topic, index)) = name.rsplit_once('-')
+            && let Ok(index) = index.parse()
+            && let Ok(partition) = broker.partitions().partition(topic, index)
+        {
+            partition.commit_flushed();
+        }
     }
 }
 

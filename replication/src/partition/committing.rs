@@ -10,10 +10,75 @@ use std::{
 };
 
 use network::task;
-use storage::log::Log;
+use storage::{directory::Flushed, log::Log};
+use tokio::{sync::oneshot, task::JoinHandle};
 
 use super::{Appended, Error, Isolation, Partition, Role, readers::Event};
 use crate::watermark::Waiter;
+
+/// The flushes of several appends, which share one sync in each log directory.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct GroupCommit(Vec<(Arc<Partition>, JoinHandle<()>)>);
+
+impl GroupCommit {
+    /// Begins the flushes that these appends need. Their high watermarks move afterwards, also if this is dropped. Needs tokio's runtime.
+    pub fn begin<'a>(
+        appends: impl IntoIterator<Item = (&'a Arc<Partition>, &'a Appended)>,
+    ) -> Self {
+        let due = appends.into_iter().filter(|(_, appended)| appended.flush);
+        let groups = flush_together(
+            due.map(|(partition, appended)| (Arc::clone(partition), appended.end_offset)),
+        );
+        let commit = |(partitions, flushed): Flushes| {
+            let first = Arc::clone(&partitions[0]);
+            let committing = task::spawn(async move {
+                let _ = flushed.await;
+                partitions.iter().for_each(|it| it.commit_flushed());
+            });
+            (first, committing)
+        };
+        Self(groups.into_iter().map(commit).collect())
+    }
+
+    /// Returns when the flushes have ended or hang. [`Partition::committed`] must follow for each append, and reports a failure.
+    pub async fn wait(self) {
+        for (partition, committing) in self.0 {
+            tokio::select! {
+                biased;
+                _ = committing => (),
+                _ = partition.suspended() => (),
+            }
+        }
+    }
+}
+
+/// The partitions of one log directory, at least one. The channel closes when their flushes have ended, whether or not they have succeeded.
+pub(crate) type Flushes = (Vec<Arc<Partition>>, oneshot::Receiver<()>);
+
+/// Begins to flush each partition up to its offset.
+pub(crate) fn flush_together(ends: impl Iterator<Item = (Arc<Partition>, i64)>) -> Vec<Flushes> {
+    let mut left: Vec<_> = ends
+        .map(|(it, end)| (it.home.load_full(), it, end))
+        .collect();
+    let mut groups = Vec::new();
+    while let Some(directory) = left.first().map(|(home, ..)| Arc::clone(&home.directory)) {
+        let (sender, flushed) = oneshot::channel();
+        let (sender, mut partitions) = (Arc::new(sender), Vec::with_capacity(left.len()));
+        let here = left.extract_if(.., |(home, ..)| Arc::ptr_eq(&home.directory, &directory));
+        directory.flush_all_then(here.map(|(home, partition, end)| {
+            partitions.push(partition);
+            let sender = Arc::clone(&sender);
+            (
+                Arc::clone(&home.log),
+                end,
+                Box::new(move |_| drop(sender)) as Flushed,
+            )
+        }));
+        groups.push((partitions, flushed));
+    }
+    groups
+}
 
 impl Partition {
     /// May `appended` be acknowledged at once? With `replicated`, the high watermark must have passed it.
@@ -117,6 +182,11 @@ impl Partition {
         is_flushed
     }
 
+    /// Whether `flush.messages` is set.
+    pub(crate) fn is_synced(&self) -> bool {
+        self.flush_messages.load(Ordering::Relaxed) != i64::MAX
+    }
+
     /// The highest high watermark that `flush.messages` allows for `log`, which ends at `end`.
     fn committable(&self, log: &Log, end: i64) -> i64 {
         let flush_messages = self.flush_messages.load(Ordering::Relaxed);
@@ -175,7 +245,7 @@ impl Partition {
 
     /// Waits until all records below `upto` are on disk. Concurrent callers share a flush.
     pub fn flush(&self, upto: i64) -> impl Future<Output = Result<(), Error>> + use<> {
-        let (done, waiting) = tokio::sync::oneshot::channel();
+        let (done, waiting) = oneshot::channel();
         let home = self.home.load();
         let flushed = Box::new(move |outcome| {
             // The caller may have been cancelled, which does not affect the flush.

@@ -140,6 +140,10 @@ impl Partition {
         })
     }
 
+    pub(crate) fn is_flush_due(&self, now: fn() -> i64) -> bool {
+        self.home.load().log.flush_due(now())
+    }
+
     /// Flushes the log if the topic asks for that. The leader may count only on records that are on disk then.
     pub async fn flush_fetched(&self, position: Position, now: i64) -> Result<(), Error> {
         match self.log().flush_due(now) {

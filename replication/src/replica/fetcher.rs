@@ -7,6 +7,8 @@
 //! A partition may be added while the leader holds a Fetch back. It is then fetched over a second connection until the first
 //! request is answered. Otherwise producers with `acks=all` would wait as long.
 
+mod step;
+
 use std::{
     collections::HashMap,
     future::Future,
@@ -19,23 +21,17 @@ use std::{
 };
 
 use bytes::Bytes;
-use kafka_protocol::{
-    messages::{
-        BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, TopicName,
-        fetch_request::ReplicaState,
-        fetch_response::PartitionData,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-    },
-    protocol::StrBytes,
+use kafka_protocol::messages::{
+    BrokerId, FetchRequest, FetchResponse, fetch_request::ReplicaState,
 };
-use network::{peer, peer::Peer, stream::Caller, task};
+use network::{peer, peer::Peer, stream::Caller};
 use protocol::error::ErrorCode;
 use storage::directory::space::{Class, Purpose};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::{error, info, warn};
 
 use super::{
-    answer::{Answer, Trouble, purpose},
+    answer::{Trouble, purpose},
     cache::Releaser,
     fetchers::{Command, FetcherId, Handover, Lane, Progress, Shared},
     follower::{Key, Position, Source, Wanted},
@@ -46,7 +42,7 @@ use super::{
 };
 use crate::{
     mutex::lock,
-    partition::{Error as PartitionError, Partition},
+    partition::{Error as PartitionError, Partition, committing::flush_together},
 };
 
 /// The newest version of Fetch that is sent.
@@ -55,10 +51,6 @@ const FETCH: i16 = 18;
 const REPLICA_STATE: i16 = 15;
 /// The first version that names topics by their ids.
 const TOPIC_IDS: i16 = 13;
-
-const LIST_OFFSETS: i16 = 10;
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 /// Errors of a partition in a row after which they are logged. It has failed for more than half a second then.
 const LASTING: u32 = 6;
@@ -236,6 +228,20 @@ struct Fetcher {
     second: Option<Peer>,
     /// Zero while the broker answers.
     pause: Duration,
+}
+
+/// The part of a Fetch response for one partition.
+struct Received {
+    key: Key,
+    partition: Arc<Partition>,
+    progress: Arc<Progress>,
+    from_offset: i64,
+    /// Of the records.
+    size: usize,
+    high_watermark: i64,
+    /// Until when the replication quota delays the next Fetch (ms).
+    throttled_until: Option<i64>,
+    is_of_session: bool,
 }
 
 /// A Fetch without a session that has no answer yet.
@@ -448,6 +454,7 @@ impl Fetcher {
         response: FetchResponse,
         asked: Option<&[(Key, Wanted)]>,
     ) {
+        let (now, mut unflushed) = (self.shared.settings.now, Vec::new());
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
@@ -464,37 +471,86 @@ impl Fetcher {
                     continue;
                 };
                 let size = data.records.as_ref().map_or(0, Bytes::len);
-                let throttled_until = self.shared.received(partition.name(), size);
-                let high_watermark = data.high_watermark;
+                let received = Received {
+                    key,
+                    from_offset: wanted.position.offset,
+                    size,
+                    high_watermark: data.high_watermark,
+                    throttled_until: self.shared.received(partition.name(), size),
+                    is_of_session: asked.is_none(),
+                    partition,
+                    progress,
+                };
                 self.starved.remove(key);
-                match self.step(peer, &partition, wanted, data).await {
-                    Err(trouble) if trouble.is_no_room() => {
-                        // A part of the records may be in the log.
-                        let position = partition.position();
-                        progress.lags((high_watermark - position.offset).max(0));
-                        self.moved(key, &partition, position);
-                        let until = self.starved.add(key, size, self.shared.now());
-                        self.source.throttle(key, until);
-                    }
-                    Ok(position) => {
-                        let lag = (high_watermark - position.offset).max(0);
-                        progress.lags(lag);
-                        self.releaser
-                            .appended(&partition, &progress.unreleased, size);
-                        self.moved(key, &partition, position);
-                        let offsets = position.offset - wanted.position.offset;
-                        let due = self.count_move(key, &partition, size, offsets, lag);
-                        // A replica that has everything may be in sync. It must not slow producers down.
-                        if let Some(until) = throttled_until.max(due).filter(|_| 0 < lag) {
-                            self.source.throttle(key, until);
-                        }
-                        if asked.is_none() {
-                            self.change_lane(key, &partition, &progress, lag);
-                        }
-                    }
-                    Err(trouble) => self.note(key, &partition, &progress, trouble),
+                let outcome = self.step(peer, &received.partition, wanted, data).await;
+                let reached = match &outcome {
+                    Ok(position) => Some(*position),
+                    Err(trouble) => trouble.is_no_room().then(|| received.partition.position()),
+                };
+                // A fetcher that was replaced may have appended too.
+                let has_grown = |it: &Position| 0 < size || received.from_offset < it.offset;
+                match reached.filter(|it| has_grown(it) && received.partition.is_flush_due(now)) {
+                    Some(position) => unflushed.push((received, position, outcome)),
+                    None => self.conclude(received, outcome),
                 }
             }
+        }
+        // The leader counts on the positions in the next Fetch, so they must be on disk by then.
+        for (_, flushed) in flush_together(
+            unflushed
+                .iter()
+                .map(|(it, position, _)| (Arc::clone(&it.partition), position.offset)),
+        ) {
+            let _ = flushed.await;
+        }
+        for (received, position, outcome) in unflushed {
+            // The flush is over, so this call only reports its failure.
+            let flushed = received.partition.flush_fetched(position, now()).await;
+            self.conclude(received, flushed.map_err(Trouble::from).and(outcome));
+        }
+    }
+
+    /// Decides when a partition is fetched next, and from which offset.
+    fn conclude(&mut self, received: Received, outcome: Result<Position, Trouble>) {
+        let Received {
+            key,
+            ref partition,
+            ref progress,
+            size,
+            high_watermark,
+            ..
+        } = received;
+        match outcome {
+            Err(trouble) if trouble.is_no_room() => {
+                // A part of the records may be in the log.
+                let position = partition.position();
+                progress.lags((high_watermark - position.offset).max(0));
+                self.moved(key, partition, position);
+                let until = self.starved.add(key, size, self.shared.now());
+                self.source.throttle(key, until);
+            }
+            Ok(position) => {
+                let lag = (high_watermark - position.offset).max(0);
+                progress.lags(lag);
+                self.releaser
+                    .appended(partition, &progress.unreleased, size);
+                self.moved(key, partition, position);
+                let due = self.count_move(
+                    key,
+                    partition,
+                    size,
+                    position.offset - received.from_offset,
+                    lag,
+                );
+                // A replica that has everything may be in sync. It must not slow producers down.
+                if let Some(until) = received.throttled_until.max(due).filter(|_| 0 < lag) {
+                    self.source.throttle(key, until);
+                }
+                if received.is_of_session {
+                    self.change_lane(key, partition, progress, lag);
+                }
+            }
+            Err(trouble) => self.note(key, partition, progress, trouble),
         }
     }
 
@@ -539,11 +595,11 @@ impl Fetcher {
     /// go back and forth under load.
     fn change_lane(&mut self, key: Key, partition: &Partition, progress: &Arc<Progress>, lag: i64) {
         let lane = match self.lane {
-            Lane::Current if 0 < lag && !partition.is_in_isr() => Lane::Backlog,
-            Lane::Backlog if partition.is_in_isr() => Lane::Current,
-            _ => return,
+            _ if partition.is_in_isr() => Lane::in_sync(partition),
+            _ if 0 < lag => Lane::Backlog,
+            lane => lane,
         };
-        if self.handover.give(&self.shared, key, progress, lane) {
+        if lane != self.lane && self.handover.give(&self.shared, key, progress, lane) {
             self.leave(key);
         }
     }
@@ -587,90 +643,6 @@ impl Fetcher {
             }
         }
     }
-
-    /// Applies the answer about one partition to its log.
-    async fn step(
-        &self,
-        peer: &mut Peer,
-        partition: &Arc<Partition>,
-        asked: Wanted,
-        data: PartitionData,
-    ) -> Result<Position, Trouble> {
-        let answer = match Answer::read(data, partition, &asked) {
-            Err(Trouble::OutOfRange) => {
-                let start = self.list_offset(peer, partition, asked, EARLIEST).await?;
-                let end = self.list_offset(peer, partition, asked, LATEST).await?;
-                Answer::Bounds(start..end)
-            }
-            Err(Trouble::MovedToTier) => {
-                // Remote storage may be slow, and the other partitions must not wait for it. Another task changes the log.
-                let position = partition.position();
-                if position.offset != asked.position.offset {
-                    return Ok(position);
-                }
-                self.shared.moved_to_tier(partition, asked);
-                return Err(Trouble::MovedToTier);
-            }
-            answer => answer?,
-        };
-        let now = (self.shared.settings.now)();
-        let has_records = answer.has_records();
-        if has_records && !partition.log().knows_producers() {
-            // This reads the log from its last producer snapshot on.
-            let load = move |it: &Partition| {
-                let loaded = it.log().load_producers(now);
-                loaded.map_err(|err| PartitionError::from(err).into())
-            };
-            blocking(partition, load).await?;
-        }
-        // A backlog is written as fast as the disk takes it, so the kernel lets these writes wait.
-        let is_slow = answer.is_slow() || (has_records && self.lane == Lane::Backlog);
-        let position = match is_slow {
-            true => blocking(partition, move |it| answer.apply(it, &asked, now)).await?,
-            false => answer.apply(partition, &asked, now)?,
-        };
-        // A fetcher that was replaced may have appended too.
-        if has_records || asked.position.offset < position.offset {
-            partition.flush_fetched(position, now).await?;
-        }
-        Ok(position)
-    }
-
-    async fn list_offset(
-        &self,
-        peer: &mut Peer,
-        partition: &Partition,
-        wanted: Wanted,
-        time: i64,
-    ) -> Result<i64, Trouble> {
-        let name = partition.name();
-        let asked = ListOffsetsPartition::default()
-            .with_partition_index(name.index)
-            .with_current_leader_epoch(wanted.leader_epoch)
-            .with_timestamp(time);
-        let topic = ListOffsetsTopic::default()
-            .with_name(TopicName(StrBytes::from_string(name.topic.to_string())))
-            .with_partitions(vec![asked]);
-        let request = ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(self.shared.settings.node_id))
-            .with_topics(vec![topic]);
-        let version = peer.version::<ListOffsetsRequest>(LIST_OFFSETS);
-        let later = |err: peer::Error| Trouble::Later(err.to_string());
-        let version = version.map_err(later)?;
-        // After a failure the connection cannot be used any more. The next Fetch finds that out.
-        let answer = peer
-            .call(version, &request, self.shared.settings.patience)
-            .await;
-        let answer = answer.map_err(later)?;
-        let mut answers = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        match answers.next() {
-            Some(answer) if answer.error_code == 0 && 0 <= answer.offset => Ok(answer.offset),
-            answer => {
-                let code = answer.and_then(|it| ErrorCode::try_from_code(it.error_code));
-                Err(Trouble::Later(format!("ListOffsets: {code:?}")))
-            }
-        }
-    }
 }
 
 fn has_room(partition: &Partition, size: usize) -> bool {
@@ -680,15 +652,4 @@ fn has_room(partition: &Partition, size: usize) -> bool {
         Class::State | Class::Metadata => Purpose::State,
     };
     home.directory.fits(purpose, size as u64)
-}
-
-/// Runs `work` on a thread that may wait for the disk.
-async fn blocking<T: Send + 'static>(
-    partition: &Arc<Partition>,
-    work: impl FnOnce(&Partition) -> Result<T, Trouble> + Send + 'static,
-) -> Result<T, Trouble> {
-    let partition = Arc::clone(partition);
-    let done = task::spawn_blocking(move || work(&partition)).await;
-    // Joining fails only if the broker stops.
-    done.unwrap_or(Err(Trouble::Here(PartitionError::ShuttingDown)))
 }

@@ -4,7 +4,7 @@
 //! follows this broker. `num.replica.fetchers` fetchers share the partitions of one leading broker.
 //!
 //! Replicas that are behind have fetchers of their own ([`Lane`]). Their answers are large and come from the leader's disk. In
-//! the same Fetch they would hold up the replicas in sync, and with them every producer with `acks=all`.
+//! the same Fetch they would hold up the replicas in sync, and with them every producer with `acks=all`. So would partitions that wait for a flush.
 //!
 //! A broker that leads all of its partitions has no fetcher, and takes no lock here.
 
@@ -222,13 +222,24 @@ pub(super) struct FetcherId {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Lane {
-    /// Every partition begins a leader epoch here, unless the balancer is moving it to this broker.
+    /// A partition begins a leader epoch here or in [`Self::Synced`], unless the balancer is moving it to this broker.
     Current,
+    /// For partitions with `flush.messages`. Their fetcher waits for the disk after each response.
+    Synced,
     /// For replicas that lack committed records, until they are in sync.
     Backlog,
 }
 
-/// How a fetcher gives a partition to the one in the other lane.
+impl Lane {
+    pub(super) fn in_sync(partition: &Partition) -> Self {
+        match partition.is_synced() {
+            true => Self::Synced,
+            false => Self::Current,
+        }
+    }
+}
+
+/// How a fetcher gives a partition to the one in another lane.
 pub(super) struct Handover(Weak<Mutex<State>>);
 
 impl Handover {
@@ -329,7 +340,7 @@ impl Fetchers {
             share: self.share_of(key),
             lane: match self.shared.move_rate(partition) {
                 Some(_) => Lane::Backlog,
-                None => Lane::Current,
+                None => Lane::in_sync(partition),
             },
         });
         let leader_epoch = leadership.leader_epoch;

@@ -17,6 +17,7 @@ use super::{
 pub(super) fn caller(settings: &Settings, FetcherId { share, lane, .. }: FetcherId) -> Caller {
     let suffix = match lane {
         Lane::Current => "",
+        Lane::Synced => "-synced",
         Lane::Backlog => "-backlog",
     };
     let client_id = format!("broker-{}-fetcher-{share}{suffix}", settings.node_id);

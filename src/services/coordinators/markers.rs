@@ -17,7 +17,9 @@ use coordinator::{
 };
 use network::clock;
 use protocol::{error::ErrorCode, topic_name};
-use replication::partition::{Appended, Error as PartitionError, Partition, marker::Marker};
+use replication::partition::{
+    Appended, Error as PartitionError, Partition, committing::GroupCommit, marker::Marker,
+};
 use tokio::{task::JoinSet, time::Instant};
 use tracing::{error, warn};
 
@@ -99,6 +101,13 @@ async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bo
             budget.step().await;
         }
         let deadline = std::time::Instant::now() + host.config().groups.offsets_commit_timeout;
+        GroupCommit::begin(
+            written
+                .iter()
+                .map(|(_, _, partition, appended)| (partition, appended)),
+        )
+        .wait()
+        .await;
         for (topic, index, partition, appended) in written {
             if let Err(err) = partition.committed(&appended, true, deadline).await {
                 failed.push((topic, index, err.into()));
