@@ -11,7 +11,7 @@ use protocol::error::ErrorCode;
 
 use crate::common::{
     Client, TestBroker, batch, fetch_request,
-    nodes::{Nodes, brokers, have_voters_caught_up},
+    nodes::{METADATA, Nodes, brokers, have_voters_caught_up},
     produce_request,
     roaming::{Producer, Reader, are_in_sync, leader},
 };
@@ -128,6 +128,61 @@ fn flush_messages_holds_for_acks_0() {
         // Only synced records are committed, and the next request waits for the sync.
         let fetched = client.call(12, &fetch_request("t", 0, 0).with_max_wait_ms(0));
         assert_eq!(fetched.responses[0].partitions[0].high_watermark, count);
+    }
+}
+
+/// The topic that is not synced shows that the cut takes something.
+#[test]
+fn a_real_power_cut_loses_no_synced_record_of_many_partitions() {
+    const PARTITIONS: i32 = 30;
+    let mut nodes = Nodes::new();
+    let Some(disk) = nodes.small_disk(1, METADATA, 256 << 20) else {
+        return;
+    };
+    nodes.start_alone(1);
+    let mut client = nodes.client(1);
+    client.create_topic_with("synced", PARTITIONS, &[("flush.messages", "1")]);
+    client.create_topic("unsynced", 1);
+    let mut request = produce_request("synced", 0, batch(&["v"]));
+    let first = request.topic_data[0].partition_data.remove(0);
+    request.topic_data[0].partition_data = (0..PARTITIONS)
+        .map(|index| first.clone().with_index(index))
+        .collect();
+    let end = |client: &mut Client, topic, index| {
+        client.fetch(topic, index, 0).responses[0].partitions[0].high_watermark
+    };
+
+    // The journal's files take turns in the second and the third round.
+    let mut acknowledged = 0;
+    for count in [20, 300, 700] {
+        for _ in 0..count {
+            let response = client.call(9, &request);
+            assert!(
+                response.responses[0]
+                    .partition_responses
+                    .iter()
+                    .all(|it| it.error_code == 0)
+            );
+        }
+        acknowledged += count;
+        client.produce("unsynced", 0, batch(&["v"]));
+        let written = end(&mut client, "unsynced", 0);
+        nodes.signal(1, SIGSTOP);
+        disk.cut_power();
+        nodes.kill(1);
+        disk.restore_power();
+        // The machine has not been restarted, which the note in this file would tell.
+        File::create(nodes.home(1).join(METADATA).join(".lock")).expect("it is emptied");
+        nodes.start_alone(1);
+        client = nodes.client(1);
+        assert!(end(&mut client, "unsynced", 0) < written);
+        for index in 0..PARTITIONS {
+            assert_eq!(
+                end(&mut client, "synced", index),
+                acknowledged,
+                "partition {index}"
+            );
+        }
     }
 }
 

@@ -6,7 +6,10 @@
 use std::{
     fs::{self, File},
     io::{ErrorKind, Write},
-    os::unix::{fs::MetadataExt, process::CommandExt},
+    os::{
+        fd::AsRawFd,
+        unix::{fs::MetadataExt, process::CommandExt},
+    },
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
@@ -130,6 +133,29 @@ impl SmallDisk {
         // A freeze of any other file system could hang the machine.
         assert!(self.is_own_mount(), "{:?} is not mounted", self.path);
         run(Command::new("fsfreeze").arg("--freeze").arg(&self.path)).expect("it freezes");
+    }
+
+    /// The file system stops at once, without writing what it has in memory. All calls to it fail until [`Self::restore_power`].
+    pub(crate) fn cut_power(&self) {
+        const FS_IOC_SHUTDOWN: u32 = 0x8004_587d;
+        const WITHOUT_FLUSH: u32 = 2;
+        // Any other file system is the machine's.
+        assert!(self.is_own_mount(), "{:?} is not mounted", self.path);
+        let root = File::open(&self.path).expect("it is mounted");
+        // SAFETY: the kernel reads one `u32` during the call.
+        let result =
+            unsafe { nix::libc::ioctl(root.as_raw_fd(), FS_IOC_SHUTDOWN as _, &WITHOUT_FLUSH) };
+        assert_eq!(result, 0, "{}", std::io::Error::last_os_error());
+    }
+
+    /// Mounts it again. No process may have a file of it open.
+    pub(crate) fn restore_power(&self) {
+        run(Command::new("umount").arg(&self.path)).expect("it is unused");
+        let image = self.home.path().join(IMAGE);
+        run(Command::new("mount")
+            .args(["-t", "ext4", "-o", "loop"])
+            .args([&image, &self.path]))
+        .expect("it mounts");
     }
 
     /// Does nothing unless the file system is frozen.

@@ -66,13 +66,19 @@ enum Fault {
     KillTwo,
     KillAll,
     HangAll,
+    /// All disks lose what was not synced.
+    PowerCutAll,
 }
 
 impl Fault {
     fn needs_own_disk(&self) -> bool {
         matches!(
             self,
-            Self::Fill(_) | Self::FillAndRestart(_) | Self::Hang(_) | Self::HangAll
+            Self::Fill(_)
+                | Self::FillAndRestart(_)
+                | Self::Hang(_)
+                | Self::HangAll
+                | Self::PowerCutAll
         )
     }
 }
@@ -145,19 +151,34 @@ const PROGRESS: usize = 3;
 
 #[test]
 fn nothing_is_lost_whatever_happens_to_three_nodes() {
-    check(Network::Proxy(Proxy::new()), &FAULTS);
+    check(Nodes::new(Network::Proxy(Proxy::new())), &FAULTS);
 }
 
 #[test]
 fn nothing_is_lost_when_disks_are_full_or_hang() {
     let faults: Vec<Fault> = FAULTS.into_iter().filter(Fault::needs_own_disk).collect();
-    check(Network::Proxy(Proxy::new()), &faults);
+    check(Nodes::new(Network::Proxy(Proxy::new())), &faults);
+}
+
+/// The setting is the one that the manual recommends. The other faults make followers truncate logs that are in the journal.
+#[test]
+fn nothing_is_lost_when_all_nodes_lose_power_and_every_write_is_synced() {
+    use {Fault::PowerCutAll, Victim::Leader};
+    let mut nodes = Nodes::new(Network::Proxy(Proxy::new()));
+    nodes.settings = &["log.flush.interval.messages=1"];
+    let others = [
+        Fault::Kill(Leader),
+        Fault::Isolate(Leader),
+        Fault::Fill(Leader),
+        Fault::Hang(Leader),
+    ];
+    check(nodes, &[others, [PowerCutAll; 4]].concat());
 }
 
 #[test]
 fn nothing_is_lost_when_packets_are() {
     kernel::with_network("cluster::nothing_is_lost_when_packets_are", |kernel| {
-        check(Network::Kernel(kernel), &PACKET_FAULTS);
+        check(Nodes::new(Network::Kernel(kernel)), &PACKET_FAULTS);
     });
 }
 
@@ -194,8 +215,7 @@ fn a_lost_heartbeat_is_repeated_on_a_new_connection() {
     });
 }
 
-fn check(network: Network, faults: &[Fault]) {
-    let mut nodes = Nodes::new(network);
+fn check(mut nodes: Nodes, faults: &[Fault]) {
     let mut faults = faults.to_vec();
     if faults.iter().any(Fault::needs_own_disk) && !nodes.mount_disks() {
         faults.retain(|fault| !fault.needs_own_disk());
@@ -331,7 +351,9 @@ impl Cluster<'_> {
             | Fault::Hang(victim)
             | Fault::Break(victim)
             | Fault::Jump(victim) => self.find(victim),
-            Fault::KillTwo | Fault::KillAll | Fault::HangAll => IDS[self.random.below(IDS.len())],
+            Fault::KillTwo | Fault::KillAll | Fault::HangAll | Fault::PowerCutAll => {
+                IDS[self.random.below(IDS.len())]
+            }
         };
         eprintln!(
             "{fault:?}: node {victim}, after {:?}",
@@ -344,7 +366,7 @@ impl Cluster<'_> {
         match fault {
             Fault::Kill(_) => down.push(victim),
             Fault::KillTwo => down.extend(others),
-            Fault::KillAll => down.extend(IDS),
+            Fault::KillAll | Fault::PowerCutAll => down.extend(IDS),
             Fault::Terminate(_) => self.nodes.terminate(victim),
             Fault::Freeze(_) => self.nodes.freeze(victim),
             Fault::Isolate(_) => others.for_each(|other| {
@@ -383,13 +405,17 @@ impl Cluster<'_> {
         for id in &down {
             self.nodes.kill(*id);
         }
+        if fault == Fault::PowerCutAll {
+            IDS.into_iter()
+                .for_each(|id| self.nodes.lose_page_cache(id));
+        }
         if !is_whole {
             self.pause();
         } else {
             match fault {
                 Fault::KillTwo | Fault::KillAll => self.pause(),
                 Fault::HangAll => IDS.into_iter().for_each(|id| self.nodes.until_hung(id)),
-                Fault::Reboot(_) => (),
+                Fault::Reboot(_) | Fault::PowerCutAll => (),
                 Fault::Slow(_)
                 | Fault::Reset(_)
                 | Fault::Jump(_)

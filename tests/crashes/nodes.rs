@@ -55,6 +55,8 @@ pub(crate) struct Nodes {
     processes: BTreeMap<i32, Child>,
     /// Empty unless the nodes have disks of their own.
     disks: BTreeMap<i32, SmallDisk>,
+    /// For every start, beside the usual ones.
+    pub(crate) settings: &'static [&'static str],
 }
 
 impl Nodes {
@@ -70,6 +72,7 @@ impl Nodes {
             addresses: addresses.into(),
             processes: BTreeMap::new(),
             disks: BTreeMap::new(),
+            settings: &[],
         }
     }
 
@@ -113,6 +116,14 @@ impl Nodes {
         wait("the node finds its disk full", || {
             before < self.times_full(id)
         });
+    }
+
+    /// The disk of a node that was killed loses what was not synced.
+    pub(crate) fn lose_page_cache(&self, id: i32) {
+        self.disk(id).cut_power();
+        self.disk(id).restore_power();
+        // The note in this file would tell the node that its machine has stayed up.
+        fs::write(self.dir_of(id).join("data/.lock"), "").expect("it is emptied");
     }
 
     fn until_ballast(&self, id: i32) {
@@ -170,7 +181,7 @@ impl Nodes {
         ];
         let own = own.iter().map(String::as_str);
         let settings = own
-            .chain(SETTINGS.iter().copied())
+            .chain(SETTINGS.iter().chain(self.settings).copied())
             .chain(settings.iter().copied());
         let environment = self.machines[&id].environment();
         let command = self.network.command(id, processes::PROGRAM);
