@@ -8,9 +8,12 @@ mod active;
 mod unseen;
 mod writeback;
 
-use std::sync::{
-    Arc, Mutex, PoisonError,
-    atomic::{AtomicBool, AtomicU64, Ordering},
+use std::{
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
 };
 
 use protocol::batch::{Batch, Header};
@@ -63,6 +66,8 @@ pub(crate) struct Segment {
     size: AtomicU64,
     /// It is in the queue of the thread that writes back.
     awaits_writeback: AtomicBool,
+    /// A hash of its path. It keeps segments that were created together from rolling or being written back together.
+    spread: u64,
     /// Batches of which nobody knows whether they are as they were written.
     pub(crate) unseen: Unseen,
     /// The largest timestamp and the last offset of the batch that has it; unknown until asked.
@@ -89,6 +94,7 @@ impl Segment {
             txns_end: Mutex::new(None),
             size: AtomicU64::new(size),
             awaits_writeback: AtomicBool::new(false),
+            spread: BuildHasherDefault::<DefaultHasher>::new().hash_one((place.dir(), base_offset)),
             unseen: Unseen::of_size(size),
             newest: Mutex::new(None),
         }

@@ -253,13 +253,9 @@ impl Active {
 /// A fixed part of `segment.jitter.ms` for each segment, so that partitions created together do
 /// not all roll together.
 fn jitter(segment: &Segment, config: &Config) -> i64 {
-    use std::hash::{DefaultHasher, Hash, Hasher};
     let most = config.segment_jitter_ms.min(config.segment_ms);
     if most <= 0 {
         return 0;
     }
-    let mut hasher = DefaultHasher::new();
-    segment.place.dir().hash(&mut hasher);
-    segment.base_offset.hash(&mut hasher);
-    (hasher.finish() >> 1).cast_signed() % most
+    (segment.spread >> 1).cast_signed() % most
 }

@@ -1,6 +1,7 @@
 //! Logs of small batches go to the disk steadily, and appends do not wait for that.
 
 use std::{
+    collections::BTreeSet,
     sync::{Mutex, mpsc},
     time::Duration,
 };
@@ -40,10 +41,32 @@ fn full_megabytes_of_small_batches_are_written_back_by_another_thread() {
 
     fill(&large, 100 << 10, 2 * MIB);
     fill(&small, 10 << 10, MIB);
-    assert_eq!(next(), (file.clone(), MIB));
+    let (path, first) = next();
+    assert!(path == file && first <= MIB, "{path:?} {first}");
     fill(&small, 10 << 10, 4 * MIB);
     drop(release);
-    assert_eq!(next(), (file, 4 * MIB));
+    assert_eq!(next(), (file, first + 3 * MIB));
+}
+
+#[test]
+fn logs_that_grow_together_are_written_back_at_different_sizes() {
+    let root = tempfile::tempdir().unwrap();
+    let (started, starts) = mpsc::channel();
+    let disk = watched(move |call, _| {
+        if let Call::Writeback(size) = call {
+            started.send(size).unwrap();
+        }
+        Ok(())
+    });
+    let directory = Directory::open(disk, root.path(), &identity(), 64, NOW).unwrap();
+    let sizes = BTreeSet::from_iter((0..32).map(|index| {
+        let log = directory
+            .open_log(&format!("t-{index}"), Config::default(), NOW)
+            .unwrap();
+        fill(&log, 10 << 10, MIB);
+        starts.recv_timeout(Duration::from_secs(60)).unwrap()
+    }));
+    assert!(4 < sizes.len(), "{sizes:?}");
 }
 
 fn fill(log: &Log, value_size: usize, log_size: u64) {
