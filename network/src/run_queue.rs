@@ -8,9 +8,9 @@
 //! waits for the disk. Sockets, timers and threads remain tokio's. At most one runner for each core runs on a worker, and further ones
 //! on blocking threads. A disk that hangs therefore cannot take all workers, if tasks outside of the queue use [`may_block`].
 //!
-//! The queue holds the connections of broker listeners, the replica fetchers and the writers of transaction markers. It is saturated
-//! when it has not been idle for a millisecond. The runtime of a program that embeds the broker has no queue, and runs them as ordinary
-//! tokio tasks.
+//! The queue holds the connections of broker listeners, the replica fetchers, the writers of transaction markers and the ends of group
+//! commits. It is saturated when it has not been idle for a millisecond. The runtime of a program that embeds the broker has no queue, and
+//! runs them as ordinary tokio tasks.
 
 use std::{
     cell::{Cell, OnceCell},
@@ -21,7 +21,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_task::Runnable;
+use async_task::{Runnable, Task};
 use tokio::{runtime::Handle, task::JoinHandle};
 
 /// A queue that has not been idle for this long is saturated. Runners without progress for this long count as blocked.
@@ -43,15 +43,20 @@ thread_local! {
 ///
 /// There a panic while an aborted task is dropped aborts the process.
 pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-    let Some(queue) = CURRENT.with(|queue| queue.get().cloned()) else {
-        return tokio::spawn(task);
-    };
-    queue.runtime.get_or_init(Handle::current);
-    let builder = async_task::Builder::new().propagate_panic(true);
-    let (runnable, task) = builder.spawn(|()| task, move |runnable| queue.push(runnable));
-    runnable.schedule();
-    // tokio's task only waits for the end. Aborting it drops the other one.
-    tokio::spawn(task)
+    match CURRENT.with(|queue| queue.get().cloned()) {
+        // tokio's task only waits for the end. Aborting it drops the other one.
+        Some(queue) => tokio::spawn(queue.spawn(task)),
+        None => tokio::spawn(task),
+    }
+}
+
+/// As [`spawn`], for a short task that nobody joins. Its start and its end wake no other thread.
+#[doc(hidden)]
+pub fn spawn_detached(task: impl Future<Output = ()> + Send + 'static) {
+    match CURRENT.with(|queue| queue.get().cloned()) {
+        Some(queue) => queue.spawn(task).detach(),
+        None => drop(tokio::spawn(task)),
+    }
 }
 
 /// Lets another runner take the waiting tasks, because the current thread is about to block.
@@ -104,6 +109,14 @@ impl RunQueue {
     /// The longest time that a task has waited in the queue since the last call.
     pub fn take_longest_delay(&self) -> Duration {
         std::mem::take(&mut self.state().longest_delay)
+    }
+
+    fn spawn(self: Arc<Self>, task: impl Future<Output = ()> + Send + 'static) -> Task<()> {
+        self.runtime.get_or_init(Handle::current);
+        let builder = async_task::Builder::new().propagate_panic(true);
+        let (runnable, task) = builder.spawn(|()| task, move |runnable| self.push(runnable));
+        runnable.schedule();
+        task
     }
 
     fn push(self: &Arc<Self>, task: Runnable) {

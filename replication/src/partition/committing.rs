@@ -9,9 +9,9 @@ use std::{
     time::Instant,
 };
 
-use network::task;
+use network::{run_queue, task};
 use storage::{directory::Flushed, log::Log};
-use tokio::{sync::oneshot, task::JoinHandle};
+use tokio::sync::oneshot;
 
 use super::{Appended, Error, Isolation, Partition, Role, readers::Event};
 use crate::watermark::Waiter;
@@ -19,7 +19,7 @@ use crate::watermark::Waiter;
 /// The flushes of several appends, which share one sync in each log directory.
 #[doc(hidden)]
 #[derive(Debug, Default)]
-pub struct GroupCommit(Vec<(Arc<Partition>, JoinHandle<()>)>);
+pub struct GroupCommit(Vec<(Arc<Partition>, oneshot::Receiver<()>)>);
 
 impl GroupCommit {
     /// Begins the flushes that these appends need. Their high watermarks move afterwards, also if this is dropped. Needs tokio's runtime.
@@ -32,9 +32,12 @@ impl GroupCommit {
         );
         let commit = |(partitions, flushed): Flushes| {
             let first = Arc::clone(&partitions[0]);
-            let committing = task::spawn(async move {
+            let (done, committing) = oneshot::channel();
+            // In the run queue a waiting fetch runs once, after all high watermarks have moved.
+            run_queue::spawn_detached(async move {
                 let _ = flushed.await;
                 partitions.iter().for_each(|it| it.commit_flushed());
+                drop(done);
             });
             (first, committing)
         };
