@@ -67,7 +67,10 @@ use self::{
     names::found,
     volume::{Known, NO_NOTE},
 };
-pub(crate) use self::{group_commit::Frame, volume::Volume};
+pub(crate) use self::{
+    group_commit::{ENTRY_MAX, Frame},
+    volume::Volume,
+};
 use crate::{
     checkpoint::{self, Offsets},
     config::Config,

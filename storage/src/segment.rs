@@ -64,8 +64,8 @@ pub(crate) struct Segment {
     txns_end: Mutex<Option<(usize, i64)>>,
     /// Bytes that readers may see.
     size: AtomicU64,
-    /// It is in the queue of the thread that writes back.
-    awaits_writeback: AtomicBool,
+    /// The size up to which it is to be written back. 0 unless it is in the queue of the thread that does that.
+    writeback_end: AtomicU64,
     /// A hash of its path. It keeps segments that were created together from rolling or being written back together.
     spread: u64,
     /// Batches of which nobody knows whether they are as they were written.
@@ -93,7 +93,7 @@ impl Segment {
             txns_changed: AtomicBool::new(has_txns),
             txns_end: Mutex::new(None),
             size: AtomicU64::new(size),
-            awaits_writeback: AtomicBool::new(false),
+            writeback_end: AtomicU64::new(0),
             spread: BuildHasherDefault::<DefaultHasher>::new().hash_one((place.dir(), base_offset)),
             unseen: Unseen::of_size(size),
             newest: Mutex::new(None),

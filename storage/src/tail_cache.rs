@@ -1,4 +1,4 @@
-//! The newest small writes to the logs of a directory, kept in memory for readers at the end of a log.
+//! The newest small writes to the logs of a directory, kept in memory for readers at the end of a log and for the journal.
 //!
 //! Reading a batch of a kilobyte back from the page cache costs a system call, which is several times as much as keeping a copy. The
 //! cache holds 4 MiB for each log directory, and the oldest write makes room for the newest. A write is in its file before it is
@@ -100,8 +100,14 @@ impl TailCache {
     /// The `size` bytes at `position` of a segment, if `newest` and the writes before it still have all of them.
     pub(crate) fn read(&self, newest: Cached, position: u64, size: usize) -> Option<Bytes> {
         let mut bytes = vec![0; size];
+        self.fill(newest, position, &mut bytes)?;
+        Some(bytes.into())
+    }
+
+    /// As [`Self::read`], into the caller's buffer.
+    pub(crate) fn fill(&self, newest: Cached, position: u64, bytes: &mut [u8]) -> Option<()> {
         // Invariant: the bytes from this position on are filled.
-        let mut end = position + size as u64;
+        let mut end = position + bytes.len() as u64;
         let ring = self.ring(newest.ring);
         let earlier = |entry: &&Entry| ring.entry(entry.previous?);
         for entry in std::iter::successors(ring.entry(newest.number), earlier).take(LAG_MAX) {
@@ -115,7 +121,7 @@ impl TailCache {
                 end = from;
             }
             if end == position {
-                return Some(bytes.into());
+                return Some(());
             }
         }
         None

@@ -6,9 +6,12 @@
 //! - `writeback` does the work that no caller waits for: the journal's checkpoints, and the steady write-back of segments with small batches. It also
 //!   keeps the unflushed bytes of all logs below a bound, so that a start after a power cut has little to check.
 
-use std::sync::{
-    Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
 };
 
 use super::{Volume, group_commit::Checkpoint};
@@ -24,6 +27,11 @@ const SMALL_FLUSH: u64 = 16 << 20;
 
 /// A disk serves so many syncs at once in little more time than one.
 const THREADS_MAX: usize = 16;
+
+/// A commit that follows another at once waits for this part of the other's time, within [`COMMIT_DELAYS`].
+const DELAY_PARTS: u32 = 8;
+/// No client responds within less.
+const COMMIT_DELAYS: (Duration, Duration) = (Duration::from_micros(500), Duration::from_millis(5));
 
 /// Called when a flush is done, with the offset below which the log is now durable: it is less than
 /// was asked for if the log was truncated meanwhile. It runs on a thread that syncs, and must not block.
@@ -127,7 +135,13 @@ impl Volume {
             queue.is_committing = true;
             let requests = std::mem::take(&mut queue.committing);
             drop(queue);
+            let started = Instant::now();
             self.commit_all(requests);
+            // The callers that were just served send more at once. On a slow disk they would miss the next sync by a moment.
+            let delay = started.elapsed() / DELAY_PARTS;
+            if COMMIT_DELAYS.0 <= delay && !self.flusher.queue().committing.is_empty() {
+                std::thread::sleep(delay.min(COMMIT_DELAYS.1));
+            }
         }
     }
 

@@ -33,6 +33,9 @@ use crate::{
     log::Log,
 };
 
+/// More new bytes of one log are not written twice: the sync of their own file costs little beside them.
+pub(crate) const ENTRY_MAX: u64 = 256 << 10;
+
 /// A file takes at most this part of the file system, within [`FILE_SIZES`].
 const FILE_SYSTEM_PARTS: u64 = 256;
 const FILE_SIZES: (u64, u64) = (32 << 10, 64 << 20);

@@ -244,7 +244,7 @@ impl Log {
         }
         let mut position = writer.active.size;
         // The cache comes first, because the write consumes `parts`.
-        let cached = self.cache(position, parts);
+        let cached = self.cache(position, parts, config);
         let headers = batches.iter().map(|(header, _)| *header);
         writer.active.append(parts, headers, config)?;
         let appended = writer.active.size - position;
@@ -297,7 +297,10 @@ impl Log {
             self.write_epochs(writer)?;
         }
         let end = writer.active.size;
-        writer.active.segment.has_written(end - appended..end);
+        writer
+            .active
+            .segment
+            .has_written(end - appended..end, config);
         self.unflushed.fetch_add(appended, Ordering::Relaxed);
         self.place.volume.add_unflushed(appended);
         writer.since_snapshot.add(appended, batches.len());
@@ -309,13 +312,15 @@ impl Log {
         Ok(())
     }
 
-    /// Keeps a write at `position` of the active segment in memory, if the log has had a reader at its end lately.
-    fn cache(&self, position: u64, parts: &[IoSlice<'_>]) -> Option<Cached> {
-        let left = self
-            .writes_to_cache
-            .load(Ordering::Relaxed)
-            .checked_sub(1)?;
-        self.writes_to_cache.store(left, Ordering::Relaxed);
+    /// Keeps a write at `position` of the active segment in memory, if the journal will copy it or the log has had a reader at its end lately.
+    fn cache(&self, position: u64, parts: &[IoSlice<'_>], config: &Config) -> Option<Cached> {
+        if !config.flushes() {
+            let left = self
+                .writes_to_cache
+                .load(Ordering::Relaxed)
+                .checked_sub(1)?;
+            self.writes_to_cache.store(left, Ordering::Relaxed);
+        }
         let previous = self.view().tail.cached;
         self.place
             .volume

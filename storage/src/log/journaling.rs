@@ -6,10 +6,10 @@ use std::sync::{
 };
 
 use super::{Log, Writer};
-use crate::{directory::Frame, error::Error};
-
-/// More bytes are not written twice: the sync of their own file costs little beside them.
-const ENTRY_MAX: u64 = 256 << 10;
+use crate::{
+    directory::{ENTRY_MAX, Frame},
+    error::Error,
+};
 
 const BARRED: i64 = -1;
 
@@ -63,9 +63,14 @@ impl Log {
             return None;
         }
         let segment = &writer.active.segment;
-        let file = segment.log.get(&self.place).ok()?;
+        let (cache, cached) = (&self.place.volume.tail_cache, self.view().tail.cached);
         let read = |buffer: &mut [u8], from| {
-            (file.read_at(buffer, from).ok()? == buffer.len()).then_some(())
+            cached
+                .and_then(|it| cache.fill(it, from, buffer))
+                .or_else(|| {
+                    let file = segment.log.get(&self.place).ok()?;
+                    (file.read_at(buffer, from).ok()? == buffer.len()).then_some(())
+                })
         };
         frame.add(
             (&self.name(), segment.base_offset),

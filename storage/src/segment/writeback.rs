@@ -13,37 +13,43 @@ use std::{
 };
 
 use super::Segment;
+use crate::{config::Config, directory::ENTRY_MAX};
 
 /// Bytes that a segment grows by between two write-backs.
 const STEP: u64 = 1 << 20;
+
+/// The same for a log in the journal. A sync of the journal waits behind all that the disk is writing, so little may pile up.
+const JOURNALED_STEP: u64 = 128 << 10;
+
+/// A step can end at so many places, all at the end of a page.
+const SHIFTS: u64 = 16;
 
 /// Larger writes seldom meet a locked page. The kernel writes them at its own pace, or never if retention deletes them first.
 const WRITE_MAX: u64 = 64 << 10;
 
 impl Segment {
-    /// Queues the segment for write-back if the write at these positions is small and completes a step.
-    pub(crate) fn has_written(self: &Arc<Self>, positions: Range<u64>) {
+    /// Queues the segment for write-back if the write at these positions completes a step.
+    pub(crate) fn has_written(self: &Arc<Self>, positions: Range<u64>, config: &Config) {
         let Range { start, end } = positions;
-        let is_due = self.last_step(start) < self.last_step(end) && end - start <= WRITE_MAX;
-        if is_due && !self.awaits_writeback.swap(true, Ordering::AcqRel) {
+        let step = match (config.flushes(), end - start) {
+            (true, ..=ENTRY_MAX) => JOURNALED_STEP,
+            (false, ..=WRITE_MAX) => STEP,
+            _ => return,
+        };
+        let shift = self.spread % SHIFTS * (step / SHIFTS);
+        let step_end = ((end + shift) / step * step).saturating_sub(shift);
+        if start < step_end && self.writeback_end.swap(step_end, Ordering::AcqRel) == 0 {
             self.place.volume.write_back(Arc::downgrade(self));
         }
     }
 
     /// Starts writing all complete steps to the disk. Waits while the disk's queue is full.
     pub(crate) fn write_back_steps(&self) {
-        self.awaits_writeback.store(false, Ordering::Release);
-        if let Some(size) = NonZero::new(self.last_step(self.size()))
+        if let Some(size) = NonZero::new(self.writeback_end.swap(0, Ordering::AcqRel))
             && let Ok(file) = self.log.get(&self.place)
         {
             // A hint. A write that fails is reported by the next sync.
             let _ = file.start_writeback_below(size);
         }
-    }
-
-    /// Where the last complete step of so many bytes ends. No page of small writes spans a multiple of [`WRITE_MAX`].
-    fn last_step(&self, size: u64) -> u64 {
-        let shift = self.spread % (STEP / WRITE_MAX) * WRITE_MAX;
-        ((size + shift) / STEP * STEP).saturating_sub(shift)
     }
 }
