@@ -204,8 +204,9 @@ impl Field {
             .collect();
         // For each source, the targets that have taken nothing. `None` when no target is left.
         let mut failed: BTreeMap<usize, Option<Vec<usize>>> = BTreeMap::new();
+        let mut failures = vec![0; model.brokers.len()];
+        levels.sort_by(by_level);
         'sorted: loop {
-            levels.sort_by(by_level);
             for high in (0..levels.len()).rev() {
                 let ((height, _), from) = levels[high];
                 if height - levels[0].0.0 <= gap {
@@ -214,7 +215,7 @@ impl Field {
                 let Some(targets) = failed.entry(from).or_insert(Some(Vec::new())) else {
                     continue;
                 };
-                let mut failures = vec![0; model.brokers.len()];
+                failures.fill(0);
                 for low in 0..high {
                     let ((depth, _), to) = levels[low];
                     let rack = model.brokers[to].rack;
@@ -223,8 +224,13 @@ impl Field {
                     }
                     if !targets.contains(&to) {
                         if step(model, from, to).is_some() {
-                            (levels[high].0, levels[low].0) =
-                                (level(model, from), level(model, to));
+                            levels.remove(high);
+                            levels.remove(low);
+                            for changed in [from, to].map(|it| (level(model, it), it)) {
+                                let place =
+                                    levels.partition_point(|it| by_level(it, &changed).is_lt());
+                                levels.insert(place, changed);
+                            }
                             continue 'sorted;
                         }
                         targets.push(to);
@@ -242,7 +248,7 @@ impl Field {
         (self.scope == Scope::All || topic.factor.is_some())
             && !topic.is_excluded
             && !partition.is_resting
-            && partition.is_healthy()
+            && partition.is_healthy
     }
 
     /// Whether `to` may take over a role from `from`, without harm to any goal of [`crate::repair`].

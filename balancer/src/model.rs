@@ -81,6 +81,8 @@ pub(crate) struct Partition<'a> {
     pub(crate) is_reassigned: bool,
     /// It has moved too recently to move for an even load.
     pub(crate) is_resting: bool,
+    /// All replicas are in sync, and no reassignment is in progress.
+    pub(crate) is_healthy: bool,
 }
 
 /// What a broker is for a partition.
@@ -260,13 +262,6 @@ impl Topic<'_> {
 }
 
 impl Partition<'_> {
-    /// Whether all replicas are in sync, and no reassignment is in progress.
-    pub(crate) fn is_healthy(&self) -> bool {
-        self.info.has_leader()
-            && !self.info.is_reassigning()
-            && self.info.isr.len() == self.info.replicas.len()
-    }
-
     /// The brokers that have this role.
     pub(crate) fn holders(&self, role: Role) -> &[usize] {
         match role {

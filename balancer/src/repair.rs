@@ -133,7 +133,7 @@ pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
     racks.dedup_by_key(|it| model.brokers[*it].rack);
     for at in 0..model.partitions.len() {
         let partition = &model.partitions[at];
-        if !partition.is_healthy() || model.topic_of(at).is_excluded {
+        if !partition.is_healthy || model.topic_of(at).is_excluded {
             continue;
         }
         let crowding = |it: &usize| {
@@ -272,7 +272,7 @@ fn copy_to_leader_rack(model: &mut Model<'_>, at: usize) {
             .map(|it| &model.brokers[it])
     };
     let cause = match best_target(model, at, from, target_bytes, is_in_rack) {
-        Some(to) if model.partitions[at].is_healthy() => {
+        Some(to) if model.partitions[at].is_healthy => {
             return model.copy(at, from, to, Reason::LeaderRacks);
         }
         Some(_) => Cause::OutOfSync,

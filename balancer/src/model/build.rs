@@ -79,6 +79,9 @@ impl<'a> Model<'a> {
                 write_rate: 0,
                 is_reassigned: info.is_reassigning() && !is_own(),
                 is_resting: is_resting((topic.id, index)),
+                is_healthy: info.has_leader()
+                    && !info.is_reassigning()
+                    && info.isr.len() == info.replicas.len(),
             });
         }
         let rack = |name| {
