@@ -28,6 +28,7 @@
 //! Versions: v4 isolation level, v5 log start offset, v7 sessions, v9 leader epochs, v11 racks, v12 flexible, v13 topic ids (KIP-516), v15
 //! replica state, v16 current leader (KIP-951).
 
+mod limits;
 mod nearest;
 mod reading;
 mod remote;
@@ -49,20 +50,18 @@ use protocol::{
     fetch::{FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData},
 };
 use replication::{
-    partition::{Isolation, Partition, Source, readers::Changes},
+    partition::{Partition, readers::Changes},
     partitions::TopicPartitions,
-    replica::sender::Follower,
     watermark::Waiter,
-};
-use security::acl::{
-    Operation,
-    access::{Access, Forbidden},
 };
 use storage::log::Slice;
 use tracing::error;
 use uuid::Uuid;
 
-use self::reading::{PartitionRead, error_response};
+use self::{
+    limits::{Limits, Readable},
+    reading::{PartitionRead, error_response},
+};
 use super::{leader_hints, producer_state};
 use crate::{
     broker::{
@@ -76,8 +75,6 @@ use crate::{
     },
 };
 
-/// First version in which consumers name their rack, and may fetch from a follower.
-const RACKS: i16 = 11;
 /// First version that names topics by id.
 const TOPIC_IDS: i16 = 13;
 /// First version with the replica's id and epoch in `ReplicaState`.
@@ -128,44 +125,10 @@ enum Progress {
     Enough,
 }
 
-struct Limits {
-    min_bytes: usize,
-    max_bytes: usize,
-    isolation: Isolation,
-    follower: Option<Follower>,
-    /// The sender is a follower from which consumers may read.
-    follower_serves: bool,
-    source: Source,
-    /// The brokers in the consumer's rack, which are candidates for the preferred read replica.
-    brokers_in_rack: Vec<i32>,
-    readable: Readable,
-    /// When the request arrived, in ms since the Unix epoch.
-    now: i64,
-}
-
-/// Which topics the sender may read.
-enum Readable {
-    /// The sender is a follower with the CLUSTER_ACTION permission.
-    All,
-    /// The sender names a replica id, and lacks that permission.
-    None,
-    Some(Access),
-}
-
-impl Readable {
-    fn check(&self, topic: &str) -> Result<(), Forbidden> {
-        match self {
-            Self::All => Ok(()),
-            Self::None => Err(Forbidden(ErrorCode::TopicAuthorizationFailed)),
-            Self::Some(access) => access.topic(Operation::READ, topic),
-        }
-    }
-}
-
 /// Reads the partitions once. The response is ready if it has enough bytes, and they are in memory.
 pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> Fetched {
     let mut max_wait = Duration::from_millis(u64::try_from(req.max_wait_ms).unwrap_or(0));
-    let limits = limits(broker, ctx, &req);
+    let limits = Limits::of(broker, ctx, &req);
     let reader = Reader {
         isolation: limits.isolation,
         follower: limits.follower,
@@ -220,44 +183,6 @@ fn replica(version: i16, req: &FetchRequest) -> Option<(i32, i64)> {
         _ => (req.replica_id, -1),
     };
     (0 <= id.0).then_some((id.0, epoch))
-}
-
-fn limits(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Limits {
-    let max_bytes = usize::try_from(req.max_bytes).unwrap_or(0);
-    let follower =
-        replica(ctx.version, req).map(|(id, epoch)| Follower::new(&broker.image(), id, epoch));
-    let max_bytes = max_bytes.min(broker.config().fetch_max_bytes);
-    // A response larger than the quota allows would be withheld every time.
-    let quota = ctx.usage.as_ref().filter(|_| follower.is_none());
-    let quota_max = quota.and_then(|usage| usage.fetch_max());
-    let max_bytes = max_bytes.min(quota_max.unwrap_or(max_bytes));
-    Limits {
-        min_bytes: usize::try_from(req.min_bytes).map_or(0, |min| min.min(max_bytes)),
-        max_bytes,
-        isolation: match req.isolation_level {
-            _ if follower.is_some() => Isolation::LogEnd,
-            0 => Isolation::ReadUncommitted,
-            _ => Isolation::ReadCommitted,
-        },
-        follower,
-        follower_serves: follower.is_some() && broker.fixed_config().reads_in_rack,
-        source: match follower {
-            None if RACKS <= ctx.version => Source::AnyReplica,
-            _ => Source::Leader,
-        },
-        brokers_in_rack: match follower {
-            None => nearest::brokers_in_rack(broker, &ctx.listener, &req.rack_id),
-            Some(_) => Vec::new(),
-        },
-        readable: match follower {
-            None => Readable::Some(ctx.access.clone()),
-            Some(_) => match ctx.access.cluster(Operation::CLUSTER_ACTION) {
-                Ok(()) => Readable::All,
-                Err(_) => Readable::None,
-            },
-        },
-        now: ctx.now,
-    }
 }
 
 fn plan(
