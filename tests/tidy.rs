@@ -177,8 +177,12 @@ fn every_api_asks_for_a_right() {
     for key in served.filter(|key| !of_brokers.contains(key)) {
         let name = format!("{key:?}");
         let name = name.strip_suffix("Key").unwrap_or(&name);
-        let file = format!("src/api/{}.rs", snake(name));
-        let code = code(&root().join(&file));
+        let module = format!("src/api/{}", snake(name));
+        let mut files = vec![root().join(format!("{module}.rs"))];
+        if root().join(&module).is_dir() {
+            files.extend(sources(&module));
+        }
+        let code: String = files.iter().map(|file| code(file)).collect();
         let asks = [
             "access",
             "partition_for(",
@@ -189,7 +193,7 @@ fn every_api_asks_for_a_right() {
         ];
         assert!(
             open.contains(&name) || asks.iter().any(|it| code.contains(it)),
-            "{file} asks for no right"
+            "{module} asks for no right"
         );
     }
 }
