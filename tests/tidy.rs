@@ -177,23 +177,20 @@ fn every_api_asks_for_a_right() {
     for key in served.filter(|key| !of_brokers.contains(key)) {
         let name = format!("{key:?}");
         let name = name.strip_suffix("Key").unwrap_or(&name);
-        let module = format!("src/api/{}", snake(name));
-        let mut files = vec![root().join(format!("{module}.rs"))];
-        if root().join(&module).is_dir() {
-            files.extend(sources(&module));
-        }
-        let code: String = files.iter().map(|file| code(file)).collect();
+        let file = format!("src/api/{}.rs", snake(name));
+        let code = code(&root().join(&file));
         let asks = [
             "access",
             "partition_for(",
             "call_group_for(",
+            "readable.check(",
             "config_resource::",
             "share_fetch::",
             "share_state::",
         ];
         assert!(
             open.contains(&name) || asks.iter().any(|it| code.contains(it)),
-            "{module} asks for no right"
+            "{file} asks for no right"
         );
     }
 }
