@@ -4,10 +4,14 @@
 //! change every other use of it in the binary.
 
 pub(crate) mod output;
+pub(crate) mod tape;
 
 use std::collections::HashMap;
 use std::fmt::{self, Write};
 
+use get_size2::GetSize;
+
+use self::tape::{Tape, Value, View};
 use crate::source::Invalid;
 
 /// The most arrays and objects within each other. Debezium's schemas have about 30. Code that
@@ -15,7 +19,7 @@ use crate::source::Invalid;
 pub const DEPTH_MAX: usize = 100;
 
 /// A JSON value. `{}` prints it without spaces, and `{:#}` indents it by two.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, GetSize)]
 pub enum Json {
     Null,
     Bool(bool),
@@ -38,19 +42,27 @@ impl Json {
         Json::parse_at_most(text, usize::MAX)
     }
 
-    /// As [`Json::parse`], but stops after `values_max` values. A value takes up to 64 times the bytes of its text.
+    /// As [`Json::parse`], but stops after `values_max` values and names. A value takes up to 32 times the bytes of its text.
     pub(crate) fn parse_at_most(text: &str, values_max: usize) -> Result<Json, Invalid> {
-        let mut parser = Parser {
-            text,
-            at: 0,
-            value_count: 0,
-            values_max,
-        };
-        let value = parser.value(0)?;
-        parser.skip_spaces();
-        match parser.peek() {
-            None => Ok(value),
-            Some(_) => Err(parser.error("text follows the value")),
+        Ok(Json::of(Tape::parse(text, values_max)?.root()))
+    }
+
+    fn of(value: Value<'_>) -> Json {
+        match value.view() {
+            View::Null => Json::Null,
+            View::Bool(value) => Json::Bool(value),
+            View::Number(text) => Json::Number(text.to_owned()),
+            View::String(text) => Json::String(text.decoded().into_owned()),
+            View::Array(items) => {
+                let mut all = Vec::with_capacity(items.len());
+                all.extend(items.map(Json::of));
+                Json::Array(all)
+            }
+            View::Object(members) => {
+                let mut all = Vec::with_capacity(members.len());
+                all.extend(members.map(|(name, value)| (name.into_owned(), Json::of(value))));
+                Json::Object(without_repeated_keys(all))
+            }
         }
     }
 
@@ -193,187 +205,6 @@ impl fmt::Display for Quoted<'_> {
 
 fn needs_escape(byte: u8) -> bool {
     matches!(byte, b'"' | b'\\' | ..=0x1f)
-}
-
-struct Parser<'a> {
-    text: &'a str,
-    /// Invariant: at the boundary of a character, since the parser stops at ASCII only.
-    at: usize,
-    value_count: usize,
-    values_max: usize,
-}
-
-impl Parser<'_> {
-    fn value(&mut self, depth: usize) -> Result<Json, Invalid> {
-        self.skip_spaces();
-        self.value_count += 1;
-        match self.peek() {
-            _ if self.values_max < self.value_count => Err(self.error(format_args!(
-                "there are more than {} values",
-                self.values_max
-            ))),
-            Some(b'[' | b'{') if depth == DEPTH_MAX => {
-                Err(self.error(format_args!("the nesting is deeper than {DEPTH_MAX}")))
-            }
-            Some(b'-' | b'0'..=b'9') => self.number(),
-            Some(b'"') => self.string().map(Json::String),
-            _ if self.take("[") => self.list("]", |p| p.value(depth + 1)).map(Json::Array),
-            _ if self.take("{") => {
-                let members = self.list("}", |p| p.member(depth + 1))?;
-                Ok(Json::Object(without_repeated_keys(members)))
-            }
-            _ if self.take("null") => Ok(Json::Null),
-            _ if self.take("true") => Ok(Json::Bool(true)),
-            _ if self.take("false") => Ok(Json::Bool(false)),
-            _ => Err(self.error("expected a value")),
-        }
-    }
-
-    #[inline(always)]
-    fn list<T>(
-        &mut self,
-        close: &str,
-        entry: impl Fn(&mut Self) -> Result<T, Invalid>,
-    ) -> Result<Vec<T>, Invalid> {
-        let mut entries = Vec::new();
-        loop {
-            self.skip_spaces();
-            if self.take(close) {
-                return Ok(entries);
-            }
-            if !entries.is_empty() && !self.take(",") {
-                return Err(self.error(format_args!("expected ',' or '{close}'")));
-            }
-            entries.push(entry(self)?);
-        }
-    }
-
-    #[inline(always)]
-    fn member(&mut self, depth: usize) -> Result<(String, Json), Invalid> {
-        self.skip_spaces();
-        let key = self.string()?;
-        self.skip_spaces();
-        if !self.take(":") {
-            return Err(self.error("expected ':'"));
-        }
-        Ok((key, self.value(depth)?))
-    }
-
-    fn number(&mut self) -> Result<Json, Invalid> {
-        let start = self.at;
-        self.take("-");
-        if !self.take("0") {
-            self.digits()?;
-        }
-        if self.take(".") {
-            self.digits()?;
-        }
-        if self.take("e") || self.take("E") {
-            let _signed = self.take("+") || self.take("-");
-            self.digits()?;
-        }
-        Ok(Json::Number(self.text[start..self.at].to_owned()))
-    }
-
-    #[inline(always)]
-    fn digits(&mut self) -> Result<(), Invalid> {
-        match self.take_while(|byte| byte.is_ascii_digit()) {
-            "" => Err(self.error("expected a digit")),
-            _ => Ok(()),
-        }
-    }
-
-    fn string(&mut self) -> Result<String, Invalid> {
-        if !self.take("\"") {
-            return Err(self.error("expected a string"));
-        }
-        let is_plain = |byte| !needs_escape(byte);
-        let mut string = self.take_while(is_plain).to_owned();
-        loop {
-            match self.peek() {
-                Some(b'"') => {
-                    self.at += 1;
-                    return Ok(string);
-                }
-                Some(b'\\') => {
-                    self.at += 1;
-                    let escaped = self.escaped();
-                    string.push(escaped.ok_or_else(|| self.error("invalid escape"))?);
-                    string.push_str(self.take_while(is_plain));
-                }
-                Some(_) => return Err(self.error("a control character in a string")),
-                None => return Err(self.error("the string does not end")),
-            }
-        }
-    }
-
-    /// The character that the text after a backslash stands for.
-    fn escaped(&mut self) -> Option<char> {
-        if self.take("u") {
-            let first = self.utf16_unit()?;
-            if let Some(character) = char::from_u32(first.into()) {
-                return Some(character);
-            }
-            let second = self.take("\\u").then(|| self.utf16_unit())??;
-            return char::decode_utf16([first, second]).next()?.ok();
-        }
-        let character = match self.peek()? {
-            same @ (b'"' | b'\\' | b'/') => same.into(),
-            b'b' => '\x08',
-            b'f' => '\x0c',
-            b'n' => '\n',
-            b'r' => '\r',
-            b't' => '\t',
-            _ => return None,
-        };
-        self.at += 1;
-        Some(character)
-    }
-
-    fn utf16_unit(&mut self) -> Option<u16> {
-        // `from_str_radix` would take a sign.
-        let digits = self.text.get(self.at..self.at + 4)?;
-        let unit = u16::from_str_radix(digits.trim_start_matches('+').get(..4)?, 16).ok()?;
-        self.at += 4;
-        Some(unit)
-    }
-
-    #[inline(always)]
-    fn skip_spaces(&mut self) {
-        self.take_while(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r'));
-    }
-
-    fn peek(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
-    }
-
-    #[inline(always)]
-    fn take(&mut self, token: &str) -> bool {
-        let next = self.text.as_bytes().get(self.at..self.at + token.len());
-        let found = next == Some(token.as_bytes());
-        if found {
-            self.at += token.len();
-        }
-        found
-    }
-
-    #[inline(always)]
-    fn take_while(&mut self, wanted: impl Fn(u8) -> bool) -> &str {
-        let start = self.at;
-        while self.peek().is_some_and(&wanted) {
-            self.at += 1;
-        }
-        &self.text[start..self.at]
-    }
-
-    fn error(&self, reason: impl fmt::Display) -> Invalid {
-        let before = &self.text[..self.at];
-        let line = 1 + before.matches('\n').count();
-        let column = 1 + before.chars().rev().take_while(|c| *c != '\n').count();
-        Invalid::new(format_args!(
-            "invalid JSON at line {line}, column {column}: {reason}"
-        ))
-    }
 }
 
 fn without_repeated_keys(mut members: Vec<(String, Json)>) -> Vec<(String, Json)> {

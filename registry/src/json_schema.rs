@@ -10,8 +10,11 @@ mod graph;
 mod pattern;
 mod payload;
 mod resolver;
+mod steps;
 
 use std::sync::OnceLock;
+
+use get_size2::GetSize;
 
 use self::{graph::Graph, payload::Validator};
 use crate::{
@@ -82,16 +85,34 @@ impl Schema {
     /// Checks a JSON text in UTF-8. The first call compiles the schema. If the schema is beyond the
     /// bounds of that check, every payload is refused with the reason.
     pub fn validate(&self, payload: &[u8]) -> Result<(), Invalid> {
-        let validator = self.validator.get_or_init(|| Validator::new(&self.graph));
-        let validator = validator.as_ref().map_err(|reason| {
+        let validator = self.validator().map_err(|reason| {
             Invalid::new(format_args!("the schema cannot check payloads: {reason}"))
         })?;
-        validator.validate(parse_payload(payload)?, payload.len())
+        validator.validate(payload)
+    }
+
+    /// `None` if the schema is not compiled yet, or if the check takes much longer than parsing the payload.
+    pub(crate) fn validate_quickly(&self, payload: &[u8]) -> Option<Result<(), Invalid>> {
+        match self.validator.get()? {
+            Ok(validator) => validator.validate_quickly(payload),
+            Err(_) => Some(self.validate(payload)),
+        }
+    }
+
+    /// Fails with the reason if the schema can check no payload.
+    pub(crate) fn compile(&self) -> Result<(), Invalid> {
+        self.validator().map(drop).map_err(Invalid::clone)
+    }
+
+    /// In bytes, with the compiled form.
+    pub(crate) fn memory(&self) -> usize {
+        let compiled = self.validator().map_or(0, GetSize::get_size);
+        self.document.get_size() + self.graph.get_size() + compiled
     }
 
     /// The payload on one line. It is not validated, as in Confluent's console consumer.
     pub fn to_json(&self, payload: &[u8]) -> Result<String, Invalid> {
-        Ok(parse_payload(payload)?.to_string())
+        Ok(payload::parse(payload)?.root().to_string())
     }
 
     /// The text without spaces, if it is valid.
@@ -100,10 +121,11 @@ impl Schema {
         self.validate(&payload)?;
         Ok(payload)
     }
-}
 
-fn parse_payload(payload: &[u8]) -> Result<Json, Invalid> {
-    Json::parse(str::from_utf8(payload).map_err(Invalid::new)?)
+    fn validator(&self) -> Result<&Validator, &Invalid> {
+        let compile = || Validator::new(&self.graph);
+        self.validator.get_or_init(compile).as_ref()
+    }
 }
 
 #[cfg(test)]

@@ -12,10 +12,8 @@ use std::{
     mem,
 };
 
-use serde_json::json;
-
 use self::{rules::Rules, term::Term};
-use super::{Policy, graph::Subschema, pattern};
+use super::{Policy, graph::Subschema, pattern::Pattern, steps::Steps};
 use crate::source::Invalid;
 
 const MESSAGES_MAX: usize = 100;
@@ -29,12 +27,11 @@ const DEPTH_MAX: usize = 32;
 /// The steps that the check of a pair costs, without its lists.
 const PAIR_STEPS: usize = 10;
 
-/// The steps that compiling a pattern costs, and the bytes that the result may take.
-const PATTERN_STEPS: usize = 20_000;
-const PATTERN_SIZE_MAX: usize = 1 << 20;
+/// The most steps that compiling a pattern may take, and one match.
+const PATTERN_STEPS_MAX: usize = 100_000;
 
-/// The steps that one match costs. It may backtrack.
-const MATCH_STEPS: usize = 200;
+/// A step of a comparison takes as long as these steps of a match.
+const MATCH_STEPS_PER_STEP: usize = 8;
 
 pub(super) fn incompatibilities(
     writer: Subschema<'_>,
@@ -66,7 +63,7 @@ struct Comparison<'a> {
     ids: HashMap<(Term<'a>, Term<'a>), PairId>,
     queue: VecDeque<PairId>,
     depth: usize,
-    patterns: HashMap<&'a str, jsonschema::Validator>,
+    patterns: HashMap<&'a str, Pattern>,
 }
 
 type PairId = usize;
@@ -149,17 +146,22 @@ impl<'a> Comparison<'a> {
     }
 
     fn matches(&mut self, pattern: &'a str, name: &str) -> Result<bool, Invalid> {
-        self.spend(MATCH_STEPS + pattern.len() + name.len())?;
+        self.spend(1 + pattern.len() / 32)?;
         if !self.patterns.contains_key(pattern) {
-            self.spend(PATTERN_STEPS)?;
-            pattern::check(pattern)?;
-            let options = jsonschema::options().offline();
-            let options = options.with_pattern_options(pattern::options(PATTERN_SIZE_MAX));
-            let compiled = options.build(&json!({ "pattern": pattern }));
+            let mut steps = Steps(PATTERN_STEPS_MAX);
             self.patterns
-                .insert(pattern, compiled.map_err(Invalid::new)?);
+                .insert(pattern, Pattern::compile(pattern, &mut steps)?);
+            // The patterns of a comparison stay in memory, so these steps count in full.
+            self.spend(PATTERN_STEPS_MAX - steps.0)?;
         }
-        Ok(self.patterns[pattern].is_valid(&json!(name)))
+        let mut steps = Steps(PATTERN_STEPS_MAX);
+        let Ok(is_match) = self.patterns[pattern].is_match(name, &mut steps) else {
+            return Err(Invalid::new(format_args!(
+                "the pattern \"{pattern:.200}\" takes too many steps"
+            )));
+        };
+        self.spend((PATTERN_STEPS_MAX - steps.0) / MATCH_STEPS_PER_STEP)?;
+        Ok(is_match)
     }
 
     fn spend(&mut self, steps: usize) -> Result<(), Invalid> {

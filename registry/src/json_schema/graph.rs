@@ -9,6 +9,8 @@ use std::{
     ops::Deref,
 };
 
+use get_size2::GetSize;
+
 use super::{
     pattern,
     resolver::{Draft, Location, Resolver},
@@ -19,7 +21,7 @@ use crate::{
 };
 
 /// The subschemas that are reachable from the root, which is the first.
-#[derive(Debug)]
+#[derive(Debug, GetSize)]
 pub(super) struct Graph(Vec<Node>);
 
 /// An index into a [`Graph`].
@@ -32,7 +34,7 @@ pub(super) struct Subschema<'a> {
     pub(super) id: Id,
 }
 
-#[derive(Debug)]
+#[derive(Debug, GetSize)]
 pub(super) struct Node {
     /// Set for the schemas `true` and `false`.
     pub(super) literal: Option<bool>,
@@ -43,7 +45,7 @@ pub(super) struct Node {
     pub(super) keywords: Vec<(&'static str, Operand)>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, GetSize)]
 pub(super) enum Operand {
     /// A number, a string or a boolean.
     Scalar(Json),
@@ -58,7 +60,7 @@ pub(super) enum Operand {
     SchemasByName(BTreeMap<String, Id>),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, GetSize)]
 pub(super) enum Type {
     Null,
     Boolean,
@@ -348,7 +350,9 @@ impl<'a> Reader<'a> {
             ("format", _) if draft == Draft::Modern => return Ok(()),
             ("items", Json::Array(_)) => ("prefixItems", Syntax::Schemas, value),
             ("items", _) if has_prefix() => ("additionalItems", Syntax::Schema, value),
-            ("exclusiveMinimum" | "exclusiveMaximum", Json::Bool(on)) if draft == Draft::Four => {
+            ("exclusiveMinimum" | "exclusiveMaximum", Json::Bool(on))
+                if matches!(draft, Draft::Four | Draft::Unnumbered) =>
+            {
                 let (keyword, bound) = match name {
                     "exclusiveMinimum" => ("exclusiveMinimum", at.json.get("minimum")),
                     _ => ("exclusiveMaximum", at.json.get("maximum")),

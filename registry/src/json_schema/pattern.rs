@@ -1,80 +1,69 @@
-//! The bounds on the regular expressions of `pattern` and `patternProperties`.
+//! The regular expressions of `pattern` and `patternProperties`, with the syntax and the meaning that Java gives them.
+//!
+//! Confluent's serializers match with Java's engine, so that is what producers' records have passed. No engine of Rust's ecosystem
+//! takes that syntax, and none counts the work of a look-around. `parser` makes a tree, `compiler` a program, and `matcher` runs it.
 
-use jsonschema::{FancyRegex, PatternOptions};
+mod class;
+mod compiler;
+mod matcher;
+mod parser;
 
+use get_size2::GetSize;
+
+use self::{class::Class, compiler::Instruction};
+use super::steps::{Exhausted, Steps};
 use crate::source::Invalid;
 
-/// In bytes, with `x{3}` written out as `xxx`. The backtracking engine would run `(\b){999999999}`
-/// to its end, since that never backtracks.
-const SIZE_MAX: usize = 10_000;
-
-/// Groups within each other. The compilers of regular expressions recurse over them.
-const DEPTH_MAX: usize = 32;
-
-/// For each match. Only look-arounds and back-references backtrack.
-const BACKTRACKS_MAX: usize = 10_000;
-
-/// Whether every group is closed. Java, on which Confluent's registry runs, accepts more than
-/// ECMA 262, so a registration checks no more than this.
-pub(super) fn is_balanced(pattern: &str) -> bool {
-    let depth = syntax(pattern).try_fold(0usize, |depth, (_, byte)| match byte {
-        b'(' => Some(depth + 1),
-        b')' => depth.checked_sub(1),
-        _ => Some(depth),
-    });
-    depth == Some(0) || pattern.contains(r"\Q")
+#[derive(Debug, GetSize)]
+pub(super) struct Pattern {
+    program: Vec<Instruction>,
+    classes: Vec<Class>,
+    /// The positions that a match remembers: those of groups that are referred to, and of loops that may be empty.
+    slot_count: usize,
+    has_backreferences: bool,
 }
 
-/// Refuses a pattern that the library must not compile.
-pub(super) fn check(pattern: &str) -> Result<(), Invalid> {
-    let mut group_starts = Vec::new();
-    let (mut size, mut atom_size) = (0, 0usize);
-    for (at, byte) in syntax(pattern) {
-        size += 1;
-        match byte {
-            b'(' => group_starts.push(size - 1),
-            b')' => atom_size = size - group_starts.pop().unwrap_or(0),
-            b'{' => {
-                let digits = pattern[at + 1..]
-                    .split(|c: char| !c.is_ascii_digit())
-                    .next();
-                let count = digits.and_then(|it| it.parse::<usize>().ok()).unwrap_or(1);
-                size += atom_size * count.saturating_sub(1).min(SIZE_MAX);
-            }
-            _ => atom_size = 1,
-        }
-        if SIZE_MAX < size.max(pattern.len()) {
-            let reason = format!("a pattern, with its repeats, is longer than {SIZE_MAX} bytes");
-            return Err(Invalid::new(reason));
-        }
-        if DEPTH_MAX < group_starts.len() {
-            let reason = format!("a pattern nests groups deeper than {DEPTH_MAX}");
-            return Err(Invalid::new(reason));
-        }
+/// Why a pattern cannot be compiled.
+#[derive(Debug)]
+struct Refusal(&'static str);
+
+impl Pattern {
+    /// Takes a step for each instruction and each range of characters, which bounds its memory too.
+    pub(super) fn compile(text: &str, steps: &mut Steps) -> Result<Pattern, Invalid> {
+        let compiled = parser::parse(text, steps).and_then(|it| compiler::compile(it, steps));
+        compiled.map_err(|Refusal(reason)| {
+            Invalid::new(format_args!("the pattern \"{text:.200}\" {reason}"))
+        })
     }
-    Ok(())
+
+    /// Whether the pattern matches anywhere in the text.
+    pub(super) fn is_match(&self, text: &str, steps: &mut Steps) -> Result<bool, Exhausted> {
+        matcher::is_match(self, text, steps)
+    }
 }
 
-/// `size_max` bounds the memory of one compiled pattern, in bytes.
-pub(super) fn options(size_max: usize) -> PatternOptions<FancyRegex> {
-    PatternOptions::fancy_regex()
-        .backtrack_limit(BACKTRACKS_MAX)
-        .size_limit(size_max)
-        .dfa_size_limit(size_max)
+impl From<Exhausted> for Refusal {
+    fn from(_: Exhausted) -> Self {
+        Refusal("is too large with its repeats, alone or together with the other patterns")
+    }
 }
 
-/// Each byte with its index. A byte that is escaped or in a class becomes a dot.
-fn syntax(pattern: &str) -> impl Iterator<Item = (usize, u8)> {
-    let (mut escaped, mut in_class) = (false, false);
-    let bytes = pattern.bytes().map(move |byte| {
+/// Whether every group is closed. That is all that a registration checks, unless a topic checks payloads by the schema.
+pub(super) fn is_balanced(pattern: &str) -> bool {
+    let (mut depth, mut is_escaped, mut is_in_class) = (0_usize, false, false);
+    for byte in pattern.bytes() {
         match byte {
-            _ if escaped => escaped = false,
-            b'\\' => escaped = true,
-            b'[' | b']' => in_class = byte == b'[',
-            _ if !in_class => return byte,
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'[' | b']' => is_in_class = byte == b'[',
+            b'(' if !is_in_class => depth += 1,
+            b')' if !is_in_class && depth == 0 => return pattern.contains(r"\Q"),
+            b')' if !is_in_class => depth -= 1,
             _ => {}
         }
-        b'.'
-    });
-    bytes.enumerate()
+    }
+    depth == 0 || pattern.contains(r"\Q")
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,130 +1,80 @@
-//! Checks payloads with the `jsonschema` crate, which bounds neither its stack nor its time.
+//! The check of JSON payloads, whose time, memory and stack are bounded for any schema and any payload.
 //!
-//! Three things bound them here. `fanout` refuses a schema that applies too many subschemas to one
-//! value. `flat` gives the library a document without nesting. `metered` stops the library from
-//! reading a payload too often or too deeply.
+//! `rules` compiles the graph, and `evaluation` applies the rules to a tape. The `jsonschema` crate checks only formats, because it
+//! can be stopped neither within a pattern nor within a recursion. The tests compare the verdicts with its own.
 
+mod canonical;
+mod evaluation;
 mod fanout;
-mod flat;
-mod metered;
+mod format;
+mod rules;
 
-use std::collections::HashSet;
-
-use jsonschema::{Draft, ValidationError, error::ValidationErrorKind};
+use get_size2::GetSize;
 
 use self::{
-    fanout::Fanout,
-    metered::{Meter, Metered},
+    evaluation::{Evaluation, Stop},
+    rules::Rules,
 };
-use super::{graph::Graph, pattern};
-use crate::{json::Json, source::Invalid};
+use super::{graph::Graph, steps::Steps};
+use crate::{json::tape::Tape, source::Invalid};
 
-/// The most subschemas that the library may be inside at once.
-const LEVELS_MAX: usize = 400;
+/// The most values and names in a payload. A payload of 4 MB cannot have more.
+const TOKENS_MAX: usize = 2_000_000;
 
-/// The library drops a compiled schema recursively, also through `$ref`.
-const PATH_LENGTH_MAX: usize = 500;
-
-/// A step is one look at a value, or at 16 bytes of a string.
-const STEPS_MIN: usize = 10_000;
+/// A check may take `STEPS_MIN`, more for each byte of the payload and for each subschema that applies to one value, and at most
+/// `STEPS_MAX`.
+const STEPS_MIN: usize = 100_000;
 const STEPS_PER_BYTE: usize = 200;
 const STEPS_PER_SUBSCHEMA: usize = 20;
+const STEPS_MAX: usize = 100_000_000;
 
-const PATTERNS_MAX: usize = 500;
+/// The same for a quick check. Most payloads take less than one step a byte.
+const QUICK_STEPS_MIN: usize = 2000;
+const QUICK_STEPS_PER_BYTE: usize = 4;
 
-/// In bytes: the memory of all compiled patterns of a schema, and of one.
-const PATTERNS_SIZE_MAX: usize = 64 << 20;
-const PATTERN_SIZE_MAX: usize = 4 << 20;
-
-#[derive(Debug)]
+#[derive(Debug, GetSize)]
 pub(super) struct Validator {
-    compiled: jsonschema::Validator<Metered>,
-    fanout: Fanout,
+    rules: Rules,
+    /// The most subschemas that apply to one value.
+    fanout: usize,
 }
 
 impl Validator {
+    /// Fails for a schema that can check no payload.
     pub(super) fn new(graph: &Graph) -> Result<Validator, Invalid> {
-        let fanout = Fanout::of(graph)?;
-        if PATH_LENGTH_MAX < longest_path(graph) {
-            let reason = format!("more than {PATH_LENGTH_MAX} subschemas lie within each other");
-            return Err(Invalid::new(reason));
-        }
-        let size_max = PATTERNS_SIZE_MAX / count_patterns(graph)?.max(1);
-        let options = jsonschema::options_for::<Metered>()
-            .offline()
-            .with_draft(Draft::Draft202012)
-            .should_validate_formats(true)
-            .with_pattern_options(pattern::options(size_max.min(PATTERN_SIZE_MAX)));
-        let compiled = options.build(&flat::document(graph)?);
-        let compiled = compiled.map_err(Invalid::new)?;
-        Ok(Validator { compiled, fanout })
+        Ok(Validator {
+            fanout: fanout::largest(graph)?,
+            rules: Rules::compile(graph)?,
+        })
     }
 
-    /// `size` is that of the payload's text, in bytes.
-    pub(super) fn validate(&self, mut payload: Json, size: usize) -> Result<(), Invalid> {
-        let steps = STEPS_MIN + STEPS_PER_BYTE * size + STEPS_PER_SUBSCHEMA * self.fanout.count;
-        let meter = Meter::new(steps, LEVELS_MAX / self.fanout.depth);
-        let verdict = self.compiled.validate(meter.watch(&mut payload));
-        meter.check()?;
-        verdict.map_err(|error| describe(&error))
+    pub(super) fn validate(&self, payload: &[u8]) -> Result<(), Invalid> {
+        let steps = STEPS_MIN + STEPS_PER_BYTE * payload.len() + STEPS_PER_SUBSCHEMA * self.fanout;
+        let verdict = self.validate_within(steps.min(STEPS_MAX), payload);
+        verdict.unwrap_or_else(|| Err(Invalid::new(Stop::Exhausted)))
     }
-}
 
-/// An upper bound of the nodes on a path that repeats none. It is exact without cycles. Every node
-/// that leads to a cycle is taken to be on the path.
-fn longest_path(graph: &Graph) -> usize {
-    let nodes = graph.nodes();
-    let mut parents = vec![Vec::new(); nodes.len()];
-    let mut unmeasured_children = vec![0; nodes.len()];
-    for (id, node) in nodes.iter().enumerate() {
-        for child in node
-            .keywords
-            .iter()
-            .flat_map(|(_, operand)| operand.edges())
-        {
-            parents[child].push(id);
-            unmeasured_children[id] += 1;
+    /// `None` if the check takes much longer than parsing the payload.
+    pub(super) fn validate_quickly(&self, payload: &[u8]) -> Option<Result<(), Invalid>> {
+        self.validate_within(
+            QUICK_STEPS_MIN + QUICK_STEPS_PER_BYTE * payload.len(),
+            payload,
+        )
+    }
+
+    fn validate_within(&self, steps: usize, payload: &[u8]) -> Option<Result<(), Invalid>> {
+        let tape = match parse(payload) {
+            Ok(tape) => tape,
+            Err(reason) => return Some(Err(reason)),
+        };
+        match Evaluation::new(&self.rules, Steps(steps)).check(0, tape.root(), None) {
+            Ok(()) => Some(Ok(())),
+            Err(Stop::Exhausted) => None,
+            Err(stop) => Some(Err(Invalid::new(stop))),
         }
     }
-    let (mut height, mut unmeasured) = (0, nodes.len());
-    let mut level: Vec<_> = (0..nodes.len())
-        .filter(|id| unmeasured_children[*id] == 0)
-        .collect();
-    while !level.is_empty() {
-        height += 1;
-        unmeasured -= level.len();
-        level = level.iter().flat_map(|id| &parents[*id]).copied().collect();
-        level.retain(|id| {
-            unmeasured_children[*id] -= 1;
-            unmeasured_children[*id] == 0
-        });
-    }
-    height + unmeasured
 }
 
-fn count_patterns(graph: &Graph) -> Result<usize, Invalid> {
-    let mut patterns = HashSet::new();
-    for id in 0..graph.nodes().len() {
-        let schema = graph.root().at(id);
-        patterns.extend(schema.scalar("pattern").and_then(Json::as_str));
-        patterns.extend(schema.map("patternProperties").keys().map(String::as_str));
-    }
-    if PATTERNS_MAX < patterns.len() {
-        let reason = format!("it has more than {PATTERNS_MAX} patterns");
-        return Err(Invalid::new(reason));
-    }
-    patterns.iter().copied().try_for_each(pattern::check)?;
-    Ok(patterns.len())
-}
-
-/// Names the path but not the value, since the reason goes into logs.
-fn describe(error: &ValidationError<'_>) -> Invalid {
-    let reason = match error.kind() {
-        ValidationErrorKind::Not { schema } => match schema["title"].as_str() {
-            Some(reason) => format!("value {reason}"),
-            None => "value is excluded by \"not\"".to_owned(),
-        },
-        _ => error.masked().to_string(),
-    };
-    Invalid::new(format_args!("at #{}: {reason}", error.instance_path()))
+pub(super) fn parse(payload: &[u8]) -> Result<Tape<'_>, Invalid> {
+    Tape::parse(str::from_utf8(payload).map_err(Invalid::new)?, TOKENS_MAX)
 }

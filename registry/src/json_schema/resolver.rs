@@ -18,6 +18,8 @@ pub(super) enum Draft {
     Four,
     Six,
     Seven,
+    /// `json-schema.org/schema`, which is draft 4 at Confluent. It is draft 7 that also takes draft 4's boolean bounds.
+    Unnumbered,
     /// 2019-09 and 2020-12. Confluent's registry takes the keywords of either in both.
     Modern,
 }
@@ -55,6 +57,7 @@ impl Draft {
             "draft-04/schema" => Some(Draft::Four),
             "draft-06/schema" => Some(Draft::Six),
             "draft-07/schema" => Some(Draft::Seven),
+            "schema" => Some(Draft::Unnumbered),
             "draft/2019-09/schema" | "draft/2020-12/schema" => Some(Draft::Modern),
             _ => None,
         }
@@ -274,5 +277,5 @@ impl<'a> Resolver<'a> {
 fn meta_schema_path(url: &str) -> Option<&str> {
     let (_, rest) = url.trim_end_matches('#').split_once("://")?;
     let path = rest.strip_prefix("json-schema.org/")?;
-    (path.starts_with("draft") && path.ends_with("/schema")).then_some(path)
+    (path == "schema" || path.starts_with("draft") && path.ends_with("/schema")).then_some(path)
 }

@@ -6,8 +6,8 @@ use std::str::FromStr;
 
 use crate::{json::Json, source::Invalid};
 
-/// The most JSON values in a request's body, and in a record that a request makes. A thousand references have 4,000.
-const VALUES_MAX: usize = 10_000;
+/// The most JSON values and names in a request's body, and in a record that a request makes. A thousand references have 7,000.
+const VALUES_MAX: usize = 20_000;
 
 /// A reader takes the fields that it knows, so the unknown ones remain.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -46,6 +46,12 @@ impl Fields {
     pub(crate) fn get(&self, name: &str) -> Option<&Json> {
         let (_, value) = self.0.iter().find(|(key, _)| key == name)?;
         Some(value).filter(|value| **value != Json::Null)
+    }
+
+    /// The names of the fields that are null.
+    pub(crate) fn nulls(&self) -> impl Iterator<Item = &str> {
+        let nulls = self.0.iter().filter(|(_, value)| *value == Json::Null);
+        nulls.map(|(name, _)| name.as_str())
     }
 
     pub(crate) fn take(&mut self, name: &str) -> Option<Json> {

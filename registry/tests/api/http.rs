@@ -171,15 +171,15 @@ fn an_old_state_serves_only_what_cannot_change() {
 }
 
 #[test]
-fn neither_a_body_nor_a_merged_value_has_more_than_ten_thousand_values() {
+fn neither_a_body_nor_a_merged_value_has_more_than_twenty_thousand_values_and_names() {
     let mut registry = Registry::default();
     let put =
         |field: &str, count| format!("PUT /config {}", json!({field: {"later": vec![0; count]}}));
-    assert_eq!(registry.call(&put("ignored", 9997)), Ok(json!({})));
-    assert_eq!(registry.call(&put("ignored", 9998)), Err(400));
-    registry.ok(&put("defaultRuleSet", 6000));
-    assert_eq!(registry.call(&put("overrideRuleSet", 6000)), Err(42209));
-    let tags: Vec<_> = (0..6000).collect();
+    assert_eq!(registry.call(&put("ignored", 19_995)), Ok(json!({})));
+    assert_eq!(registry.call(&put("ignored", 19_996)), Err(400));
+    registry.ok(&put("defaultRuleSet", 12_000));
+    assert_eq!(registry.call(&put("overrideRuleSet", 12_000)), Err(42209));
+    let tags: Vec<_> = (0..12_000).collect();
     let body = with(avro("\"int\""), json!({"metadata": {"sensitive": tags}}));
     assert_eq!(registry.register("s", &body), Err(42209));
 }

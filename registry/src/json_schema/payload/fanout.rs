@@ -6,32 +6,29 @@ use crate::{
     source::Invalid,
 };
 
-/// With `unevaluatedProperties`, a link takes up to 50 KiB of stack in an unoptimized library.
-const DEPTH_MAX: usize = 24;
+const DEPTH_MAX: usize = 100;
 const COUNT_MAX: usize = 20_000;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Fanout {
+struct Fanout {
     /// The longest chain of subschemas that apply to one value. At least 1.
-    pub(super) depth: usize,
-    /// The most subschemas that apply to one value, each counted as often as it is reached.
-    pub(super) count: usize,
+    depth: usize,
+    /// The subschemas that apply to one value, each counted as often as it is reached.
+    count: usize,
 }
 
 impl Fanout {
     const LEAF: Fanout = Fanout { depth: 1, count: 1 };
+}
 
-    /// The largest of any subschema. A cycle counts as a chain that is too long.
-    pub(super) fn of(graph: &Graph) -> Result<Fanout, Invalid> {
-        let mut known = vec![None; graph.nodes().len()];
-        let mut largest = Fanout::LEAF;
-        for id in 0..known.len() {
-            let Fanout { depth, count } = measure(graph, id, DEPTH_MAX, &mut known)?;
-            largest.depth = largest.depth.max(depth);
-            largest.count = largest.count.max(count);
-        }
-        Ok(largest)
-    }
+/// The most subschemas that apply to one value. Fails if they are too many or their chain is too long, as that of a cycle is.
+pub(super) fn largest(graph: &Graph) -> Result<usize, Invalid> {
+    let mut known = vec![None; graph.nodes().len()];
+    (0..known.len()).try_fold(1, |largest, id| {
+        Ok(measure(graph, id, DEPTH_MAX, &mut known)?
+            .count
+            .max(largest))
+    })
 }
 
 /// `room` is the length that the chain from `id` may have.

@@ -41,23 +41,7 @@ fn a_long_path_through_definitions_needs_no_stack() {
     let (writer, reader) = (with("{'type':'null'}"), with("{'type':'string'}"));
     let faults = faults(&writer, &reader, Policy::Strict);
     assert!(faults.len() == 1 && faults[0].len() < 700, "{faults:?}");
-    assert_refused(&reader, "[]", "more than 500 subschemas");
-}
-
-/// Each property refers to the one before, so the last one owns all others in the library.
-#[test]
-fn the_longest_path_is_compiled_and_dropped() {
-    let with = |count, first| {
-        let properties = list(count, |index| {
-            let items = format!("{{'$ref':'#/properties/{index:03}'}}");
-            format!("'{:03}':{{'items':{items}}}", index + 1)
-        });
-        schema(&format!("{{'properties':{{'000':{first},{properties}}}}}"))
-    };
-    for first in ["{}", "{'$ref':'#'}"] {
-        assert_eq!(validate(&with(249, first), "{}"), Ok(()));
-        assert_refused(&with(250, first), "{}", "more than 500 subschemas");
-    }
+    assert_eq!(validate(&reader, "[]"), Ok(()));
 }
 
 #[test]
@@ -99,8 +83,8 @@ fn a_cycle_without_progress_is_compared_but_checks_no_payload() {
 
 #[test]
 fn a_chain_on_one_value_is_bounded() {
-    assert_eq!(validate(&chain(22, "NEXT", "{}"), "1"), Ok(()));
-    assert_refused(&chain(23, "NEXT", "{}"), "1", "more than 24 subschemas");
+    assert_eq!(validate(&chain(98, "NEXT", "{}"), "1"), Ok(()));
+    assert_refused(&chain(99, "NEXT", "{}"), "1", "more than 100 subschemas");
     let open = "{MODERN,'unevaluatedProperties':false,'anyOf':[";
     assert_eq!(
         validate(&schema(&nested(23, open, "{}", "]}")), "1"),
@@ -142,7 +126,6 @@ fn the_steps_of_a_check_are_linear_in_the_payload() {
 
 #[test]
 fn the_longer_the_chains_the_shallower_the_payload() {
-    // The keywords with the largest stack frames in the library.
     for link in [
         "{'allOf':[NEXT,{}]}",
         "{'oneOf':[NEXT,false]}",
@@ -151,47 +134,31 @@ fn the_longer_the_chains_the_shallower_the_payload() {
     ] {
         let schema = chain(9, link, "{'type':'array','items':{'$ref':'#/0'}}");
         assert!(validate(&schema, &nested(19, "[", "1", "]")).is_err());
-        assert!(validate(&schema, &nested(99, "[", "", "]")).is_err());
+        assert_refused(
+            &schema,
+            &nested(99, "[", "", "]"),
+            "more than 500 subschemas",
+        );
     }
     let schema = chain(18, "NEXT", "{'items':{'$ref':'#/0'}}");
-    assert_eq!(validate(&schema, &nested(20, "[", "", "]")), Ok(()));
-    assert_refused(&schema, &nested(21, "[", "", "]"), "deeper than 20");
+    assert_eq!(validate(&schema, &nested(25, "[", "", "]")), Ok(()));
+    assert_refused(
+        &schema,
+        &nested(26, "[", "", "]"),
+        "more than 500 subschemas",
+    );
 }
 
 #[test]
-fn patterns_are_bounded() {
-    let with = |pattern: &str| schema(&format!("{{'pattern':'{pattern}'}}"));
-    for (within, beyond, reason) in [
-        (
-            nested(32, "(", "a", ")*"),
-            nested(33, "(", "a", ")*"),
-            "deeper than 32",
-        ),
-        (
-            format!("[{}]", "a".repeat(9998)),
-            "a".repeat(10_001),
-            "longer than 10000",
-        ),
-        (
-            "(ab{9}){9}|a".into(),
-            "^((a|bc){0,999}d){0,999}$".into(),
-            "cannot check",
-        ),
-    ] {
-        assert_eq!(validate(&with(&within), "'a'"), Ok(()));
-        assert_refused(&with(&beyond), "'a'", reason);
-    }
-    assert_eq!(validate(&with("((?=a)b{0}){900}"), "'a'"), Ok(()));
-    assert_refused(&with("(((?=a)b{0}){900}){900}"), "'a'", "its repeats");
-    let backtracking = with(r"^(a|a?)+(?=b)\\1");
-    assert_refused(&backtracking, &format!("'{}'", "a".repeat(50)), "backtrack");
-
+fn the_patterns_of_a_schema_are_bounded_together() {
     let many = |count| {
-        let branches = list(count, |index| format!("{{'pattern':'^{index}'}}"));
+        let branches = list(count, |index| {
+            format!("{{'pattern':'^{index}|(ab){{5000}}'}}")
+        });
         schema(&format!("{{'anyOf':[{branches}]}}"))
     };
-    assert_eq!(validate(&many(500), "'7'"), Ok(()));
-    assert_refused(&many(501), "'7'", "more than 500 patterns");
+    assert_eq!(validate(&many(10), "'7'"), Ok(()));
+    assert_refused(&many(30), "'7'", "is too large");
 }
 
 #[test]

@@ -1,0 +1,498 @@
+//! The parser of JSON. Its result is a tape: one flat list of tokens that point into the text.
+//!
+//! A token takes 12 bytes and at least 2 bytes of text, and nothing else is allocated. So the produce path can afford to parse any record.
+
+use std::{borrow::Cow, fmt};
+
+use super::{DEPTH_MAX, Quoted, needs_escape};
+use crate::source::Invalid;
+
+/// A valid JSON text.
+pub(crate) struct Tape<'a> {
+    text: &'a str,
+    /// In the order of the text. An object is followed by its members, each as a name and a value.
+    tokens: Vec<Token>,
+}
+
+/// A place on a tape. `{}` prints the value without spaces.
+#[derive(Clone, Copy)]
+pub(crate) struct Value<'a> {
+    tape: &'a Tape<'a>,
+    index: usize,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum View<'a> {
+    Null,
+    Bool(bool),
+    /// As written.
+    Number(&'a str),
+    String(Text<'a>),
+    Array(Items<'a>),
+    Object(Members<'a>),
+}
+
+/// A string as written, without its quotes.
+#[derive(Clone, Copy)]
+pub(crate) struct Text<'a> {
+    written: &'a str,
+    has_escapes: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Items<'a> {
+    next: Value<'a>,
+    count: usize,
+}
+
+/// A name may occur more than once.
+#[derive(Clone, Copy)]
+pub(crate) struct Members<'a>(Items<'a>);
+
+#[derive(Clone, Copy)]
+enum Token {
+    Null,
+    Bool(bool),
+    Number(Span),
+    String { span: Span, has_escapes: bool },
+    Array(List),
+    Object(List),
+}
+
+/// In bytes of the text.
+#[derive(Clone, Copy)]
+struct Span {
+    start: u32,
+    end: u32,
+}
+
+#[derive(Clone, Copy, Default)]
+struct List {
+    count: u32,
+    /// The index after the last token within it.
+    end: u32,
+}
+
+struct Parser<'a> {
+    text: &'a str,
+    /// Invariant: at the boundary of a character, since the parser stops at ASCII only.
+    at: usize,
+    tokens: Vec<Token>,
+    tokens_max: usize,
+}
+
+impl<'a> Tape<'a> {
+    /// Refuses all but RFC 8259, half a surrogate pair, nesting beyond [`DEPTH_MAX`], and more than `tokens_max` values and names.
+    pub(crate) fn parse(text: &'a str, tokens_max: usize) -> Result<Self, Invalid> {
+        if u32::try_from(text.len()).is_err() {
+            return Err(Invalid::new("the JSON has 4 GiB or more"));
+        }
+        let mut parser = Parser {
+            tokens: Vec::with_capacity((text.len() / 4).min(256)),
+            tokens_max,
+            ..Parser::new(text)
+        };
+        parser.value(0)?;
+        match parser.next_token() {
+            None => Ok(Self {
+                text,
+                tokens: parser.tokens,
+            }),
+            Some(_) => Err(parser.error("text follows the value")),
+        }
+    }
+
+    pub(crate) fn root(&self) -> Value<'_> {
+        Value {
+            tape: self,
+            index: 0,
+        }
+    }
+}
+
+impl<'a> Value<'a> {
+    #[inline(always)]
+    pub(crate) fn view(self) -> View<'a> {
+        let text = |span: Span| &self.tape.text[span.start as usize..span.end as usize];
+        let items = |list: List| Items {
+            next: self.at(self.index + 1),
+            count: list.count as usize,
+        };
+        match self.tape.tokens[self.index] {
+            Token::Null => View::Null,
+            Token::Bool(value) => View::Bool(value),
+            Token::Number(span) => View::Number(text(span)),
+            Token::String { span, has_escapes } => View::String(Text {
+                written: text(span),
+                has_escapes,
+            }),
+            Token::Array(list) => View::Array(items(list)),
+            Token::Object(list) => View::Object(Members(items(list))),
+        }
+    }
+
+    /// The name of the member whose value this is, as a string.
+    pub(crate) fn name(self) -> Self {
+        self.at(self.index - 1)
+    }
+
+    /// The JSON pointer from the root. A name has that of its member.
+    pub(crate) fn pointer(self) -> String {
+        let (mut pointer, mut outer) = (String::new(), self.at(0));
+        let holds = |it: &Self| self.index < it.end();
+        while outer.index < self.index {
+            let step = match outer.view() {
+                View::Array(items) => {
+                    let item = items.enumerate().find(|it| holds(&it.1));
+                    item.map(|(index, item)| (index.to_string(), item))
+                }
+                View::Object(mut members) => {
+                    let member = members.find(|it| holds(&it.1));
+                    member.map(|(name, it)| (name.replace('~', "~0").replace('/', "~1"), it))
+                }
+                _ => None,
+            };
+            let Some((segment, inner)) = step else { break };
+            pointer.extend(["/", &segment]);
+            outer = inner;
+        }
+        pointer
+    }
+
+    #[inline(always)]
+    fn at(self, index: usize) -> Self {
+        Self { index, ..self }
+    }
+
+    #[inline(always)]
+    fn end(self) -> usize {
+        match self.tape.tokens[self.index] {
+            Token::Array(list) | Token::Object(list) => list.end as usize,
+            _ => self.index + 1,
+        }
+    }
+}
+
+impl fmt::Display for Value<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let comma = |index| if index == 0 { "" } else { "," };
+        match self.view() {
+            View::Null => f.write_str("null"),
+            View::Bool(value) => write!(f, "{value}"),
+            View::Number(text) => f.write_str(text),
+            View::String(text) => write!(f, "{}", Quoted(&text.decoded())),
+            View::Array(items) => {
+                f.write_str("[")?;
+                for (index, item) in items.enumerate() {
+                    write!(f, "{}{item}", comma(index))?;
+                }
+                f.write_str("]")
+            }
+            View::Object(members) => {
+                f.write_str("{")?;
+                for (index, (name, value)) in members.enumerate() {
+                    write!(f, "{}{}:{value}", comma(index), Quoted(&name))?;
+                }
+                f.write_str("}")
+            }
+        }
+    }
+}
+
+impl<'a> Text<'a> {
+    #[inline(always)]
+    pub(crate) fn decoded(self) -> Cow<'a, str> {
+        match self.has_escapes {
+            true => Cow::Owned(Parser::new(self.written).unescape()),
+            false => Cow::Borrowed(self.written),
+        }
+    }
+}
+
+impl<'a> Iterator for Items<'a> {
+    type Item = Value<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Value<'a>> {
+        self.count = self.count.checked_sub(1)?;
+        let item = self.next;
+        self.next.index = item.end();
+        Some(item)
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.count, Some(self.count))
+    }
+}
+
+impl ExactSizeIterator for Items<'_> {}
+
+impl<'a> Iterator for Members<'a> {
+    type Item = (Cow<'a, str>, Value<'a>);
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.next.index += 1;
+        let value = self.0.next()?;
+        match value.name().view() {
+            View::String(name) => Some((name.decoded(), value)),
+            _ => None,
+        }
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.0.size_hint()
+    }
+}
+
+impl ExactSizeIterator for Members<'_> {}
+
+impl<'a> Parser<'a> {
+    fn new(text: &'a str) -> Self {
+        Self {
+            text,
+            at: 0,
+            tokens: Vec::new(),
+            tokens_max: 0,
+        }
+    }
+
+    #[inline(always)]
+    fn value(&mut self, depth: usize) -> Result<(), Invalid> {
+        let token = match self.next_token() {
+            Some(b'"') => self.string()?,
+            Some(b'-' | b'0'..=b'9') => self.number()?,
+            Some(b'[') => return self.list(b']', depth),
+            Some(b'{') => return self.list(b'}', depth),
+            _ if self.take_word("null") => Token::Null,
+            _ if self.take_word("true") => Token::Bool(true),
+            _ if self.take_word("false") => Token::Bool(false),
+            _ => return Err(self.error("expected a value")),
+        };
+        self.push(token)
+    }
+
+    /// An array or an object.
+    fn list(&mut self, close: u8, depth: usize) -> Result<(), Invalid> {
+        if depth == DEPTH_MAX {
+            return Err(self.error(format_args!("the nesting is deeper than {DEPTH_MAX}")));
+        }
+        let (index, is_object, mut list) = (self.tokens.len(), close == b'}', List::default());
+        self.push(Token::Null)?;
+        self.at += 1;
+        while self.next_token() != Some(close) {
+            if list.count != 0 && !self.take(b',') {
+                return Err(self.error(format_args!("expected ',' or '{}'", char::from(close))));
+            }
+            if is_object {
+                self.name()?;
+            }
+            self.value(depth + 1)?;
+            list.count += 1;
+        }
+        self.at += 1;
+        list.end = narrow(self.tokens.len());
+        self.tokens[index] = match is_object {
+            true => Token::Object(list),
+            false => Token::Array(list),
+        };
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn name(&mut self) -> Result<(), Invalid> {
+        if self.next_token() != Some(b'"') {
+            return Err(self.error("expected a string"));
+        }
+        let name = self.string()?;
+        if self.next_token() != Some(b':') {
+            return Err(self.error("expected ':'"));
+        }
+        self.at += 1;
+        self.push(name)
+    }
+
+    #[inline(always)]
+    fn push(&mut self, token: Token) -> Result<(), Invalid> {
+        if self.tokens.len() == self.tokens_max {
+            let limit = self.tokens_max;
+            return Err(self.error(format_args!("there are more than {limit} values and names")));
+        }
+        self.tokens.push(token);
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn number(&mut self) -> Result<Token, Invalid> {
+        let start = self.at;
+        self.take(b'-');
+        if !self.take(b'0') {
+            self.digits()?;
+        }
+        if self.take(b'.') {
+            self.digits()?;
+        }
+        if self.take(b'e') || self.take(b'E') {
+            let _signed = self.take(b'+') || self.take(b'-');
+            self.digits()?;
+        }
+        Ok(Token::Number(self.span_from(start)))
+    }
+
+    #[inline(always)]
+    fn digits(&mut self) -> Result<(), Invalid> {
+        let start = self.at;
+        while let Some(b'0'..=b'9') = self.peek() {
+            self.at += 1;
+        }
+        if self.at == start {
+            return Err(self.error("expected a digit"));
+        }
+        Ok(())
+    }
+
+    /// The next byte is the opening quote.
+    #[inline(always)]
+    fn string(&mut self) -> Result<Token, Invalid> {
+        self.at += 1;
+        let (start, mut has_escapes) = (self.at, false);
+        loop {
+            self.skip_plain();
+            match self.peek() {
+                Some(b'"') => break,
+                Some(b'\\') if self.escaped().is_some() => has_escapes = true,
+                Some(b'\\') => return Err(self.error("invalid escape")),
+                Some(_) => return Err(self.error("a control character in a string")),
+                None => return Err(self.error("the string does not end")),
+            }
+        }
+        let span = self.span_from(start);
+        self.at += 1;
+        Ok(Token::String { span, has_escapes })
+    }
+
+    /// Moves to the next byte that [`needs_escape`]. Most of a payload is strings, so it tests eight bytes at a time.
+    #[inline(always)]
+    fn skip_plain(&mut self) {
+        const EACH: u64 = u64::from_le_bytes([1; 8]);
+        // Sets the high bit of the first byte that is below the limit, and perhaps of later ones.
+        let below = |word: u64, limit: u64| word.wrapping_sub(EACH * limit) & !word & (EACH << 7);
+        while let Some(bytes) = self.text.as_bytes()[self.at..].first_chunk() {
+            let word = u64::from_le_bytes(*bytes);
+            let equal = |byte: u8| below(word ^ (EACH * u64::from(byte)), 1);
+            let found = below(word, 0x20) | equal(b'"') | equal(b'\\');
+            if found != 0 {
+                self.at += found.trailing_zeros() as usize / 8;
+                return;
+            }
+            self.at += 8;
+        }
+        while self.peek().is_some_and(|byte| !needs_escape(byte)) {
+            self.at += 1;
+        }
+    }
+
+    /// The text is that of a valid string.
+    fn unescape(mut self) -> String {
+        let mut string = String::with_capacity(self.text.len());
+        loop {
+            let start = self.at;
+            self.skip_plain();
+            string.push_str(&self.text[start..self.at]);
+            match self.peek().and_then(|_| self.escaped()) {
+                Some(character) => string.push(character),
+                None => return string,
+            }
+        }
+    }
+
+    /// The next byte is a backslash. Returns the character that the escape stands for.
+    fn escaped(&mut self) -> Option<char> {
+        self.at += 1;
+        if self.take(b'u') {
+            let first = self.utf16_unit()?;
+            if let Some(character) = char::from_u32(first.into()) {
+                return Some(character);
+            }
+            let second = self.take_word("\\u").then(|| self.utf16_unit())??;
+            return char::decode_utf16([first, second]).next()?.ok();
+        }
+        let character = match self.peek()? {
+            same @ (b'"' | b'\\' | b'/') => same.into(),
+            b'b' => '\x08',
+            b'f' => '\x0c',
+            b'n' => '\n',
+            b'r' => '\r',
+            b't' => '\t',
+            _ => return None,
+        };
+        self.at += 1;
+        Some(character)
+    }
+
+    fn utf16_unit(&mut self) -> Option<u16> {
+        // `from_str_radix` would take a sign.
+        let digits = self.text.get(self.at..self.at + 4)?;
+        let unit = u16::from_str_radix(digits.trim_start_matches('+').get(..4)?, 16).ok()?;
+        self.at += 4;
+        Some(unit)
+    }
+
+    /// Skips spaces, and returns the next byte without taking it.
+    #[inline(always)]
+    fn next_token(&mut self) -> Option<u8> {
+        while let Some(b' ' | b'\t' | b'\n' | b'\r') = self.peek() {
+            self.at += 1;
+        }
+        self.peek()
+    }
+
+    #[inline(always)]
+    fn peek(&self) -> Option<u8> {
+        self.text.as_bytes().get(self.at).copied()
+    }
+
+    #[inline(always)]
+    fn take(&mut self, byte: u8) -> bool {
+        let is_next = self.peek() == Some(byte);
+        self.at += usize::from(is_next);
+        is_next
+    }
+
+    #[inline(always)]
+    fn take_word(&mut self, word: &str) -> bool {
+        let is_next = self.text.as_bytes()[self.at..].starts_with(word.as_bytes());
+        if is_next {
+            self.at += word.len();
+        }
+        is_next
+    }
+
+    #[inline(always)]
+    fn span_from(&self, start: usize) -> Span {
+        Span {
+            start: narrow(start),
+            end: narrow(self.at),
+        }
+    }
+
+    #[cold]
+    fn error(&self, reason: impl fmt::Display) -> Invalid {
+        let before = &self.text[..self.at];
+        let line = 1 + before.matches('\n').count();
+        let last_line = before.rsplit('\n').next().unwrap_or_default();
+        let column = 1 + last_line.chars().count();
+        Invalid::new(format_args!(
+            "invalid JSON at line {line}, column {column}: {reason}"
+        ))
+    }
+}
+
+#[inline(always)]
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "a text has less than 4 GiB, and fewer tokens than bytes"
+)]
+fn narrow(index: usize) -> u32 {
+    index as u32
+}

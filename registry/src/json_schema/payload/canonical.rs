@@ -1,0 +1,149 @@
+//! The equality and the order of JSON values: `1.0` equals `1`, and the order of members does not count.
+
+use std::{borrow::Cow, cmp::Ordering, fmt};
+
+use get_size2::GetSize;
+
+use crate::{
+    json::{
+        Quoted,
+        tape::{Members, Value, View},
+    },
+    json_schema::{
+        decimal,
+        steps::{Exhausted, Steps},
+    },
+};
+
+/// The steps that it takes to print or to sort one value.
+const VALUE_STEPS: usize = 16;
+
+/// Every integer below this is a double.
+const EXACT_MAX: f64 = (1_u64 << 53) as f64;
+
+/// `{}` prints equal numbers alike.
+#[derive(Debug, Clone, Copy, GetSize)]
+pub(super) enum Number {
+    Integer(i128),
+    /// Finite, and either not whole or too large to be exact.
+    Float(f64),
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "only whole doubles within the range become integers"
+)]
+impl Number {
+    /// `text` is a JSON number. One with a fraction, an exponent or more than 38 digits is rounded to a double.
+    #[inline(always)]
+    pub(super) fn parse(text: &str) -> Number {
+        if let Ok(integer) = text.parse() {
+            return Number::Integer(integer);
+        }
+        let float = text.parse::<f64>().unwrap_or_default();
+        match float.fract() == 0. && float.abs() < EXACT_MAX {
+            true => Number::Integer(float as i128),
+            false => Number::Float(float.clamp(f64::MIN, f64::MAX)),
+        }
+    }
+
+    pub(super) fn is_whole(self) -> bool {
+        match self {
+            Number::Integer(_) => true,
+            Number::Float(float) => float.fract() == 0.,
+        }
+    }
+
+    pub(super) fn compare(self, other: Number) -> Ordering {
+        let whole = |number| match number {
+            Number::Integer(integer) => integer,
+            Number::Float(float) => float as i128,
+        };
+        // Rounding keeps the order, and numbers that round alike differ at most in their whole parts.
+        let rounded = self.rounded().total_cmp(&other.rounded());
+        rounded.then_with(|| whole(self).cmp(&whole(other)))
+    }
+
+    /// `divisor` is positive.
+    pub(super) fn is_multiple_of(self, divisor: Number) -> bool {
+        match (self, divisor) {
+            (Number::Integer(0), _) => true,
+            (Number::Integer(own), Number::Integer(divisor)) => own.checked_rem(divisor) == Some(0),
+            _ => decimal::divides(divisor.rounded(), self.rounded().abs()),
+        }
+    }
+
+    fn rounded(self) -> f64 {
+        match self {
+            Number::Integer(integer) => integer as f64,
+            Number::Float(float) => float,
+        }
+    }
+}
+
+impl fmt::Display for Number {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rounded = self.rounded();
+        let is_float = EXACT_MAX <= rounded.abs() && self.compare(Number::Float(rounded)).is_eq();
+        match self {
+            Number::Integer(integer) if !is_float => write!(f, "{integer}"),
+            _ => write!(f, "{rounded:?}"),
+        }
+    }
+}
+
+/// A text that equal values share, and no others.
+pub(super) fn text(value: Value<'_>, steps: &mut Steps) -> Result<String, Exhausted> {
+    let mut text = String::new();
+    write(&mut text, value, steps)?;
+    Ok(text)
+}
+
+/// Sorted by name. Of two members with one name the last holds, as in Jackson.
+pub(super) fn members<'a>(
+    members: Members<'a>,
+    steps: &mut Steps,
+) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, Exhausted> {
+    steps.spend(VALUE_STEPS * members.len())?;
+    let paid = members.map(|member| steps.spend_on(&member.0).map(|()| member));
+    let mut members = paid.collect::<Result<Vec<_>, _>>()?;
+    members.reverse();
+    members.sort_by(|a, b| a.0.cmp(&b.0));
+    members.dedup_by(|a, b| a.0 == b.0);
+    Ok(members)
+}
+
+fn write(out: &mut String, value: Value<'_>, steps: &mut Steps) -> Result<(), Exhausted> {
+    steps.spend(VALUE_STEPS)?;
+    match value.view() {
+        View::Null | View::Bool(_) => *out += &value.to_string(),
+        View::Number(text) => {
+            steps.spend(text.len())?;
+            *out += &Number::parse(text).to_string();
+        }
+        View::String(text) => {
+            let text = text.decoded();
+            steps.spend(text.len() / 4)?;
+            *out += &Quoted(&text).to_string();
+        }
+        View::Array(items) => {
+            out.push('[');
+            for (index, item) in items.enumerate() {
+                out.extend((index != 0).then_some(','));
+                write(out, item, steps)?;
+            }
+            out.push(']');
+        }
+        View::Object(all) => {
+            out.push('{');
+            for (index, (_, member)) in members(all, steps)?.into_iter().enumerate() {
+                out.extend((index != 0).then_some(','));
+                write(out, member.name(), steps)?;
+                out.push(':');
+                write(out, member, steps)?;
+            }
+            out.push('}');
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,492 @@
+//! Applies the rules of a schema to a payload.
+//!
+//! Of two members with one name the last holds, as in Jackson. Looking for such twins is costly, so every member is checked, and a fault
+//! is dropped if a later member has the same name.
+
+use std::{
+    fmt,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+};
+
+use super::{
+    canonical::{self, Number},
+    rules::{Properties, Rule, Rules, Table, Values},
+};
+use crate::{
+    json::{
+        Quoted,
+        tape::{Items, Members, Value, View},
+    },
+    json_schema::{
+        graph::{Id, Type},
+        steps::{Exhausted, Steps},
+    },
+};
+
+/// The most subschemas that the check may be inside at once. In the dev profile they take about half of a thread's 2 MiB of stack.
+const DEPTH_MAX: usize = 500;
+
+/// The steps that it takes to print two numbers and to divide them as decimals.
+const DIVISION_STEPS: usize = 64;
+
+pub(super) struct Evaluation<'a> {
+    rules: &'a Rules,
+    steps: Steps,
+    depth: usize,
+}
+
+/// Why a check has not passed. `{}` names the path but not the value, since the reason goes into logs.
+pub(super) enum Stop<'a> {
+    Breaks(Value<'a>, &'a Rule),
+    /// An object, and the name of a property that it needs.
+    Lacks(Value<'a>, &'a str),
+    Exhausted,
+    TooDeep,
+}
+
+/// A set of indexes: the items or members of a value that a subschema has evaluated, or the ranks of required properties.
+#[derive(Default)]
+pub(super) struct Marks {
+    low: u64,
+    high: Vec<u64>,
+}
+
+type Verdict<'a> = Result<(), Stop<'a>>;
+
+/// `None` if no `unevaluatedItems` or `unevaluatedProperties` needs the marks.
+type Evaluated<'m> = Option<&'m mut Marks>;
+
+impl<'a> Evaluation<'a> {
+    pub(super) fn new(rules: &'a Rules, steps: Steps) -> Self {
+        Self {
+            rules,
+            steps,
+            depth: 0,
+        }
+    }
+
+    /// A subschema that fails has evaluated nothing.
+    pub(super) fn check(&mut self, id: Id, value: Value<'a>, outer: Evaluated<'_>) -> Verdict<'a> {
+        let rules = &self.rules.subschemas[id];
+        self.steps.spend(1 + rules.len())?;
+        if self.depth == DEPTH_MAX {
+            return Err(Stop::TooDeep);
+        }
+        let needs_marks = outer.is_some() || matches!(rules.last(), Some(Rule::Unevaluated(..)));
+        let mut evaluated = needs_marks.then(Marks::default);
+        self.depth += 1;
+        let mut rules = rules.iter();
+        let verdict = rules.try_for_each(|rule| self.apply(rule, value, evaluated.as_mut()));
+        self.depth -= 1;
+        if let (Ok(()), Some(outer), Some(own)) = (&verdict, outer, &evaluated) {
+            self.steps.spend(own.high.len())?;
+            outer.extend(own);
+        }
+        verdict
+    }
+
+    fn fits(&mut self, id: Id, value: Value<'a>, marks: Evaluated<'_>) -> Result<bool, Stop<'a>> {
+        match self.check(id, value, marks) {
+            Ok(()) => Ok(true),
+            Err(Stop::Breaks(..) | Stop::Lacks(..)) => Ok(false),
+            Err(stop) => Err(stop),
+        }
+    }
+
+    /// The rules that have subschemas. They recurse, so they are apart from the others, which need a large stack frame.
+    fn apply(&mut self, rule: &'a Rule, value: Value<'a>, mut marks: Evaluated<'_>) -> Verdict<'a> {
+        let holds = match (rule, value.view()) {
+            (Rule::Properties(properties), View::Object(members)) => {
+                return self.properties(properties, value, members, marks);
+            }
+            (Rule::Items { prefix, rest }, View::Array(items)) => {
+                return self.items(prefix, *rest, items, marks);
+            }
+            (Rule::AllOf(ids), _) => {
+                let mut ids = ids.iter();
+                return ids.try_for_each(|id| self.check(*id, value, marks.as_deref_mut()));
+            }
+            (Rule::Unevaluated(of, id), _) => {
+                return marks.map_or(Ok(()), |marks| self.unevaluated(*of, *id, value, marks));
+            }
+            (Rule::PropertyNames(id), View::Object(mut members)) => {
+                return members.try_for_each(|(name, member)| {
+                    self.steps.spend_on(&name)?;
+                    self.check(*id, member.name(), None)
+                });
+            }
+            (Rule::DependentSchemas(ids), View::Object(members)) => {
+                return self.dependent_schemas(ids, value, members, marks);
+            }
+            (
+                Rule::If {
+                    condition,
+                    then,
+                    otherwise,
+                },
+                _,
+            ) => {
+                let fits = self.fits(*condition, value, marks.as_deref_mut())?;
+                let branch = if fits { then } else { otherwise };
+                return branch.map_or(Ok(()), |id| self.check(id, value, marks));
+            }
+            (Rule::AnyOf(ids), _) => {
+                let enough = if marks.is_some() { ids.len() } else { 1 };
+                self.count_branches(ids, enough, value, marks)
+                    .map(|it| 0 < it)
+            }
+            (Rule::OneOf(ids), _) => self.count_branches(ids, 2, value, marks).map(|it| it == 1),
+            (Rule::Not(id), _) => self.fits(*id, value, None).map(|fits| !fits),
+            (Rule::Contains { schema, min, max }, View::Array(items)) => {
+                let count = self.count_items(*schema, items, marks);
+                count.map(|count| (*min..=*max).contains(&count))
+            }
+            _ => self.holds(rule, value),
+        };
+        match holds? {
+            true => Ok(()),
+            false => Err(Stop::Breaks(value, rule)),
+        }
+    }
+
+    /// A rule about another type of value holds.
+    fn holds(&mut self, rule: &'a Rule, value: Value<'a>) -> Result<bool, Stop<'a>> {
+        Ok(match (rule, value.view()) {
+            (Rule::Never, _) => false,
+            (Rule::Types(types), View::Number(text)) => {
+                types.contains(&Type::Number)
+                    || types.contains(&Type::Integer) && self.number(text)?.is_whole()
+            }
+            (Rule::Types(types), view) => types.contains(&type_of(view)),
+            (Rule::Values(values), _) => self.is_one_of(values, value)?,
+            (
+                Rule::Bound {
+                    limit,
+                    excluded,
+                    is_exclusive,
+                },
+                View::Number(text),
+            ) => {
+                let order = self.number(text)?.compare(**limit);
+                order != *excluded && !(*is_exclusive && order.is_eq())
+            }
+            (Rule::MultipleOf(divisor), View::Number(text)) => {
+                self.steps.spend(DIVISION_STEPS)?;
+                self.number(text)?.is_multiple_of(**divisor)
+            }
+            (Rule::MinCount(of, min), view) if *of == type_of(view) => *min <= self.count(view)?,
+            (Rule::MaxCount(of, max), view) if *of == type_of(view) => self.count(view)? <= *max,
+            (Rule::Format(format), View::String(text)) => {
+                let text = text.decoded();
+                self.steps.spend(text.len())?;
+                format.allows(&text)
+            }
+            (Rule::Pattern(index), View::String(text)) => {
+                self.rules.patterns[*index].is_match(&text.decoded(), &mut self.steps)?
+            }
+            (Rule::UniqueItems, View::Array(items)) => self.are_unique(items)?,
+            (Rule::DependentRequired(lists), View::Object(members)) => {
+                self.dependent_required(lists, value, members)?;
+                true
+            }
+            _ => true,
+        })
+    }
+
+    fn properties(
+        &mut self,
+        properties: &'a Properties,
+        object: Value<'a>,
+        mut members: Members<'a>,
+        mut marks: Evaluated<'_>,
+    ) -> Verdict<'a> {
+        let (mut present, mut index) = (Marks::default(), 0);
+        while let Some((name, value)) = members.next() {
+            self.steps.spend_on(&name)?;
+            let property = properties.named.get(&name);
+            if let Some(rank) = property.and_then(|it| it.rank) {
+                present.insert(rank);
+            }
+            let mut matched = property.and_then(|it| it.schema);
+            for (pattern, id) in &properties.patterns {
+                if self.rules.patterns[*pattern].is_match(&name, &mut self.steps)?
+                    && let Some(earlier) = matched.replace(*id)
+                {
+                    self.member(earlier, &name, value, &members)?;
+                }
+            }
+            if let Some(id) = matched.or(properties.additional) {
+                self.member(id, &name, value, &members)?;
+                if let Some(marks) = &mut marks {
+                    marks.insert(index);
+                }
+            }
+            index += 1;
+        }
+        self.steps.spend(present.high.len())?;
+        if present.count() == properties.required_count {
+            return Ok(());
+        }
+        self.steps.spend(properties.named.0.len())?;
+        let mut named = properties.named.0.iter();
+        let missing = named.find(|it| it.1.rank.is_some_and(|rank| !present.contains(rank)));
+        missing.map_or(Ok(()), |it| Err(Stop::Lacks(object, &it.0)))
+    }
+
+    #[inline(always)]
+    fn member(&mut self, id: Id, name: &str, value: Value<'a>, later: &Members<'a>) -> Verdict<'a> {
+        match self.check(id, value, None) {
+            Err(Stop::Breaks(..) | Stop::Lacks(..)) if self.has(*later, name)? => Ok(()),
+            verdict => verdict,
+        }
+    }
+
+    fn items(
+        &mut self,
+        prefix: &[Id],
+        rest: Option<Id>,
+        items: Items<'a>,
+        mut marks: Evaluated<'_>,
+    ) -> Verdict<'a> {
+        for (index, item) in items.enumerate() {
+            let Some(id) = prefix.get(index).copied().or(rest) else {
+                break;
+            };
+            self.check(id, item, None)?;
+            if let Some(marks) = &mut marks {
+                marks.insert(index);
+            }
+        }
+        Ok(())
+    }
+
+    fn unevaluated(
+        &mut self,
+        of: Type,
+        id: Id,
+        value: Value<'a>,
+        marks: &mut Marks,
+    ) -> Verdict<'a> {
+        match (of, value.view()) {
+            (Type::Array, View::Array(items)) => {
+                self.steps.spend(items.len())?;
+                for (index, item) in items.enumerate() {
+                    if marks.insert(index) {
+                        self.check(id, item, None)?;
+                    }
+                }
+            }
+            (Type::Object, View::Object(mut members)) => {
+                let mut index = 0;
+                while let Some((name, member)) = members.next() {
+                    self.steps.spend_on(&name)?;
+                    if marks.insert(index) {
+                        self.member(id, &name, member, &members)?;
+                    }
+                    index += 1;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn dependent_schemas(
+        &mut self,
+        ids: &Table<Id>,
+        object: Value<'a>,
+        members: Members<'a>,
+        mut marks: Evaluated<'_>,
+    ) -> Verdict<'a> {
+        for (name, _) in members {
+            self.steps.spend_on(&name)?;
+            if let Some(id) = ids.get(&name) {
+                self.check(*id, object, marks.as_deref_mut())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn dependent_required(
+        &mut self,
+        lists: &'a Table<Vec<String>>,
+        object: Value<'a>,
+        members: Members<'a>,
+    ) -> Verdict<'a> {
+        for (name, _) in members {
+            self.steps.spend_on(&name)?;
+            for needed in lists.get(&name).into_iter().flatten() {
+                if !self.has(members, needed)? {
+                    return Err(Stop::Lacks(object, needed));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The branches that fit, up to `enough`.
+    fn count_branches(
+        &mut self,
+        ids: &[Id],
+        enough: usize,
+        value: Value<'a>,
+        mut marks: Evaluated<'_>,
+    ) -> Result<usize, Stop<'a>> {
+        let mut count = 0;
+        for id in ids {
+            count += usize::from(self.fits(*id, value, marks.as_deref_mut())?);
+            if count == enough {
+                break;
+            }
+        }
+        Ok(count)
+    }
+
+    /// The items that fit.
+    fn count_items(
+        &mut self,
+        id: Id,
+        items: Items<'a>,
+        mut marks: Evaluated<'_>,
+    ) -> Result<usize, Stop<'a>> {
+        let mut count = 0;
+        for (index, item) in items.enumerate() {
+            if self.fits(id, item, None)? {
+                count += 1;
+                if let Some(marks) = &mut marks {
+                    marks.insert(index);
+                }
+            }
+        }
+        Ok(count)
+    }
+
+    /// The characters, the items or the distinct members.
+    fn count(&mut self, view: View<'a>) -> Result<usize, Exhausted> {
+        Ok(match view {
+            View::String(text) => {
+                let text = text.decoded();
+                self.steps.spend_on(&text)?;
+                text.chars().count()
+            }
+            View::Array(items) => items.len(),
+            View::Object(members) => canonical::members(members, &mut self.steps)?.len(),
+            View::Null | View::Bool(_) | View::Number(_) => 0,
+        })
+    }
+
+    fn has(&mut self, members: Members<'a>, wanted: &str) -> Result<bool, Exhausted> {
+        for (name, _) in members {
+            self.steps.spend_on(&name)?;
+            if name == wanted {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn is_one_of(&mut self, values: &Values, value: Value<'a>) -> Result<bool, Exhausted> {
+        if let View::String(text) = value.view() {
+            let text = text.decoded();
+            self.steps.spend_on(&text)?;
+            return Ok(values.strings.get(&text).is_some());
+        }
+        let text = canonical::text(value, &mut self.steps)?;
+        Ok(values.others.get(&text).is_some())
+    }
+
+    /// It keeps a hash of each item, because their texts would take many times the payload's bytes.
+    fn are_unique(&mut self, items: Items<'a>) -> Result<bool, Exhausted> {
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        let mut text = |item| canonical::text(item, &mut self.steps);
+        let hashed = items.map(|item| Ok((hasher.hash_one(text(item)?), item)));
+        let mut hashed = hashed.collect::<Result<Vec<_>, _>>()?;
+        hashed.sort_unstable_by_key(|it| it.0);
+        for (index, (hash, item)) in hashed.iter().enumerate() {
+            for (_, other) in hashed[index + 1..].iter().take_while(|it| it.0 == *hash) {
+                if text(*item)? == text(*other)? {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    #[inline(always)]
+    fn number(&mut self, text: &str) -> Result<Number, Exhausted> {
+        self.steps.spend(text.len())?;
+        Ok(Number::parse(text))
+    }
+}
+
+#[inline(always)]
+fn type_of(view: View<'_>) -> Type {
+    match view {
+        View::Null => Type::Null,
+        View::Bool(_) => Type::Boolean,
+        View::Number(_) => Type::Number,
+        View::String(_) => Type::String,
+        View::Array(_) => Type::Array,
+        View::Object(_) => Type::Object,
+    }
+}
+
+impl Marks {
+    /// Returns whether the index is new.
+    #[inline(always)]
+    fn insert(&mut self, index: usize) -> bool {
+        let word = match (index / 64).checked_sub(1) {
+            None => &mut self.low,
+            Some(at) => {
+                self.high.resize(self.high.len().max(at + 1), 0);
+                &mut self.high[at]
+            }
+        };
+        let bit = 1 << (index % 64);
+        std::mem::replace(word, *word | bit) & bit == 0
+    }
+
+    fn contains(&self, index: usize) -> bool {
+        let word = match (index / 64).checked_sub(1) {
+            None => Some(&self.low),
+            Some(at) => self.high.get(at),
+        };
+        word.is_some_and(|word| word & 1 << (index % 64) != 0)
+    }
+
+    fn count(&self) -> usize {
+        let high = self.high.iter().map(|word| word.count_ones() as usize);
+        self.low.count_ones() as usize + high.sum::<usize>()
+    }
+
+    fn extend(&mut self, other: &Marks) {
+        self.low |= other.low;
+        self.high.resize(self.high.len().max(other.high.len()), 0);
+        for (own, other) in self.high.iter_mut().zip(&other.high) {
+            *own |= other;
+        }
+    }
+}
+
+impl From<Exhausted> for Stop<'_> {
+    fn from(_: Exhausted) -> Self {
+        Stop::Exhausted
+    }
+}
+
+impl fmt::Display for Stop<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Stop::Breaks(value, rule) => write!(f, "at #{:.500}: value {rule}", value.pointer()),
+            Stop::Lacks(object, name) => {
+                let (pointer, name) = (object.pointer(), Quoted(name));
+                write!(f, "at #{pointer:.500}: {name} is a required property")
+            }
+            Stop::Exhausted => f.write_str("checking the payload takes too many steps"),
+            Stop::TooDeep => write!(
+                f,
+                "the payload leads through more than {DEPTH_MAX} subschemas within each other"
+            ),
+        }
+    }
+}

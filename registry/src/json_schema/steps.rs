@@ -1,0 +1,23 @@
+//! The bound on the work of one payload's check.
+
+/// The steps that are left. A step takes a few nanoseconds: one rule, one member, one character of a match, or 16 bytes of a string.
+#[derive(Debug)]
+pub(super) struct Steps(pub(super) usize);
+
+/// The steps are used up.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Exhausted;
+
+impl Steps {
+    #[inline(always)]
+    pub(super) fn spend(&mut self, count: usize) -> Result<(), Exhausted> {
+        self.0 = self.0.checked_sub(count).ok_or(Exhausted)?;
+        Ok(())
+    }
+
+    /// Pays for reading, comparing or copying `text`.
+    #[inline(always)]
+    pub(super) fn spend_on(&mut self, text: &str) -> Result<(), Exhausted> {
+        self.spend(1 + text.len() / 16)
+    }
+}
