@@ -13,6 +13,8 @@ mod number;
 mod parser;
 mod printer;
 
+use get_size2::GetSize;
+
 use self::{
     model::{Body, Kind, Model},
     parser::Checks,
@@ -86,7 +88,8 @@ impl Schema {
         matches!(definition.body, Body::Record { .. }).then(|| definition.name.full())
     }
 
-    /// Checks that `payload` is exactly one value in Avro's binary encoding. Only a refusal allocates.
+    /// Checks that `payload` is exactly one value in Avro's binary encoding. Only a refusal allocates. Any payload fits the schema
+    /// `bytes`, because Confluent's serializers write no length for it.
     pub fn validate(&self, payload: &[u8]) -> Result<(), Invalid> {
         decoder::validate(&self.model, payload)
     }
@@ -100,6 +103,11 @@ impl Schema {
     /// it fits one branch only.
     pub fn from_json(&self, json: &str) -> Result<Vec<u8>, Invalid> {
         encoder::from_json(&self.model, json)
+    }
+
+    /// In bytes.
+    pub(crate) fn memory(&self) -> usize {
+        self.model.get_size() + self.text.get_size()
     }
 }
 

@@ -53,6 +53,10 @@ fn decode<O: Output>(model: &Model, payload: &[u8], output: O) -> Result<O, Inva
         values_left: VALUES_MIN + VALUES_PER_BYTE * payload.len() as u64,
         output,
     };
+    if model.is_bare() {
+        decoder.output.write(Latin1(payload))?;
+        return Ok(decoder.output);
+    }
     decoder.value(&model.root, 0)?;
     match decoder.rest.len() {
         0 => Ok(decoder.output),

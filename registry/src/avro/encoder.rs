@@ -36,7 +36,11 @@ pub(super) fn from_json(model: &Model, text: &str) -> Result<Vec<u8>, Invalid> {
         steps: STEPS_MIN + STEPS_PER_BYTE * text.len() as u64,
         depth: 0,
     };
-    encoder.value(&Json::parse(text)?, &model.root, Origin::Input)?;
+    let json = Json::parse(text)?;
+    if let Some(bytes) = json.as_str().filter(|_| model.is_bare()).and_then(latin1) {
+        return Ok(bytes);
+    }
+    encoder.value(&json, &model.root, Origin::Input)?;
     Ok(encoder.payload)
 }
 

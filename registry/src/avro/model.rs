@@ -1,8 +1,10 @@
 //! A parsed schema: a tree of anonymous types, whose leaves point into a table of named ones.
 
+use get_size2::GetSize;
+
 use crate::json::Json;
 
-#[derive(Debug)]
+#[derive(Debug, GetSize)]
 pub(super) struct Model {
     pub(super) root: Type,
     /// The named types of the schema and of its references.
@@ -14,14 +16,14 @@ pub(super) struct Model {
 /// The members of an object that Avro gives no meaning, in their order.
 pub(super) type Properties = Vec<(String, Json)>;
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, GetSize)]
 pub(super) struct Type {
     pub(super) kind: Kind,
     /// Empty for a union, and for a named type, whose definition has them.
     pub(super) properties: Properties,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, GetSize)]
 pub(super) enum Kind {
     Null,
     Boolean,
@@ -39,7 +41,7 @@ pub(super) enum Kind {
     Named(usize),
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, GetSize)]
 pub(super) struct Definition {
     pub(super) name: Name,
     pub(super) doc: Option<String>,
@@ -48,7 +50,7 @@ pub(super) struct Definition {
     pub(super) body: Body,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, GetSize)]
 pub(super) enum Body {
     Record {
         fields: Vec<Field>,
@@ -63,7 +65,7 @@ pub(super) enum Body {
     },
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, GetSize)]
 pub(super) struct Field {
     pub(super) name: String,
     pub(super) ty: Type,
@@ -76,8 +78,15 @@ pub(super) struct Field {
 }
 
 /// A full name. It has no dot if its namespace is empty.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, GetSize)]
 pub(super) struct Name(String);
+
+impl Model {
+    /// Whether a payload is the value's bytes without their length. Confluent's serializers write the schema `bytes` so.
+    pub(super) fn is_bare(&self) -> bool {
+        self.root.kind == Kind::Bytes
+    }
+}
 
 impl From<Kind> for Type {
     fn from(kind: Kind) -> Self {
