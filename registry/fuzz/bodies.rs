@@ -52,12 +52,17 @@ fn schemas(format: Format, data: &[u8]) {
         String::from_utf8_lossy(next()),
         String::from_utf8_lossy(next()),
     );
-    let other = Schema::parse(format, &other_text, &[]).ok();
+    // A stored Protobuf file need not keep protoc's rules.
+    let read = match format {
+        Format::Protobuf => Schema::parse_stored,
+        Format::Avro | Format::Json => Schema::parse,
+    };
+    let other = read(format, &other_text, &[]).ok();
     let reference = other.as_ref().map(|_| Source {
         name: "other",
         text: &other_text,
     });
-    let parse = |text: &str| Schema::parse(format, text, reference.as_slice());
+    let parse = |text: &str| read(format, text, reference.as_slice());
     let Ok(schema) = parse(&text) else {
         return;
     };
@@ -69,6 +74,10 @@ fn schemas(format: Format, data: &[u8]) {
         parse(&normalized).expect(&normalized).normalized(),
         normalized
     );
+    if format == Format::Protobuf {
+        let is_admitted = |text: &str| Schema::parse(format, text, reference.as_slice()).is_ok();
+        assert_eq!(is_admitted(&text), is_admitted(&printed), "{printed}");
+    }
     for name in ["resolved", "serialized"] {
         let _ = schema.formatted(name);
     }

@@ -2,17 +2,19 @@
 //!
 //! A schema's identity is its printed text, so the parser keeps spellings that a descriptor loses: `map<>`, relative names, the order of
 //! options. It is as lenient as Confluent's registry, which accepts files that protoc refuses: a field number twice, an unknown option, a
-//! missing import that nothing uses.
+//! missing import that nothing uses. `rules` refuses most of them when a schema is new.
 
 mod builtin;
 mod compare;
 mod descriptor;
+mod features;
 mod lexer;
 mod mapping;
 mod normalize;
 mod options;
 mod parse;
 mod print;
+mod rules;
 mod syntax;
 mod types;
 mod validate;
@@ -23,6 +25,7 @@ use std::sync::{Arc, OnceLock};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use get_size2::GetSize;
 use prost::Message;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
@@ -72,7 +75,7 @@ impl Schema {
         if !format.eq_ignore_ascii_case("serialized") {
             return Ok(None);
         }
-        let (descriptor, _) = descriptor::encode(Self::PATH, self.file(), &self.types)?;
+        let descriptor = descriptor::encode(Self::PATH, self.file(), &self.types)?;
         Ok(Some(BASE64_STANDARD.encode(descriptor.encode_to_vec())))
     }
 
@@ -111,6 +114,22 @@ impl Schema {
         let payload = mapping::from_json(self.descriptor(indexes)?, json)?;
         self.validate(indexes, &payload)?;
         Ok(payload)
+    }
+
+    /// Fails for a file that protoc refuses.
+    pub(crate) fn check_rules(&self) -> Result<(), Invalid> {
+        rules::check(self.file(), &self.types)
+    }
+
+    /// Equal for two spellings of a file only if a record's indexes name the same message in both.
+    pub(crate) fn layout(&self) -> String {
+        format!("{:?}", self.types.indexed_messages())
+    }
+
+    /// In bytes. The pool counts as much again as the rest, also before it exists.
+    pub(crate) fn memory(&self) -> usize {
+        let files = self.files.iter().map(|it| File::get_size(it));
+        2 * (files.sum::<usize>() + self.types.get_size())
     }
 
     /// Loads each file that `file` imports, directly or not, once.

@@ -72,12 +72,17 @@ impl Schema {
     pub fn parse(format: Format, text: &str, references: &[Source<'_>]) -> Result<Self, Invalid> {
         Ok(match format {
             Format::Avro => Self::Avro(avro::Schema::parse(text, references)?.into()),
-            Format::Protobuf => Self::Protobuf(protobuf::Schema::parse(text, references)?.into()),
+            Format::Protobuf => {
+                let schema = protobuf::Schema::parse(text, references)?;
+                schema.check_rules()?;
+                Self::Protobuf(schema.into())
+            }
             Format::Json => Self::Json(json_schema::Schema::parse(text, references)?.into()),
         })
     }
 
-    /// As [`Self::parse`], for a schema that a registry has already accepted. Older registries took more Avro names and defaults.
+    /// As [`Self::parse`], for a schema that a registry has already accepted. Older registries took more Avro names and defaults,
+    /// and Protobuf that protoc refuses.
     pub fn parse_stored(
         format: Format,
         text: &str,
@@ -87,7 +92,10 @@ impl Schema {
             Format::Avro => Ok(Self::Avro(
                 avro::Schema::parse_stored(text, references)?.into(),
             )),
-            Format::Protobuf | Format::Json => Self::parse(format, text, references),
+            Format::Protobuf => Ok(Self::Protobuf(
+                protobuf::Schema::parse(text, references)?.into(),
+            )),
+            Format::Json => Self::parse(format, text, references),
         }
     }
 
@@ -186,6 +194,31 @@ impl Schema {
             Self::Avro(schema) => schema.from_json(json),
             Self::Protobuf(schema) => schema.from_json(indexes, json),
             Self::Json(schema) => schema.from_json(json),
+        }
+    }
+
+    /// Prepares the check of payloads. Fails with the reason if the schema can check none.
+    pub(crate) fn compile(&self) -> Result<(), Invalid> {
+        match self {
+            Self::Json(schema) => schema.compile(),
+            Self::Avro(_) | Self::Protobuf(_) => Ok(()),
+        }
+    }
+
+    /// About the bytes that the schema holds once it is compiled. It compiles the schema.
+    pub(crate) fn memory(&self) -> usize {
+        match self {
+            Self::Avro(schema) => schema.memory(),
+            Self::Protobuf(schema) => schema.memory(),
+            Self::Json(schema) => schema.memory(),
+        }
+    }
+
+    /// Two spellings of a schema give a record's indexes the same meaning only if their layouts are equal.
+    pub(crate) fn layout(&self) -> String {
+        match self {
+            Self::Protobuf(schema) => schema.layout(),
+            Self::Avro(_) | Self::Json(_) => String::new(),
         }
     }
 

@@ -58,6 +58,13 @@ const PROTOBUF: Seeds = &[
         message M { float a = 1 [json_name = "b", (confluent.field_meta) = { doc: "d", tags: ["t"] }]; }"#,
         r#"{"b":1}"#,
     ),
+    (
+        r#"edition = "2024"; import option "other"; option features.field_presence = IMPLICIT;
+        export message M { reserved x; M a = 1 [features = { message_encoding: DELIMITED }];
+          int32 b = 2 [features.field_presence = LEGACY_REQUIRED, default = 3]; map<int32, E> c = 3;
+          local enum E { option features.enum_type = CLOSED; Y = 0; } }"#,
+        r#"{"a":{"b":1},"b":2,"c":{"1":"Y"}}"#,
+    ),
 ];
 
 const JSON_SCHEMA: Seeds = &[
@@ -73,6 +80,10 @@ const JSON_SCHEMA: Seeds = &[
             "oneOf":[{"prefixItems":[{"$dynamicRef":"#t"}],"contains":{"const":1},"maxContains":2,"type":"array"},
               {"not":{"type":"array"},"if":{"maxLength":1},"then":{"pattern":"a|b"}}],"unevaluatedItems":{}}"##,
         r#"["a",1]"#,
+    ),
+    (
+        r#"{"pattern":"(?i)^(?<n>[\\w-.&&[^\\p{Lu}]]|é){1,3}?(?<!\\d+)\\k<n>*+(?>\\Q.\\E|\\x{41}\\b)$"}"#,
+        r#""éé.""#,
     ),
     (r#"{"allOf":[{"$ref":"other"},{"anyOf":[{},false]}]}"#, "1"),
 ];

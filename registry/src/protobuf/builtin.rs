@@ -5,11 +5,12 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-use prost_reflect::DescriptorPool;
+use prost_reflect::{DescriptorPool, FileDescriptor};
 
 use super::syntax::File;
 use super::types::Types;
 use super::{descriptor, parse};
+use crate::source::Invalid;
 
 /// The path without `.proto`, and the text after the package.
 const GOOGLE_TYPES: [(&str, &str); 17] = [
@@ -80,15 +81,42 @@ const CONFLUENT: [(&str, &str); 4] = [
     ),
 ];
 
+const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
+
+/// The `descriptor.proto` of `prost-reflect` is older than the first edition, and has other numbers here.
+const EDITIONS: &str = "
+    message FeatureSet {
+      optional FieldPresence field_presence = 1; optional EnumType enum_type = 2;
+      optional RepeatedFieldEncoding repeated_field_encoding = 3; optional Utf8Validation utf8_validation = 4;
+      optional MessageEncoding message_encoding = 5; optional JsonFormat json_format = 6;
+      optional EnforceNamingStyle enforce_naming_style = 7;
+      optional VisibilityFeature.DefaultSymbolVisibility default_symbol_visibility = 8;
+      extensions 1000 to 10000;
+      enum FieldPresence { FIELD_PRESENCE_UNKNOWN = 0; EXPLICIT = 1; IMPLICIT = 2; LEGACY_REQUIRED = 3; }
+      enum EnumType { ENUM_TYPE_UNKNOWN = 0; OPEN = 1; CLOSED = 2; }
+      enum RepeatedFieldEncoding { REPEATED_FIELD_ENCODING_UNKNOWN = 0; PACKED = 1; EXPANDED = 2; }
+      enum Utf8Validation { UTF8_VALIDATION_UNKNOWN = 0; VERIFY = 2; NONE = 3; }
+      enum MessageEncoding { MESSAGE_ENCODING_UNKNOWN = 0; LENGTH_PREFIXED = 1; DELIMITED = 2; }
+      enum JsonFormat { JSON_FORMAT_UNKNOWN = 0; ALLOW = 1; LEGACY_BEST_EFFORT = 2; }
+      enum EnforceNamingStyle { ENFORCE_NAMING_STYLE_UNKNOWN = 0; STYLE2024 = 1; STYLE_LEGACY = 2; STYLE2026 = 3; }
+      message VisibilityFeature {
+        enum DefaultSymbolVisibility {
+          DEFAULT_SYMBOL_VISIBILITY_UNKNOWN = 0; EXPORT_ALL = 1; EXPORT_TOP_LEVEL = 2; LOCAL_ALL = 3; STRICT = 4;
+        }
+      }
+    }
+    enum Edition {
+      EDITION_UNKNOWN = 0; EDITION_LEGACY = 900; EDITION_PROTO2 = 998; EDITION_PROTO3 = 999; EDITION_2023 = 1000; EDITION_2024 = 1001;
+      EDITION_2026 = 1002; EDITION_UNSTABLE = 9999; EDITION_1_TEST_ONLY = 1; EDITION_2_TEST_ONLY = 2; EDITION_99997_TEST_ONLY = 99997;
+      EDITION_99998_TEST_ONLY = 99998; EDITION_99999_TEST_ONLY = 99999; EDITION_MAX = 0x7FFFFFFF;
+    }";
+
 pub(super) fn file(path: &str) -> Option<Arc<File>> {
     static FILES: LazyLock<HashMap<String, Arc<File>>> = LazyLock::new(|| {
         let pool = DescriptorPool::global();
-        let compiled = pool.files().map(|it| {
-            (
-                it.name().to_owned(),
-                descriptor::decode(&it.encode_to_vec(), Some(&Types::default())),
-            )
-        });
+        let of_library = pool
+            .files()
+            .map(|it| (it.name().to_owned(), compiled(&it, Some(&Types::default()))));
         let google = GOOGLE_TYPES.map(|(name, text)| {
             (
                 format!("google/type/{name}.proto"),
@@ -101,7 +129,7 @@ pub(super) fn file(path: &str) -> Option<Arc<File>> {
             .chain(confluent)
             .map(|(path, text)| (path, parse::file(&format!("syntax = 'proto3'; {text}"))));
         // A test imports each of them.
-        compiled
+        of_library
             .chain(written)
             .filter_map(|(path, file)| Some((path, Arc::new(file.ok()?))))
             .collect()
@@ -112,10 +140,23 @@ pub(super) fn file(path: &str) -> Option<Arc<File>> {
 /// The types of `descriptor.proto`, which define the options that need no import.
 pub(super) fn standard_options() -> &'static Types {
     static TYPES: LazyLock<Option<Types>> = LazyLock::new(|| {
-        let file = DescriptorPool::global().get_file_by_name("google/protobuf/descriptor.proto")?;
-        Types::link(&[&descriptor::decode(&file.encode_to_vec(), None).ok()?]).ok()
+        let file = DescriptorPool::global().get_file_by_name(DESCRIPTOR)?;
+        Types::link(&[&compiled(&file, None).ok()?]).ok()
     });
     TYPES
         .as_ref()
         .expect("prost-reflect has a valid descriptor.proto")
+}
+
+/// `types` is as for [`descriptor::decode`].
+fn compiled(original: &FileDescriptor, types: Option<&Types>) -> Result<File, Invalid> {
+    let mut file = descriptor::decode(&original.encode_to_vec(), types)?;
+    if original.name() == DESCRIPTOR {
+        let newer = parse::file(EDITIONS)?.top;
+        file.top.messages.retain(|it| it.name != "FeatureSet");
+        file.top.messages.extend(newer.messages);
+        file.top.enums.retain(|it| it.name != "Edition");
+        file.top.enums.extend(newer.enums);
+    }
+    Ok(file)
 }

@@ -6,7 +6,7 @@ mod decode;
 mod encode;
 
 pub(super) use self::decode::decode;
-pub(super) use self::encode::encode;
+pub(super) use self::encode::{encode, encode_without_edition};
 
 #[derive(prost::Message)]
 pub(super) struct FileProto {
@@ -32,6 +32,10 @@ pub(super) struct FileProto {
     pub weak_dependency: Vec<i32>,
     #[prost(string, tag = "12")]
     syntax: String,
+    #[prost(int32, tag = "14")]
+    edition: i32,
+    #[prost(string, repeated, tag = "15")]
+    option_dependency: Vec<String>,
 }
 
 #[derive(prost::Message)]
@@ -56,6 +60,8 @@ struct MessageProto {
     reserved_range: Vec<RangeProto>,
     #[prost(string, repeated, tag = "10")]
     reserved_name: Vec<String>,
+    #[prost(int32, tag = "11")]
+    visibility: i32,
 }
 
 /// `end` belongs to the range in an enum, but not in a message.
@@ -113,6 +119,8 @@ struct EnumProto {
     reserved_range: Vec<RangeProto>,
     #[prost(string, repeated, tag = "5")]
     reserved_name: Vec<String>,
+    #[prost(int32, tag = "6")]
+    visibility: i32,
 }
 
 #[derive(prost::Message)]

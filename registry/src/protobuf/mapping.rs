@@ -17,7 +17,7 @@ pub(super) fn pool(files: &[Arc<File>], types: &Types) -> Result<DescriptorPool,
     let mut set = Vec::new();
     for (index, file) in files.iter().enumerate() {
         // The library wants each used file imported and each import present. Indexes as paths cannot collide.
-        let (mut file, used) = descriptor::encode(&index.to_string(), file, types)?;
+        let (mut file, used) = descriptor::encode_without_edition(&index.to_string(), file, types)?;
         file.dependency = used
             .iter()
             .filter(|it| **it != index)

@@ -21,6 +21,13 @@ pub(super) enum Target {
     Method,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Misfit {
+    /// No import defines the option, or a field in its value.
+    Unknown,
+    WrongType,
+}
+
 /// The field `uninterpreted_option`, which only a compiler sets.
 const UNINTERPRETED: i32 = 999;
 /// How many bytes of names one encoded byte may become. A packed value takes one byte, and its text repeats up to two names.
@@ -29,6 +36,12 @@ const EXPANSION_MAX: usize = 32;
 impl Target {
     fn message_name(self) -> String {
         format!("google.protobuf.{self:?}Options")
+    }
+
+    /// Whether a standard option may have extensions from `types`, as `features.(pb.java)` is one.
+    fn is_extensible(self, types: &Types, option: &str) -> bool {
+        let message = || types.by_full_name(&self.message_name());
+        option == "features" && message().is_some_and(|it| types[it].field_named(option).is_some())
     }
 }
 
@@ -41,20 +54,17 @@ pub(super) fn encode(
 ) -> (Vec<u8>, Vec<Setting>) {
     let (mut bytes, mut others) = (Vec::new(), Vec::new());
     for option in options {
-        let encoder = match option.path.first() {
-            Some(Key::Extension(_)) => Encoder { types, scope },
-            _ => Encoder {
-                types: builtin::standard_options(),
-                scope: 0,
-            },
-        };
-        let message = encoder.types.by_full_name(&target.message_name());
-        match message.and_then(|message| encoder.path(message, &option.path, &option.value)) {
-            Some(field) => bytes.extend(field),
-            None => others.push(option.clone()),
+        match Encoder::option(types, scope, target, option) {
+            Ok(field) => bytes.extend(field),
+            Err(_) => others.push(option.clone()),
         }
     }
     (bytes, others)
+}
+
+/// Why an option is not in the message, if it is not.
+pub(super) fn misfit(types: &Types, scope: Id, target: Target, option: &Setting) -> Option<Misfit> {
+    Encoder::option(types, scope, target, option).err()
 }
 
 /// Each value has one spelling, whichever way it was encoded. Extensions that `types` lacks are skipped.
@@ -68,6 +78,7 @@ pub(super) fn decode(
         return Ok(options);
     }
     let budget = Cell::new(EXPANSION_MAX * bytes.len() + 2 * NAME_SIZE_MAX);
+    let is_custom = |field: &Field| field.is_extension || target.is_extensible(types, &field.name);
     for (types, are_custom) in [(builtin::standard_options(), false), (types, true)] {
         let Some(message) = types.by_full_name(&target.message_name()) else {
             continue;
@@ -77,7 +88,7 @@ pub(super) fn decode(
             budget: &budget,
         };
         let is_wanted =
-            |field: &Field| field.is_extension == are_custom && field.number != UNINTERPRETED;
+            |field: &Field| is_custom(field) == are_custom && field.number != UNINTERPRETED;
         for (key, values) in decoder.entries(message, bytes, 0, &is_wanted)? {
             options.extend(values.into_iter().map(|value| Setting {
                 path: vec![key.clone()],
@@ -100,15 +111,34 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    fn path(&self, message: Id, path: &[Key], value: &Value) -> Option<Vec<u8>> {
-        let (key, inner) = path.split_first()?;
+    fn option(
+        types: &Types,
+        scope: Id,
+        target: Target,
+        option: &Setting,
+    ) -> Result<Vec<u8>, Misfit> {
+        let encoder = match option.path.first() {
+            Some(Key::Extension(_)) => Encoder { types, scope },
+            Some(Key::Field(name)) if target.is_extensible(types, name) => Encoder { types, scope },
+            _ => Encoder {
+                types: builtin::standard_options(),
+                scope: 0,
+            },
+        };
+        let message = encoder.types.by_full_name(&target.message_name());
+        encoder.path(message.ok_or(Misfit::Unknown)?, &option.path, &option.value)
+    }
+
+    fn path(&self, message: Id, path: &[Key], value: &Value) -> Result<Vec<u8>, Misfit> {
+        let (key, inner) = path.split_first().ok_or(Misfit::Unknown)?;
         if let Key::Extension(url) = key
             && let Some((_, name)) = url.split_once('/')
             && inner.is_empty()
         {
-            return self.any(message, url, self.types.by_full_name(name)?, value);
+            let content = self.types.by_full_name(name).ok_or(Misfit::Unknown)?;
+            return self.any(message, url, content, value);
         }
-        let field = self.field(message, key)?;
+        let field = self.field(message, key).ok_or(Misfit::Unknown)?;
         let mut out = Vec::new();
         match (inner, value, field.kind) {
             ([], Value::List(values), _) if field.presence == Presence::Repeated => {
@@ -120,37 +150,28 @@ impl Encoder<'_> {
             (_, _, Kind::Message(id) | Kind::Group(id)) => {
                 write(&mut out, field, 0, &self.path(id, inner, value)?)
             }
-            _ => return None,
+            _ => return Err(Misfit::WrongType),
         }
-        Some(out)
+        Ok(out)
     }
 
     /// The fields of an `Any` that is spelled `[url] { .. }`.
-    fn any(&self, any: Id, url: &str, content: Id, value: &Value) -> Option<Vec<u8>> {
+    fn any(&self, any: Id, url: &str, content: Id, value: &Value) -> Result<Vec<u8>, Misfit> {
+        let field = |name| self.types[any].field_named(name).ok_or(Misfit::WrongType);
         let mut out = Vec::new();
-        write(
-            &mut out,
-            self.types[any].field_named("type_url")?,
-            0,
-            url.as_bytes(),
-        );
-        write(
-            &mut out,
-            self.types[any].field_named("value")?,
-            0,
-            &self.message(content, value)?,
-        );
-        Some(out)
+        write(&mut out, field("type_url")?, 0, url.as_bytes());
+        write(&mut out, field("value")?, 0, &self.message(content, value)?);
+        Ok(out)
     }
 
-    fn message(&self, id: Id, value: &Value) -> Option<Vec<u8>> {
+    fn message(&self, id: Id, value: &Value) -> Result<Vec<u8>, Misfit> {
         let Value::Message(entries) = value else {
-            return None;
+            return Err(Misfit::WrongType);
         };
         let fields = entries
             .iter()
             .map(|(key, value)| self.path(id, std::slice::from_ref(key), value));
-        Some(fields.collect::<Option<Vec<_>>>()?.concat())
+        Ok(fields.collect::<Result<Vec<_>, _>>()?.concat())
     }
 
     fn field(&self, message: Id, key: &Key) -> Option<&Field> {
@@ -175,14 +196,17 @@ impl Encoder<'_> {
         }
     }
 
-    fn value(&self, out: &mut Vec<u8>, field: &Field, value: &Value) -> Option<()> {
+    fn value(&self, out: &mut Vec<u8>, field: &Field, value: &Value) -> Result<(), Misfit> {
         match (field.kind, value) {
             (Kind::Scalar(Scalar::String | Scalar::Bytes), Value::Text(bytes)) => {
                 write(out, field, 0, bytes)
             }
-            (Kind::Scalar(scalar), Value::Word(word)) => {
-                write(out, field, bits_of(scalar, word)?, &[])
-            }
+            (Kind::Scalar(scalar), Value::Word(word)) => write(
+                out,
+                field,
+                bits_of(scalar, word).ok_or_else(|| misfit_of(scalar, word))?,
+                &[],
+            ),
             (Kind::Enum(id), Value::Word(word)) => {
                 let constant = self.types[id]
                     .field_named(word)
@@ -190,17 +214,40 @@ impl Encoder<'_> {
                 write(
                     out,
                     field,
-                    constant.or_else(|| bits_of(Scalar::Int32, word))?,
+                    constant
+                        .or_else(|| bits_of(Scalar::Int32, word))
+                        .ok_or(Misfit::WrongType)?,
                     &[],
                 );
             }
             (Kind::Message(id) | Kind::Group(id), _) => {
                 write(out, field, 0, &self.message(id, value)?)
             }
-            _ => return None,
+            _ => return Err(Misfit::WrongType),
         }
-        Some(())
+        Ok(())
     }
+}
+
+/// Some spellings that have no number here are still right: those of the text format, and Java's of a large unsigned number.
+fn misfit_of(scalar: Scalar, word: &str) -> Misfit {
+    let is_right = match scalar {
+        Scalar::Bool => ["t", "True", "1", "f", "False", "0"].contains(&word),
+        Scalar::Double | Scalar::Float => integer(word).is_some(),
+        Scalar::Uint32 | Scalar::Fixed32 => bits_of(Scalar::Int32, word).is_some(),
+        Scalar::Uint64 | Scalar::Fixed64 => bits_of(Scalar::Int64, word).is_some(),
+        _ => false,
+    };
+    if is_right {
+        Misfit::Unknown
+    } else {
+        Misfit::WrongType
+    }
+}
+
+/// Whether a word is a value of the type.
+pub(super) fn is_value(scalar: Scalar, word: &str) -> bool {
+    bits_of(scalar, word).is_some() || misfit_of(scalar, word) == Misfit::Unknown
 }
 
 fn write(out: &mut Vec<u8>, field: &Field, bits: u64, bytes: &[u8]) {

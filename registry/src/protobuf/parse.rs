@@ -1,9 +1,10 @@
-//! The grammar of proto2 and proto3, by recursive descent. `depth` counts the messages around a position.
+//! The grammar of proto2, proto3 and the editions, by recursive descent. `depth` counts the messages around a position.
 
 use super::lexer::Lexer;
 use super::syntax::{
     Argument, Block, Constant, Enum, FIELD_NUMBER_MAX, Field, File, ImportKind, Key, Label,
-    Message, Method, NESTING_MAX, Reserved, Service, Setting, Syntax, Type, Value,
+    Message, Method, NESTING_MAX, Reserved, Service, Setting, Syntax, Type, Value, Visibility,
+    is_identifier,
 };
 use crate::source::Invalid;
 
@@ -37,6 +38,13 @@ impl Parser<'_> {
                 other => return Err(self.tokens.error(format_args!("unknown syntax '{other}'"))),
             });
             self.tokens.expect(";")?;
+        } else if self.tokens.accept("edition") {
+            self.tokens.expect("=")?;
+            let name = self.tokens.string()?;
+            let known = Syntax::EDITIONS.into_iter().find(|it| it.1 == name);
+            let unknown = || self.tokens.error(format_args!("unknown edition '{name}'"));
+            self.syntax = Some(known.ok_or_else(unknown)?.0);
+            self.tokens.expect(";")?;
         }
         let mut file = File {
             syntax: self.syntax,
@@ -53,8 +61,6 @@ impl Parser<'_> {
                 file.imports.push(self.import()?);
             } else if self.tokens.accept("service") {
                 file.services.push(self.service()?);
-            } else if self.tokens.peek() == "edition" {
-                return Err(self.tokens.error("editions are not supported"));
             } else if !self.tokens.accept(";") && !self.declaration(&mut file.top, 0)? {
                 return Err(self.tokens.expected("a declaration"));
             }
@@ -64,7 +70,10 @@ impl Parser<'_> {
 
     fn import(&mut self) -> Result<(ImportKind, String), Invalid> {
         let kinds = [("public", ImportKind::Public), ("weak", ImportKind::Weak)];
-        let kind = self.one_of(kinds).unwrap_or(ImportKind::Plain);
+        let kind = match self.syntax {
+            Some(Syntax::Edition2024) if self.tokens.accept("option") => ImportKind::Option,
+            _ => self.one_of(kinds).unwrap_or(ImportKind::Plain),
+        };
         let path = self.tokens.string()?;
         self.tokens.expect(";")?;
         Ok((kind, path))
@@ -72,13 +81,23 @@ impl Parser<'_> {
 
     /// Reads a statement that both a file and a message can have, if one is next.
     fn declaration(&mut self, parent: &mut Message, depth: usize) -> Result<bool, Invalid> {
+        let has_visibility = self.syntax == Some(Syntax::Edition2024)
+            && matches!(self.tokens.peek_second(), "message" | "enum");
+        let keywords = [("local", Visibility::Local), ("export", Visibility::Export)];
+        let visibility = has_visibility.then(|| self.one_of(keywords)).flatten();
         if self.tokens.accept("option") {
             parent.options.push(self.option_statement()?);
         } else if self.tokens.accept("message") {
             let name = self.tokens.identifier()?;
-            parent.messages.push(self.message(name, depth + 1)?);
+            parent.messages.push(Message {
+                visibility,
+                ..self.message(name, depth + 1)?
+            });
         } else if self.tokens.accept("enum") {
-            parent.enums.push(self.enumeration()?);
+            parent.enums.push(Enum {
+                visibility,
+                ..self.enumeration()?
+            });
         } else if self.tokens.accept("extend") {
             let name = self.tokens.name()?;
             parent.extends.push(self.block(name, Place::Extend, depth)?);
@@ -138,6 +157,7 @@ impl Parser<'_> {
         ]);
         let is_map = self.tokens.peek() == "map" && self.tokens.peek_second() == "<";
         let is_proto3 = self.syntax == Some(Syntax::Proto3);
+        let is_proto2 = !is_proto3 && !self.is_edition();
         let refusal = match label {
             _ if is_map && place != Place::Message => {
                 Some("a map cannot be in a oneof or be an extension")
@@ -146,7 +166,10 @@ impl Parser<'_> {
                 Some("a map or a field of a oneof takes no label")
             }
             Some(Label::Required) if is_proto3 => Some("proto3 has no required fields"),
-            None if !is_proto3 && !is_map && place != Place::Oneof => {
+            Some(Label::Optional | Label::Required) if self.is_edition() => {
+                Some("an edition has features.field_presence in place of this label")
+            }
+            None if is_proto2 && !is_map && place != Place::Oneof => {
                 Some("expected 'optional', 'required' or 'repeated' in proto2")
             }
             _ => None,
@@ -157,7 +180,7 @@ impl Parser<'_> {
         // A group's type follows its options.
         let ty = if is_map {
             Some(self.map()?)
-        } else if !is_proto3 && self.tokens.accept("group") {
+        } else if is_proto2 && self.tokens.accept("group") {
             None
         } else {
             Some(Type::Named(self.tokens.name()?))
@@ -208,7 +231,9 @@ impl Parser<'_> {
 
     fn reserved(&mut self, max: i32) -> Result<Vec<Reserved>, Invalid> {
         let item = |it: &mut Self| {
-            if it.tokens.is_at_string() {
+            if it.is_edition() && is_identifier(it.tokens.peek()) {
+                it.tokens.identifier().map(Reserved::Name)
+            } else if !it.is_edition() && it.tokens.is_at_string() {
                 it.tokens.string().map(Reserved::Name)
             } else {
                 it.range(max)
@@ -414,6 +439,10 @@ impl Parser<'_> {
     fn has_statement(&mut self) -> bool {
         while self.tokens.accept(";") {}
         !self.tokens.accept("}")
+    }
+
+    fn is_edition(&self) -> bool {
+        Syntax::edition(self.syntax).is_some()
     }
 
     fn check_depth(&self, depth: usize) -> Result<(), Invalid> {

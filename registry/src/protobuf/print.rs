@@ -4,7 +4,7 @@
 
 use super::syntax::{
     Argument, Block, Enum, FIELD_NUMBER_MAX, Field, File, ImportKind, Key, Label, Message, Method,
-    Reserved, Service, Setting, Syntax, Type, Value,
+    Reserved, Service, Setting, Syntax, Type, Value, Visibility, is_identifier,
 };
 
 pub(super) fn file(file: &File) -> String {
@@ -37,14 +37,18 @@ pub(super) fn escaped(bytes: &[u8]) -> String {
 struct Printer {
     text: String,
     depth: usize,
+    is_edition: bool,
 }
 
 impl Printer {
     fn file(&mut self, file: &File) {
-        match file.syntax {
-            Some(Syntax::Proto2) => self.put(&["syntax = \"proto2\";\n"]),
-            Some(Syntax::Proto3) => self.put(&["syntax = \"proto3\";\n"]),
-            None => {}
+        let edition = Syntax::edition(file.syntax);
+        self.is_edition = edition.is_some();
+        match (edition, file.syntax) {
+            (Some((name, _)), _) => self.put(&["edition = \"", name, "\";\n"]),
+            (_, Some(Syntax::Proto3)) => self.put(&["syntax = \"proto3\";\n"]),
+            (_, Some(_)) => self.put(&["syntax = \"proto2\";\n"]),
+            (_, None) => {}
         }
         if !file.package.is_empty() {
             self.put(&["package ", &file.package, ";\n"]);
@@ -56,6 +60,7 @@ impl Printer {
                 ImportKind::Plain => "import",
                 ImportKind::Public => "import public",
                 ImportKind::Weak => "import weak",
+                ImportKind::Option => "import option",
             };
             it.put(&[keyword, " \"", &escaped(path.as_bytes()), "\";\n"]);
         });
@@ -70,7 +75,7 @@ impl Printer {
             self.put(&["\n"]);
         }
         for message in &parent.messages {
-            self.put(&["message ", &message.name]);
+            self.put(&[keyword(message.visibility), "message ", &message.name]);
             self.body(message);
         }
         parent.enums.iter().for_each(|it| self.enumeration(it));
@@ -151,6 +156,7 @@ impl Printer {
             Reserved::Range(first, last) if first == last => first.to_string(),
             Reserved::Range(first, last) if last == max => format!("{first} to max"),
             Reserved::Range(first, last) => format!("{first} to {last}"),
+            Reserved::Name(ref name) if self.is_edition && is_identifier(name) => name.clone(),
             Reserved::Name(ref name) => format!("\"{}\"", escaped(name.as_bytes())),
         };
         self.put(&[
@@ -161,7 +167,7 @@ impl Printer {
     }
 
     fn enumeration(&mut self, item: &Enum) {
-        self.put(&["enum ", &item.name]);
+        self.put(&[keyword(item.visibility), "enum ", &item.name]);
         self.braces(|it| {
             if !(item.reserved.is_empty() && item.options.is_empty() && item.constants.is_empty()) {
                 it.put(&["\n"]);
@@ -298,4 +304,12 @@ impl Printer {
 
 fn is_group(field: &Field) -> bool {
     matches!(field.ty, Type::Group(_))
+}
+
+fn keyword(visibility: Option<Visibility>) -> &'static str {
+    match visibility {
+        Some(Visibility::Local) => "local ",
+        Some(Visibility::Export) => "export ",
+        None => "",
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use get_size2::GetSize;
 pub(super) use prost_types::field_descriptor_proto::{Label, Type as Scalar};
 
 /// How deep messages nest in a file, and how deep the value of an option nests. Every recursion over the tree relies on it.
@@ -28,7 +29,7 @@ const SCALARS: [(&str, Scalar); 15] = [
     ("bytes", Scalar::Bytes),
 ];
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, GetSize)]
 pub(super) struct File {
     pub syntax: Option<Syntax>,
     /// Empty if the file has none.
@@ -39,21 +40,33 @@ pub(super) struct File {
     pub services: Vec<Service>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, GetSize)]
 pub(super) enum Syntax {
     Proto2,
     Proto3,
+    Edition2023,
+    Edition2024,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, GetSize)]
 pub(super) enum ImportKind {
     Plain,
     Public,
     Weak,
+    /// The file uses only the options that the import defines.
+    Option,
 }
 
-#[derive(Debug, Clone, Default)]
+/// Whether other files may use a message or an enum. It has no effect here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, GetSize)]
+pub(super) enum Visibility {
+    Local = 1,
+    Export = 2,
+}
+
+#[derive(Debug, Clone, Default, GetSize)]
 pub(super) struct Message {
+    pub visibility: Option<Visibility>,
     pub name: String,
     /// One list a statement, here and in `extensions`.
     pub reserved: Vec<Vec<Reserved>>,
@@ -67,15 +80,16 @@ pub(super) struct Message {
 }
 
 /// A `oneof`, or an `extend` of the message `name`.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, GetSize)]
 pub(super) struct Block {
     pub name: String,
     pub options: Vec<Setting>,
     pub fields: Vec<Field>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, GetSize)]
 pub(super) struct Field {
+    #[get_size(ignore)]
     pub label: Option<Label>,
     pub ty: Type,
     pub name: String,
@@ -84,7 +98,7 @@ pub(super) struct Field {
     pub options: Vec<Setting>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, GetSize)]
 pub(super) enum Type {
     /// A scalar, a message or an enum.
     Named(String),
@@ -92,36 +106,37 @@ pub(super) enum Type {
     Group(Box<Message>),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, GetSize)]
 pub(super) enum Reserved {
     /// Both ends belong to it.
     Range(i32, i32),
     Name(String),
 }
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, GetSize)]
 pub(super) struct Enum {
+    pub visibility: Option<Visibility>,
     pub name: String,
     pub reserved: Vec<Vec<Reserved>>,
     pub options: Vec<Setting>,
     pub constants: Vec<Constant>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, GetSize)]
 pub(super) struct Constant {
     pub name: String,
     pub number: i32,
     pub options: Vec<Setting>,
 }
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, GetSize)]
 pub(super) struct Service {
     pub name: String,
     pub options: Vec<Setting>,
     pub methods: Vec<Method>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, GetSize)]
 pub(super) struct Method {
     pub name: String,
     pub request: Argument,
@@ -129,27 +144,27 @@ pub(super) struct Method {
     pub options: Vec<Setting>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, GetSize)]
 pub(super) struct Argument {
     pub is_stream: bool,
     pub message: String,
 }
 
 /// An option with its value.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, GetSize)]
 pub(super) struct Setting {
     /// `(a.b).c` has two keys. Never empty.
     pub path: Vec<Key>,
     pub value: Value,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, GetSize)]
 pub(super) enum Key {
     Field(String),
     Extension(String),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, GetSize)]
 pub(super) enum Value {
     /// A number, a bool or an enum constant, as written.
     Word(String),
@@ -162,6 +177,20 @@ pub(super) enum Value {
 impl File {
     pub(super) fn is_proto3(&self) -> bool {
         self.syntax == Some(Syntax::Proto3)
+    }
+}
+
+impl Syntax {
+    /// Each edition with its name, and its number in a descriptor.
+    pub(super) const EDITIONS: [(Self, &str, i32); 2] = [
+        (Self::Edition2023, "2023", 1000),
+        (Self::Edition2024, "2024", 1001),
+    ];
+
+    /// The name and the number. `None` for proto2 and proto3.
+    pub(super) fn edition(syntax: Option<Self>) -> Option<(&'static str, i32)> {
+        let row = Self::EDITIONS.into_iter().find(|it| Some(it.0) == syntax);
+        row.map(|(_, name, number)| (name, number))
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod bounds;
 mod compatibility;
+mod editions;
 mod identity;
 mod payloads;
 mod random;

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::iter::successors;
 use std::ops::Index;
 
-use super::syntax::{self, File, Label, Message, NAME_SIZE_MAX, Scalar, Type};
+use get_size2::GetSize;
+
+use super::features::Features;
+use super::syntax::{self, File, Label, Message, NAME_SIZE_MAX, Reserved, Scalar, Type};
 use crate::source::Invalid;
 
 /// A position in [`Types`].
@@ -12,7 +15,7 @@ pub(super) type Id = usize;
 
 const ROOT: Id = 0;
 
-#[derive(Debug)]
+#[derive(Debug, GetSize)]
 pub(super) struct Types {
     scopes: Vec<Scope>,
     /// The package of the first file.
@@ -20,7 +23,7 @@ pub(super) struct Types {
 }
 
 /// A package, a message or an enum.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, GetSize)]
 pub(super) struct Scope {
     /// The full name, without a leading dot.
     pub name: String,
@@ -39,9 +42,11 @@ pub(super) struct Scope {
     by_name: Vec<usize>,
     pub oneofs: Vec<String>,
     pub required_count: usize,
+    /// The numbers that extensions may have. Sorted, and both ends belong to a range.
+    pub extension_ranges: Vec<(i32, i32)>,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, GetSize)]
 pub(super) enum Role {
     #[default]
     Package,
@@ -50,7 +55,7 @@ pub(super) enum Role {
     Enum,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, GetSize)]
 pub(super) struct Field {
     /// An extension has its full name.
     pub name: String,
@@ -60,15 +65,15 @@ pub(super) struct Field {
     pub is_extension: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, GetSize)]
 pub(super) enum Kind {
-    Scalar(Scalar),
+    Scalar(#[get_size(ignore)] Scalar),
     Enum(Id),
     Message(Id),
     Group(Id),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, GetSize)]
 pub(super) enum Presence {
     /// No label: a zero is the same as no value.
     Implicit,
@@ -97,7 +102,7 @@ impl Types {
             packages.push(package);
         }
         for (file, &package) in files.iter().zip(&packages) {
-            types.define(package, &file.top)?;
+            types.define(package, &file.top, Features::of(file))?;
             for method in file.services.iter().flat_map(|it| &it.methods) {
                 types.resolve_message(package, &method.request.message)?;
                 types.resolve_message(package, &method.response.message)?;
@@ -116,6 +121,18 @@ impl Types {
     /// The messages of the first file, at every depth.
     pub(super) fn own_messages(&self) -> impl Iterator<Item = Id> {
         (0..self.scopes.len()).filter(|&id| self[id].file == 0 && self[id].role == Role::Message)
+    }
+
+    /// Each message of the first file that a record can have, with its index among its siblings. Sorted by name.
+    pub(super) fn indexed_messages(&self) -> Vec<(&str, usize)> {
+        let all = self
+            .scopes
+            .iter()
+            .flat_map(|it| it.messages.iter().enumerate());
+        let all = all.filter(|(_, id)| self[**id].role == Role::Message);
+        let mut all = Vec::from_iter(all.map(|(index, id)| (&*self[*id].name, index)));
+        all.sort_unstable();
+        all
     }
 
     pub(super) fn at(&self, indexes: &[u32]) -> Option<Id> {
@@ -189,6 +206,14 @@ impl Types {
         })
     }
 
+    /// The field or the extension that `scope` declares as `name`.
+    pub(super) fn declared(&self, scope: Id, name: &str) -> Option<&Field> {
+        let extension = || Some(&self[scope].extensions.get(name)?.1);
+        let field = self[scope].field_named(name).filter(|it| !it.is_extension);
+        field.or_else(extension)
+    }
+
+    /// As a descriptor has it: there a message is no group just because its features encode it as one.
     pub(super) fn kind_of(&self, scope: Id, field: &syntax::Field) -> Result<Kind, Invalid> {
         Ok(
             match (self.resolve(scope, &field.type_name())?, &field.ty) {
@@ -284,11 +309,31 @@ impl Types {
         Ok(name)
     }
 
-    fn define(&mut self, id: Id, body: &Message) -> Result<(), Invalid> {
+    /// As the wire has it. The entries and the values of a map always have a length.
+    fn wire_kind(
+        &self,
+        scope: Id,
+        field: &syntax::Field,
+        outer: Features,
+    ) -> Result<Kind, Invalid> {
+        let is_in_map = |id: Id| {
+            [scope, id]
+                .iter()
+                .any(|it| self[*it].role == Role::MapEntry)
+        };
+        let is_delimited = outer.with(&field.options).is_delimited;
+        Ok(match self.kind_of(scope, field)? {
+            Kind::Message(id) if is_delimited && !is_in_map(id) => Kind::Group(id),
+            kind => kind,
+        })
+    }
+
+    fn define(&mut self, id: Id, body: &Message, features: Features) -> Result<(), Invalid> {
         for (field, oneof) in body.members() {
-            let kind = self.kind_of(id, field)?;
+            let kind = self.wire_kind(id, field, features)?;
+            let label = field.label.or(features.with(&field.options).label);
             let scope = &mut self.scopes[id];
-            let presence = match (oneof, field.label) {
+            let presence = match (oneof, label) {
                 (Some(index), _) => Presence::Oneof(index),
                 _ if field.is_repeated() => Presence::Repeated,
                 (_, Some(Label::Required)) => Presence::Required(scope.required_count),
@@ -307,13 +352,18 @@ impl Types {
         self.scopes[id]
             .oneofs
             .extend(body.oneofs.iter().map(|it| it.name.clone()));
+        for item in body.extensions.iter().flatten() {
+            if let Reserved::Range(first, last) = *item {
+                self.scopes[id].extension_ranges.push((first, last));
+            }
+        }
         for block in &body.extends {
             let extended = self.resolve_message(id, &block.name)?;
             for field in &block.fields {
                 let extension = Field {
                     name: self.full_name(id, &field.name)?,
                     number: field.number,
-                    kind: self.kind_of(id, field)?,
+                    kind: self.wire_kind(id, field, features)?,
                     presence: if field.is_repeated() {
                         Presence::Repeated
                     } else {
@@ -327,8 +377,10 @@ impl Types {
                     .insert(field.name.clone(), (extended, extension));
             }
         }
-        body.nested()
-            .try_for_each(|message| self.define(self.child(id, &message.name), &message))
+        body.nested().try_for_each(|message| {
+            let features = features.with(&message.options);
+            self.define(self.child(id, &message.name), &message, features)
+        })
     }
 }
 
@@ -368,6 +420,7 @@ impl Scope {
         // The names decide among aliases, so that the order of declarations does not.
         self.fields
             .sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
+        self.extension_ranges.sort_unstable();
         self.by_name = (0..self.fields.len()).collect();
         self.by_name.sort_by_key(|&index| &self.fields[index].name);
     }

@@ -11,7 +11,7 @@ use crate::protobuf::lexer::Lexer;
 use crate::protobuf::options::{self, Target};
 use crate::protobuf::syntax::{
     Argument, Block, Constant, Enum, Field, File, ImportKind, Label, Message, Method, NESTING_MAX,
-    Reserved, Scalar, Service, Setting, Syntax, Type, Value, camel_case, is_identifier,
+    Reserved, Scalar, Service, Setting, Syntax, Type, Value, Visibility, camel_case, is_identifier,
     scalar_name,
 };
 use crate::protobuf::types::Types;
@@ -26,7 +26,11 @@ pub(in crate::protobuf) fn decode(bytes: &[u8], types: Option<&Types>) -> Result
         "" => None,
         "proto2" => Some(Syntax::Proto2),
         "proto3" => Some(Syntax::Proto3),
-        "editions" => return Err(Invalid::new("editions are not supported")),
+        "editions" => {
+            let known = Syntax::EDITIONS.into_iter().find(|it| it.2 == file.edition);
+            let unknown = || Invalid::new(format_args!("unknown edition {}", file.edition));
+            Some(known.ok_or_else(unknown)?.0)
+        }
         other => return Err(Invalid::new(format_args!("unknown syntax '{other}'"))),
     };
     Decoder { types, syntax }.file(file)
@@ -55,6 +59,8 @@ impl Decoder<'_> {
                 at(&mut imports, index, "import")?.0 = kind;
             }
         }
+        let of_options = file.option_dependency.into_iter();
+        imports.extend(of_options.map(|path| (ImportKind::Option, path)));
         let top = MessageProto {
             nested_type: file.message_type,
             enum_type: file.enum_type,
@@ -89,6 +95,7 @@ impl Decoder<'_> {
             } else {
                 identifier(proto.name)?
             },
+            visibility: visibility(proto.visibility),
             reserved: reserved(&proto.reserved_range, 1, proto.reserved_name),
             options: self.options(Target::Message, &proto.options)?,
             extensions: reserved(&proto.extension_range, 1, Vec::new()),
@@ -148,7 +155,8 @@ impl Decoder<'_> {
 
     fn field(&self, proto: FieldProto, bodies: &mut Bodies) -> Result<Field, Invalid> {
         let name = identifier(proto.name)?;
-        let is_implicit = self.syntax == Some(Syntax::Proto3) && !proto.proto3_optional;
+        let is_implicit = self.syntax == Some(Syntax::Proto3) && !proto.proto3_optional
+            || Syntax::edition(self.syntax).is_some();
         let label = Some(Label::try_from(proto.label).unwrap_or(Label::Optional))
             .filter(|it| !(is_implicit && *it == Label::Optional));
         let scalar = Scalar::try_from(proto.r#type).ok();
@@ -183,6 +191,7 @@ impl Decoder<'_> {
     fn enumeration(&self, proto: EnumProto) -> Result<Enum, Invalid> {
         Ok(Enum {
             name: identifier(proto.name)?,
+            visibility: visibility(proto.visibility),
             reserved: reserved(&proto.reserved_range, 0, proto.reserved_name),
             options: self.options(Target::Enum, &proto.options)?,
             constants: all(proto.value, |it| {
@@ -226,6 +235,11 @@ impl Decoder<'_> {
             Invalid::new(format_args!("the descriptor has invalid options: {reason}"))
         })
     }
+}
+
+fn visibility(number: i32) -> Option<Visibility> {
+    let all = [Visibility::Local, Visibility::Export];
+    all.into_iter().find(|it| *it as i32 == number)
 }
 
 fn default_value(scalar: Option<Scalar>, default: Vec<u8>) -> Result<Value, Invalid> {

@@ -6,61 +6,93 @@ use super::{
     ConstantProto, EnumProto, FieldProto, FileProto, MessageProto, MethodProto, OneofProto,
     RangeProto, ServiceProto,
 };
+use crate::protobuf::features::Features;
 use crate::protobuf::options::{self, Target};
 use crate::protobuf::print::escaped;
 use crate::protobuf::syntax::{
-    Enum, Field, File, ImportKind, Label, Message, Reserved, Scalar, Service, Setting, Value,
+    Enum, Field, File, ImportKind, Label, Message, Reserved, Scalar, Service, Setting, Syntax,
+    Value,
 };
-use crate::protobuf::types::{Id, Kind, Types};
+use crate::protobuf::types::{Id, Kind, Presence, Types};
 use crate::source::Invalid;
 
-/// `file` is one of those in `types`. Also returns the indexes of the files whose types it uses.
+/// `file` is one of those in `types`.
 pub(in crate::protobuf) fn encode(
     path: &str,
     file: &File,
     types: &Types,
+) -> Result<FileProto, Invalid> {
+    Encoder::new(file, types).file(path, file)
+}
+
+/// For `prost-reflect`, which knows no editions: such a file becomes proto2 with the same encoding. Also returns the indexes of the
+/// files whose types it uses.
+pub(in crate::protobuf) fn encode_without_edition(
+    path: &str,
+    file: &File,
+    types: &Types,
 ) -> Result<(FileProto, BTreeSet<usize>), Invalid> {
-    let mut encoder = Encoder {
-        types,
-        is_proto3: file.is_proto3(),
-        used: BTreeSet::new(),
-    };
-    let package = types.by_full_name(&file.package).unwrap_or_default();
-    let top = encoder.message(package, &file.top)?;
-    let indexes = |kind| {
-        (0..)
-            .zip(&file.imports)
-            .filter(|(_, it)| it.0 == kind)
-            .map(|(index, _)| index)
-            .collect()
-    };
-    let proto = FileProto {
-        name: path.to_owned(),
-        package: file.package.clone(),
-        dependency: file.imports.iter().map(|(_, path)| path.clone()).collect(),
-        message_type: top.nested_type,
-        enum_type: top.enum_type,
-        service: file
-            .services
-            .iter()
-            .map(|it| encoder.service(package, it))
-            .collect::<Result<_, _>>()?,
-        extension: top.extension,
-        options: encoder.options(package, Target::File, &file.top.options),
-        public_dependency: indexes(ImportKind::Public),
-        weak_dependency: indexes(ImportKind::Weak),
-        syntax: if file.is_proto3() { "proto3" } else { "" }.to_owned(),
-    };
-    Ok((proto, encoder.used))
+    let mut encoder = Encoder::new(file, types);
+    encoder.applies_features = encoder.edition.take().is_some();
+    Ok((encoder.file(path, file)?, encoder.used))
 }
 
 struct Encoder<'a> {
     types: &'a Types,
     is_proto3: bool,
+    edition: Option<i32>,
+    /// Those of the file.
+    features: Features,
+    /// Whether features become labels and groups.
+    applies_features: bool,
     used: BTreeSet<usize>,
 }
 
-impl Encoder<'_> {
+impl<'a> Encoder<'a> {
+    fn new(file: &File, types: &'a Types) -> Self {
+        Self {
+            types,
+            is_proto3: file.is_proto3(),
+            edition: Syntax::edition(file.syntax).map(|(_, number)| number),
+            features: Features::of(file),
+            applies_features: false,
+            used: BTreeSet::new(),
+        }
+    }
+
+    fn file(&mut self, path: &str, file: &File) -> Result<FileProto, Invalid> {
+        let package = self.types.by_full_name(&file.package).unwrap_or_default();
+        let top = self.message(package, &file.top)?;
+        let imports = file.imports.iter().cloned();
+        let (of_options, imports): (Vec<_>, Vec<_>) =
+            imports.partition(|it| it.0 == ImportKind::Option);
+        let indexes = |kind| {
+            let of_kind = (0..).zip(&imports).filter(|(_, it)| it.0 == kind);
+            of_kind.map(|(index, _)| index).collect()
+        };
+        let syntax = match self.edition {
+            Some(_) => "editions",
+            None if self.is_proto3 => "proto3",
+            None => "",
+        };
+        let services = file.services.iter().map(|it| self.service(package, it));
+        Ok(FileProto {
+            name: path.to_owned(),
+            package: file.package.clone(),
+            message_type: top.nested_type,
+            enum_type: top.enum_type,
+            service: services.collect::<Result<_, _>>()?,
+            extension: top.extension,
+            options: self.options(package, Target::File, &file.top.options),
+            public_dependency: indexes(ImportKind::Public),
+            weak_dependency: indexes(ImportKind::Weak),
+            dependency: imports.into_iter().map(|(_, path)| path).collect(),
+            option_dependency: of_options.into_iter().map(|(_, path)| path).collect(),
+            syntax: syntax.to_owned(),
+            edition: self.edition.unwrap_or(0),
+        })
+    }
+
     fn message(&mut self, id: Id, message: &Message) -> Result<MessageProto, Invalid> {
         let mut proto = MessageProto {
             name: message.name.clone(),
@@ -73,6 +105,7 @@ impl Encoder<'_> {
             options: self.options(id, Target::Message, &message.options),
             reserved_range: ranges(&message.reserved, 1),
             reserved_name: names(&message.reserved),
+            visibility: message.visibility.map_or(0, |it| it as i32),
             ..MessageProto::default()
         };
         for oneof in &message.oneofs {
@@ -114,7 +147,12 @@ impl Encoder<'_> {
     }
 
     fn field(&mut self, scope: Id, field: &Field) -> Result<FieldProto, Invalid> {
-        let kind = self.types.kind_of(scope, field)?;
+        let applied = self.types.declared(scope, &field.name);
+        let applied = applied.filter(|_| self.applies_features);
+        let kind = match applied {
+            Some(applied) => applied.kind,
+            None => self.types.kind_of(scope, field)?,
+        };
         let ty = match kind {
             Kind::Scalar(scalar) => scalar,
             Kind::Enum(_) => Scalar::Enum,
@@ -133,6 +171,8 @@ impl Encoder<'_> {
         };
         let label = if field.is_repeated() {
             Label::Repeated
+        } else if applied.is_some_and(|it| matches!(it.presence, Presence::Required(_))) {
+            Label::Required
         } else {
             field.label.unwrap_or(Label::Optional)
         };
@@ -154,8 +194,9 @@ impl Encoder<'_> {
 
     fn enumeration(&self, scope: Id, item: &Enum) -> EnumProto {
         let mut constants: Vec<_> = item.constants.iter().collect();
-        // Normalized text has negative constants first, but a descriptor of proto3 must begin with zero.
-        if self.is_proto3 && constants.first().is_some_and(|it| it.number != 0) {
+        // Normalized text has negative constants first, but an open enum must begin with zero.
+        let is_open = !self.features.with(&item.options).is_closed;
+        if is_open && constants.first().is_some_and(|it| it.number != 0) {
             constants.sort_by_key(|it| it.number != 0);
         }
         let constants = constants.into_iter().map(|it| ConstantProto {
@@ -169,6 +210,7 @@ impl Encoder<'_> {
             options: self.options(scope, Target::Enum, &item.options),
             reserved_range: ranges(&item.reserved, 0),
             reserved_name: names(&item.reserved),
+            visibility: item.visibility.map_or(0, |it| it as i32),
         }
     }
 

@@ -203,7 +203,15 @@ fn a_refusal_says_what_is_wrong() {
             "service S { rpc A (int32) returns (int32); }",
             "not a message",
         ),
-        ("edition = '2023';", "editions are not supported"),
+        ("edition = '2022';", "unknown edition '2022'"),
+        (
+            "edition = '2023'; message M { optional int32 a = 1; }",
+            "field_presence",
+        ),
+        (
+            "edition = '2023'; export message M {}",
+            "expected a declaration",
+        ),
         ("syntax = 'proto4';", "unknown syntax"),
         (
             "message M {\n  int32 a = 1; }",
