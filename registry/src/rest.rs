@@ -3,6 +3,8 @@
 //! This file and `route`, `query`, `media` and `error` know HTTP. The other parts decide, one for each group of routes.
 
 mod access;
+#[doc(hidden)]
+pub mod audit;
 mod batch;
 mod compatibility;
 mod delete;
@@ -129,10 +131,14 @@ impl Request {
     /// Decides any request, on a state that has caught up. It may parse and compare schemas, so it may take seconds.
     pub fn decide(&self, state: &State, server: &Server, authorizer: &dyn Authorizer) -> Decision {
         match self.call(state, server, authorizer).dispatch(&self.route) {
-            Ok(Reply { records, body }) => Decision {
-                records,
-                response: self.media_type.response(StatusCode::OK, body),
-            },
+            Ok(Reply { records, body }) => {
+                let status = match self.route {
+                    Route::DeleteContext(_) => StatusCode::NO_CONTENT,
+                    _ => StatusCode::OK,
+                };
+                let response = self.media_type.response(status, body);
+                Decision { records, response }
+            }
             Err(error) => Decision {
                 records: Vec::new(),
                 response: error.response_as(self.media_type),
@@ -162,6 +168,7 @@ impl Call<'_> {
             Route::ClusterId => Ok(self.cluster_id()),
             Route::ServerVersion => Ok(self.server_version()),
             Route::Contexts => Ok(self.contexts()),
+            Route::DeleteContext(context) => self.delete_context(context),
             Route::Subjects => Ok(self.subjects()),
             Route::Schemas => Ok(self.schemas()),
             Route::Schema(key, view) => self.schema(*key, *view),

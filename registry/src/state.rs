@@ -76,6 +76,8 @@ pub struct Stored {
 pub(crate) struct Digests {
     pub(crate) printed: [u8; 16],
     pub(crate) normalized: [u8; 16],
+    /// Of the indexes of a Protobuf file's messages.
+    pub(crate) layout: [u8; 16],
     /// Of an Avro schema that has references, with these inlined.
     pub(crate) resolved: Option<[u8; 16]>,
 }
@@ -183,6 +185,14 @@ impl State {
                 .is_some_and(|it| it.guids.get(&schema.guid).is_some())
     }
 
+    /// Whether the schema is a version of `subject` itself that is not deleted.
+    pub(crate) fn is_live_version(&self, schema: &Stored, subject: &str) -> bool {
+        let registration = self.registration(&schema.id.context, schema.id.number);
+        let numbers = registration.and_then(|it| it.versions.get(subject));
+        let mut numbers = numbers.into_iter().flat_map(Set::keys);
+        numbers.any(|it| self.version(subject, *it).is_some_and(|it| !it.is_deleted))
+    }
+
     pub(crate) fn subject(&self, name: &str) -> Option<&Subject> {
         self.subjects.get(name).map(|subject| &**subject)
     }
@@ -213,6 +223,12 @@ impl State {
     pub(crate) fn follow_alias<'a>(&'a self, name: &'a str) -> &'a str {
         let config = self.subject(name).and_then(|it| it.config.as_ref());
         config.and_then(|it| it.target.as_deref()).unwrap_or(name)
+    }
+
+    /// Each subject that is an alias, with the subject that it stands for.
+    pub(crate) fn aliases(&self) -> impl Iterator<Item = (&str, &str)> {
+        let subjects = self.subjects();
+        subjects.filter_map(|(name, it)| Some((name, it.config.as_ref()?.target.as_deref()?)))
     }
 
     /// The config that holds for a subject: each field from the narrowest scope that sets it.

@@ -5,6 +5,12 @@
 //!
 //! The subject is in the default context, unless its `alias` leads to another. If any context counted, a producer could evade
 //! the subject's compatibility level by registering in a new one.
+//!
+//! Under a contract only the live versions of the topic's own subject count. An alias does not, because the subject that it leads to
+//! takes schemas from its own topic's producers.
+
+#[doc(hidden)]
+pub mod subjects;
 
 use std::{fmt, sync::Arc};
 
@@ -15,7 +21,8 @@ use protocol::{
 
 use crate::{
     framing::{Framed, Indexes, Part, SchemaId},
-    schema::{Format, Schema},
+    record::subject::DEFAULT_CONTEXT,
+    schema::Schema,
     source::Invalid,
     state::{State, Stored},
 };
@@ -32,8 +39,8 @@ pub struct Validator<'a> {
 /// How long the check of one record may take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effort {
-    /// For a thread that serves other clients too. It parses no schema, and checks no large payload. Nor does it check JSON,
-    /// where patterns and combinators can make a small payload costly.
+    /// For a thread that serves other clients too. It parses no schema, checks no large payload, and gives up on JSON
+    /// that patterns or combinators make costly.
     Quick,
     Unlimited,
 }
@@ -54,6 +61,7 @@ struct PartValidator<'a> {
     topic: &'a str,
     part: Part,
     check: Check,
+    is_contract: bool,
     effort: Effort,
     last: Option<Known<'a>>,
 }
@@ -76,6 +84,7 @@ impl<'a> Validator<'a> {
                 topic,
                 part,
                 check,
+                is_contract: false,
                 effort,
                 last: None,
             })
@@ -84,6 +93,15 @@ impl<'a> Validator<'a> {
             key: of(Part::Key, validation.key),
             value: of(Part::Value, validation.value),
         }
+    }
+
+    /// Makes the schemas of those parts a contract for which `is_contract` holds.
+    #[doc(hidden)]
+    pub fn with_contracts(mut self, is_contract: impl Fn(Part) -> bool) -> Self {
+        for validator in [&mut self.key, &mut self.value].into_iter().flatten() {
+            validator.is_contract = validator.check.includes_payload && is_contract(validator.part);
+        }
+        self
     }
 
     /// # Errors
@@ -125,11 +143,17 @@ impl<'a> PartValidator<'a> {
         // With the other strategies, only the schema tells the subject.
         let subject = (self.check.strategy == Strategy::TopicName)
             .then(|| format!("{}-{}", self.topic, self.part));
+        let name = subject.as_deref().unwrap_or_default();
         let stored = match id {
-            SchemaId::Id(id) => self.state.by_id(id, subject.as_deref().unwrap_or_default()),
-            SchemaId::Guid(guid) => self
-                .state
-                .by_guid(guid, subject.as_deref().unwrap_or_default()),
+            SchemaId::Id(id) if self.is_contract => self.state.schema(DEFAULT_CONTEXT, id),
+            SchemaId::Id(id) => self.state.by_id(id, name),
+            // One schema may have several ids.
+            SchemaId::Guid(guid) if self.is_contract => {
+                let mut all = self.state.with_guid(guid);
+                let live = all.find(|it| self.state.is_live_version(it, name));
+                live.or_else(|| self.state.by_guid(guid, name))
+            }
+            SchemaId::Guid(guid) => self.state.by_guid(guid, name),
         };
         let Some(stored) = stored else {
             return Err(self.unregistered(format_args!("schema {id} is not registered")));
@@ -147,11 +171,11 @@ impl<'a> PartValidator<'a> {
     }
 
     fn parsed(&self, id: SchemaId, stored: &Stored) -> Result<Arc<Schema>, Fault> {
-        if self.effort == Effort::Quick && !stored.is_parsed() {
-            return Err(Fault::Costly);
-        }
+        let parsed = match self.effort {
+            Effort::Quick => stored.cached().ok_or(Fault::Costly)?,
+            Effort::Unlimited => self.state.parsed(stored),
+        };
         // A newer state may have a reference that this one lacks.
-        let parsed = self.state.parsed(stored);
         parsed.map_err(|err| self.unregistered(format_args!("schema {id} cannot be parsed: {err}")))
     }
 
@@ -178,11 +202,12 @@ impl<'a> PartValidator<'a> {
         if !self.check.includes_payload {
             return Ok(());
         }
-        let is_costly = schema.format() == Format::Json || QUICK_PAYLOAD_SIZE_MAX < payload.len();
-        if is_costly && self.effort == Effort::Quick {
-            return Err(Fault::Costly);
-        }
-        schema.validate(&indexes, payload).map_err(|err| {
+        let verdict = match (self.effort, &**schema) {
+            (Effort::Quick, _) if QUICK_PAYLOAD_SIZE_MAX < payload.len() => None,
+            (Effort::Quick, Schema::Json(schema)) => schema.validate_quickly(payload),
+            _ => Some(schema.validate(&indexes, payload)),
+        };
+        verdict.ok_or(Fault::Costly)?.map_err(|err| {
             self.invalid(Invalid::new(format_args!(
                 "the payload does not fit schema {id}: {err}"
             )))
@@ -190,6 +215,13 @@ impl<'a> PartValidator<'a> {
     }
 
     fn check_subject(&self, id: SchemaId, stored: &Stored, subject: &str) -> Result<(), Fault> {
+        if self.is_contract {
+            let is_live = self.state.is_live_version(stored, subject);
+            let reason = format_args!("schema {id} is not a live version of the subject {subject}");
+            return is_live
+                .then_some(())
+                .ok_or_else(|| self.unregistered(reason));
+        }
         if !self.state.is_registered(stored, subject) {
             let reason = format_args!("schema {id} is not registered under the subject {subject}");
             return Err(self.unregistered(reason));

@@ -12,6 +12,7 @@ pub(crate) struct Config {
     pub(crate) alias: Option<String>,
     pub(crate) normalize: Option<bool>,
     pub(crate) validate_fields: Option<bool>,
+    pub(crate) validate_new_schemas: Option<bool>,
     pub(crate) level: Option<Level>,
     pub(crate) policy: Option<Policy>,
     /// A property of the metadata. Only versions that agree in it are compared.
@@ -101,6 +102,7 @@ impl Config {
             alias: fields.string("alias")?,
             normalize: fields.boolean("normalize")?,
             validate_fields: fields.boolean("validateFields")?,
+            validate_new_schemas: fields.boolean("validateNewSchemas")?,
             level: level.map(|name| name.parse()).transpose()?,
             policy: policy.map(|name| name.parse()).transpose()?,
             group: fields.string("compatibilityGroup")?,
@@ -117,6 +119,7 @@ impl Config {
             .with("alias", &self.alias)
             .with("normalize", self.normalize)
             .with("validateFields", self.validate_fields)
+            .with("validateNewSchemas", self.validate_new_schemas)
             .with(level, self.level.map(|it| it.to_string()))
             .with("compatibilityPolicy", self.policy.map(|it| it.to_string()))
             .with("compatibilityGroup", &self.group)
@@ -124,6 +127,11 @@ impl Config {
             .with("overrideMetadata", &self.override_metadata)
             .with("defaultRuleSet", &self.default_rules)
             .with("overrideRuleSet", &self.override_rules)
+    }
+
+    /// If not, a new schema need only be one that an older registry would have taken.
+    pub(crate) fn validates_new_schemas(&self) -> bool {
+        self.validate_new_schemas != Some(false)
     }
 
     /// Whether new versions get metadata or rules from this config.
@@ -141,6 +149,7 @@ impl Config {
             alias: or(self.alias, &other.alias),
             normalize: self.normalize.or(other.normalize),
             validate_fields: self.validate_fields.or(other.validate_fields),
+            validate_new_schemas: self.validate_new_schemas.or(other.validate_new_schemas),
             level: self.level.or(other.level),
             policy: self.policy.or(other.policy),
             group: or(self.group, &other.group),

@@ -20,7 +20,7 @@ pub(crate) struct Content {
     pub(crate) rules: Option<Box<RuleSet>>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Reference {
     pub(crate) name: String,
     /// As the client wrote it. Without a context, it is in the context of the schema that refers to it.

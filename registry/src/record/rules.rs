@@ -79,6 +79,12 @@ impl RuleSet {
         Ok(())
     }
 
+    /// Whether a rule has this `type`.
+    pub(crate) fn has_executor(&self, name: &str) -> bool {
+        let mut rules = self.phases.iter().flatten();
+        rules.any(|rule| rule.executor.as_deref() == Some(name))
+    }
+
     /// The rules of `over` come last, and replace those with their names.
     pub(crate) fn merge(self, mut over: Self) -> Self {
         for (mut rules, later) in self.phases.into_iter().zip(&mut over.phases) {

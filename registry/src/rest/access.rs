@@ -6,8 +6,11 @@
 
 use std::collections::{HashSet, VecDeque};
 
+use protocol::schema_validation::Validation;
+
 use super::{Call, Error, error::Code};
 use crate::{
+    framing::Part,
     record::subject,
     state::{Stored, Version},
 };
@@ -38,6 +41,18 @@ pub trait Authorizer {
 
     /// Whether the principal may describe the topic. It filters lists, so it is not audited.
     fn shows(&self, topic: &str) -> bool;
+
+    /// The checks of the topic's records, which limit what the principal may register. There are none if the topic does not exist.
+    #[doc(hidden)]
+    fn validation(&self, _topic: &str) -> Validation {
+        Validation::default()
+    }
+
+    /// Whether the schemas of the topic's keys or values are a contract, which its producers may not change.
+    #[doc(hidden)]
+    fn is_contract(&self, _topic: &str, _part: Part) -> bool {
+        false
+    }
 }
 
 /// A version, and the subject whose permission makes it readable.
@@ -67,6 +82,15 @@ impl<'a> Call<'a> {
 
     pub(super) fn shows(&self, name: &str) -> bool {
         self.authorizer.shows(topic(name))
+    }
+
+    pub(super) fn is_contract(&self, name: &str) -> bool {
+        [(Part::Key, "-key"), (Part::Value, "-value")]
+            .into_iter()
+            .any(|(part, suffix)| {
+                let topic = name.strip_suffix(suffix);
+                topic.is_some_and(|topic| self.authorizer.is_contract(topic, part))
+            })
     }
 
     /// Authorizes reading one version, which need not exist.

@@ -8,6 +8,7 @@ use crate::{
     record::{
         Item, Key, Record,
         fields::{Fields, ToJson},
+        subject,
     },
     state::{State, Subject, Version},
 };
@@ -71,6 +72,16 @@ impl Batch<'_> {
         let removed = spellings.filter(|(_, item)| is_removed(*item));
         self.records
             .extend(removed.map(|(key, _)| Record::tombstone(key)));
+    }
+
+    /// Removes the mode of the batch's context, and those of the subjects in it.
+    pub(super) fn remove_modes_within(&mut self) {
+        let subjects = self.state.subjects();
+        let within = subjects.filter(|(name, _)| subject::context(name) == self.subject);
+        let spellings = within.flat_map(|(_, subject)| subject.spellings());
+        let modes = spellings.filter(|(_, item)| *item == Item::Mode);
+        self.records
+            .extend(modes.map(|(key, _)| Record::tombstone(key)));
     }
 
     pub(super) fn soft_delete(&mut self, version: &Version) {

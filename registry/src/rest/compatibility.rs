@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// For all comparisons of a request. A step takes about 100 ns.
-const STEPS_MAX: u64 = 2_000_000;
+pub(super) const STEPS_MAX: u64 = 2_000_000;
 
 /// The property with the names that no field may have, separated by commas. `validateFields` enforces it.
 const RESERVED: &str = "confluent:reserved";
@@ -39,7 +39,10 @@ impl<'a> Call<'a> {
         let mut proposal = self.proposal(name, body)?;
         let messages = match proposal.settle(body)? {
             Some(_) if selector.is_none() => Vec::new(),
-            _ => self.incompatibilities(&proposal, only)?,
+            known => {
+                known.map_or_else(|| self.check_new(&proposal), |_| Ok(()))?;
+                self.incompatibilities(&proposal, only)?
+            }
         };
         let verdict = Fields::default().with("is_compatible", messages.is_empty());
         Ok(Reply::of(

@@ -1,8 +1,12 @@
-//! Soft and hard deletes of subjects and versions (pure).
+//! Soft and hard deletes of subjects and versions, and the deletion of contexts (pure).
 
 use super::{Call, Error, Operation, Reply, error::Code, route::Selector};
 use crate::{
-    record::{Item, Key, Record, fields::Fields},
+    record::{
+        Item, Key, Record,
+        fields::{Fields, ToJson},
+        subject,
+    },
     state::Version,
 };
 
@@ -76,6 +80,23 @@ impl<'a> Call<'a> {
             batch.soft_delete(version);
         }
         batch.reply(number)
+    }
+
+    /// The context's config, its mode and the records of its ids stay, so that no id is used again.
+    pub(super) fn delete_context(&self, context: &'a str) -> Result<Reply, Error> {
+        self.authorize(Operation::AlterConfigs, context)?;
+        let mut subjects = self.state.subjects();
+        if subjects.any(|(name, it)| it.has_versions() && subject::context(name) == context) {
+            let name = subject::context_name(context);
+            return Err(Code::ContextNotEmpty
+                .because(format_args!("The specified context '{name}' is not empty.")));
+        }
+        let mut reply = Reply::text("");
+        if self.state.has_context_record(context) {
+            let key = Key::Context(context.into()).to_json().to_string();
+            reply.records.push(Record::tombstone(key.as_bytes()));
+        }
+        Ok(reply)
     }
 
     /// A hard delete also minds soft-deleted referrers. Their ids still decode records, and would change their meaning if the version's

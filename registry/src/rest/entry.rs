@@ -3,7 +3,7 @@
 use super::{Call, Error};
 use crate::{
     json::Json,
-    record::fields::Fields,
+    record::{fields::Fields, subject},
     schema::Schema,
     state::{Stored, Version},
 };
@@ -21,11 +21,22 @@ pub(super) fn entry(name: &str, version: &Version) -> Fields {
 }
 
 impl Call<'_> {
-    /// With the text in the request's `format`.
+    /// With the text in the request's `format`, and the references in its `referenceFormat`.
     pub(super) fn entry(&self, name: &str, version: &Version) -> Result<Fields, Error> {
         let mut entry = entry(name, version);
         if self.is_formatted(&version.schema) {
             entry.set("schema", Json::String(self.text(&version.schema)?));
+        }
+        let (context, references) = (subject::context(name), &version.schema.content.references);
+        if self.query.qualifies_references && !context.is_empty() && !references.is_empty() {
+            let mut references = references.clone();
+            for reference in references
+                .iter_mut()
+                .filter(|it| subject::context(&it.subject).is_empty())
+            {
+                reference.subject.insert_str(0, context);
+            }
+            entry = entry.with("references", references);
         }
         Ok(entry)
     }

@@ -40,6 +40,7 @@ pub(super) enum Code {
     InvalidSubject = 42208,
     TooLarge = 42209,
     InvalidRuleSet = 42210,
+    ContextNotEmpty = 42211,
     Timeout = 50002,
 }
 
@@ -66,6 +67,20 @@ impl Error {
         let body = Fields::default().with("error_code", i64::from(self.code));
         let body = body.with("message", &self.message).to_json().to_string();
         media_type.response(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), body)
+    }
+
+    /// Adds a sentence.
+    pub(super) fn and(self, sentence: &str) -> Self {
+        Self::new(self.code, format_args!("{}. {sentence}", self.message))
+    }
+
+    pub(super) fn is_not_found(&self) -> bool {
+        self.code / 100 == 404
+    }
+
+    /// For a parameter or a field that Confluent's registry knows.
+    pub(super) fn not_served(name: &str) -> Self {
+        Self::bad_request(format_args!("this registry does not support {name}"))
     }
 
     pub(super) fn of_status(status: StatusCode) -> Self {

@@ -3,6 +3,8 @@
 //! Across subjects a schema is found by the hash of its stored text. Within a subject it is also found if another registry spelled the
 //! text differently: the stored text is then parsed once, and the digests of its printed forms are kept.
 
+use std::collections::HashSet;
+
 use md5::{Digest, Md5};
 
 use super::{
@@ -40,9 +42,12 @@ pub(super) struct Proposal<'a> {
 
 /// The form in which two texts are compared.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Spelling {
+enum Spelling {
     Printed,
+    /// As the client asked for it. Java's serializer then counts its indexes in the normalized file.
     Normalized,
+    /// Normalized, although the client counts its indexes in the file that it sent.
+    Equivalent,
 }
 
 impl<'a> Call<'a> {
@@ -65,21 +70,18 @@ impl<'a> Call<'a> {
         for reference in &mut content.references {
             self.pin(context, reference)?;
         }
-        // An import brings what another registry has accepted.
-        let is_import = self.state.mode(subject) == Mode::Import;
-        let closure = self.state.closure(context, &content);
-        let schema = closure.and_then(|it| {
-            if is_import {
-                it.parse_stored()
-            } else {
-                it.parse()
-            }
-        });
         let config = self.state.config(subject);
         let spelling = match self.query.normalize || config.normalize == Some(true) {
             true => Spelling::Normalized,
             false => Spelling::Printed,
         };
+        // An import keeps the references that the id's GUID is made of.
+        if spelling == Spelling::Normalized && self.state.mode(subject) != Mode::Import {
+            content.references = sorted(&content.references);
+        }
+        // It may be a stored schema, which an older registry has accepted.
+        let closure = self.state.closure(context, &content);
+        let schema = closure.and_then(|it| it.parse_stored());
         if let Ok(schema) = &schema {
             content.text = spelling.of(schema);
         }
@@ -133,8 +135,14 @@ impl<'a> Proposal<'a> {
         {
             return Ok(Some(version));
         }
+        let named = self.content.property(metadata::VERSION).map(str::to_owned);
+        let is_named = |version: &Version| {
+            named
+                .as_ref()
+                .is_none_or(|it| *it == version.number.to_string())
+        };
         let is_numbered = self.inherit(latest) || matches!(body.version, Some(Selector::Latest));
-        let version = self.find(is_wanted)?;
+        let version = self.find(|it| is_wanted(it) && is_named(it))?;
         if is_numbered && version.is_none() {
             let number = self.next_version()?.to_string();
             let properties = &mut self.content.metadata.get_or_insert_default().properties;
@@ -160,15 +168,27 @@ impl<'a> Proposal<'a> {
         self.find_as(self.spelling, is_wanted)
     }
 
-    pub(super) fn find_as(
+    /// As [`Self::find`], but also in other spellings, because generated code spells a Protobuf file differently from its source.
+    pub(super) fn look_up(
+        &self,
+        is_wanted: impl Fn(&Version) -> bool,
+    ) -> Result<Option<&'a Version>, Error> {
+        match self.find(&is_wanted)? {
+            None if self.spelling == Spelling::Printed => {
+                self.find_as(Spelling::Equivalent, is_wanted)
+            }
+            found => Ok(found),
+        }
+    }
+
+    fn find_as(
         &self,
         spelling: Spelling,
         is_wanted: impl Fn(&Version) -> bool,
     ) -> Result<Option<&'a Version>, Error> {
         let own = &self.content;
         let versions = self.state.versions(self.subject).rev();
-        let versions =
-            versions.filter(|it| is_wanted(it) && self.agrees_beside_text(&it.schema.content));
+        let versions = versions.filter(|it| is_wanted(it) && self.agrees_beside_text(it));
         let versions: Vec<_> = versions.collect();
         let is_equal =
             |other: &Content| other.references == own.references && other.text == own.text;
@@ -176,12 +196,16 @@ impl<'a> Proposal<'a> {
             return Ok(Some(version));
         }
         let schema = self.schema()?;
+        let layout = (spelling == Spelling::Equivalent).then(|| digest(&schema.layout()));
         let digest = match spelling == self.spelling {
             true => digest(&own.text),
             false => digest(&spelling.of(schema)),
         };
+        let references = sorted(&own.references);
         for version in versions {
-            let is_alike = version.schema.content.references == own.references;
+            let other = &version.schema.content.references;
+            let is_alike = *other == own.references
+                || spelling != Spelling::Printed && sorted(other) == references;
             let may_be_inlined = own.format == Format::Avro && own.references.is_empty();
             if (is_alike || may_be_inlined)
                 && let Some(digests) = self.digests(&version.schema)?
@@ -189,9 +213,9 @@ impl<'a> Proposal<'a> {
                 let other = match spelling {
                     _ if !is_alike => digests.resolved,
                     Spelling::Printed => Some(digests.printed),
-                    Spelling::Normalized => Some(digests.normalized),
+                    Spelling::Normalized | Spelling::Equivalent => Some(digests.normalized),
                 };
-                if other == Some(digest) {
+                if other == Some(digest) && layout.is_none_or(|it| it == digests.layout) {
                     return Ok(Some(version));
                 }
             }
@@ -232,18 +256,18 @@ impl<'a> Proposal<'a> {
         properties.is_some_and(|it| it.remove(metadata::VERSION).is_some())
     }
 
-    /// A client does not know the number that the registry put into the metadata.
-    fn agrees_beside_text(&self, other: &Content) -> bool {
-        let (own, none) = (&self.content, Metadata::default());
-        let is_numbered = |other| {
-            own.metadata
-                .as_deref()
-                .unwrap_or(&none)
-                .is_unversioned(other)
+    /// A client does not know the number that the registry put into the metadata, or names a version that has none there.
+    fn agrees_beside_text(&self, version: &Version) -> bool {
+        let (own, other, none) = (&self.content, &version.schema.content, Metadata::default());
+        let [mine, theirs] = [own, other].map(|it| it.metadata.as_deref().unwrap_or(&none));
+        let is_named = || {
+            own.property(metadata::VERSION)
+                .is_some_and(|it| it.parse() == Ok(version.number))
         };
         (own.format, &own.rules) == (other.format, &other.rules)
             && (own.metadata == other.metadata
-                || other.metadata.as_deref().is_some_and(is_numbered))
+                || mine.is_unversioned(theirs)
+                || is_named() && theirs.is_unversioned(mine))
     }
 
     /// `None` if the stored text does not parse.
@@ -264,6 +288,7 @@ impl<'a> Proposal<'a> {
                 Box::new(Digests {
                     printed: digest(&schema.print()),
                     normalized: digest(&schema.normalized()),
+                    layout: digest(&schema.layout()),
                     resolved: resolved.flatten().as_deref().map(digest),
                 })
             });
@@ -275,9 +300,17 @@ impl Spelling {
     fn of(self, schema: &Schema) -> String {
         match self {
             Self::Printed => schema.print(),
-            Self::Normalized => schema.normalized(),
+            Self::Normalized | Self::Equivalent => schema.normalized(),
         }
     }
+}
+
+/// As Confluent normalizes them: by subject and version, in Java's order of strings, and each once.
+fn sorted(references: &[Reference]) -> Vec<Reference> {
+    let mut seen = HashSet::new();
+    let mut sorted = Vec::from_iter(references.iter().filter(|it| seen.insert(*it)).cloned());
+    sorted.sort_by_cached_key(|it| (Vec::from_iter(it.subject.encode_utf16()), it.version));
+    sorted
 }
 
 fn digest(text: &str) -> [u8; 16] {

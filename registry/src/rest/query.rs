@@ -1,4 +1,4 @@
-//! The parameters of a request (pure). A route ignores those that it does not know.
+//! The parameters of a request (pure). Those that Confluent's registry does not know either are ignored.
 
 use super::Error;
 use crate::{record::subject, state::Version};
@@ -13,12 +13,19 @@ pub(super) struct Query {
     /// With its context.
     pub(super) subject: String,
     subject_prefix: Option<String>,
+    /// The name of a parameter that selects by associations. Serializers send one when they ask for those.
+    pub(super) association_filter: Option<String>,
+    pub(super) context_prefix: String,
     pub(super) format: String,
+    /// Empty if it is no filter.
+    pub(super) rule_type: String,
     /// The values of `key` and `value`, paired in their order.
     pub(super) properties: Vec<(String, String)>,
     offset: usize,
     limit: Option<usize>,
+    pub(super) aliases: bool,
     pub(super) deleted: bool,
+    pub(super) deleted_as_negative: bool,
     pub(super) deleted_only: bool,
     pub(super) default_to_global: bool,
     pub(super) fetch_max_id: bool,
@@ -26,6 +33,9 @@ pub(super) struct Query {
     pub(super) latest_only: bool,
     pub(super) normalize: bool,
     pub(super) permanent: bool,
+    /// `referenceFormat=qualified`
+    pub(super) qualifies_references: bool,
+    pub(super) recursive: bool,
     pub(super) verbose: bool,
 }
 
@@ -48,10 +58,21 @@ impl Query {
                 "subject" => query.subject = value.into(),
                 "subjectPrefix" => query.subject_prefix = Some(value.into()),
                 "format" => query.format = value.to_ascii_lowercase(),
+                "contextPrefix" => query.context_prefix = value.into(),
+                "ruleType" => query.rule_type = value.into(),
+                "referenceFormat" if value == "qualified" => query.qualifies_references = true,
+                "resourceType" | "associationType" | "lifecycle" => {
+                    query.association_filter = Some(name.into())
+                }
+                "referenceFormat" | "findTags" if !value.is_empty() => {
+                    return Err(Error::not_served(&format!("{name}={value:.100}")));
+                }
                 "key" => keys.push(value.into_owned()),
                 "value" => values.push(value.into_owned()),
                 "offset" => query.offset = count()?.unwrap_or(0),
                 "limit" => query.limit = count()?,
+                "aliases" => query.aliases = is_true,
+                "deletedAsNegative" => query.deleted_as_negative = is_true,
                 "deleted" => query.deleted = is_true,
                 "deletedOnly" => query.deleted_only = is_true,
                 "defaultToGlobal" => query.default_to_global = is_true,
@@ -60,6 +81,7 @@ impl Query {
                 "latestOnly" => query.latest_only = is_true,
                 "normalize" => query.normalize = is_true,
                 "permanent" => query.permanent = is_true,
+                "recursive" => query.recursive = is_true,
                 "verbose" => query.verbose = is_true,
                 _ => {}
             }

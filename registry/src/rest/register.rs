@@ -3,7 +3,7 @@
 use super::{
     Call, Error, Operation, Reply,
     error::Code,
-    proposal::{Proposal, Spelling},
+    proposal::Proposal,
     route::{Body, Selector},
     settings::{check_name, invalid_subject, wrong_mode},
 };
@@ -14,38 +14,50 @@ use crate::{
         subject,
     },
     state::{Version, references},
+    validation::subjects,
 };
 
 /// The highest id that an import may bring. New ids are above all earlier ones, so a higher one could use up its context's ids.
 const IMPORTED_ID_MAX: i32 = i32::MAX - (1 << 24);
 
 impl<'a> Call<'a> {
-    pub(super) fn look_up(&self, name: &'a str, body: &Body) -> Result<Reply, Error> {
+    pub(super) fn look_up(&self, name: &str, body: &Body) -> Result<Reply, Error> {
         self.authorize(Operation::Describe, name)?;
-        self.subject(name)?;
-        let proposal = self.proposal(name, body)?;
-        let is_seen = |version: &Version| self.query.sees(version);
-        let version = match proposal.find(is_seen)? {
-            // Generated code spells a Protobuf file differently from its source.
-            None => proposal.find_as(Spelling::Normalized, is_seen)?,
-            found => found,
-        };
-        self.entry(name, version.ok_or_else(Error::schema_not_found)?)
-            .map(Reply::of)
+        let entry = self.in_any_context(name, |name| {
+            self.subject(name)?;
+            let version = self
+                .proposal(name, body)?
+                .look_up(|it| self.query.sees(it))?;
+            self.entry(name, version.ok_or_else(Error::schema_not_found)?)
+        });
+        entry.map(Reply::of)
     }
 
     pub(super) fn register(&self, name: &'a str, body: &Body) -> Result<Reply, Error> {
         if subject::is_context(name) {
             return Err(invalid_subject(name));
         }
-        self.authorize(Operation::Write, name)?;
+        // Under a contract, a producer's registration only finds the version.
+        let is_contract = self.is_contract(name);
+        let operation = if is_contract {
+            Operation::Describe
+        } else {
+            Operation::Write
+        };
+        self.authorize(operation, name)?;
         let mut proposal = self.proposal(name, body)?;
         if let Some(version) = proposal.settle(body)? {
             let mut entry = self.entry(name, version)?;
             entry.take("subject");
             return Ok(Reply::of(entry));
         }
-        proposal.schema()?;
+        if is_contract {
+            self.authorize(Operation::AlterConfigs, name)
+                .map_err(|denied| {
+                    denied.and("A new version needs it, because the topic's schema is a contract")
+                })?;
+        }
+        self.check_new(&proposal)?;
         check_name(name)?;
         self.check_writable(name)?;
         let (number, value) = match (self.state.mode(name) == Mode::Import, body.id) {
@@ -55,6 +67,28 @@ impl<'a> Call<'a> {
             (true, None) => return Err(wrong_mode(name, "not in read-write")),
         };
         self.add_version(&proposal, number, value)
+    }
+
+    /// The checks that a stored schema need not pass.
+    pub(super) fn check_new(&self, proposal: &Proposal<'_>) -> Result<(), Error> {
+        let (name, schema) = (proposal.subject, proposal.schema()?);
+        // An import brings what another registry has accepted.
+        if self.state.mode(name) != Mode::Import && proposal.config.validates_new_schemas() {
+            let closure = self
+                .state
+                .closure(subject::context(name), &proposal.content);
+            closure
+                .and_then(|it| it.parse())
+                .map_err(Error::invalid_schema)?;
+        }
+        match subjects::checking_topic(self.state, name, |it| self.authorizer.validation(it)) {
+            Some(topic) => schema.compile().map_err(|reason| {
+                Error::invalid_schema(format_args!(
+                    "the topic {topic} checks payloads, and this schema can check none: {reason}"
+                ))
+            }),
+            None => Ok(()),
+        }
     }
 
     /// The number and the value of a new version. A schema that the context has, even soft-deleted, keeps its id.
@@ -71,7 +105,7 @@ impl<'a> Call<'a> {
             if self
                 .state
                 .version(&target, reference.version)
-                .is_none_or(|it| it.is_deleted)
+                .is_none_or(|it| it.is_deleted && proposal.config.validates_new_schemas())
             {
                 return Err(Error::invalid_schema(references::missing(
                     &target,
@@ -110,6 +144,12 @@ impl<'a> Call<'a> {
             return Err(Code::NotPermitted.because(format_args!(
                 "An imported id must be at most {IMPORTED_ID_MAX}"
             )));
+        }
+        // All later ids of the context are above this one. That is for an administrator to decide, and not for the owner of one subject.
+        if self.state.highest_id(context) < id - 1 && self.state.mode(context) != Mode::Import {
+            self.authorize(Operation::AlterConfigs, context).map_err(|denied| {
+                denied.and("An import that skips ids needs it, unless the whole context is in import mode")
+            })?;
         }
         // The other registry's printer may differ from ours, so the text also counts as it was sent.
         let sent = Content {

@@ -26,12 +26,13 @@ pub(super) enum Route {
     ClusterId,
     ServerVersion,
     Contexts,
+    DeleteContext(String),
     Subjects,
     Schemas,
     Schema(SchemaKey, View),
     Subject(String, SubjectRoute),
     /// Of a subject or a context.
-    Config(String, Action<Box<Config>>),
+    Config(String, Action<Box<ConfigChange>>),
     Mode(String, Action<Mode>),
 }
 
@@ -77,6 +78,14 @@ pub(super) enum Action<T> {
     Get,
     Put(T),
     Delete,
+}
+
+/// The body of a PUT to a config.
+#[derive(Debug)]
+pub(super) struct ConfigChange {
+    pub(super) set: Config,
+    /// The fields that are null, which removes them.
+    pub(super) removed: Vec<String>,
 }
 
 /// The body of a registration, a lookup or a compatibility check.
@@ -143,6 +152,9 @@ fn route(
         ["mode"] | ["mode", _] => {
             return Ok(Route::Mode(scope(), action(method, || mode(body()?))?));
         }
+        ["contexts", name] if method == "DELETE" => {
+            return Ok(Route::DeleteContext(subject::context_named(name)));
+        }
         [""] if method == "POST" => return Ok(Route::Constant("{}")),
         [""] => Route::Constant("{}"),
         ["schemas", "types"] => Route::Constant(r#"["JSON","PROTOBUF","AVRO"]"#),
@@ -152,7 +164,10 @@ fn route(
         ["v1", "metadata", "version"] => Route::ServerVersion,
         ["contexts"] => Route::Contexts,
         ["subjects"] => Route::Subjects,
-        ["schemas"] => Route::Schemas,
+        ["schemas"] => match &query.association_filter {
+            Some(name) => return Err(Error::not_served(name)),
+            None => Route::Schemas,
+        },
         ["schemas", "ids", id, view @ ..] => {
             let view = match view {
                 [] => View::Entry,
@@ -219,7 +234,10 @@ fn action<T>(method: &str, value: impl Fn() -> Result<T, Error>) -> Result<Actio
     }
 }
 
-fn config(mut fields: Fields) -> Result<Box<Config>, Error> {
+fn config(mut fields: Fields) -> Result<Box<ConfigChange>, Error> {
+    refuse_unserved(&fields, &["aliasForDeks", "validateRules"])?;
+    let removed = fields.nulls().filter(|name| *name != Config::LEVEL);
+    let removed = removed.map(str::to_owned).collect();
     let level = fields.string("compatibility").map_err(Error::bad_request)?;
     let level = level
         .map(|name| name.parse::<Level>())
@@ -234,7 +252,22 @@ fn config(mut fields: Fields) -> Result<Box<Config>, Error> {
     rules
         .try_for_each(RuleSet::validate)
         .map_err(Error::invalid_rules)?;
-    Ok(Box::new(Config { level, ..config }))
+    let set = Config { level, ..config };
+    Ok(Box::new(ConfigChange { set, removed }))
+}
+
+/// Refuses those of the fields that ask for something. Clients send the others with empty values.
+fn refuse_unserved(fields: &Fields, names: &[&str]) -> Result<(), Error> {
+    let asks = |name: &&&str| match fields.get(name) {
+        None | Some(Json::Bool(false)) => false,
+        Some(Json::String(text)) => !text.is_empty(),
+        Some(Json::Array(items)) => !items.is_empty(),
+        Some(_) => true,
+    };
+    names
+        .iter()
+        .find(asks)
+        .map_or(Ok(()), |name| Err(Error::not_served(name)))
 }
 
 fn mode(mut fields: Fields) -> Result<Mode, Error> {
@@ -254,6 +287,14 @@ fn wrong_method() -> Error {
 
 impl Body {
     fn parse(mut fields: Fields) -> Result<Self, Error> {
+        refuse_unserved(
+            &fields,
+            &[
+                "schemaTagsToAdd",
+                "schemaTagsToRemove",
+                "propagateSchemaTags",
+            ],
+        )?;
         let text = fields.string("schema").map_err(Error::bad_request)?;
         let id: Option<i32> = fields.integer("id").map_err(Error::bad_request)?;
         let version = fields.string("version").map_err(Error::bad_request)?;

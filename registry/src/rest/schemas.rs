@@ -1,5 +1,7 @@
 //! The routes under `/schemas` (pure).
 
+use std::collections::HashMap;
+
 use super::{
     Call, Error, Reply,
     entry::entry,
@@ -18,8 +20,14 @@ const LIST_MAX: usize = 1000;
 impl<'a> Call<'a> {
     pub(super) fn schemas(&self) -> Reply {
         let has_prefix = self.query.prefix(Contexts::Default);
-        let subjects = self.state.subjects();
-        let subjects = subjects.filter(|(name, _)| has_prefix(name) && self.shows(name));
+        let mut aliases: HashMap<&str, Vec<&str>> = HashMap::new();
+        for (name, target) in self.state.aliases().take_while(|_| self.query.aliases) {
+            if has_prefix(name) && self.shows(name) {
+                aliases.entry(target).or_default().push(name);
+            }
+        }
+        let is_listed = |name| (has_prefix(name) || aliases.contains_key(name)) && self.shows(name);
+        let subjects = self.state.subjects().filter(|(name, _)| is_listed(*name));
         let versions = subjects.flat_map(|(name, subject)| {
             let seen = || subject.versions().filter(|it| self.query.sees(it));
             let latest = seen().next_back().filter(|_| self.query.latest_only);
@@ -28,8 +36,14 @@ impl<'a> Call<'a> {
                 .filter(move |it| lowest <= it.number)
                 .map(move |it| (name, it))
         });
+        let rule_type = &self.query.rule_type;
+        let versions = versions.filter(|(_, version)| {
+            let rules = version.schema.content.rules.as_deref();
+            rule_type.is_empty() || rules.is_some_and(|it| it.has_executor(rule_type))
+        });
         let page = self.query.page(versions).take(LIST_MAX);
-        Reply::of(page.map(|(name, it)| entry(name, it)).collect::<Vec<_>>())
+        let entries = page.map(|(name, it)| entry(name, it).with("aliases", aliases.get(name)));
+        Reply::of(entries.collect::<Vec<_>>())
     }
 
     pub(super) fn schema(&self, key: SchemaKey, view: View) -> Result<Reply, Error> {

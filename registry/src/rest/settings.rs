@@ -1,11 +1,18 @@
 //! The routes under `/config` and `/mode` (pure). A scope is a subject or a context.
 
-use super::{Call, Error, Operation, Reply, error::Code, route::Action};
-use crate::record::{
-    Item,
-    config::{Config, Mode},
-    fields::Fields,
-    subject::{self, DEFAULT_CONTEXT, GLOBAL_CONTEXT},
+use super::{
+    Call, Error, Operation, Reply,
+    error::Code,
+    route::{Action, ConfigChange},
+};
+use crate::{
+    json::Json,
+    record::{
+        Item,
+        config::{Config, Mode},
+        fields::Fields,
+        subject::{self, DEFAULT_CONTEXT, GLOBAL_CONTEXT},
+    },
 };
 
 /// Of a subject's name with its context, in bytes.
@@ -15,7 +22,7 @@ impl<'a> Call<'a> {
     pub(super) fn config(
         &self,
         scope: &'a str,
-        action: &Action<Box<Config>>,
+        action: &Action<Box<ConfigChange>>,
     ) -> Result<Reply, Error> {
         self.authorize_setting(scope, action)?;
         let own = self
@@ -41,10 +48,20 @@ impl<'a> Call<'a> {
                 self.check_writable(scope)?;
                 let old = own.map(|it| (it.known.clone(), it.unknown.clone()));
                 let (known, unknown) = old.unwrap_or_default();
-                let merged = Config::clone(change).or(&known).fields(Config::LEVEL);
+                let merged = change.set.clone().or(&known).fields(Config::LEVEL);
+                let (mut merged, mut echo) =
+                    (merged.and(unknown), change.set.fields("compatibility"));
+                for name in &change.removed {
+                    merged.take(if name == "compatibility" {
+                        Config::LEVEL
+                    } else {
+                        name
+                    });
+                    echo.set(name, Json::Null);
+                }
                 let mut batch = self.batch(scope);
-                batch.set(Item::Config, merged.and(unknown))?;
-                batch.reply(change.fields("compatibility"))
+                batch.set(Item::Config, merged)?;
+                batch.reply(echo)
             }
             Action::Delete => {
                 self.check_writable(scope)?;
@@ -76,6 +93,12 @@ impl<'a> Call<'a> {
                 let mut batch = self.batch(scope);
                 batch.set(Item::Mode, shown(*mode))?;
                 batch.reply(shown(*mode))
+            }
+            Action::Delete if self.query.recursive && subject::is_context(scope) => {
+                let old = own.or((scope == DEFAULT_CONTEXT).then(|| self.state.mode(scope)));
+                let mut batch = self.batch(scope);
+                batch.remove_modes_within();
+                batch.reply(old.map(shown).unwrap_or_default())
             }
             Action::Delete => {
                 let old = shown(own.unwrap_or(self.state.mode(scope)));

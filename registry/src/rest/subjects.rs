@@ -8,6 +8,9 @@ use crate::{
     state::{Subject, Version},
 };
 
+/// A look-up parses its schema for each context that has the subject.
+const CONTEXTS_SEARCHED_MAX: usize = 100;
+
 impl<'a> Call<'a> {
     /// A context is listed if the principal may describe its prefix or one of its subjects.
     pub(super) fn contexts(&self) -> Reply {
@@ -22,7 +25,11 @@ impl<'a> Call<'a> {
             .contexts()
             .filter(|it| is_open(it) || shown.contains(it));
         let names: BTreeSet<_> = contexts.map(subject::context_name).collect();
-        self.page(names.into_iter())
+        self.page(
+            names
+                .into_iter()
+                .filter(|it| it.starts_with(&self.query.context_prefix)),
+        )
     }
 
     pub(super) fn subjects(&self) -> Reply {
@@ -39,22 +46,25 @@ impl<'a> Call<'a> {
 
     pub(super) fn versions(&self, name: &str) -> Result<Reply, Error> {
         self.authorize(Operation::Describe, name)?;
-        let is_listed = |version: &&Version| match self.query.deleted_only {
-            true => version.is_deleted,
-            false => self.query.sees(version),
+        let listed = |version: &Version| match version.is_deleted {
+            true if self.query.deleted_as_negative => Some(-version.number),
+            false if self.query.deleted_as_negative => Some(version.number),
+            is_deleted if self.query.deleted_only => is_deleted.then_some(version.number),
+            _ => self.query.sees(version).then_some(version.number),
         };
-        let versions = self.subject(name)?.versions().filter(is_listed);
-        Ok(self.page(versions.map(|version| version.number)))
+        Ok(self.page(self.subject(name)?.versions().filter_map(listed)))
     }
 
     pub(super) fn version(&self, name: &str, selector: Selector) -> Result<Reply, Error> {
-        self.entry(name, self.select(name, selector)?)
-            .map(Reply::of)
+        let entry =
+            self.in_any_context(name, |name| self.entry(name, self.select(name, selector)?));
+        entry.map(Reply::of)
     }
 
     pub(super) fn version_text(&self, name: &str, selector: Selector) -> Result<Reply, Error> {
-        self.text(&self.select(name, selector)?.schema)
-            .map(Reply::text)
+        let text =
+            self.in_any_context(name, |name| self.text(&self.select(name, selector)?.schema));
+        text.map(Reply::text)
     }
 
     pub(super) fn referenced_by(&self, name: &str, selector: Selector) -> Result<Reply, Error> {
@@ -84,10 +94,34 @@ impl<'a> Call<'a> {
 
     /// The subject, if it has a version that the request sees.
     pub(super) fn subject(&self, name: &str) -> Result<&'a Subject, Error> {
-        let with_deleted = self.query.deleted || self.query.deleted_only;
+        let with_deleted =
+            self.query.deleted || self.query.deleted_only || self.query.deleted_as_negative;
         let subject = self.state.subject(name);
         let subject = subject.filter(|it| it.is_live() || with_deleted && it.has_versions());
         subject.ok_or_else(|| Error::subject_not_found(name))
+    }
+
+    /// What `find` has for the subject. If that has no context and `find` has nothing, the first result for a readable subject of that
+    /// name in another context.
+    pub(super) fn in_any_context<T>(
+        &self,
+        name: &str,
+        find: impl Fn(&str) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let missing = match find(name) {
+            Err(error) if error.is_not_found() && subject::context(name).is_empty() => error,
+            found => return found,
+        };
+        let names = self
+            .state
+            .contexts()
+            .skip(1)
+            .map(|it| subject::qualify(it, name));
+        let names = names.filter(|it| self.state.subject(it).is_some() && self.shows(it));
+        let mut found = names
+            .take(CONTEXTS_SEARCHED_MAX)
+            .filter_map(|it| find(&it).ok());
+        found.next().ok_or(missing)
     }
 
     /// Authorizes reading the version, then finds it.

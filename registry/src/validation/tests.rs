@@ -6,7 +6,7 @@ use crate::{framing::prefix, json::Quoted, state::Replayed};
 const AVRO: &str = r#"{"type":"record","name":"Order","namespace":"shop","fields":[{"name":"item","type":"string"}]}"#;
 const PROTOBUF: &str =
     r#"syntax = "proto3"; package shop; message Refund { string item = 1; } message Other {}"#;
-const JSON: &str = r#"{"title":"Visit","type":"object","required":["page"]}"#;
+const JSON: &str = r#"{"title":"Visit","type":"object","required":["page"],"additionalProperties":{"uniqueItems":true}}"#;
 
 const ID: Check = Check {
     strategy: Strategy::TopicName,
@@ -215,7 +215,7 @@ fn a_header_may_name_the_schema_by_its_guid() {
 }
 
 #[test]
-fn a_quick_check_parses_nothing_and_leaves_out_json_and_large_payloads() {
+fn a_quick_check_parses_nothing_and_leaves_out_costly_and_large_payloads() {
     let state = state();
     let check = |effort, value: &[u8]| {
         verdict(
@@ -231,7 +231,11 @@ fn a_quick_check_parses_nothing_and_leaves_out_json_and_large_payloads() {
     assert_eq!(check(Effort::Quick, &avro), "passes");
 
     assert_eq!(check(Effort::Unlimited, &json), "passes");
-    assert_eq!(check(Effort::Quick, &json), "costly");
+    assert_eq!(check(Effort::Quick, &json), "passes");
+    let many = format!(r#"{{"page":[{}1]}}"#, "1,".repeat(1000));
+    let many = framed(3, &[], many.as_bytes());
+    assert_eq!(check(Effort::Quick, &many), "costly");
+    assert_eq!(check(Effort::Unlimited, &many), "invalid");
 
     // An odd number is a negative length.
     let of_size = |size| framed(1, &[], &vec![1; size]);

@@ -195,3 +195,46 @@ fn an_old_state_does_not_refuse_an_id() {
             .is_none()
     );
 }
+
+#[test]
+fn the_owner_of_a_topic_cannot_move_the_ids_of_all_by_an_import() {
+    let mut registry = filled();
+    let all = [
+        Operation::Describe,
+        Operation::Write,
+        Operation::AlterConfigs,
+    ];
+    let mut owner = Holder(all.map(|it| (it, Resource::Topic("own"))).into());
+    let import = |id: i32| {
+        let body = with(record(&format!("R{id}"), &[]), json!({"id": id}));
+        format!("POST /subjects/own/versions {body}")
+    };
+    let mode = r#"PUT /mode/own {"mode":"IMPORT"}"#;
+    registry.call_as(&owner, mode).unwrap();
+    assert_eq!(registry.call_as(&owner, &import(1000)), Err(40301));
+    assert!(registry.call_as(&owner, &import(6)).is_ok(), "the next id");
+
+    registry.ok(r#"PUT /mode?force=true {"mode":"IMPORT"}"#);
+    assert!(registry.call_as(&owner, &import(1000)).is_ok());
+    registry.ok("DELETE /mode");
+    owner.0.push((Operation::AlterConfigs, Resource::Cluster));
+    assert!(registry.call_as(&owner, &import(2000)).is_ok());
+}
+
+#[test]
+fn a_search_across_contexts_finds_only_readable_subjects() {
+    let mut registry = filled();
+    registry.register(":.c:u-value", &avro("\"int\"")).unwrap();
+    let mut reader = reader_of("u");
+    let lines = [
+        r#"POST /subjects/u-value {"schema":"\"int\""}"#,
+        "GET /subjects/u-value/versions/1",
+    ];
+    for line in lines {
+        assert_eq!(registry.call_as(&reader, line), Err(40401));
+    }
+    reader.0.extend(reader_of(":.c:u").0);
+    for line in lines {
+        assert!(registry.call_as(&reader, line).is_ok(), "{line}");
+    }
+}

@@ -117,3 +117,38 @@ fn one_guid_has_the_references_of_the_context_that_is_requested() {
         assert_eq!(registry.state.is_registered(schema, "s"), is_of_s);
     }
 }
+
+#[test]
+fn a_subject_without_a_context_is_also_found_in_the_others() {
+    let mut registry = with_three_contexts();
+    assert_eq!(registry.look_up("b", &avro("\"long\"")), Ok((1, 1)));
+    assert_eq!(registry.look_up("b", &avro("\"int\"")), Err(40401));
+    assert_eq!(registry.look_up(":.d:b", &avro("\"long\"")), Err(40401));
+    for (schema, subject) in [("int", "a"), ("string", ":.d:a")] {
+        let entry = registry.ok(&format!(r#"POST /subjects/a {{"schema":"\"{schema}\""}}"#));
+        assert_eq!(entry["subject"], subject);
+    }
+    assert_eq!(
+        registry.ok("GET /subjects/b/versions/1")["subject"],
+        ":.c:b"
+    );
+    assert_eq!(registry.call("GET /subjects/b/versions/2"), Err(40401));
+}
+
+#[test]
+fn an_empty_context_can_be_deleted_and_its_ids_stay_used() {
+    let mut registry = with_three_contexts();
+    registry.check(
+        r#"
+        DELETE /contexts/:.c: => error 42211
+        DELETE /subjects/:.c:b => [1]
+        DELETE /contexts/:.c: => error 42211
+        DELETE /subjects/:.c:b?permanent=true => [1]
+        GET /contexts => [".",".c",".d"]
+        DELETE /contexts/:.c: => ""
+        GET /contexts => [".",".d"]
+        "#,
+    );
+    let mut restarted = registry.compacted();
+    assert_eq!(restarted.register(":.c:b", &avro("\"int\"")), Ok((2, 1)));
+}

@@ -1,12 +1,16 @@
 //! The REST API and the state machine together, on a log in memory.
 
 mod access;
+mod audit;
 mod compaction;
 mod contexts;
 mod deletes;
 mod foreign;
 mod http;
 mod identity;
+mod parameters;
+mod payloads;
+mod protobuf;
 mod references;
 mod routes;
 mod settings;
@@ -108,7 +112,7 @@ impl Registry {
         };
         let text = str::from_utf8(response.body()).unwrap();
         let body: Value = serde_json::from_str(text).unwrap_or_else(|_| text.into());
-        if response.status() == 200 {
+        if response.status().is_success() {
             return Ok(body);
         }
         // Old Java clients crash at a third field.

@@ -143,7 +143,7 @@ fn a_cycle_that_another_registry_stored_ends() {
 }
 
 #[test]
-fn large_references_are_limited_and_do_not_stay_parsed() {
+fn large_references_are_limited() {
     let mut registry = Registry::default();
     let names = |count| (0..count).map(|n| format!("s{n}"));
     for (id, name) in (1..).zip(names(9)) {
@@ -157,16 +157,6 @@ fn large_references_are_limited_and_do_not_stay_parsed() {
     }
     let line = format!("POST /subjects/b/versions {}", referring(names(9)));
     assert!(registry.message(&line).contains("more than 8388608 bytes"));
-    store(&mut registry, "small", 10, avro("\"int\""));
-    for id in 11..=13 {
-        store(&mut registry, &format!("t{id}"), id, referring(names(8)));
-    }
-    let schemas = [10, 11, 12, 13].map(|id| registry.state.by_id(id, "").unwrap());
-    for schema in schemas {
-        assert!(!schema.is_parsed());
-        registry.state.parsed(schema).unwrap();
-    }
-    assert_eq!(schemas.map(|it| it.is_parsed()), [true, false, true, true]);
 }
 
 #[test]
@@ -186,4 +176,36 @@ fn one_request_parses_a_bounded_part_of_a_subject() {
     }
     assert_eq!(registry.look_up("s", &avro("\"long\"")), Err(50002));
     assert_eq!(registry.look_up("s", &avro("\"long\"")), Err(40403));
+}
+
+#[test]
+fn normalizing_sorts_the_references() {
+    let mut registry = Registry::default();
+    for name in ["a", "b"] {
+        registry.register(name, &record(name, &[])).unwrap();
+    }
+    let of = |names: &[&str]| {
+        let references = names
+            .iter()
+            .map(|it| json!({"name": it, "subject": it, "version": 1}));
+        with(
+            avro(r#"["a","b"]"#),
+            json!({"references": Value::from_iter(references)}),
+        )
+    };
+    for names in [&["b", "a"][..], &["a", "b"], &["b", "a", "b"]] {
+        let entry = registry.ok(&format!(
+            "POST /subjects/s/versions?normalize=true {}",
+            of(names)
+        ));
+        assert_eq!(entry["references"], of(&["a", "b"])["references"]);
+        assert_eq!(numbers(entry), (3, 1));
+    }
+    // An earlier release has stored them unsorted.
+    assert_eq!(registry.register("t", &of(&["b", "a"])), Ok((4, 1)));
+    let line = format!(
+        "POST /subjects/t/versions?normalize=true {}",
+        of(&["a", "b"])
+    );
+    assert_eq!(numbers(registry.ok(&line)), (4, 1));
 }

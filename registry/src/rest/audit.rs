@@ -1,0 +1,161 @@
+//! What would stop working if this registry took over the topic of another (pure).
+//!
+//! Each version goes through the code that serves it later: the parser, a look-up, a comparison, and the compiler of payload checks.
+
+use std::fmt;
+
+use super::{
+    Authorizer, Call, Level, Operation, Resource, Server, compatibility::STEPS_MAX, query::Query,
+    route::Body,
+};
+use crate::{
+    json_schema::Policy,
+    schema::Schema,
+    state::{State, Version},
+};
+
+/// The property by which Confluent marks metadata whose sensitive values it has encrypted.
+const ENCRYPTED: &str = "__enc__";
+
+/// A version that would not work as it does now. `{}` prints it as a sentence.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    subject: String,
+    version: i32,
+    id: i32,
+    is_deleted: bool,
+    fault: String,
+}
+
+struct Anybody;
+
+/// The findings of all versions, by subject and version. A soft-deleted version only has to read and check records.
+pub fn findings(state: &State) -> Vec<Finding> {
+    let server = Server {
+        cluster_id: String::new(),
+        version: String::new(),
+        commit_id: String::new(),
+        compatibility: Level::Backward,
+        records_size_max: 0,
+    };
+    let call = Call {
+        state,
+        server: &server,
+        authorizer: &Anybody,
+        query: &Query::default(),
+    };
+    let mut findings = Vec::new();
+    for (name, subject) in state.subjects() {
+        for version in subject.versions() {
+            findings.extend(call.faults(name, version).into_iter().map(|fault| Finding {
+                subject: name.to_owned(),
+                version: version.number,
+                id: version.schema.id.number,
+                is_deleted: version.is_deleted,
+                fault,
+            }));
+        }
+    }
+    findings
+}
+
+impl Call<'_> {
+    /// Each completes a sentence about the version.
+    fn faults(&self, name: &str, version: &Version) -> Vec<String> {
+        let (stored, mut faults) = (&version.schema, Vec::new());
+        if stored.content.property(ENCRYPTED).is_some() {
+            faults.push(
+                "has encrypted sensitive metadata, which would be served as ciphertext".into(),
+            );
+        }
+        let closure = self.state.closure(&stored.id.context, &stored.content);
+        let schema = match closure.and_then(|it| it.parse_stored()) {
+            Ok(schema) => schema,
+            Err(reason) => {
+                faults.push(format!("would not parse, so it could be served, but not be found in another spelling, evolve or check payloads: {reason}"));
+                return faults;
+            }
+        };
+        let mut note = |what: &str, result: Result<(), String>| {
+            faults.extend(
+                result
+                    .err()
+                    .map(|reason| format!("would not {what}: {reason}")),
+            );
+        };
+        if !version.is_deleted {
+            note("be found", self.is_found(name, version));
+            note("evolve", self.evolves(name, version, &schema));
+        }
+        note(
+            "check payloads",
+            schema.compile().map_err(|it| it.to_string()),
+        );
+        faults
+    }
+
+    fn is_found(&self, name: &str, version: &Version) -> Result<(), String> {
+        let body = Body {
+            content: version.schema.content.clone(),
+            id: None,
+            version: None,
+        };
+        let proposal = self.proposal(name, &body);
+        match proposal.and_then(|it| it.look_up(|it| it.number == version.number)) {
+            Ok(found) => found
+                .map(drop)
+                .ok_or_else(|| "a look-up of its text misses it".into()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// A next version is compared with this one, and keeps most of the latest one's text.
+    fn evolves(&self, name: &str, version: &Version, schema: &Schema) -> Result<(), String> {
+        let config = self.state.config(name);
+        let is_latest = self
+            .state
+            .latest(name)
+            .is_some_and(|it| it.number == version.number);
+        if is_latest && config.validates_new_schemas() {
+            let stored = &version.schema;
+            let closure = self.state.closure(&stored.id.context, &stored.content);
+            closure.and_then(|it| it.parse()).map_err(|reason| {
+                format!("a next version must not repeat this, unless validateNewSchemas is false: {reason}")
+            })?;
+        }
+        if config.level == Some(Level::None) {
+            return Ok(());
+        }
+        match schema.incompatibilities(schema, Policy::Strict, &mut { STEPS_MAX }) {
+            Ok(messages) => messages.first().map_or(Ok(()), |it| {
+                Err(format!("it is not compatible with itself: {it}"))
+            }),
+            Err(reason) => Err(reason.to_string()),
+        }
+    }
+}
+
+impl Authorizer for Anybody {
+    fn allows(&self, _: Operation, _: Resource<'_>) -> bool {
+        true
+    }
+
+    fn shows(&self, _: &str) -> bool {
+        true
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let deleted = if self.is_deleted {
+            ", soft-deleted"
+        } else {
+            ""
+        };
+        write!(
+            f,
+            "Version {} of subject {} (id {}{deleted}) {}",
+            self.version, self.subject, self.id, self.fault
+        )
+    }
+}
