@@ -89,6 +89,7 @@ pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod operations;
+pub(crate) mod payload_checks;
 pub(crate) mod produce;
 mod producer_state;
 pub(crate) mod read_share_group_state;

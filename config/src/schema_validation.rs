@@ -2,9 +2,11 @@
 //!
 //! Confluent and Redpanda have different names for the same settings. A topic may use either, or both if they agree.
 
+use std::collections::BTreeMap;
+
 use protocol::schema_validation::{Check, Strategy, Validation};
 
-use crate::topic::Resolved;
+use crate::{Config, table, topic::Resolved};
 
 /// Confluent writes the name of the Java class, and Redpanda leaves out its package.
 pub(super) const STRATEGIES: &[&str] = &[
@@ -21,6 +23,7 @@ struct Names {
     id: [&'static str; 2],
     strategy: [&'static str; 2],
     payload: &'static str,
+    contract: &'static str,
 }
 
 const KEY: Names = Names {
@@ -33,6 +36,7 @@ const KEY: Names = Names {
         "redpanda.key.subject.name.strategy",
     ],
     payload: "sordini.key.payload.validation",
+    contract: "sordini.key.schema.contract",
 };
 
 const VALUE: Names = Names {
@@ -45,11 +49,28 @@ const VALUE: Names = Names {
         "redpanda.value.subject.name.strategy",
     ],
     payload: "sordini.value.payload.validation",
+    contract: "sordini.value.schema.contract",
 };
+
+impl Config {
+    /// The `schema_validation` of [`Config::topic`], without the other settings.
+    #[doc(hidden)]
+    pub fn schema_validation(&self, overrides: &BTreeMap<String, String>) -> Validation {
+        resolve(&self.resolve(table::TOPIC, overrides))
+    }
+
+    /// Whether the schemas of a topic's keys, and those of its values, are a contract.
+    #[doc(hidden)]
+    pub fn schema_contracts(&self, overrides: &BTreeMap<String, String>) -> [bool; 2] {
+        let topic = self.resolve(table::TOPIC, overrides);
+        // The produce path asks for each batch, and a default would be parsed each time.
+        [KEY.contract, VALUE.contract].map(|name| topic.is_set(name) && topic.boolean(name))
+    }
+}
 
 pub(super) fn resolve(topic: &Resolved<'_>) -> Validation {
     let [key, value] = [KEY, VALUE].map(|names| {
-        let includes_payload = topic.boolean(names.payload);
+        let includes_payload = topic.boolean(names.payload) || topic.boolean(names.contract);
         let is_on = includes_payload || names.id.iter().any(|name| topic.boolean(name));
         let set = names.strategy.into_iter().find(|name| topic.is_set(name));
         is_on.then(|| Check {
@@ -60,11 +81,18 @@ pub(super) fn resolve(topic: &Resolved<'_>) -> Validation {
     Validation { key, value }
 }
 
-/// Refuses two names of one setting with different values.
+/// Refuses two names of one setting with different values, and a contract whose subject other topics' producers could write.
 pub(super) fn check(topic: &Resolved<'_>) -> Result<(), String> {
     for names in [KEY, VALUE] {
         agree(topic, names.id, |name| topic.boolean(name))?;
         agree(topic, names.strategy, |name| strategy(topic, name))?;
+        let mut strategies = names.strategy.into_iter().map(|name| strategy(topic, name));
+        if topic.boolean(names.contract) && strategies.any(|it| it != Strategy::TopicName) {
+            return Err(format!(
+                "{} needs TopicNameStrategy, because the subjects of the other strategies are not the topic's own",
+                names.contract
+            ));
+        }
     }
     Ok(())
 }
@@ -92,10 +120,7 @@ fn strategy(topic: &Resolved<'_>, name: &str) -> Strategy {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
-    use crate::Config;
 
     /// `settings` is `name=value`, separated by spaces.
     fn validation(settings: &str) -> Option<Validation> {
@@ -139,6 +164,7 @@ mod tests {
                 "sordini.PART.payload.validation=true",
                 check(TopicName, true),
             ),
+            ("sordini.PART.schema.contract=true", check(TopicName, true)),
             (
                 "confluent.PART.schema.validation=true redpanda.PART.subject.name.strategy=TopicRecordNameStrategy",
                 check(TopicRecordName, false),
@@ -161,6 +187,7 @@ mod tests {
     fn an_unknown_strategy_and_names_that_disagree_are_refused() {
         for settings in [
             "confluent.value.subject.name.strategy=com.example.RecordNameStrategy",
+            "sordini.key.schema.contract=true redpanda.key.subject.name.strategy=RecordNameStrategy",
             "confluent.key.schema.validation=false redpanda.key.schema.id.validation=true",
             "confluent.value.subject.name.strategy=TopicNameStrategy redpanda.value.subject.name.strategy=RecordNameStrategy",
         ] {

@@ -984,10 +984,14 @@ pub(super) static TOPIC: &[Key] = keys! {
         "The age at which a new segment is begun.";
     "sordini.key.payload.validation": Boolean = "false", Any;
         "Whether a record's key must also be valid by its schema. It implies confluent.key.schema.validation.";
+    "sordini.key.schema.contract": Boolean = "false", Any;
+        "Whether keys must fit a live version, which only ALTER_CONFIGS may add. It implies sordini.key.payload.validation.";
     "sordini.leader.racks": List = "", Any => "sordini.leader.racks";
         "The racks in which the topic's leaders belong, best first.";
     "sordini.value.payload.validation": Boolean = "false", Any;
         "Whether a record's value must also be valid by its schema. It implies confluent.value.schema.validation.";
+    "sordini.value.schema.contract": Boolean = "false", Any;
+        "Whether values must fit a live version, which only ALTER_CONFIGS may add. It implies sordini.value.payload.validation.";
     "unclean.leader.election.enable": Boolean = "false", Any => "unclean.leader.election.enable";
         "Whether a replica that is not in sync may become the leader if no other can. Records can be lost.";
 };

@@ -20,10 +20,10 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    let changes = req.resources.iter().map(change);
+    let changes = req.resources.iter().map(change).collect();
     // Levels of loggers can only be altered one by one. Here they are not even a resource.
     let no_loggers = |_| invalid(&format!("Unknown resource type {BROKER_LOGGER}"));
-    let (accepted, outcomes) = config_resource::check(broker, ctx, changes, no_loggers);
+    let (accepted, outcomes) = config_resource::check(broker, ctx, changes, no_loggers).await;
     let decided = async {
         broker
             .controller()?

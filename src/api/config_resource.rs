@@ -17,6 +17,7 @@ use replication::{
 };
 use security::acl::{Operation, access::Forbidden};
 
+use super::payload_checks::Started;
 use crate::{
     broker::Broker,
     process::workers::block_in_place,
@@ -56,13 +57,14 @@ pub(crate) enum Value<'a> {
 
 /// Takes apart what is for the controller to decide, and what there is to answer already. The broker changes its loggers by
 /// itself: `alter_loggers` does that for the change at this index.
-pub(crate) fn check<'a, T>(
+pub(crate) async fn check<'a, T>(
     broker: &Broker,
     ctx: &Context,
-    changes: impl IntoIterator<Item = Change<'a, T>>,
+    changes: Vec<Change<'a, T>>,
     alter_loggers: impl Fn(usize) -> Result<(), Refusal>,
 ) -> (Vec<(Resource, T)>, Outcomes) {
-    let changes: Vec<Change<'a, T>> = changes.into_iter().collect();
+    let started = Started::by_changes(broker, &changes);
+    let mut uncheckable = started.refusals(broker, ctx).await;
     let mut counts: HashMap<(i8, Cow<'a, str>), usize> = HashMap::new();
     for change in &changes {
         *counts.entry(change.identity()).or_default() += 1;
@@ -80,6 +82,8 @@ pub(crate) fn check<'a, T>(
         let outcome = match change.kind {
             BROKER_LOGGER => Some(checked.and_then(|()| alter_loggers(index))),
             _ => {
+                let refusal = (change.kind == TOPIC).then(|| uncheckable.remove(change.name));
+                let checked = checked.and(refusal.flatten().map_or(Ok(()), Err));
                 let resource = checked.and_then(|()| change.judge(broker, ctx));
                 match change.wanted.and_then(|wanted| Ok((resource?, wanted))) {
                     Ok(change) => {

@@ -31,7 +31,7 @@ use replication::{
 };
 use security::acl::access::Forbidden;
 
-use super::{mutations::Mutations, undelete};
+use super::{mutations::Mutations, payload_checks::Started, undelete};
 use crate::{
     broker::Broker,
     request::{Context, Error},
@@ -56,6 +56,9 @@ pub(crate) async fn handle(
     let (mut topics, repeated) = set_repeated_apart(req.topics);
     let forbidden = topics.extract_if(.., |topic| ctx.access.create_topic(&topic.name).is_err());
     let forbidden: Vec<TopicName> = forbidden.map(|topic| topic.name).collect();
+    let started = Started::by_creation(broker, &topics);
+    let uncheckable = started.refusals(broker, ctx).await;
+    topics.retain(|topic| !uncheckable.contains_key(&**topic.name));
     let mut limit = Mutations::new(broker, ctx, QUOTAS);
     let (topics, throttled) = limit.split(topics, |topic| new_partitions(broker, topic));
     let mut results: Vec<CreatableTopicResult> =
@@ -77,6 +80,11 @@ pub(crate) async fn handle(
         let result = refused(name, &TOPIC.into());
         result.with_error_message(Some(StrBytes::from_static_str("Authorization failed.")))
     }));
+    results.extend(
+        uncheckable
+            .into_iter()
+            .map(|(name, refusal)| refused(&TopicName(name.into()), &refusal.into())),
+    );
     let throttled = throttled.iter();
     results.extend(throttled.map(|topic| refused(&topic.name, &Error::Throttled)));
     results.extend(repeated.iter().map(|name| {

@@ -31,13 +31,13 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let changes = req.resources.iter().map(change);
+    let changes = req.resources.iter().map(change).collect();
     let alter_loggers = |index: usize| {
         let resource = &req.resources[index];
         let (name, configs) = (&resource.resource_name, &resource.configs);
         loggers::alter(broker.node_id(), name, configs, req.validate_only)
     };
-    let (accepted, outcomes) = config_resource::check(broker, ctx, changes, alter_loggers);
+    let (accepted, outcomes) = config_resource::check(broker, ctx, changes, alter_loggers).await;
     let decided = async {
         broker
             .controller()?

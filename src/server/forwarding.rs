@@ -17,7 +17,9 @@ use super::{
     reply::{Call, Dispatched, Reply},
 };
 use crate::{
-    api::{self, config_resource::BROKER_LOGGER, envelope, response::Response},
+    api::{
+        self, config_resource::BROKER_LOGGER, envelope, payload_checks::Started, response::Response,
+    },
     broker::{Broker, budget::Held},
     host::{BACKOFF, CONTROLLER_TIMEOUT},
     request::{Context, Role, quotas::throttle_time},
@@ -69,7 +71,8 @@ fn is_refused_here(broker: &Broker, ctx: &Context, request: &Request) -> bool {
 }
 
 /// Has the active controller serve a client's request: this node's own while it is active, else a remote one, which gets `frame`
-/// unchanged. If none is active within the request's timeout, the local handler refuses every part of the request.
+/// unchanged. If none is active within the request's timeout, the local handler refuses every part of the request. It also serves
+/// a request that would start a check of payloads that cannot work, because a controller would accept that.
 pub(super) fn forward(
     broker: &Arc<Broker>,
     ctx: Context,
@@ -78,6 +81,13 @@ pub(super) fn forward(
 ) -> Dispatched {
     let broker = Arc::clone(broker);
     Dispatched::InOrder(Box::pin(async move {
+        let started = match &request.body {
+            Body::Codec(body) => Started::by_request(&broker, body),
+            _ => Started::default(),
+        };
+        if !started.refusals(&broker, &ctx).await.is_empty() {
+            return serve_here(&broker, ctx, request).await;
+        }
         let link = broker.link();
         let deadline = ctx.received_at + timeout(&request).min(CONTROLLER_TIMEOUT);
         loop {
@@ -94,11 +104,7 @@ pub(super) fn forward(
                             Err(why) => Reply::Close(why),
                         })
                 }
-                Err(_) => {
-                    return dispatch(&broker, ctx, request, None, Held::default())
-                        .reply()
-                        .await;
-                }
+                Err(_) => return serve_here(&broker, ctx, request).await,
             };
             match reply {
                 Some(reply) => return reply,
@@ -106,6 +112,12 @@ pub(super) fn forward(
             }
         }
     }))
+}
+
+async fn serve_here(broker: &Arc<Broker>, ctx: Context, request: Request) -> Reply {
+    dispatch(broker, ctx, request, None, Held::default())
+        .reply()
+        .await
 }
 
 /// How long the client gives the controllers.
@@ -146,11 +158,7 @@ pub(super) async fn serve_envelope(
         let (ctx, request) = envelope::unpack(broker, ctx, req)?;
         let reply = match is_for_controllers(&request) {
             true => serve_if_active(broker, ctx, request).await,
-            false => Some(
-                dispatch(broker, ctx, request, None, Held::default())
-                    .reply()
-                    .await,
-            ),
+            false => Some(serve_here(broker, ctx, request).await),
         };
         // On this error the broker tries another controller, and the client does not see it.
         let reply = reply.ok_or(ErrorCode::NotController)?;

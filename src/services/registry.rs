@@ -18,6 +18,7 @@
 mod forwarding;
 mod readable;
 mod reading;
+mod turns;
 mod writing;
 
 use std::{
@@ -32,13 +33,18 @@ use std::{
 
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
+use config::Config;
 use hyper::http;
 use network::task;
-use protocol::{ApiKey, error::ErrorCode};
+use protocol::{ApiKey, error::ErrorCode, schema_validation::Validation};
 use registry::{
+    framing::Part,
     rest::{self, Decision, Operation, Request, Resource, Server},
+    source::Invalid,
     state::State,
+    validation::subjects,
 };
+use replication::cluster::{ClusterImage, ResourceKind};
 use security::{
     acl::{self, access::Access},
     principal::Principal,
@@ -47,6 +53,7 @@ use tokio::sync::{Notify, Semaphore};
 use uuid::Uuid;
 
 pub(crate) use self::readable::{Readable, Unreadable};
+use self::turns::Turns;
 use crate::host::{Host, replay::Reader};
 
 /// Confluent's codes.
@@ -77,6 +84,8 @@ pub(crate) struct Registry {
     getting: Arc<Semaphore>,
     proposing: Arc<Semaphore>,
     leading: Arc<Semaphore>,
+    /// For the checks of records that need a blocking thread.
+    pub(crate) validating: Turns,
     skipped_count: AtomicU64,
     /// By the first digit of the HTTP status.
     response_counts: [AtomicU64; 6],
@@ -111,6 +120,7 @@ impl Registry {
             getting: Arc::new(Semaphore::new(1)),
             proposing: Arc::new(Semaphore::new(1)),
             leading: Arc::new(Semaphore::new(1)),
+            validating: Turns::default(),
             skipped_count: AtomicU64::default(),
             response_counts: Default::default(),
         }
@@ -147,6 +157,20 @@ impl Registry {
             return Ok(decision.response);
         }
         self.write(&call, (snapshot, decision)).await
+    }
+
+    /// Those of the topics whose checks would meet a schema that can check no payload, each with the reason. A registry that cannot be
+    /// read does not keep a topic from being created: the last known state decides then, and a busy registry finds nothing.
+    pub(crate) async fn uncheckable(
+        &self,
+        topics: Vec<(String, Validation)>,
+    ) -> Vec<(String, Invalid)> {
+        let snapshot = self.catch_up().await;
+        let snapshot = snapshot.unwrap_or_else(|_| self.snapshot.load_full());
+        let faults = blocking(&self.proposing, move || {
+            subjects::uncheckable(&snapshot, topics)
+        });
+        faults.await.unwrap_or_default()
     }
 
     pub(crate) fn count_response(&self, status: http::StatusCode) {
@@ -195,12 +219,29 @@ impl Call {
     }
 
     fn permissions(&self, host: &Host) -> Permissions {
-        Permissions(host.access(&self.principal, self.host, ApiKey::SchemaRegistry))
+        Permissions::new(
+            host,
+            host.access(&self.principal, self.host, ApiKey::SchemaRegistry),
+        )
     }
 }
 
-/// Kafka's ACLs, as the registry consults them.
-struct Permissions(Access);
+/// Kafka's ACLs and the settings of topics, as the registry consults them.
+struct Permissions {
+    access: Access,
+    image: Arc<ClusterImage>,
+    config: Arc<Config>,
+}
+
+impl Permissions {
+    fn new(host: &Host, access: Access) -> Self {
+        Self {
+            access,
+            image: host.image(),
+            config: Arc::clone(&host.config()),
+        }
+    }
+}
 
 impl rest::Authorizer for Permissions {
     fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
@@ -211,14 +252,36 @@ impl rest::Authorizer for Permissions {
             Operation::AlterConfigs => acl::Operation::ALTER_CONFIGS,
         };
         match resource {
-            Resource::Topic(name) => self.0.topic(operation, name).is_ok(),
-            Resource::Cluster => self.0.cluster(operation).is_ok(),
+            Resource::Topic(name) => self.access.topic(operation, name).is_ok(),
+            Resource::Cluster => self.access.cluster(operation).is_ok(),
         }
     }
 
     fn shows(&self, topic: &str) -> bool {
-        self.0.sees_topic(topic)
+        self.access.sees_topic(topic)
     }
+
+    fn validation(&self, topic: &str) -> Validation {
+        let overrides = self.image.config(ResourceKind::Topic, topic);
+        overrides.map_or_else(Validation::default, |it| self.config.schema_validation(it))
+    }
+
+    fn is_contract(&self, topic: &str, part: Part) -> bool {
+        is_contract(&self.config, &self.image, topic, part)
+    }
+}
+
+/// Whether the schemas of the topic's keys or values are a contract.
+pub(crate) fn is_contract(config: &Config, image: &ClusterImage, topic: &str, part: Part) -> bool {
+    image
+        .config(ResourceKind::Topic, topic)
+        .is_some_and(|overrides| {
+            let [key, value] = config.schema_contracts(overrides);
+            match part {
+                Part::Key => key,
+                Part::Value => value,
+            }
+        })
 }
 
 async fn decide(

@@ -1,16 +1,19 @@
 //! Topics whose records are checked against the schema registry. The crate `registry` tests the verdicts on single records.
 
-use std::time::Instant;
+use std::{thread, time::Instant};
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
-    EndTxnRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest, ProduceRequest,
-    ProduceResponse, TransactionalId,
+    CreateTopicsRequest, EndTxnRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
+    ProduceRequest, ProduceResponse, TransactionalId,
+    create_topics_request::{CreatableTopic, CreatableTopicConfig},
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     produce_response::PartitionProduceResponse,
 };
 use protocol::{batch::Builder, compression::Compression};
 use registry::framing::prefix;
+use security::acl::Operation;
+use serde_json::json;
 
 use crate::common::{
     Client, NOW, TestBroker,
@@ -18,6 +21,11 @@ use crate::common::{
     nodes::PATIENCE,
     produce_request,
     roaming::{Bootstrap, Link, Wanted},
+    topic_name,
+};
+use crate::registry::{
+    cluster::until,
+    security::{AUTHORIZER, SASL, allow},
 };
 
 const ID: (&str, &str) = ("confluent.value.schema.validation", "true");
@@ -51,6 +59,24 @@ fn produce(
     values: &[impl AsRef<[u8]>],
 ) -> PartitionProduceResponse {
     partition(client.produce(topic, 0, batch_of(Builder::new(), values)))
+}
+
+/// Returns the error code.
+fn alter(
+    client: &mut Client,
+    topic: &'static str,
+    configs: &[(&'static str, &'static str)],
+) -> i16 {
+    let configs = configs.iter().map(|&(name, value)| {
+        let config = AlterableConfig::default().with_name(name.into());
+        config.with_value(Some(value.into()))
+    });
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(2)
+        .with_resource_name(topic.into())
+        .with_configs(configs.collect());
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    client.call(1, &request).responses[0].error_code
 }
 
 /// The index and the reason of each record that the response blames.
@@ -179,16 +205,7 @@ fn keys_are_checked_from_the_moment_the_topic_is_altered() {
         ("redpanda.key.schema.id.validation", "true"),
         ("redpanda.key.subject.name.strategy", "RecordNameStrategy"),
     ];
-    let configs = configs.map(|(name, value)| {
-        let config = AlterableConfig::default().with_name(name.into());
-        config.with_value(Some(value.into()))
-    });
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(2)
-        .with_resource_name("t".into())
-        .with_configs(configs.into());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    assert_eq!(client.call(1, &request).responses[0].error_code, 0);
+    assert_eq!(alter(&mut client, "t", &configs), 0);
     let deadline = Instant::now() + PATIENCE;
     while produce(b"other") != INVALID_RECORD {
         assert!(Instant::now() < deadline, "the key is not checked");
@@ -196,7 +213,7 @@ fn keys_are_checked_from_the_moment_the_topic_is_altered() {
     assert_eq!(produce(b"__key_schema_id"), 0);
 }
 
-/// The requests take different paths: JSON is checked on a blocking thread, an unknown id waits for the registry, and a null
+/// The requests take different paths: a new schema is parsed on a blocking thread, an unknown id waits for the registry, and a null
 /// needs neither.
 #[test]
 fn pipelined_batches_of_an_idempotent_producer_keep_their_order() {
@@ -324,4 +341,112 @@ fn without_the_registrys_topic_known_ids_pass_and_the_producer_of_another_retrie
     let response = partition(client.receive::<ProduceRequest>(9));
     assert_eq!(response.error_code, NOT_ENOUGH_REPLICAS, "{response:?}");
     assert_eq!(response.record_errors, []);
+}
+
+#[test]
+fn costly_records_of_one_topic_do_not_hold_up_another() {
+    let broker = TestBroker::start_with(&[REGISTRY]);
+    let (mut client, registry) = (broker.client(), broker.registry());
+    for topic in ["costly", "cheap"] {
+        client.create_topic_with(topic, 1, &[PAYLOAD]);
+    }
+    let id = registry.register("costly-value", "JSON", r#"{"pattern":"^((?=.*x)a)*x$"}"#);
+    let value = framed(id, format!("\"{}x\"", "a".repeat(3000)).as_bytes());
+    let request = produce_request("costly", 0, batch_of(Builder::new(), &vec![value; 100]));
+    let cpus = thread::available_parallelism().expect("a count").get();
+    let mut producers: Vec<_> = (0..cpus.div_ceil(2)).map(|_| broker.client()).collect();
+    producers.iter_mut().for_each(|it| it.send(9, &request));
+
+    // Each schema is new, so its first record needs a blocking thread too.
+    for round in 0..3 {
+        let schema = AVRO.replace("\"fields\"", &format!("\"doc\":\"{round}\",\"fields\""));
+        let value = framed(registry.register("cheap-value", "AVRO", &schema), b"\0");
+        assert_eq!(produce(&mut client, "cheap", &[value]).error_code, 0);
+    }
+    assert!(!producers.iter().any(Client::has_response));
+    for mut producer in producers {
+        let response = partition(producer.receive::<ProduceRequest>(9));
+        assert!(blamed(&response)[0].1.contains("too many steps"));
+    }
+}
+
+#[test]
+fn a_schema_that_can_check_no_payload_never_meets_a_topic_that_checks_them() {
+    const CYCLE: &str = r##"{"$ref":"#"}"##;
+    const INVALID_CONFIG: i16 = 40;
+    let first = TestBroker::start_with_controller(&[REGISTRY]);
+    let second = first.join(&[REGISTRY]);
+    // The second broker forwards these requests, and the first does not.
+    for (broker, topic) in [(&first, "t"), (&second, "u")] {
+        let (mut client, registry) = (broker.client(), broker.registry());
+        let subject = format!("{topic}-value");
+        registry.register(&subject, "JSON", CYCLE);
+        let config = CreatableTopicConfig::default().with_name(PAYLOAD.0.into());
+        let new = CreatableTopic::default()
+            .with_name(topic_name(topic))
+            .with_num_partitions(1)
+            .with_replication_factor(1)
+            .with_configs(vec![config.with_value(Some("true".into()))]);
+        let create = CreateTopicsRequest::default().with_topics(vec![new]);
+        let refused = client.call(7, &create).topics.remove(0);
+        assert_eq!(refused.error_code, INVALID_CONFIG, "{refused:?}");
+        let reason = format!("version 1 of the subject {subject} can check no payload: a cycle");
+        assert!(refused.error_message.is_some_and(|it| it.contains(&reason)));
+
+        client.create_topic_with(topic, 1, &[ID]);
+        assert_eq!(alter(&mut client, topic, &[PAYLOAD]), INVALID_CONFIG);
+        let deleted = registry.call("DELETE", &format!("/subjects/{subject}"), "");
+        assert_eq!(deleted.status, 200);
+        assert_eq!(alter(&mut client, topic, &[PAYLOAD]), 0);
+
+        let body = json!({"schemaType": "JSON", "schema": CYCLE}).to_string();
+        until("the broker has the config", || {
+            let path = format!("/compatibility/subjects/{subject}/versions");
+            registry.call("POST", &path, &body).status == 422
+        });
+        let refused = registry.call("POST", &format!("/subjects/{subject}/versions"), &body);
+        assert!(refused.body.contains("can check none"), "{refused:?}");
+    }
+}
+
+#[test]
+fn under_a_contract_a_producer_adds_no_version_and_a_deleted_one_admits_nothing() {
+    let own = [AUTHORIZER, ("super.users", "User:ANONYMOUS")];
+    let broker = TestBroker::start_with(&[&SASL[..], &own].concat());
+    let (mut client, alice) = (
+        broker.client(),
+        broker.registry().with_password("alice", "geheim"),
+    );
+    client.create_topic_with("orders", 1, &[PAYLOAD]);
+    let register = |schema: &str| {
+        let body = json!({"schemaType": "JSON", "schema": schema}).to_string();
+        alice.call("POST", "/subjects/orders-value/versions", &body)
+    };
+    allow(&mut client, "User:alice", Operation::WRITE);
+    allow(&mut client, "User:alice", Operation::DELETE);
+    until("the ACL holds", || register(JSON).status == 200);
+    let (good, junk) = ([framed(1, b"{}")], [framed(register("{}").id(), b"1")]);
+    until("the ACL holds", || {
+        alice
+            .call("DELETE", "/subjects/orders-value/versions/2", "")
+            .status
+            == 200
+    });
+    assert_eq!(produce(&mut client, "orders", &junk).error_code, 0);
+
+    let contract = ("sordini.value.schema.contract", "true");
+    assert_eq!(alter(&mut client, "orders", &[contract]), 0);
+    let refused = produce(&mut client, "orders", &junk);
+    assert!(blamed(&refused)[0].1.contains("not a live version"));
+    assert_eq!(register(JSON).id(), 1);
+    assert_eq!(produce(&mut client, "orders", &good).error_code, 0);
+    let denied = register("{}");
+    assert!(
+        denied.status == 403 && denied.body.contains("contract"),
+        "{denied:?}"
+    );
+
+    allow(&mut client, "User:alice", Operation::ALTER_CONFIGS);
+    until("the ACL holds", || register("{}").status == 200);
+    assert_eq!(produce(&mut client, "orders", &junk).error_code, 0);
 }

@@ -332,6 +332,14 @@ impl Client {
         Ok(frame.into())
     }
 
+    /// Whether a response has begun to arrive. It does not wait.
+    pub(crate) fn has_response(&self) -> bool {
+        self.socket.set_nonblocking(true).expect("a socket");
+        let has_bytes = self.socket.peek(&mut [0]).is_ok();
+        self.socket.set_nonblocking(false).expect("a socket");
+        has_bytes
+    }
+
     /// Waits for the broker to close the connection; `false` if it says something instead.
     pub(crate) fn is_closed(&mut self) -> bool {
         matches!(self.socket.read(&mut [0]), Ok(0) | Err(_))

@@ -1,12 +1,14 @@
 //! The validation of a request's batches before the append: the format, the topic's rules, and the records' schemas.
 //!
 //! - A first pass runs on the connection's task, and skips every batch that would delay other connections: a few kilobytes may decompress
-//!   to gigabytes, and a schema or a payload may be costly. Those batches are validated on a blocking thread, a few requests at a time.
+//!   to gigabytes, and a schema or a payload may be costly. Those batches are validated on a blocking thread, a few requests at a time,
+//!   and one topic after the other, so that a topic with costly records delays only its own requests.
 //! - A producer may have registered its schema on another node a moment ago. A record is therefore refused for an unregistered
 //!   schema only after the broker has caught up with the registry's log, once for the request.
 
 use std::{
     num::NonZero,
+    slice::SliceIndex,
     sync::{Arc, LazyLock},
     thread,
     time::{Duration, Instant},
@@ -16,13 +18,16 @@ use protocol::{error::ErrorCode, record::View, schema_validation::Validation, va
 use registry::validation::{Effort, Fault, Validator};
 use replication::{
     admission::{self, Admitted, Quick, Refusal},
-    partition::Error as PartitionError,
+    partition::{Error as PartitionError, Partition},
 };
 use tokio::sync::Semaphore;
 
-use super::Request;
+use super::{Request, TopicData};
 use crate::{
-    broker::Broker, process::workers::block_in_place, request::Error, services::registry::Snapshot,
+    broker::Broker,
+    process::workers::block_in_place,
+    request::Error,
+    services::registry::{Snapshot, is_contract},
 };
 
 /// The validation of a batch stops after this many invalid records. Each reason may take a kilobyte of the response.
@@ -31,16 +36,14 @@ const INVALID_RECORDS_MAX: usize = 100;
 /// The time for the schema validation of a request in the first pass. Its cost depends on the schemas, so no count of bytes bounds it.
 const QUICK_TIMEOUT: Duration = Duration::from_millis(5);
 
-/// The time for the schema validation of a request on a blocking thread, for which other requests may be waiting.
+/// The time for the schema validation of a request's topic on a blocking thread, for which other requests may be waiting.
 const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reading the clock costs more than checking a schema id, so the first pass reads it once for this many records.
 const RECORDS_PER_CLOCK_READ: i32 = 16;
 
-/// The permits for large batches, and those for costly schemas. They are separate, so that a topic without schema validation does not wait
-/// for one with it.
+/// The permits for large batches of topics without schema validation, which so do not wait for those with it.
 static DECOMPRESSING: LazyLock<Semaphore> = LazyLock::new(half_of_the_cpus);
-static VALIDATING: LazyLock<Semaphore> = LazyLock::new(half_of_the_cpus);
 
 /// A request's view of the schema registry.
 pub(super) enum Schemas {
@@ -77,41 +80,50 @@ struct Inspection<'a> {
 impl Request {
     /// Validates the batches that are cheap enough for the connection's task. Returns whether all batches are done.
     pub(super) fn validate_quickly(&mut self, broker: &Broker) -> bool {
-        self.validate(broker, Effort::Quick)
+        self.validate(broker, Effort::Quick, ..)
     }
 
     /// Validates the batches that [`Self::validate_quickly`] has skipped.
     pub(super) async fn validate_slowly(&mut self, broker: &Broker) {
+        let registry = &broker.services.registry;
         // The loop ends: an unlimited pass skips a batch only if the schemas are behind, which happens at most once.
         loop {
             if let Schemas::Behind = self.schemas {
-                let caught_up = broker.services.registry.catch_up().await;
+                let caught_up = registry.catch_up().await;
                 self.schemas = caught_up.map_or_else(Schemas::Unavailable, Schemas::CaughtUp);
-                if self.validate_quickly(broker) {
-                    return;
-                }
+                self.validate_quickly(broker);
             }
-            let permits = match self.needs_schema_validation() {
-                true => &VALIDATING,
-                false => &DECOMPRESSING,
-            };
-            // `acquire` fails only on a closed semaphore, and these are never closed.
-            let _permit = permits.acquire().await;
-            if block_in_place(|| self.validate(broker, Effort::Unlimited)) {
+            let Some((index, partition)) = self.next_skipped() else {
                 return;
+            };
+            let mut validate =
+                || block_in_place(|| self.validate(broker, Effort::Unlimited, index..=index));
+            if partition.rules().schema_validation.is_on() {
+                let _turn = registry.validating.take(&partition.name().topic).await;
+                validate();
+            } else {
+                // `acquire` fails only on a closed semaphore, and this one is never closed.
+                let _permit = DECOMPRESSING.acquire().await;
+                validate();
             }
         }
     }
 
-    fn needs_schema_validation(&mut self) -> bool {
-        self.batches()
-            .any(|batch| match (&batch.target, &batch.validated) {
-                (Ok((partition, _)), None) => partition.rules().schema_validation.is_on(),
-                _ => false,
-            })
+    /// The partition of the first batch that is not validated yet, and the index of its topic.
+    fn next_skipped(&self) -> Option<(usize, Arc<Partition>)> {
+        self.topics.iter().enumerate().find_map(|(index, topic)| {
+            let mut skipped = topic.batches.iter().filter(|it| it.validated.is_none());
+            let (partition, _) = skipped.find_map(|it| it.target.as_ref().ok())?;
+            Some((index, Arc::clone(partition)))
+        })
     }
 
-    fn validate(&mut self, broker: &Broker, effort: Effort) -> bool {
+    fn validate(
+        &mut self,
+        broker: &Broker,
+        effort: Effort,
+        topics: impl SliceIndex<[TopicData], Output = [TopicData]>,
+    ) -> bool {
         let (mut quick, now) = (Quick::default(), self.now);
         let mut pass = Pass {
             broker,
@@ -120,7 +132,10 @@ impl Request {
             deadline: None,
         };
         let mut is_done = true;
-        for batch in self.topics.iter_mut().flat_map(|topic| &mut topic.batches) {
+        for batch in self.topics[topics]
+            .iter_mut()
+            .flat_map(|topic| &mut topic.batches)
+        {
             let (Ok((partition, _)), None) = (&batch.target, &batch.validated) else {
                 continue;
             };
@@ -166,8 +181,17 @@ impl Pass<'_> {
             // Another pass follows in any case.
             Schemas::Behind => return None,
         };
+        let is_contract = |part| {
+            is_contract(
+                self.broker.fixed_config(),
+                &self.broker.image(),
+                topic,
+                part,
+            )
+        };
         let mut inspection = Inspection {
-            validator: Validator::new(state, topic, validation, self.effort),
+            validator: Validator::new(state, topic, validation, self.effort)
+                .with_contracts(is_contract),
             deadline,
             effort: self.effort,
             next_index: 0,

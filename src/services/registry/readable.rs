@@ -35,7 +35,7 @@ impl Readable {
         Self {
             snapshot: registry.snapshot.load_full(),
             server: server(&registry.host),
-            permissions: Permissions(access.clone()),
+            permissions: Permissions::new(&registry.host, access.clone()),
         }
     }
 
