@@ -350,6 +350,63 @@ fn the_kafka_account_and_its_stores_also_serve_the_registry() {
 }
 
 /// A broker, and the tools aimed at it and at its registry.
+#[test]
+fn an_audit_lists_what_would_break_and_succeeds_only_without_findings() {
+    let broker = TestBroker::start_with(&[]);
+    let (mut client, address) = (broker.client(), broker.address.to_string());
+    let audit = |topic| {
+        run(
+            &[
+                "schemas",
+                "--audit",
+                "--bootstrap-server",
+                &address,
+                "--topic",
+                topic,
+            ],
+            "",
+        )
+    };
+    assert_eq!(audit("_schemas").2, 2);
+    client.create_topic_with("_schemas", 1, &[("cleanup.policy", "compact")]);
+    assert_eq!(audit("_schemas").2, 0);
+
+    let mut append = |version: i32, value: &str| {
+        let key = format!(r#"{{"keytype":"SCHEMA","subject":"s","version":{version},"magic":1}}"#);
+        let mut batch = Builder::new();
+        batch.push(0, Some(key.as_bytes()), Some(value.as_bytes()), &[]);
+        client.produce(
+            "_schemas",
+            0,
+            batch.build().expect("a batch").bytes().clone(),
+        );
+    };
+    append(1, r#"{"id":1,"schema":"\"int\""}"#);
+    let summary =
+        "The topic _schemas has 1 subjects, 1 live versions and 1 ids. Nothing would break.\n";
+    assert_eq!(audit("_schemas"), (summary.to_owned(), String::new(), 0));
+
+    append(2, r#"{"id":2,"schema":"\"integer\""}"#);
+    append(3, r#"{"id":1,"schema":"\"long\""}"#);
+    let (out, _, code) = audit("_schemas");
+    assert_eq!((out.lines().count(), code), (3, 1), "{out}");
+    assert!(
+        out.contains("offset 2 would be skipped: the id 1 already stands"),
+        "{out}"
+    );
+    assert!(
+        out.contains("Version 2 of subject s (id 2) would not parse"),
+        "{out}"
+    );
+
+    client.create_topic("other", 2);
+    let (out, _, code) = audit("other");
+    assert!(
+        code == 1 && out.contains("2 partitions") && out.contains("cleanup.policy"),
+        "{out}"
+    );
+}
+
 struct Shell {
     broker: TestBroker,
     url: String,

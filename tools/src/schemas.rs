@@ -1,7 +1,8 @@
-//! `sordini schemas`: lists, shows, registers, checks and deletes the schemas of a registry.
+//! `sordini schemas`: lists, shows, registers, checks and deletes the schemas of a registry, and audits its topic.
 //!
 //! Kafka has no such tool. Its exit code tells a CI job whether the schema is at fault (1) or anything else (2).
 
+mod audit;
 mod file;
 
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 use client::registry::{self as rest, Definition, Entry, LATEST, Reference, Registry};
 use registry::{json::Json, schema::Format};
 
-use crate::{Failure, console::Console, joined, required};
+use crate::{Connection, Failure, console::Console, joined, required};
 
 /// The exit code for a schema that is invalid or incompatible.
 const BAD_SCHEMA: u8 = 1;
@@ -20,8 +21,8 @@ pub(super) const FAILED: u8 = 2;
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  done; with --check, the schema is compatible
-  1  the schema is incompatible or invalid
+  0  done; with --check, the schema is compatible; with --audit, nothing would break
+  1  the schema is incompatible or invalid; with --audit, something would break
   2  any other failure, also a wrong command line";
 
 const LEVELS: [&str; 7] = [
@@ -71,6 +72,15 @@ pub struct Options {
     /// Set the compatibility level of --subject, or the global one
     #[arg(long, group = "action", value_name = "level", value_parser = LEVELS, ignore_case = true)]
     set_compatibility: Option<String>,
+    /// Read the topic of another registry, and list what would break if sordini's took it over
+    #[arg(long, group = "action")]
+    audit: bool,
+    /// The brokers that have the topic to audit
+    #[arg(short, long, value_name = "host:port,...")]
+    bootstrap_server: Option<String>,
+    /// The topic to audit; by default _schemas
+    #[arg(long, value_name = "name")]
+    topic: Option<String>,
     /// The subject, such as orders-value
     #[arg(long, value_name = "name", value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
@@ -105,6 +115,15 @@ pub struct Options {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     refuse_idle_options(&options)?;
+    if options.audit {
+        let connection = Connection {
+            bootstrap_server: options.bootstrap_server,
+            command_config: options.command_config,
+            wait: options.wait,
+        };
+        let topic = options.topic.as_deref().unwrap_or("_schemas");
+        return audit::run(&connection, topic, console).await;
+    }
     let properties = match &options.command_config {
         Some(file) => client::resolved_properties(file)?,
         None => Vec::new(),
@@ -153,7 +172,17 @@ fn refuse_idle_options(options: &Options) -> Result<(), Failure> {
     );
     let of_deleted = (list || describe, "--list or --describe");
     let of_describe = (describe, "--describe");
+    let of_audit = (options.audit, "--audit");
+    let of_others = (!options.audit, "another action than --audit");
     for (name, is_given, (has_effect, actions)) in [
+        (
+            "bootstrap-server",
+            options.bootstrap_server.is_some(),
+            of_audit,
+        ),
+        ("topic", options.topic.is_some(), of_audit),
+        ("registry", options.registry.is_some(), of_others),
+        ("subject", options.subject.is_some(), of_others),
         ("version", options.version.is_some(), of_version),
         ("id", options.id.is_some(), of_describe),
         ("file", options.file.is_some(), of_file),

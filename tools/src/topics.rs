@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 
+pub(crate) use self::describe::configs;
 use crate::{
     Connection, Failure, console::Console, not_together, one_action, required,
     topic_filter::TopicFilter,

@@ -232,7 +232,7 @@ async fn describe(
 }
 
 /// The configurations that are set for each topic, and its min.insync.replicas.
-async fn configs(
+pub(crate) async fn configs(
     names: &[String],
     client: &mut Client,
 ) -> Result<BTreeMap<String, (Configs, usize)>, Failure> {

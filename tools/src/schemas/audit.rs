@@ -1,0 +1,118 @@
+//! `sordini schemas --audit`: replays another registry's topic as a broker would, and lists what would break. It only reads.
+
+use std::{collections::BTreeMap, ops::Range, time::Duration};
+
+use client::{
+    Client, EARLIEST, LATEST,
+    consumer::{Config, Consumer, Subscription},
+};
+use registry::{
+    rest::audit,
+    state::{Replayed, State},
+};
+
+use super::BAD_SCHEMA;
+use crate::{Connection, Failure, console::Console, consume::records_of, topics};
+
+pub(super) async fn run(
+    connection: &Connection,
+    topic: &str,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let mut settings = connection.settings("sordini-schemas")?;
+    let mut config = Config::read(&[], &mut settings)?;
+    let timeout = settings.api_timeout;
+    let mut client = crate::connect(connection.servers()?, settings, console).await?;
+    let mut findings = faults_of_topic(&mut client, topic).await?;
+    let offsets =
+        offset(&mut client, topic, EARLIEST).await?..offset(&mut client, topic, LATEST).await?;
+    config.start = offsets.start;
+    let consumer = Consumer::new(
+        client,
+        Subscription::Partition((topic.to_owned(), 0)),
+        config,
+    );
+    let state = replay(consumer, offsets, timeout, &mut findings, console).await?;
+    findings.extend(audit::findings(&state).iter().map(ToString::to_string));
+
+    let counts = state.counts();
+    let verdict = match findings.len() {
+        0 => "Nothing would break.".to_owned(),
+        1 => "There is 1 finding.".to_owned(),
+        count => format!("There are {count} findings."),
+    };
+    let summary = format!(
+        "The topic {topic} has {} subjects, {} live versions and {} ids. {verdict}",
+        counts.subjects, counts.versions, counts.ids
+    );
+    let printed = findings
+        .iter()
+        .chain([&summary])
+        .try_for_each(|it| console.line(it));
+    // A closed output must not turn the verdict into success.
+    match findings.is_empty() {
+        true => printed,
+        false => Err(Failure::Said(BAD_SCHEMA)),
+    }
+}
+
+/// The settings with which the registry refuses changes.
+async fn faults_of_topic(client: &mut Client, topic: &str) -> Result<Vec<String>, Failure> {
+    let mut faults = Vec::new();
+    let count = client.partitions(topic).await?.len();
+    if count != 1 {
+        faults.push(format!(
+            "The topic {topic} has {count} partitions, and only the first would be read"
+        ));
+    }
+    let configs = topics::configs(&[topic.to_owned()], client).await?;
+    let policy = configs.get(topic).and_then(|it| it.0.get("cleanup.policy"));
+    if policy.is_none_or(|it| it.contains("delete")) {
+        faults.push(format!(
+            "The topic {topic} needs cleanup.policy=compact, or changes would be refused"
+        ));
+    }
+    Ok(faults)
+}
+
+async fn offset(client: &mut Client, topic: &str, time: i64) -> Result<i64, Failure> {
+    let wanted = BTreeMap::from([((topic.to_owned(), 0), time)]);
+    let listed = client.list_offsets(&wanted).await?.into_values().next();
+    Ok(listed.ok_or_else(client::unknown_partition)??.offset)
+}
+
+/// The state after the records at `offsets`. A record that is skipped is a finding.
+async fn replay(
+    mut consumer: Consumer,
+    mut offsets: Range<i64>,
+    timeout: Duration,
+    findings: &mut Vec<String>,
+    console: &mut Console,
+) -> Result<State, Failure> {
+    consumer.subscribe().await?;
+    let mut state = State::default();
+    while !offsets.is_empty() {
+        if consumer.is_idle_for(timeout) {
+            return Err(Failure::Refused(format!(
+                "The topic cannot be read beyond offset {}",
+                offsets.start
+            )));
+        }
+        for chunk in consumer.poll().await? {
+            for record in records_of(&chunk)? {
+                let (key, value) = (record.key.as_deref(), record.value.as_deref());
+                if let Replayed::Skipped(reason) =
+                    state.replay(record.offset, record.timestamp, key, value)
+                {
+                    findings.push(format!(
+                        "The record at offset {} would be skipped: {reason}",
+                        record.offset
+                    ));
+                }
+            }
+            offsets.start = chunk.end.offset;
+        }
+        crate::warn_of_retries(consumer.warning(), console);
+    }
+    Ok(state)
+}
