@@ -8,7 +8,6 @@
 
 use std::{
     num::NonZero,
-    slice::SliceIndex,
     sync::{Arc, LazyLock},
     thread,
     time::{Duration, Instant},
@@ -22,7 +21,7 @@ use replication::{
 };
 use tokio::sync::Semaphore;
 
-use super::{Request, TopicData};
+use super::Request;
 use crate::{
     broker::Broker,
     process::workers::block_in_place,
@@ -80,7 +79,7 @@ struct Inspection<'a> {
 impl Request {
     /// Validates the batches that are cheap enough for the connection's task. Returns whether all batches are done.
     pub(super) fn validate_quickly(&mut self, broker: &Broker) -> bool {
-        self.validate(broker, Effort::Quick, ..)
+        self.validate(broker, Effort::Quick, |_| true)
     }
 
     /// Validates the batches that [`Self::validate_quickly`] has skipped.
@@ -93,36 +92,39 @@ impl Request {
                 self.schemas = caught_up.map_or_else(Schemas::Unavailable, Schemas::CaughtUp);
                 self.validate_quickly(broker);
             }
-            let Some((index, partition)) = self.next_skipped() else {
+            let Some(first) = self.first_skipped() else {
                 return;
             };
-            let mut validate =
-                || block_in_place(|| self.validate(broker, Effort::Unlimited, index..=index));
-            if partition.rules().schema_validation.is_on() {
-                let _turn = registry.validating.take(&partition.name().topic).await;
-                validate();
+            let has_schemas = |it: &Partition| it.rules().schema_validation.is_on();
+            if has_schemas(&first) {
+                let topic = &first.name().topic;
+                let _turn = registry.validating.take(topic).await;
+                block_in_place(|| {
+                    self.validate(broker, Effort::Unlimited, |it| it.name().topic == *topic)
+                });
             } else {
                 // `acquire` fails only on a closed semaphore, and this one is never closed.
                 let _permit = DECOMPRESSING.acquire().await;
-                validate();
+                block_in_place(|| self.validate(broker, Effort::Unlimited, |it| !has_schemas(it)));
             }
         }
     }
 
-    /// The partition of the first batch that is not validated yet, and the index of its topic.
-    fn next_skipped(&self) -> Option<(usize, Arc<Partition>)> {
-        self.topics.iter().enumerate().find_map(|(index, topic)| {
-            let mut skipped = topic.batches.iter().filter(|it| it.validated.is_none());
-            let (partition, _) = skipped.find_map(|it| it.target.as_ref().ok())?;
-            Some((index, Arc::clone(partition)))
-        })
+    /// The partition of the first batch that is not validated yet.
+    fn first_skipped(&mut self) -> Option<Arc<Partition>> {
+        self.batches()
+            .find_map(|batch| match (&batch.target, &batch.validated) {
+                (Ok((partition, _)), None) => Some(Arc::clone(partition)),
+                _ => None,
+            })
     }
 
+    /// Returns whether the batches of the wanted partitions are done.
     fn validate(
         &mut self,
         broker: &Broker,
         effort: Effort,
-        topics: impl SliceIndex<[TopicData], Output = [TopicData]>,
+        is_wanted: impl Fn(&Partition) -> bool,
     ) -> bool {
         let (mut quick, now) = (Quick::default(), self.now);
         let mut pass = Pass {
@@ -132,13 +134,13 @@ impl Request {
             deadline: None,
         };
         let mut is_done = true;
-        for batch in self.topics[topics]
-            .iter_mut()
-            .flat_map(|topic| &mut topic.batches)
-        {
+        for batch in self.topics.iter_mut().flat_map(|topic| &mut topic.batches) {
             let (Ok((partition, _)), None) = (&batch.target, &batch.validated) else {
                 continue;
             };
+            if !is_wanted(partition) {
+                continue;
+            }
             let (records, rules) = (batch.records.clone(), partition.rules());
             let admit = |inspect: Option<Inspect<'_>>| match effort {
                 Effort::Quick => quick.admit_inspecting(records, &rules, now, inspect),
