@@ -157,6 +157,8 @@ impl Checker<'_> {
     fn is_of(self, kind: Kind, value: &Value) -> bool {
         match (kind, value) {
             (Kind::Scalar(Scalar::String | Scalar::Bytes), Value::Text(_)) => true,
+            // Confluent's printer leaves out the quotes around a default of bytes.
+            (Kind::Scalar(Scalar::Bytes), Value::Word(_)) => true,
             (Kind::Scalar(scalar), Value::Word(word)) => options::is_value(scalar, word),
             (Kind::Enum(id), Value::Word(word)) => self.types[id].field_named(word).is_some(),
             _ => false,
