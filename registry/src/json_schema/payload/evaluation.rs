@@ -26,7 +26,8 @@ use crate::{
 /// The most subschemas that the check may be inside at once. In the dev profile they take about half of a thread's 2 MiB of stack.
 const DEPTH_MAX: usize = 500;
 
-/// The steps that it takes to print two numbers and to divide them as decimals.
+/// The steps that a `format` or a `multipleOf` takes besides reading its value.
+const FORMAT_STEPS: usize = 32;
 const DIVISION_STEPS: usize = 64;
 
 pub(super) struct Evaluation<'a> {
@@ -178,7 +179,7 @@ impl<'a> Evaluation<'a> {
             (Rule::MaxCount(of, max), view) if *of == type_of(view) => self.count(view)? <= *max,
             (Rule::Format(format), View::String(text)) => {
                 let text = text.decoded();
-                self.steps.spend(text.len())?;
+                self.steps.spend(FORMAT_STEPS + text.len())?;
                 format.allows(&text)
             }
             (Rule::Pattern(index), View::String(text)) => {
