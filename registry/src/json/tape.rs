@@ -32,6 +32,19 @@ pub(crate) enum View<'a> {
     Object(Members<'a>),
 }
 
+/// What a value is, which is quicker to find out than its [`View`].
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Null,
+    Bool,
+    /// A number that is written without a fraction and an exponent.
+    Integer,
+    Number,
+    String,
+    Array,
+    Object,
+}
+
 /// A string as written, without its quotes.
 #[derive(Clone, Copy)]
 pub(crate) struct Text<'a> {
@@ -53,7 +66,7 @@ pub(crate) struct Members<'a>(Items<'a>);
 enum Token {
     Null,
     Bool(bool),
-    Number(Span),
+    Number { span: Span, is_integer: bool },
     String { span: Span, has_escapes: bool },
     Array(List),
     Object(List),
@@ -113,7 +126,7 @@ impl<'a> Tape<'a> {
 impl<'a> Value<'a> {
     #[inline(always)]
     pub(crate) fn view(self) -> View<'a> {
-        let text = |span: Span| &self.tape.text[span.start as usize..span.end as usize];
+        let text = |span| self.text(span);
         let items = |list: List| Items {
             next: self.at(self.index + 1),
             count: list.count as usize,
@@ -121,13 +134,28 @@ impl<'a> Value<'a> {
         match self.tape.tokens[self.index] {
             Token::Null => View::Null,
             Token::Bool(value) => View::Bool(value),
-            Token::Number(span) => View::Number(text(span)),
+            Token::Number { span, .. } => View::Number(text(span)),
             Token::String { span, has_escapes } => View::String(Text {
                 written: text(span),
                 has_escapes,
             }),
             Token::Array(list) => View::Array(items(list)),
             Token::Object(list) => View::Object(Members(items(list))),
+        }
+    }
+
+    #[inline(always)]
+    pub(crate) fn kind(self) -> Kind {
+        match self.tape.tokens[self.index] {
+            Token::Null => Kind::Null,
+            Token::Bool(_) => Kind::Bool,
+            Token::Number {
+                is_integer: true, ..
+            } => Kind::Integer,
+            Token::Number { .. } => Kind::Number,
+            Token::String { .. } => Kind::String,
+            Token::Array(_) => Kind::Array,
+            Token::Object(_) => Kind::Object,
         }
     }
 
@@ -157,6 +185,11 @@ impl<'a> Value<'a> {
             outer = inner;
         }
         pointer
+    }
+
+    #[inline(always)]
+    fn text(self, span: Span) -> &'a str {
+        &self.tape.text[span.start as usize..span.end as usize]
     }
 
     #[inline(always)]
@@ -234,10 +267,18 @@ impl<'a> Iterator for Members<'a> {
     fn next(&mut self) -> Option<Self::Item> {
         self.0.next.index += 1;
         let value = self.0.next()?;
-        match value.name().view() {
-            View::String(name) => Some((name.decoded(), value)),
-            _ => None,
-        }
+        let Token::String { span, has_escapes } = value.tape.tokens[value.index - 1] else {
+            return None;
+        };
+        let written = value.text(span);
+        Some((
+            Text {
+                written,
+                has_escapes,
+            }
+            .decoded(),
+            value,
+        ))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -329,6 +370,7 @@ impl<'a> Parser<'a> {
         if !self.take(b'0') {
             self.digits()?;
         }
+        let end_of_integer = self.at;
         if self.take(b'.') {
             self.digits()?;
         }
@@ -336,7 +378,10 @@ impl<'a> Parser<'a> {
             let _signed = self.take(b'+') || self.take(b'-');
             self.digits()?;
         }
-        Ok(Token::Number(self.span_from(start)))
+        Ok(Token::Number {
+            span: self.span_from(start),
+            is_integer: self.at == end_of_integer,
+        })
     }
 
     #[inline(always)]

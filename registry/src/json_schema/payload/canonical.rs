@@ -54,7 +54,11 @@ impl Number {
         }
     }
 
+    #[inline(always)]
     pub(super) fn compare(self, other: Number) -> Ordering {
+        if let (Number::Integer(own), Number::Integer(other)) = (self, other) {
+            return own.cmp(&other);
+        }
         let whole = |number| match number {
             Number::Integer(integer) => integer,
             Number::Float(float) => float as i128,

@@ -10,12 +10,12 @@ use std::{
 
 use super::{
     canonical::{self, Number},
-    rules::{Properties, Rule, Rules, Table, Values},
+    rules::{Properties, Rule, Rules, Table, Types, Values},
 };
 use crate::{
     json::{
         Quoted,
-        tape::{Items, Members, Value, View},
+        tape::{Items, Kind, Members, Value, View},
     },
     json_schema::{
         graph::{Id, Type},
@@ -38,6 +38,7 @@ pub(super) struct Evaluation<'a> {
 
 /// Why a check has not passed. `{}` names the path but not the value, since the reason goes into logs.
 pub(super) enum Stop<'a> {
+    Mistyped(Value<'a>, Types),
     Breaks(Value<'a>, &'a Rule),
     /// An object, and the name of a property that it needs.
     Lacks(Value<'a>, &'a str),
@@ -66,30 +67,72 @@ impl<'a> Evaluation<'a> {
         }
     }
 
-    /// A subschema that fails has evaluated nothing.
+    #[inline(always)]
     pub(super) fn check(&mut self, id: Id, value: Value<'a>, outer: Evaluated<'_>) -> Verdict<'a> {
-        let rules = &self.rules.subschemas[id];
-        self.steps.spend(1 + rules.len())?;
+        let schema = &self.rules.subschemas[id];
+        self.steps.spend(1 + schema.rules.len())?;
+        if !schema.types.has(type_of(value)) {
+            self.check_whole(schema.types, value)?;
+        }
+        match schema.rules.is_empty() {
+            true => Ok(()),
+            false => self.apply_all(&schema.rules, value, outer),
+        }
+    }
+
+    /// `1.0` is an integer too.
+    fn check_whole(&mut self, types: Types, value: Value<'a>) -> Verdict<'a> {
+        match value.view() {
+            View::Number(text) if types.has(Type::Integer) && self.number(text)?.is_whole() => {
+                Ok(())
+            }
+            _ => Err(Stop::Mistyped(value, types)),
+        }
+    }
+
+    fn apply_all(
+        &mut self,
+        rules: &'a [Rule],
+        value: Value<'a>,
+        outer: Evaluated<'_>,
+    ) -> Verdict<'a> {
         if self.depth == DEPTH_MAX {
             return Err(Stop::TooDeep);
         }
-        let needs_marks = outer.is_some() || matches!(rules.last(), Some(Rule::Unevaluated(..)));
-        let mut evaluated = needs_marks.then(Marks::default);
         self.depth += 1;
-        let mut rules = rules.iter();
-        let verdict = rules.try_for_each(|rule| self.apply(rule, value, evaluated.as_mut()));
+        let verdict = if outer.is_some() || matches!(rules.last(), Some(Rule::Unevaluated(..))) {
+            self.apply_marking(rules, value, outer)
+        } else {
+            rules
+                .iter()
+                .try_for_each(|rule| self.apply(rule, value, None))
+        };
         self.depth -= 1;
-        if let (Ok(()), Some(outer), Some(own)) = (&verdict, outer, &evaluated) {
-            self.steps.spend(own.high.len())?;
-            outer.extend(own);
-        }
         verdict
+    }
+
+    /// A subschema that fails has evaluated nothing.
+    fn apply_marking(
+        &mut self,
+        rules: &'a [Rule],
+        value: Value<'a>,
+        outer: Evaluated<'_>,
+    ) -> Verdict<'a> {
+        let mut own = Marks::default();
+        for rule in rules {
+            self.apply(rule, value, Some(&mut own))?;
+        }
+        if let Some(outer) = outer {
+            self.steps.spend(own.high.len())?;
+            outer.extend(&own);
+        }
+        Ok(())
     }
 
     fn fits(&mut self, id: Id, value: Value<'a>, marks: Evaluated<'_>) -> Result<bool, Stop<'a>> {
         match self.check(id, value, marks) {
             Ok(()) => Ok(true),
-            Err(Stop::Breaks(..) | Stop::Lacks(..)) => Ok(false),
+            Err(Stop::Mistyped(..) | Stop::Breaks(..) | Stop::Lacks(..)) => Ok(false),
             Err(stop) => Err(stop),
         }
     }
@@ -142,7 +185,7 @@ impl<'a> Evaluation<'a> {
                 let count = self.count_items(*schema, items, marks);
                 count.map(|count| (*min..=*max).contains(&count))
             }
-            _ => self.holds(rule, value),
+            (_, view) => self.holds(rule, value, view),
         };
         match holds? {
             true => Ok(()),
@@ -151,14 +194,14 @@ impl<'a> Evaluation<'a> {
     }
 
     /// A rule about another type of value holds.
-    fn holds(&mut self, rule: &'a Rule, value: Value<'a>) -> Result<bool, Stop<'a>> {
-        Ok(match (rule, value.view()) {
+    fn holds(
+        &mut self,
+        rule: &'a Rule,
+        value: Value<'a>,
+        view: View<'a>,
+    ) -> Result<bool, Stop<'a>> {
+        Ok(match (rule, view) {
             (Rule::Never, _) => false,
-            (Rule::Types(types), View::Number(text)) => {
-                types.contains(&Type::Number)
-                    || types.contains(&Type::Integer) && self.number(text)?.is_whole()
-            }
-            (Rule::Types(types), view) => types.contains(&type_of(view)),
             (Rule::Values(values), _) => self.is_one_of(values, value)?,
             (
                 Rule::Bound {
@@ -175,8 +218,8 @@ impl<'a> Evaluation<'a> {
                 self.steps.spend(DIVISION_STEPS)?;
                 self.number(text)?.is_multiple_of(**divisor)
             }
-            (Rule::MinCount(of, min), view) if *of == type_of(view) => *min <= self.count(view)?,
-            (Rule::MaxCount(of, max), view) if *of == type_of(view) => self.count(view)? <= *max,
+            (Rule::MinCount(of, min), view) if *of == type_of(value) => *min <= self.count(view)?,
+            (Rule::MaxCount(of, max), view) if *of == type_of(value) => self.count(view)? <= *max,
             (Rule::Format(format), View::String(text)) => {
                 let text = text.decoded();
                 self.steps.spend(FORMAT_STEPS + text.len())?;
@@ -194,6 +237,7 @@ impl<'a> Evaluation<'a> {
         })
     }
 
+    #[inline(never)]
     fn properties(
         &mut self,
         properties: &'a Properties,
@@ -203,21 +247,22 @@ impl<'a> Evaluation<'a> {
     ) -> Verdict<'a> {
         let (mut present, mut index) = (Marks::default(), 0);
         while let Some((name, value)) = members.next() {
-            self.steps.spend_on(&name)?;
-            let property = properties.named.get(&name);
+            let name = &*name;
+            self.steps.spend_on(name)?;
+            let property = properties.named.get(name);
             if let Some(rank) = property.and_then(|it| it.rank) {
                 present.insert(rank);
             }
             let mut matched = property.and_then(|it| it.schema);
             for (pattern, id) in &properties.patterns {
-                if self.rules.patterns[*pattern].is_match(&name, &mut self.steps)?
+                if self.rules.patterns[*pattern].is_match(name, &mut self.steps)?
                     && let Some(earlier) = matched.replace(*id)
                 {
-                    self.member(earlier, &name, value, &members)?;
+                    self.member(earlier, name, value, &members)?;
                 }
             }
             if let Some(id) = matched.or(properties.additional) {
-                self.member(id, &name, value, &members)?;
+                self.member(id, name, value, &members)?;
                 if let Some(marks) = &mut marks {
                     marks.insert(index);
                 }
@@ -237,7 +282,11 @@ impl<'a> Evaluation<'a> {
     #[inline(always)]
     fn member(&mut self, id: Id, name: &str, value: Value<'a>, later: &Members<'a>) -> Verdict<'a> {
         match self.check(id, value, None) {
-            Err(Stop::Breaks(..) | Stop::Lacks(..)) if self.has(*later, name)? => Ok(()),
+            Err(Stop::Mistyped(..) | Stop::Breaks(..) | Stop::Lacks(..))
+                if self.has(*later, name)? =>
+            {
+                Ok(())
+            }
             verdict => verdict,
         }
     }
@@ -421,14 +470,15 @@ impl<'a> Evaluation<'a> {
 }
 
 #[inline(always)]
-fn type_of(view: View<'_>) -> Type {
-    match view {
-        View::Null => Type::Null,
-        View::Bool(_) => Type::Boolean,
-        View::Number(_) => Type::Number,
-        View::String(_) => Type::String,
-        View::Array(_) => Type::Array,
-        View::Object(_) => Type::Object,
+fn type_of(value: Value<'_>) -> Type {
+    match value.kind() {
+        Kind::Null => Type::Null,
+        Kind::Bool => Type::Boolean,
+        Kind::Integer => Type::Integer,
+        Kind::Number => Type::Number,
+        Kind::String => Type::String,
+        Kind::Array => Type::Array,
+        Kind::Object => Type::Object,
     }
 }
 
@@ -478,6 +528,11 @@ impl From<Exhausted> for Stop<'_> {
 impl fmt::Display for Stop<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Stop::Mistyped(value, types) => write!(
+                f,
+                "at #{:.500}: value is not of type {types}",
+                value.pointer()
+            ),
             Stop::Breaks(value, rule) => write!(f, "at #{:.500}: value {rule}", value.pointer()),
             Stop::Lacks(object, name) => {
                 let (pointer, name) = (object.pointer(), Quoted(name));

@@ -30,16 +30,27 @@ const PATTERN_STEPS_MAX: usize = 500_000;
 
 #[derive(Debug, GetSize)]
 pub(super) struct Rules {
-    /// By the id of the subschema. A [`Rule::Unevaluated`] is followed by no other kind.
-    pub(super) subschemas: Vec<Vec<Rule>>,
+    /// By id.
+    pub(super) subschemas: Vec<Compiled>,
     pub(super) patterns: Vec<Pattern>,
 }
+
+/// A subschema. Most have a `type` and nothing else.
+#[derive(Debug, GetSize)]
+pub(super) struct Compiled {
+    pub(super) types: Types,
+    /// A [`Rule::Unevaluated`] is followed by no other kind.
+    pub(super) rules: Vec<Rule>,
+}
+
+/// A set, with a bit for each type. It has `integer` if it has `number`.
+#[derive(Debug, Clone, Copy, GetSize)]
+pub(super) struct Types(u8);
 
 /// `{}` says what is wrong with a value that breaks the rule.
 #[derive(Debug, GetSize)]
 pub(super) enum Rule {
     Never,
-    Types(Vec<Type>),
     Values(Box<Values>),
     /// A number must not compare with the limit as `excluded` says.
     Bound {
@@ -126,17 +137,52 @@ impl Rules {
             pattern_steps: Steps(PATTERN_STEPS_MAX),
         };
         let ids = 0..graph.nodes().len();
-        let subschemas = ids.map(|id| compiler.rules(graph.root().at(id)));
+        let subschemas = ids.map(|id| graph.root().at(id)).map(|schema| {
+            let (types, rules) = (Types::of(schema), compiler.rules(schema)?);
+            Ok(Compiled { types, rules })
+        });
         Ok(Rules {
-            subschemas: subschemas.collect::<Result<_, _>>()?,
+            subschemas: subschemas.collect::<Result<_, Invalid>>()?,
             patterns: compiler.patterns,
         })
+    }
+}
+
+impl Types {
+    fn of(schema: Subschema<'_>) -> Types {
+        let Some(Operand::Types(types)) = schema.operand("type") else {
+            return Types(u8::MAX);
+        };
+        let implied = types.contains(&Type::Number).then_some(&Type::Integer);
+        let bits = types.iter().chain(implied).map(|it| 1 << *it as u8);
+        Types(bits.fold(0, |all, bit| all | bit))
+    }
+
+    #[inline(always)]
+    pub(super) fn has(self, wanted: Type) -> bool {
+        self.0 & 1 << wanted as u8 != 0
+    }
+}
+
+impl fmt::Display for Types {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_implied = |it: &Type| *it == Type::Integer && self.has(Type::Number);
+        let types = Type::ALL
+            .into_iter()
+            .filter(|it| self.has(*it) && !is_implied(it));
+        let names = Vec::from_iter(types.map(|it| Quoted(it.name()).to_string()));
+        f.write_str(&names.join(" or "))
     }
 }
 
 impl<T> Table<T> {
     #[inline(always)]
     pub(super) fn get(&self, name: &str) -> Option<&T> {
+        /// So few names are read in turn sooner than they are searched.
+        const FEW: usize = 16;
+        if self.0.len() <= FEW {
+            return self.0.iter().find(|it| it.0 == name).map(|it| &it.1);
+        }
         let index = self.0.binary_search_by(|it| order(&it.0, name));
         Some(&self.0[index.ok()?].1)
     }
@@ -237,7 +283,6 @@ fn rule(schema: Subschema<'_>, keyword: &str, operand: &Operand) -> Option<Rule>
     )]
     let count = |keyword| Some(schema.scalar(keyword)?.as_f64()? as usize);
     Some(match (keyword, operand) {
-        (_, Operand::Types(types)) => Rule::Types(types.iter().copied().collect()),
         (_, Operand::Reference(id)) => Rule::AllOf(vec![*id]),
         ("minimum", _) => bound(Ordering::Less, false)?,
         ("maximum", _) => bound(Ordering::Greater, false)?,
@@ -309,10 +354,6 @@ impl fmt::Display for Rule {
             _ => "properties",
         };
         match self {
-            Rule::Types(types) => {
-                let names = Vec::from_iter(types.iter().map(|it| Quoted(it.name()).to_string()));
-                write!(f, "is not of type {}", names.join(" or "))
-            }
             Rule::Values(values) => {
                 let strings = values.strings.0.iter().map(|it| (&it.0, "\""));
                 let all = strings.chain(values.others.0.iter().map(|it| (&it.0, "")));
