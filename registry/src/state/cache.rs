@@ -3,14 +3,11 @@
 //! A parsed schema takes up to 100 times the bytes of its text, and holds its own copy of all that it refers to. So all parsed schemas share
 //! a budget of memory, and the oldest is evicted first.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError, Weak},
-};
+use std::sync::{Arc, Weak};
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 
-use super::{State, Stored};
+use super::{State, Stored, map::Map};
 use crate::{schema::Schema, source::Invalid};
 
 /// In bytes. A schema that is larger still is cached alone.
@@ -19,14 +16,16 @@ const BUDGET: usize = 64 << 20;
 /// A refusal of the parser is cached too.
 pub(super) type Slot = ArcSwapOption<Result<Arc<Schema>, Invalid>>;
 
-/// All snapshots of a state share it. Only a schema that is not cached takes its lock.
+/// All snapshots of a state share it.
 #[derive(Default)]
-pub(super) struct Cache(Mutex<Queue>);
+pub(super) struct Cache(ArcSwap<Queue>);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Queue {
-    /// With their bytes, the oldest first.
-    schemas: VecDeque<(Weak<Stored>, usize)>,
+    /// With their bytes, by the numbers from `oldest` up to `next`.
+    schemas: Map<u64, (Weak<Stored>, usize)>,
+    oldest: u64,
+    next: u64,
     size: usize,
 }
 
@@ -65,16 +64,26 @@ impl Stored {
 impl Cache {
     fn admit(&self, schema: &Arc<Stored>, size: usize) {
         let size = size + size_of::<Stored>();
-        let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        while BUDGET < queue.size + size
-            && let Some((oldest, size)) = queue.schemas.pop_front()
-        {
-            queue.size -= size;
-            if let Some(oldest) = oldest.upgrade() {
-                oldest.parsed.store(None);
+        let mut evicted = Vec::new();
+        self.0.rcu(|queue| {
+            let mut queue = Queue::clone(queue);
+            evicted.clear();
+            while BUDGET < queue.size + size
+                && let Some((oldest, size)) = queue.schemas.remove(&queue.oldest)
+            {
+                queue.oldest += 1;
+                queue.size -= size;
+                evicted.push(oldest);
             }
+            queue
+                .schemas
+                .insert(queue.next, (Arc::downgrade(schema), size));
+            queue.next += 1;
+            queue.size += size;
+            queue
+        });
+        for schema in evicted.iter().filter_map(Weak::upgrade) {
+            schema.parsed.store(None);
         }
-        queue.schemas.push_back((Arc::downgrade(schema), size));
-        queue.size += size;
     }
 }
