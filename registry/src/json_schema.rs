@@ -107,7 +107,7 @@ impl Schema {
     /// In bytes, with the compiled form.
     pub(crate) fn memory(&self) -> usize {
         let compiled = self.validator().map_or(0, GetSize::get_size);
-        self.document.get_size() + self.graph.get_size() + compiled
+        self.document.get_size() + self.graph.memory() + compiled
     }
 
     /// The payload on one line. It is not validated, as in Confluent's console consumer.

@@ -43,7 +43,7 @@ fn payloads_and_parsed_schemas_take_bounded_memory() {
     let (verdict, bytes) = measure(|| (0..8).try_for_each(check));
     grown.push(("schemas", bytes, 160 * MIB, verdict.is_ok()));
     let is_parsed = |id| state.by_id(id, "s").unwrap().is_parsed();
-    assert_eq!([0, 6, 7].map(is_parsed), [false, true, true]);
+    assert_eq!([0, 7].map(is_parsed), [false, true]);
 
     grown.retain(|(_, bytes, limit, is_right)| limit < bytes || !is_right);
     assert_eq!(grown, []);

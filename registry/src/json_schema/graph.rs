@@ -167,6 +167,27 @@ impl Graph {
     pub(super) fn nodes(&self) -> &[Node] {
         &self.0
     }
+
+    /// In bytes.
+    pub(super) fn memory(&self) -> usize {
+        /// A B-tree of names has room for eleven, and `get_size` counts only those that it has.
+        const TREE_SIZE: usize = 300;
+        let operands = self
+            .0
+            .iter()
+            .flat_map(|node| &node.keywords)
+            .map(|it| &it.1);
+        let trees = operands.filter(|it| {
+            matches!(
+                it,
+                Operand::Names(_)
+                    | Operand::NamesByName(_)
+                    | Operand::Values(_)
+                    | Operand::SchemasByName(_)
+            )
+        });
+        self.get_size() + TREE_SIZE * trees.count()
+    }
 }
 
 impl<'a> Subschema<'a> {
