@@ -308,5 +308,7 @@ fn a_broker_is_not_given_the_listeners_of_the_controller() {
     alter(&second, "2", &[("listeners", Some(FIRST))]).expect("a whole list");
     until(|| connect(&second, "SIDE").is_some());
     alter_list(&second, "2", SUBTRACT, "SIDE://127.0.0.1:0").expect("the list is known");
-    until(|| connect(&second, "SIDE").is_none());
+    // A connection would be refused if the listener closed just after its address was read.
+    let running = second.running.as_ref().expect("it runs");
+    until(|| running.address("SIDE").is_none());
 }
