@@ -61,7 +61,7 @@ def prepare(cluster: Cluster) -> None:
     client.commit(name("group"), TOPIC, 1, client.join(name("group"), TOPIC), metadata=name("metadata"))
     client.leave_transaction_open(name("transaction"), TOPIC, name("value").encode())
     stranger = cluster.client(name("client"), name("user"))
-    stranger.produce(TOPIC, batch([b"refused"]), error=TOPIC_AUTHORIZATION_FAILED, leader=client.leader(TOPIC))
+    stranger.produce(TOPIC, batch([b"refused"]), error=TOPIC_AUTHORIZATION_FAILED, metadata_from=client)
     cluster.tool("acls", "--add", "--allow-principal", f"User:{name('user')}", "--operation", "Read", "--group", name("resource"))
     alter = "configs", "--alter", "--entity-type"
     cluster.tool(*alter, "users", "--entity-name", name("account"), "--add-config", "SCRAM-SHA-256=[password=secret]")

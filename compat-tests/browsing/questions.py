@@ -70,7 +70,7 @@ def a_group_behind_an_open_transaction(_: Cluster, browser: Browser) -> None:
 def a_missing_acl(cluster: Cluster, browser: Browser) -> None:
     cluster.admin.create({"invoices": [[2, 3, 1]]})
     client = cluster.client("invoicer", "billing")
-    client.produce("invoices", batch([b"refused"]), error=TOPIC_AUTHORIZATION_FAILED, leader=cluster.admin.leader("invoices"))
+    client.produce("invoices", batch([b"refused"]), error=TOPIC_AUTHORIZATION_FAILED, metadata_from=cluster.admin)
     browser.follow("Clients", "nav")
     browser.follow("invoicer", "table")
     browser.finds(r"invoicer .*User:billing.* was denied WRITE on the topic invoices at Produce: no ACL allows it\.", FINDING)
@@ -79,7 +79,7 @@ def a_missing_acl(cluster: Cluster, browser: Browser) -> None:
     browser.follow("Allow WRITE", FINDING)
     browser.follow("Preview")
     browser.finds("^sordini acls .*--allow-principal User:billing", ".command")
-    client.produce("invoices", batch([b"refused"]), error=TOPIC_AUTHORIZATION_FAILED, leader=cluster.admin.leader("invoices"))
+    client.produce("invoices", batch([b"refused"]), error=TOPIC_AUTHORIZATION_FAILED, metadata_from=cluster.admin)
     browser.follow("Add ACL")
     browser.finds("^Added the ACL", FINDING)
     client.produce("invoices", batch([b"accepted"]))

@@ -72,12 +72,14 @@ class Client:
                 raise run.Failure(f"{name} is not created: {message}")
 
     def produce(self, topic: str, records: bytes, *, transactional_id: str | None = None, error: int = 0,
-                leader: Address | None = None) -> None:
-        """Sends the batch to partition 0, until it responds with `error`."""
+                metadata_from: "Client | None" = None) -> None:
+        """Sends the batch to partition 0, until it responds with `error`. A client that may not describe the topic needs
+        `metadata_from`, to find the leader."""
         data = array([string(topic) + array([pack("i", 0) + blob(records)])])
 
         def send() -> None:
-            response = self.call(leader or self.leader(topic), PRODUCE, 3, string(transactional_id) + pack("hi", -1, 30_000) + data)
+            leader = (metadata_from or self).leader(topic)
+            response = self.call(leader, PRODUCE, 3, string(transactional_id) + pack("hi", -1, 30_000) + data)
             codes = response.partition_errors("qq")
             require(codes == {error}, f"Produce to {topic} has the error codes {codes}")
 
