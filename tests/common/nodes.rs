@@ -285,9 +285,14 @@ impl Nodes {
         drop(self.nodes.remove(&id).expect("it runs"));
     }
 
+    /// After SIGSTOP, it returns when all threads have stopped. On a busy machine some go on serving for a while.
     pub(crate) fn signal(&self, id: i32, signal: Signal) {
         let pid = i32::try_from(self.nodes[&id].0.id()).expect("a process id");
         kill(Pid::from_raw(pid), signal).expect("it is there");
+        if signal == Signal::SIGSTOP {
+            let flags = WaitPidFlag::WSTOPPED | WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
+            waitid(Id::Pid(Pid::from_raw(pid)), flags).expect("it is a child");
+        }
     }
 
     /// From now on the node cannot write to any file.
