@@ -178,6 +178,39 @@ impl Field {
             );
             Some(())
         });
+        if kind == Kind::Leaders {
+            self.pair_off(model, gap, level, |model, from, to| {
+                self.lead_by_way_of_third(model, &mut held, from, to)
+            });
+        }
+    }
+
+    /// For two brokers that share no partition which `from` leads: a third takes one leadership from `from`, and gives another to `to`.
+    fn lead_by_way_of_third<K: Ord>(
+        &self,
+        model: &mut Model<'_>,
+        held: &mut Held<K, impl Fn(&Model<'_>, usize) -> K>,
+        from: usize,
+        to: usize,
+    ) -> Option<()> {
+        let role = Role::PreferredLeader;
+        let mut find = |from, to| {
+            let candidates = held.on(self, model, role, from);
+            let is_allowed = |place: &usize| self.allows(model, role, candidates[*place], from, to);
+            samples(candidates.len()).find(is_allowed)
+        };
+        let mut thirds = self.members.iter().filter(|it| ![from, to].contains(it));
+        let steps = thirds.find_map(|&third| {
+            Some([
+                (from, third, find(from, third)?),
+                (third, to, find(third, to)?),
+            ])
+        })?;
+        for (from, to, place) in steps {
+            let at = held.on(self, model, role, from).remove(place);
+            shift(model, role, at, from, to, Reason::Leaders);
+        }
+        Some(())
     }
 
     fn exceeds(&self, model: &Model<'_>, measure: &Measure, gap: f64) -> bool {

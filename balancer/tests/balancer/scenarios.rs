@@ -338,6 +338,26 @@ fn one_node_grows_to_three_with_even_leaders_and_shrinks_again() {
 }
 
 #[test]
+fn leaders_are_evened_out_between_brokers_that_share_no_partition() {
+    let mut cluster = Cluster::new(&[""; 4]);
+    // Broker 1 leads three, and broker 3 leads one.
+    let ring = [
+        [1, 2],
+        [1, 2],
+        [1, 4],
+        [2, 3],
+        [2, 3],
+        [3, 4],
+        [4, 3],
+        [4, 1],
+    ];
+    cluster.add_topic("t", ring.map(|it| (it.to_vec(), GIB)));
+    assert!(are_all(&cluster.balance(), Reason::Leaders));
+    let brokers = cluster.plan().brokers;
+    assert!(brokers.iter().all(|it| it.now.leaders == 2), "{brokers:?}");
+}
+
+#[test]
 fn the_leaders_of_an_internal_topic_change_one_at_a_time() {
     let mut cluster = Cluster::new(&["", ""]);
     cluster.add_topic("__consumer_offsets", vec![(vec![1, 2], 0); 10]);
