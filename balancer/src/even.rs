@@ -118,6 +118,9 @@ impl Field {
                 )
             };
             self.pair_off(model, 1.0, level, |model, from, to| {
+                if role == Role::Replica && 0 < average && self.is_spared(model, topic, from) {
+                    return None;
+                }
                 let candidates = held.on(self, model, role, from);
                 let is_allowed = |at| {
                     self.allows(model, role, at, from, to)
@@ -128,6 +131,18 @@ impl Field {
                 Some(())
             });
         }
+    }
+
+    /// Whether `broker` is below its share of the bytes, and another of its rack that holds the topic is above. What `broker` gave away
+    /// would be copied back to it from there.
+    fn is_spared(&self, model: &Model<'_>, topic: usize, broker: usize) -> bool {
+        let bytes = &self.of_replicas[0];
+        bytes.excess(model, broker) < 0.0
+            && self.members.iter().any(|&other| {
+                model.brokers[other].rack == model.brokers[broker].rack
+                    && 0 < model.topics[topic].count(Role::Replica, other)
+                    && 0.0 < bytes.excess(model, other)
+            })
     }
 
     /// Evens out one measure until no two brokers differ by more than `gap`.

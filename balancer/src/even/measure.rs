@@ -78,6 +78,11 @@ impl Measure {
         self.kind.of(&model.brokers[broker].load) as f64 * self.scales[broker]
     }
 
+    /// How far a broker's level is above the corridor. It is negative below the corridor, and zero within.
+    pub(super) fn excess(&self, model: &Model<'_>, broker: usize) -> f64 {
+        self.beyond_corridor(self.level(model, broker))
+    }
+
     /// Whether a move of the partition makes this measure no worse.
     pub(super) fn tolerates(&self, model: &Model<'_>, at: usize, from: usize, to: usize) -> bool {
         let weight = self.kind.weight(&model.partitions[at]);
@@ -120,11 +125,16 @@ impl Measure {
         lighter.chain(samples(last.saturating_sub(middle)).map(move |it| middle + it))
     }
 
+    fn beyond_corridor(&self, level: f64) -> f64 {
+        let (distance, corridor) = (level - self.average, self.gap_to_end() / 2.0);
+        distance - distance.clamp(-corridor, corridor)
+    }
+
     /// The cost of two brokers after `weight` has moved.
     fn cost(&self, model: &Model<'_>, weight: u64, from: usize, to: usize) -> f64 {
         let of = |broker: usize, load: u64| {
-            let distance = (load as f64 * self.scales[broker] - self.average).abs();
-            (distance - self.gap_to_end() / 2.0).max(0.0).powi(2) / self.scales[broker]
+            let scale = self.scales[broker];
+            self.beyond_corridor(load as f64 * scale).powi(2) / scale
         };
         let load = |broker: usize| self.kind.of(&model.brokers[broker].load);
         of(from, load(from) - weight) + of(to, load(to) + weight)

@@ -40,9 +40,10 @@ impl Random {
     }
 }
 
-fn for_seeds(count: u64, test: fn(&mut Random)) {
+/// Tries the seeds in `rare`, whose clusters few others come near, and then the first `count`.
+fn for_seeds(rare: &[u64], count: u64, test: fn(&mut Random)) {
     let count = std::env::var("PROPTEST_CASES").map_or(count, |it| it.parse().unwrap());
-    let failed: Vec<u64> = (0..count)
+    let failed: Vec<u64> = (rare.iter().copied().chain(0..count))
         .filter(|seed| panic::catch_unwind(|| test(&mut Random(*seed))).is_err())
         .take(10)
         .collect();
@@ -98,7 +99,7 @@ fn any_cluster(random: &mut Random) -> Cluster {
 
 #[test]
 fn a_balancing_ends_and_breaks_no_rule_and_leaves_nothing_for_a_second() {
-    for_seeds(1000, |random| {
+    for_seeds(&[], 1000, |random| {
         let mut cluster = any_cluster(random);
         let brokers = i32::try_from(cluster.disks.len()).unwrap();
         if random.one_in(5) {
@@ -151,7 +152,8 @@ fn a_balancing_ends_and_breaks_no_rule_and_leaves_nothing_for_a_second() {
 
 #[test]
 fn a_fourth_broker_gets_its_share_by_few_bytes() {
-    for_seeds(300, |random| {
+    // In 10660 one broker is below its share once it has given away a single large partition.
+    for_seeds(&[10660], 300, |random| {
         let mut cluster = Cluster::new(&["", "", ""]);
         let factor = random.between(1, 3);
         for topic in 0..random.between(6, 20) {
