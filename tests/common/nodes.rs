@@ -287,17 +287,32 @@ impl Nodes {
 
     /// After SIGSTOP, it returns when all threads have stopped. On a busy machine some go on serving for a while.
     pub(crate) fn signal(&self, id: i32, signal: Signal) {
-        let pid = i32::try_from(self.nodes[&id].0.id()).expect("a process id");
-        kill(Pid::from_raw(pid), signal).expect("it is there");
+        kill(self.pid_of(id), signal).expect("it is there");
         if signal == Signal::SIGSTOP {
-            let flags = WaitPidFlag::WSTOPPED | WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
-            waitid(Id::Pid(Pid::from_raw(pid)), flags).expect("it is a child");
+            self.wait_for(id, WaitPidFlag::WSTOPPED | WaitPidFlag::WEXITED);
         }
+    }
+
+    fn pid_of(&self, id: i32) -> Pid {
+        Pid::from_raw(i32::try_from(self.nodes[&id].0.id()).expect("a process id"))
+    }
+
+    /// Returns when the node's process is in one of these states.
+    fn wait_for(&self, id: i32, states: WaitPidFlag) {
+        let pid = self.pid_of(id);
+        // `waitid` has no timeout, so another thread calls it. `WNOWAIT` leaves the exit status for `wait`.
+        let (sender, changed) = mpsc::channel();
+        thread::spawn(move || sender.send(waitid(Id::Pid(pid), states | WaitPidFlag::WNOWAIT)));
+        assert!(
+            matches!(changed.recv_timeout(PATIENCE), Ok(Ok(_))),
+            "it runs:\n{}",
+            self.log(id)
+        );
     }
 
     /// From now on the node cannot write to any file.
     pub(crate) fn fill_disk(&self, id: i32) {
-        let pid = i32::try_from(self.nodes[&id].0.id()).expect("a process id");
+        let pid = self.pid_of(id).as_raw();
         let none = libc::rlimit {
             rlim_cur: 0,
             rlim_max: 0,
@@ -316,21 +331,8 @@ impl Nodes {
 
     /// Returns when a node has ended by itself, with its exit code.
     pub(crate) fn ended(&mut self, id: i32) -> i32 {
+        self.wait_for(id, WaitPidFlag::WEXITED);
         let mut process = self.nodes.remove(&id).expect("it runs");
-        let pid = Pid::from_raw(i32::try_from(process.0.id()).expect("a process id"));
-        // `waitid` has no timeout, so another thread calls it. `WNOWAIT` leaves the exit status for `wait`.
-        let (exited, exit) = mpsc::channel();
-        thread::spawn(move || {
-            exited.send(waitid(
-                Id::Pid(pid),
-                WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT,
-            ))
-        });
-        assert!(
-            matches!(exit.recv_timeout(PATIENCE), Ok(Ok(_))),
-            "it runs:\n{}",
-            self.log(id)
-        );
         let status = process.0.wait().expect("it has exited");
         status.code().expect("no signal")
     }
