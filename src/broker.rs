@@ -204,6 +204,7 @@ impl Broker {
         }
         drop(applied);
         self.quotas.follow(image);
+        self.services.telemetry.follow(image);
         let before = self.partitions().applied_image();
         if let Some(before) = &before {
             self.membership

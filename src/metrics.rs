@@ -427,6 +427,11 @@ mod tests {
                 "{}",
                 metric.name
             );
+            assert!(
+                !metric.name.starts_with(scrape::CLIENT_PREFIX),
+                "{}",
+                metric.name
+            );
             // It is written as it is.
             assert!(!metric.meaning.contains(['\\', '\n']), "{}", metric.name);
         }

@@ -7,6 +7,7 @@ pub(crate) mod activity;
 pub(crate) mod coordinators;
 pub(crate) mod registry;
 pub(crate) mod share;
+pub(crate) mod telemetry;
 pub(crate) mod tiering;
 
 use std::sync::{Arc, Mutex};
@@ -19,6 +20,7 @@ use self::{
     coordinators::{regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions},
     registry::Registry,
     share::Shares,
+    telemetry::Telemetry,
     tiering::{RemoteStorage, Tiering},
 };
 use crate::{host::Host, process::lock};
@@ -35,6 +37,7 @@ pub(crate) struct Services {
     pub(crate) shares: Arc<Shares>,
     pub(crate) tiering: Option<Tiering>,
     pub(crate) registry: Registry,
+    pub(crate) telemetry: Telemetry,
     pub(crate) events: Arc<Events>,
     pub(crate) history: History,
     pub(crate) scans: Arc<Semaphore>,
@@ -58,6 +61,7 @@ impl Services {
             shares,
             tiering,
             registry: Registry::new(host),
+            telemetry: Telemetry::new(),
             events,
             history: History::default(),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),

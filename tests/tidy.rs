@@ -171,6 +171,8 @@ fn every_api_asks_for_a_right() {
         "RenewDelegationToken",
         "ExpireDelegationToken",
         "StreamsGroupTopologyDescriptionUpdate",
+        "GetTelemetrySubscriptions",
+        "PushTelemetry",
     ];
     let served = protocol::versions::SERVED.iter().map(|(key, _)| *key);
     let of_brokers = protocol::versions::OF_CONTROLLERS_ALONE;

@@ -202,6 +202,13 @@ impl ClusterImage {
         self.configs.get(resource)
     }
 
+    /// Whether a resource of this kind has other overrides than in an earlier image. It costs what has changed.
+    #[doc(hidden)]
+    pub fn has_changed_configs(&self, before: &Self, kind: ResourceKind) -> bool {
+        let mut changes = self.configs.changes_since(&before.configs, |a, b| a == b);
+        changes.any(|(it, ..)| it.kind == kind)
+    }
+
     /// Every resource with overrides.
     pub fn configs(&self) -> impl Iterator<Item = (&Resource, &Arc<Configs>)> {
         self.configs.iter()

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     Config, Error, balancing,
+    client_metrics::Subscription,
     dynamic::{Ignored, Layer},
     key::{Key, Update, Value},
     open_listeners::{CHANGEABLE, JUDGED_BY_THE_BROKER},
@@ -62,16 +63,6 @@ const THREAD_POOLS: [&str; 9] = [
     "remote.log.manager.expiration.thread.pool.size",
     "remote.log.manager.follower.thread.pool.size",
     "remote.log.reader.threads",
-];
-
-/// The selectors by which a client metrics subscription matches clients.
-const CLIENT_SELECTORS: [&str; 6] = [
-    "client_instance_id",
-    "client_id",
-    "client_software_name",
-    "client_software_version",
-    "client_source_address",
-    "client_source_port",
 ];
 
 impl Config {
@@ -205,22 +196,7 @@ impl Config {
             }
         }
         parse_all(table::CLIENT_METRICS, proposed)?;
-        if let Some(interval) = number(proposed, "interval.ms")
-            && !(100..=3_600_000).contains(&interval)
-        {
-            return request(format!(
-                "Invalid value {interval} for interval.ms, interval must be between 100 and 3600000 (1 hour)"
-            ));
-        }
-        for selector in crate::key::split(proposed.get("match").map_or("", String::as_str)) {
-            let known = selector.split_once('=').is_some_and(|(name, pattern)| {
-                CLIENT_SELECTORS.contains(&name.trim()) && !pattern.is_empty()
-            });
-            if !known {
-                return invalid(format!("Illegal client matching pattern: {selector}"));
-            }
-        }
-        Ok(())
+        Subscription::parse(proposed).map(drop)
     }
 
     fn check_together(

@@ -12,6 +12,8 @@
 mod authorizer;
 mod balancing;
 mod check;
+#[doc(hidden)]
+pub mod client_metrics;
 mod cluster;
 mod console;
 mod describe;
@@ -231,6 +233,7 @@ pub struct Config {
     balancer: balancer::Settings,
     deleted_topic_retention_ms: Option<i64>,
     keeps_abandoned_remote_segments: bool,
+    telemetry: client_metrics::Telemetry,
 }
 
 /// The name under which the address of metrics has its `ssl.*`.
@@ -289,6 +292,12 @@ impl Config {
     #[doc(hidden)]
     pub fn deleted_topic_retention_ms(&self) -> Option<i64> {
         self.deleted_topic_retention_ms
+    }
+
+    /// `sordini.telemetry.enable` and `telemetry.max.bytes`
+    #[doc(hidden)]
+    pub fn telemetry(&self) -> client_metrics::Telemetry {
+        self.telemetry
     }
 
     /// `sordini.remote.log.keep.abandoned`
@@ -486,6 +495,7 @@ impl Config {
             idle: Vec::new(),
             balancer: balancing::read(&mut read),
             deleted_topic_retention_ms: read.optional_long("sordini.deleted.topic.retention.ms"),
+            telemetry: client_metrics::Telemetry::read(&mut read),
             keeps_abandoned_remote_segments: read.boolean("sordini.remote.log.keep.abandoned"),
         };
         unsupported::refuse(&mut read, &config);

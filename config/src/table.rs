@@ -877,6 +877,8 @@ pub(super) static SORDINI: &[Key] = keys! {
         "Files with certificate revocation lists, in PEM or DER, against which peers are checked. They are read again when they change.";
     "sordini.ssl.crl.required": Boolean = "true", Any, ReadOnly;
         "Whether a peer is refused if a CA of its chain has no current list in sordini.ssl.crl.location.";
+    "sordini.telemetry.enable": Boolean = "true", Any, ReadOnly;
+        "Whether clients are offered to push their metrics. They push none without a subscription.";
 };
 
 /// Limits that are never in a file: they are set while a reassignment runs, and taken off afterwards.

@@ -210,8 +210,22 @@ fn invalid(
     DecodeError::new(format!("{api_key:?} request v{version}: {err}"))
 }
 
+/// librdkafka before 2.10.1 sends null where it has no metrics, although the field is not nullable.
+fn with_empty_metrics(push: Bytes) -> Bytes {
+    /// The fields before the metrics have a fixed size.
+    const METRICS_AT: usize = 22;
+    match push.split_at_checked(METRICS_AT) {
+        // An empty field, and no tagged ones.
+        Some((fields, [0, ..])) => [fields, &[1, 0]].concat().into(),
+        _ => push,
+    }
+}
+
 fn decode_body(header: &Header, mut frame: Bytes) -> Result<Body, DecodeError> {
     let (api_key, version) = (header.api_key, header.version);
+    if api_key == ApiKey::PushTelemetry {
+        frame = with_empty_metrics(frame);
+    }
     match api_key {
         ApiKey::ApiVersions => {
             ApiVersionsRequest::decode(&mut frame, version).map(Body::ApiVersions)
@@ -320,7 +334,6 @@ mod tests {
         };
         assert_eq!(refused(-1, 0), "unknown API key -1 (version 0)");
         assert_eq!(refused(999, 0), "unknown API key 999 (version 0)");
-        assert_eq!(refused(72, 0), "PushTelemetry is not served (version 0)");
         assert_eq!(refused(0, 2), "Produce version 2 is not served");
         assert_eq!(refused(3, -1), "Metadata version -1 is not served");
     }

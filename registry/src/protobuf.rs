@@ -18,7 +18,8 @@ mod rules;
 mod syntax;
 mod types;
 mod validate;
-mod wire;
+#[doc(hidden)]
+pub mod wire;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};

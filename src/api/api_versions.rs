@@ -42,6 +42,8 @@ const FEATURES_FROM_ZERO: i16 = 4;
 
 const KRAFT_VERSION: &str = "kraft.version";
 
+const TELEMETRY: [ApiKey; 2] = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
+
 pub(crate) fn handle(
     broker: &Broker,
     ctx: &Context,
@@ -63,9 +65,10 @@ pub(crate) fn handle(
         return refusal(code);
     }
 
+    let has_telemetry = broker.fixed_config().telemetry().is_enabled;
     let mut response = ApiVersionsResponse::default().with_api_keys(
         versions::advertised()
-            .filter(|(key, _)| ctx.role.serves(*key))
+            .filter(|(key, _)| ctx.role.serves(*key) && (has_telemetry || !TELEMETRY.contains(key)))
             .map(|(key, range)| row(key, range))
             .collect(),
     );

@@ -549,6 +549,17 @@ metrics! {
     DISK_WRITE_BYTES = "kafka_server_kafkaserver_linux_disk_write_bytes", Counter, Bytes;
         "Bytes that the process has caused to be written to storage.";
 
+    CLIENT_INSTANCES = "kafka_server_client_metrics_instance_count", Gauge, Count;
+        "Client instances whose last push of metrics this broker has.";
+    UNKNOWN_SUBSCRIPTIONS = "kafka_server_client_metrics_unknown_subscription_request_count", Counter, Count;
+        "Pushes of client metrics that were refused because the subscription had changed.";
+    THROTTLED_PUSHES = "kafka_server_client_metrics_throttle_count", Counter, Count;
+        "Pushes of client metrics that were refused because they came early.";
+    DROPPED_PUSHES = "sordini_client_metrics_dropped_pushes_total", Counter, Count;
+        "Pushes of client metrics that were dropped for lack of memory or of time.";
+    DROPPED_POINTS = "sordini_client_metrics_dropped_points_total", Counter, Count;
+        "Points that were dropped because their push had too many, or their names were too long.";
+
     SERIES_LEFT_OUT = "sordini_metrics_series_left_out", Gauge, Count;
         "Series that this scrape lacks because their subject has reached its limit in bytes.";
 }

@@ -33,6 +33,9 @@ const QUANTILES: [(f64, &str); 6] = [
     (0.999, "0.999"),
 ];
 
+/// Begins the name of each metric that clients push, and no other.
+pub(super) const CLIENT_PREFIX: &str = "kafka_client_";
+
 /// By metric and labels. Only APIs have histograms, so their number is bounded.
 pub(super) type Windows = BTreeMap<(usize, String), Window>;
 
@@ -43,6 +46,8 @@ pub struct Scrape<'a> {
     lines: Vec<String>,
     /// The series that suit the recorder. They wait for the end of the scrape, because their metric may yet bypass it.
     pending: Vec<Series>,
+    /// The metrics that clients have pushed, with their headings.
+    pushed: String,
     /// By subject.
     usage: [Usage; Subject::ALL.len()],
     windows: &'a mut Windows,
@@ -70,16 +75,19 @@ enum Subject {
     ShareGroups,
     Topics,
     Clients,
+    /// Clients choose the names of these metrics too.
+    ClientMetrics,
     /// No client chooses these labels.
     Node,
 }
 
 impl Subject {
-    const ALL: [Subject; 5] = [
+    const ALL: [Subject; 6] = [
         Self::Groups,
         Self::ShareGroups,
         Self::Topics,
         Self::Clients,
+        Self::ClientMetrics,
         Self::Node,
     ];
 
@@ -101,13 +109,14 @@ impl Subject {
             Self::ShareGroups => "share_groups",
             Self::Topics => "topics",
             Self::Clients => "clients",
+            Self::ClientMetrics => "client_metrics",
             Self::Node => "node",
         }
     }
 
     fn bytes_max(self) -> usize {
         match self {
-            Self::Groups => 32 << 20,
+            Self::Groups | Self::ClientMetrics => 32 << 20,
             Self::ShareGroups => 8 << 20,
             Self::Topics => 48 << 20,
             Self::Clients | Self::Node => 4 << 20,
@@ -122,6 +131,7 @@ impl<'a> Scrape<'a> {
             now,
             lines: vec![String::new(); list::ALL.len()],
             pending: Vec::new(),
+            pushed: String::new(),
             usage: Default::default(),
             windows,
             turn,
@@ -146,6 +156,40 @@ impl<'a> Scrape<'a> {
 
     pub fn counter(&mut self, metric: &'static Metric, labels: &[(&str, &str)], value: f64) {
         self.gauge(metric, labels, value);
+    }
+
+    /// Adds a metric that clients have pushed. `name` has only letters, digits and underscores, and is given once in a scrape. Each of
+    /// `series` is its labels and its value.
+    pub(crate) fn client_metric<'l>(
+        &mut self,
+        name: &str,
+        series: impl Iterator<Item = (Vec<(&'l str, &'l str)>, f64)>,
+    ) {
+        // The name decides, so that two clients cannot give one metric two types.
+        let kind = match name.ends_with("_total") {
+            true => Kind::Counter,
+            false => Kind::Gauge,
+        };
+        let (name, text) = (format!("{CLIENT_PREFIX}{name}"), &mut self.pushed);
+        let usage = &mut self.usage[Subject::ClientMetrics as usize];
+        write_help_line(text, &name, None, None, "A metric that clients push.");
+        write_type_line(text, &name, None, None, kind.name());
+        for (labels, value) in series {
+            if usage.series_left_out == 0 {
+                push_line(text, [&name, ""], &labels, value);
+                if text.len() <= Subject::ClientMetrics.bytes_max() {
+                    usage.bytes = text.len();
+                    continue;
+                }
+            }
+            usage.series_left_out += 1;
+        }
+        text.truncate(usage.bytes);
+    }
+
+    /// Counts series of clients that are not offered to [`Self::client_metric`].
+    pub(crate) fn leave_out_client_metrics(&mut self, count: usize) {
+        self.usage[Subject::ClientMetrics as usize].series_left_out += count;
     }
 
     /// A histogram of microseconds, shown in milliseconds.
@@ -230,7 +274,9 @@ impl<'a> Scrape<'a> {
                 lines => lines.push_str(&series.line),
             }
         }
-        let mut text = sorted(&recorder.handle().render());
+        // This part can be most of the scrape, and is not copied.
+        let mut text = self.pushed;
+        text.push_str(&sorted(&recorder.handle().render()));
         text.reserve(self.lines.iter().map(|lines| lines.len() + 256).sum());
         for (metric, lines) in list::ALL.iter().zip(self.lines) {
             if !lines.is_empty() {

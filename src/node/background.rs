@@ -64,7 +64,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         task::spawn(cleaner::run(Arc::clone(broker))),
         task::spawn(watch_directories(Arc::clone(broker), to_tell)),
         every(broker, TICK, finish_pending),
-        every(broker, connection::SAMPLE_INTERVAL, sample_connections),
+        every(broker, connection::SAMPLE_INTERVAL, look_after_clients),
         every(broker, MINUTE, Broker::count_refusals),
         every(broker, config.log_retention_check_interval, retain),
         every(
@@ -156,11 +156,12 @@ async fn keep_history(broker: Arc<Broker>) {
     history::keep(services, || broker.connections.count()).await;
 }
 
-fn sample_connections(broker: &Broker) {
+fn look_after_clients(broker: &Broker) {
     let now = clock::now();
     for activity in broker.connections.activities() {
         activity.sample(now);
     }
+    broker.services.telemetry.instances().expire(now);
 }
 
 async fn tier(broker: Arc<Broker>) {

@@ -12,6 +12,7 @@ mod registry;
 mod shares;
 pub(super) mod space;
 mod stalls;
+mod telemetry;
 mod tiering;
 mod transactions;
 mod workers;
@@ -53,6 +54,7 @@ pub(crate) fn register(broker: &Arc<Broker>) {
             groups::scrape(&broker, &runtime, to);
             shares::scrape(&broker, &runtime, to);
             tiering::scrape(&broker, to);
+            telemetry::scrape(&broker, to);
         }
     });
 }

@@ -73,7 +73,7 @@ pub(super) fn dispatch(
 /// Defines [`handle`]. Each `in_order` row gets a future of its own, so a request allocates only what its handler needs.
 macro_rules! table {
     (
-        |$broker:ident, $ctx:ident|
+        |$broker:ident, $ctx:ident, $activity:ident|
         ready { $($ready:pat => $ready_response:expr,)* }
         in_order { $($in_order:pat => $in_order_response:expr,)* }
         $controller:ident { $($internal:pat => $internal_response:expr,)* }
@@ -87,7 +87,7 @@ macro_rules! table {
                     Dispatched::Ready(call.reply($ready_response))
                 })*
                 $($in_order => Dispatched::InOrder(Box::pin(async move {
-                    let ($broker, $ctx) = (&call.broker, &call.ctx);
+                    let ($broker, $ctx, $activity) = (&call.broker, &call.ctx, call.activity.as_deref());
                     call.reply($in_order_response)
                 })),)*
                 body => Dispatched::InOrder(Box::pin(async move {
@@ -110,7 +110,7 @@ macro_rules! table {
 }
 
 table! {
-    |broker, ctx|
+    |broker, ctx, activity|
     // These handlers run at once, without a future.
     ready {
         Body::ApiVersions(req) => api_versions::handle(broker, ctx, req),
@@ -172,6 +172,8 @@ table! {
         Codec(Req::ListTransactions(req)) => list_transactions::handle(broker, ctx, req).await,
         Codec(Req::ConsumerGroupHeartbeat(req)) => consumer_group_heartbeat::handle(broker, ctx, req).await,
         Codec(Req::ConsumerGroupDescribe(req)) => consumer_group_describe::handle(broker, ctx, req).await,
+        Codec(Req::GetTelemetrySubscriptions(req)) => get_telemetry_subscriptions::handle(broker, ctx, activity, req),
+        Codec(Req::PushTelemetry(req)) => push_telemetry::handle(broker, ctx, activity, req).await,
         Codec(Req::ListConfigResources(req)) => list_config_resources::handle(broker, ctx, req),
         Codec(Req::DescribeTopicPartitions(req)) => describe_topic_partitions::handle(broker, ctx, req),
         Codec(Req::ShareGroupHeartbeat(req)) => share_group_heartbeat::handle(broker, ctx, req).await,

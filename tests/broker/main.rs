@@ -55,6 +55,7 @@ mod silence;
 mod stalls;
 mod strangers;
 mod streams_groups;
+mod telemetry;
 #[cfg(feature = "tiered")]
 mod tiered;
 mod tls;

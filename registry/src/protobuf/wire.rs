@@ -4,14 +4,14 @@ use super::syntax::{FIELD_NUMBER_MAX, Scalar};
 use super::types::Kind;
 
 /// Why bytes are not Protobuf.
-pub(super) type Malformed = &'static str;
+pub type Malformed = &'static str;
 
 const TRUNCATED: Malformed = "the data ends inside a field";
 const UNBALANCED: Malformed = "a group ends that did not begin";
 const GROUP_END: u64 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum WireType {
+pub enum WireType {
     Varint = 0,
     Fixed64 = 1,
     Delimited = 2,
@@ -21,7 +21,7 @@ pub(super) enum WireType {
 
 /// A field's value: `bytes` if it is delimited or a group, or else `bits`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Datum<'a> {
+pub struct Datum<'a> {
     pub wire_type: WireType,
     pub bits: u64,
     pub bytes: &'a [u8],
@@ -58,7 +58,7 @@ impl WireType {
 
 /// Takes a field from `input`, and returns its number and value.
 #[inline(always)]
-pub(super) fn field<'a>(input: &mut &'a [u8]) -> Result<(i32, Datum<'a>), Malformed> {
+pub fn field<'a>(input: &mut &'a [u8]) -> Result<(i32, Datum<'a>), Malformed> {
     let tag = varint(input)?;
     let number = i32::try_from(tag >> 3)
         .ok()

@@ -70,6 +70,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini::server::door",
     "sordini::server::listener",
     "sordini::server::voters",
+    "sordini::services::telemetry",
     "sordini::share",
     "sordini::share::coordinator",
     "sordini::share::dead_letters",

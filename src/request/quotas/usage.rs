@@ -118,6 +118,12 @@ impl QuotaUsage {
         self.spent.fetch_add(stretch, Relaxed);
     }
 
+    /// Adds time that another thread has spent on the request.
+    pub(crate) fn add_time(&self, time: Duration) {
+        let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        self.spent.fetch_add(nanos, Relaxed);
+    }
+
     /// Charges the time that sending the response took. The client pays for it with its next request.
     pub(crate) fn close(&self) {
         let time = Duration::from_nanos(self.spent.swap(0, Relaxed));

@@ -115,6 +115,11 @@ impl Activity {
         lock(&self.state).software = format!("{name} {version}").into();
     }
 
+    /// The name, a space and the version. Empty if the client has named none.
+    pub(crate) fn software(&self) -> Box<str> {
+        lock(&self.state).software.clone()
+    }
+
     pub(crate) fn set_last_error(&self, api_key: ApiKey, code: i16, now: i64) {
         lock(&self.state).last_error = Some((now, api_key, code));
     }

@@ -1,0 +1,118 @@
+//! The gauges and cumulative sums in OpenTelemetry's `MetricsData` (pure).
+//!
+//! The message is walked in place. Decoded into structs, an element of two bytes would take a hundred.
+
+use std::borrow::Cow;
+
+use registry::protobuf::wire::{self, Datum, Malformed, WireType};
+
+/// The path from `MetricsData` to a `Metric`: `resource_metrics`, `scope_metrics`, `metrics`.
+const TO_METRIC: [i32; 3] = [1, 2, 2];
+
+/// The fields of `Metric`.
+const NAME: i32 = 1;
+const GAUGE: i32 = 5;
+const SUM: i32 = 7;
+
+/// The fields of `Gauge` and `Sum`.
+const DATA_POINTS: i32 = 1;
+const AGGREGATION_TEMPORALITY: i32 = 2;
+const DELTA: u64 = 1;
+
+/// The fields of `NumberDataPoint`.
+const AS_DOUBLE: i32 = 4;
+const AS_INT: i32 = 6;
+const ATTRIBUTES: i32 = 7;
+
+/// The fields of `KeyValue`, and of its `AnyValue`.
+const KEY: i32 = 1;
+const VALUE: i32 = 2;
+const STRING_VALUE: i32 = 1;
+const INT_VALUE: i32 = 3;
+
+pub(super) struct Point<'a> {
+    /// Of its metric.
+    pub(super) name: &'a [u8],
+    /// NaN if it has none.
+    pub(super) value: f64,
+    encoded: &'a [u8],
+}
+
+/// Calls `visit` with each point. Histograms, and sums that are deltas, are passed over.
+pub(super) fn walk<'a>(
+    metrics_data: &'a [u8],
+    visit: &mut dyn FnMut(Point<'a>) -> Result<(), Malformed>,
+) -> Result<(), Malformed> {
+    each(metrics_data, &TO_METRIC, &mut |metric| {
+        let name = last(metric, NAME)?.map_or(&[][..], |it| it.bytes);
+        let Some(data) = last(metric, GAUGE)?.or(last(metric, SUM)?) else {
+            return Ok(());
+        };
+        if last(data.bytes, AGGREGATION_TEMPORALITY)?.is_some_and(|it| it.bits == DELTA) {
+            return Ok(());
+        }
+        each(data.bytes, &[DATA_POINTS], &mut |encoded| {
+            let value = match (last(encoded, AS_DOUBLE)?, last(encoded, AS_INT)?) {
+                (Some(double), _) => f64::from_bits(double.bits),
+                (None, Some(int)) => int.bits.cast_signed() as f64,
+                (None, None) => f64::NAN,
+            };
+            visit(Point {
+                name,
+                value,
+                encoded,
+            })
+        })
+    })
+}
+
+impl<'a> Point<'a> {
+    /// Calls `visit` with the key and the value of each attribute that is a string or an integer.
+    pub(super) fn attributes(
+        &self,
+        mut visit: impl FnMut(&'a [u8], Cow<'a, [u8]>),
+    ) -> Result<(), Malformed> {
+        each(self.encoded, &[ATTRIBUTES], &mut |attribute| {
+            let Some((key, value)) = last(attribute, KEY)?.zip(last(attribute, VALUE)?) else {
+                return Ok(());
+            };
+            if let Some(string) = last(value.bytes, STRING_VALUE)? {
+                visit(key.bytes, string.bytes.into());
+            } else if let Some(int) = last(value.bytes, INT_VALUE)? {
+                let digits = int.bits.cast_signed().to_string();
+                visit(key.bytes, digits.into_bytes().into());
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Calls `visit` with each message at a path of repeated fields.
+fn each<'a>(
+    mut message: &'a [u8],
+    path: &[i32],
+    visit: &mut dyn FnMut(&'a [u8]) -> Result<(), Malformed>,
+) -> Result<(), Malformed> {
+    let [wanted, below @ ..] = path else {
+        return visit(message);
+    };
+    while !message.is_empty() {
+        let (number, datum) = wire::field(&mut message)?;
+        if number == *wanted && datum.wire_type == WireType::Delimited {
+            each(datum.bytes, below, visit)?;
+        }
+    }
+    Ok(())
+}
+
+/// Of a field that occurs several times, the last counts.
+fn last(mut message: &[u8], wanted: i32) -> Result<Option<Datum<'_>>, Malformed> {
+    let mut found = None;
+    while !message.is_empty() {
+        let (number, datum) = wire::field(&mut message)?;
+        if number == wanted {
+            found = Some(datum);
+        }
+    }
+    Ok(found)
+}
