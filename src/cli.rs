@@ -77,6 +77,8 @@ enum Command {
     Completions { shell: Shell },
     #[command(flatten)]
     Tool(Box<Tool>),
+    /// Subscribe to the metrics of clients (kafka-client-metrics.sh)
+    ClientMetrics(Box<tools::ClientMetricsOptions>),
     /// Show and even out the load of the brokers
     Balance(tools::BalanceOptions),
     /// Recover a quorum of controllers that has lost its majority
@@ -107,6 +109,7 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
         Some(Command::Config(node)) => (node, false),
         Some(Command::Completions { shell }) => return completions(shell),
         Some(Command::Tool(tool)) => return tools::run(*tool),
+        Some(Command::ClientMetrics(options)) => return tools::run_client_metrics(*options),
         Some(Command::Balance(options)) => return tools::run_balance(options),
         Some(Command::Metadata(options)) => return tools::run_metadata(options),
         Some(Command::Tiered(options)) => return tools::run_tiered(*options),
@@ -128,7 +131,7 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
 /// Says what is wrong with the command line, or what was asked of it. Kafka's tools end with 1 where others end with 2.
 fn tell(err: &clap::Error) -> ExitCode {
     let first = std::env::args_os().nth(1).unwrap_or_default();
-    let is_tool = ["balance", "metadata", "tiered"]
+    let is_tool = ["balance", "client-metrics", "metadata", "tiered"]
         .iter()
         .any(|it| first == *it)
         || Tool::has_subcommand(&first.to_string_lossy());

@@ -64,6 +64,11 @@ fn configs() {
 }
 
 #[test]
+fn client_metrics() {
+    check("client-metrics.txt");
+}
+
+#[test]
 fn quotas() {
     check("quotas.txt");
 }

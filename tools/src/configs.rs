@@ -115,7 +115,7 @@ impl Options {
 
 /// The types of resources that have configurations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+pub(super) enum Kind {
     Topic,
     Broker,
     Logger,
@@ -380,14 +380,30 @@ async fn alter(
     if entity.kind == Kind::Logger {
         check_loggers(&name, &mut changes, client).await?;
     }
+    send_changes(entity.kind, &name, changes, client).await?;
+    if name.is_empty() {
+        return console.line("Completed updating default config for brokers in the cluster.");
+    }
+    console.line(&format!(
+        "Completed updating config for {} {name}.",
+        entity.kind.singular()
+    ))
+}
+
+pub(super) async fn send_changes(
+    kind: Kind,
+    name: &str,
+    changes: Vec<AlterableConfig>,
+    client: &mut Client,
+) -> Result<(), Failure> {
     let resource = AlterConfigsResource::default()
-        .with_resource_type(entity.kind.resource())
-        .with_resource_name(name.clone().into())
+        .with_resource_type(kind.resource())
+        .with_resource_name(name.to_owned().into())
         .with_configs(changes);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let response = match broker_of(entity.kind, &name) {
+    let response = match broker_of(kind, name) {
         // Only the active controller stores a change. Levels of loggers are not stored.
-        Some(_) if client.uses_controllers() && entity.kind == Kind::Broker => {
+        Some(_) if client.uses_controllers() && kind == Kind::Broker => {
             client.any(1, &request).await?
         }
         Some(broker) => client.at(broker, 1, &request).await?,
@@ -396,13 +412,7 @@ async fn alter(
     for result in &response.responses {
         refused(result.error_code, result.error_message.as_ref())?;
     }
-    if name.is_empty() {
-        return console.line("Completed updating default config for brokers in the cluster.");
-    }
-    console.line(&format!(
-        "Completed updating config for {} {name}.",
-        entity.kind.singular()
-    ))
+    Ok(())
 }
 
 /// Refuses loggers that the broker does not have, as Kafka's tool does, and finds those that are named as the lines of the
@@ -480,7 +490,7 @@ async fn describe(
 }
 
 /// The names of all resources of a kind, sorted. For brokers this includes the empty name, for the cluster-wide defaults.
-async fn known(kind: Kind, client: &mut Client) -> Result<Vec<String>, Failure> {
+pub(super) async fn known(kind: Kind, client: &mut Client) -> Result<Vec<String>, Failure> {
     let mut names: Vec<String> = match kind {
         Kind::Topic => {
             let topics = client.metadata(None).await?.topics;
@@ -511,7 +521,7 @@ async fn known(kind: Kind, client: &mut Client) -> Result<Vec<String>, Failure> 
     Ok(names)
 }
 
-async fn configs(
+pub(super) async fn configs(
     kind: Kind,
     name: &str,
     client: &mut Client,

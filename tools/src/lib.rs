@@ -12,6 +12,7 @@
 mod acls;
 mod api_versions;
 mod balance;
+mod client_metrics;
 mod cluster;
 mod configs;
 mod console;
@@ -57,7 +58,10 @@ pub use metadata::Options as MetadataOptions;
 use tokio::runtime::Builder;
 
 #[doc(hidden)]
-pub use self::{balance::Options as BalanceOptions, tiered::Options as TieredOptions};
+pub use self::{
+    balance::Options as BalanceOptions, client_metrics::Options as ClientMetricsOptions,
+    tiered::Options as TieredOptions,
+};
 
 #[derive(Debug, Subcommand)]
 pub enum Tool {
@@ -277,6 +281,22 @@ pub fn run_balance(options: BalanceOptions) -> ExitCode {
         &PLAIN,
         "balance",
         async |console| balance::run(options, console).await,
+    )
+}
+
+/// Runs `sordini client-metrics` to its end.
+#[doc(hidden)]
+pub fn run_client_metrics(options: ClientMetricsOptions) -> ExitCode {
+    let manner = Manner {
+        prefix: "Error while executing client metrics command : ",
+        stream: Stream::Out,
+        ..PLAIN
+    };
+    run_on(
+        Builder::new_current_thread(),
+        &manner,
+        "client-metrics",
+        async |console| client_metrics::run(options, console).await,
     )
 }
 

@@ -1,0 +1,161 @@
+//! `sordini client-metrics`: the equivalent of `kafka-client-metrics.sh`.
+
+use clap::Args;
+use client::Client;
+use storage::properties::encode_uuid;
+use uuid::Uuid;
+
+use crate::{
+    Connection, Failure,
+    configs::{self, Kind},
+    console::Console,
+    not_together, one_action,
+};
+
+/// The keys of a subscription, which the options `--interval`, `--match` and `--metrics` set.
+const KEYS: [&str; 3] = ["interval.ms", "match", "metrics"];
+
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(flatten)]
+    connection: Connection,
+    /// Create or change a subscription
+    #[arg(long)]
+    alter: bool,
+    /// Delete a subscription
+    #[arg(long)]
+    delete: bool,
+    /// Describe one subscription, or all
+    #[arg(long)]
+    describe: bool,
+    /// List the subscriptions
+    #[arg(long)]
+    list: bool,
+    /// The name of the subscription
+    #[arg(long, value_name = "name")]
+    name: Option<String>,
+    /// Use a new UUID as the name
+    #[arg(long)]
+    generate_name: bool,
+    /// How often clients push, in milliseconds; empty resets it to 300000
+    #[arg(long, value_name = "ms", allow_negative_numbers = true)]
+    interval: Option<String>,
+    /// The clients, such as client_id=shop-.*; empty selects all
+    #[arg(long = "match", value_name = "selector=regex,...")]
+    selectors: Vec<String>,
+    /// The prefixes of the metrics' names, or * for all
+    #[arg(long, value_name = "prefix,...")]
+    metrics: Vec<String>,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    options.connection.servers()?;
+    options.check()?;
+    let client = &mut options
+        .connection
+        .open("sordini-client-metrics", console)
+        .await?;
+    if options.list {
+        let names = configs::known(Kind::ClientMetrics, client).await?;
+        if names.is_empty() {
+            return console.line("");
+        }
+        return names.iter().try_for_each(|name| console.line(name));
+    }
+    if options.describe {
+        return describe(options.name, client, console).await;
+    }
+    let (verb, values) = match options.alter {
+        true => ("Altered", options.values()),
+        false => ("Deleted", KEYS.map(|_| Some(String::new()))),
+    };
+    let changes = KEYS.into_iter().zip(values).filter_map(|(key, value)| {
+        Some(configs::change(
+            key,
+            Some(value?).filter(|it| !it.is_empty()),
+        ))
+    });
+    let name = options.name.unwrap_or_else(generated_name);
+    configs::send_changes(Kind::ClientMetrics, &name, changes.collect(), client).await?;
+    console.line(&format!("{verb} client metrics config for {name}."))
+}
+
+impl Options {
+    fn check(&self) -> Result<(), Failure> {
+        let (delete, describe, list) = (
+            ("delete", self.delete),
+            ("describe", self.describe),
+            ("list", self.list),
+        );
+        one_action(
+            &[self.alter, self.delete, self.describe, self.list],
+            "--alter, --delete, --describe or --list.",
+        )?;
+        not_together(("name", self.name.is_some()), list)?;
+        for option in [
+            ("generate-name", self.generate_name),
+            ("interval", self.interval.is_some()),
+            ("match", !self.selectors.is_empty()),
+            ("metrics", !self.metrics.is_empty()),
+        ] {
+            [delete, describe, list]
+                .into_iter()
+                .try_for_each(|action| not_together(option, action))?;
+        }
+        let interval = self.interval.as_deref().filter(|it| !it.is_empty());
+        let mistake = if self.alter && self.name.is_some() == self.generate_name {
+            "One of --name or --generate-name must be specified with --alter."
+        } else if self.delete && self.name.is_none() {
+            "A client metrics resource name must be specified with --delete."
+        } else if interval.is_some_and(|it| it.parse::<i32>().is_err()) {
+            "Invalid interval value. Enter an integer, or leave empty to reset."
+        } else {
+            return Ok(());
+        };
+        Err(Failure::Usage(mistake.to_owned()))
+    }
+
+    /// For each of [`KEYS`]. `None` leaves the key as it is, and an empty value deletes it.
+    fn values(&self) -> [Option<String>; 3] {
+        let joined = |values: &[String]| (!values.is_empty()).then(|| values.join(","));
+        [
+            self.interval.clone(),
+            joined(&self.selectors),
+            joined(&self.metrics),
+        ]
+    }
+}
+
+async fn describe(
+    name: Option<String>,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let mut names = configs::known(Kind::ClientMetrics, client).await?;
+    if let Some(name) = name {
+        if !names.contains(&name) {
+            return console.line(&format!(
+                "The client metric resource {name} doesn't exist and doesn't have dynamic config."
+            ));
+        }
+        names = vec![name];
+    }
+    for name in names {
+        console.line(&format!("Client metrics configs for {name} are:"))?;
+        for config in configs::configs(Kind::ClientMetrics, &name, client).await? {
+            let value = config.value.unwrap_or_default();
+            console.line(&format!("  {}={}", &*config.name, &*value))?;
+        }
+    }
+    Ok(())
+}
+
+/// A name that begins with a dash could not be given to `--name`.
+fn generated_name() -> String {
+    loop {
+        let name = encode_uuid(Uuid::new_v4());
+        if !name.starts_with('-') {
+            return name;
+        }
+    }
+}
