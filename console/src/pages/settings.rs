@@ -83,7 +83,9 @@ pub(super) fn table(cx: &Cx, kind: Kind, name: &str, settings: Vec<Setting>) -> 
             ("key", setting.name.as_str()),
             ("value", setting.value.as_deref().unwrap_or_default()),
         ];
-        html! { @if !setting.read_only { (ui::action(cx, "Change", "set-config", &params)) } }
+        let is_refused =
+            kind == Kind::Topic && super::topics::check_setting(cx, name, &setting.name).is_err();
+        html! { @if !setting.read_only && !is_refused { (ui::action(cx, "Change", "set-config", &params)) } }
     };
     table.number("", change).render()
 }

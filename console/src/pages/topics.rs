@@ -207,6 +207,35 @@ pub(super) fn is_internal(config: &Config, topic: &str) -> bool {
     config.internal_topic(topic).is_some()
 }
 
+/// Kafka's requests allow changes of internal topics that lose state. More partitions of `__consumer_offsets`, for one, move most groups
+/// to a partition that lacks their offsets.
+pub(super) fn refuse_internal(cx: &Cx, topic: &str) -> Result<(), Failure> {
+    let why = "The brokers keep their own state in this topic, and this change could lose it. The console does not make it.";
+    match is_internal(&cx.config(), topic) {
+        true => Err(Failure::new(StatusCode::BAD_REQUEST, why)),
+        false => Ok(()),
+    }
+}
+
+/// [`refuse_internal`], unless no value of the setting can lose a record.
+pub(super) fn check_setting(cx: &Cx, topic: &str, key: &str) -> Result<(), Failure> {
+    const HARMLESS: [&str; 9] = [
+        "compression.type",
+        "flush.messages",
+        "flush.ms",
+        "follower.replication.throttled.replicas",
+        "leader.replication.throttled.replicas",
+        "min.cleanable.dirty.ratio",
+        "min.insync.replicas",
+        "segment.ms",
+        "sordini.leader.racks",
+    ];
+    match HARMLESS.contains(&key) {
+        true => Ok(()),
+        false => refuse_internal(cx, topic),
+    }
+}
+
 pub(super) fn no_topics(cx: &Cx) -> Markup {
     match cx.access().is_guarded() {
         true => html! { "There is no topic that you may see." },

@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     context::{Cx, Params},
+    pages::topics::check_setting,
     ui::{self, Failure, Section},
 };
 
@@ -71,6 +72,9 @@ pub(super) fn is_secret(form: &Params) -> bool {
 async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let (resource, subject, back) = resource(&form)?;
     let (key, is_set) = (form.get("key").trim(), form.get("operation") == "set");
+    if form.get("type") == "topics" {
+        check_setting(&cx, form.get("name"), key)?;
+    }
     let value = is_set.then(|| form.get("value").trim().to_owned());
     let is_secret = is_secret(&form);
     let is_asked = is_secret && is_set;

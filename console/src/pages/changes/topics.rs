@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     context::{Cx, Params},
-    pages::topics::is_internal,
+    pages::topics::refuse_internal,
     ui::{self, Failure, Finding, Level, Section, link},
 };
 
@@ -91,6 +91,7 @@ pub(super) const DELETE_RECORDS: Action = Action {
 
 async fn create(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let name = form.get("topic").to_owned();
+    refuse_internal(&cx, &name)?;
     let (mut settings, mut configs) = (Vec::new(), Vec::new());
     for line in form::lines(form.get("configs")) {
         let pair = line.split_once('=');
@@ -150,15 +151,10 @@ async fn send_create(
     Ok((result.num_partitions, result.replication_factor))
 }
 
-/// The form's topic, unless a deletion from it would damage the cluster.
+/// The form's topic, unless it is internal.
 fn topic_of_users(cx: &Cx, form: &Params) -> Result<Arc<Topic>, Failure> {
     let topic = offsets::topic(cx, form)?;
-    match is_internal(&cx.config(), &topic.name) {
-        true => Err(invalid(
-            "The brokers keep their own state in this topic, so the console deletes nothing from it.",
-        )),
-        false => Ok(topic),
-    }
+    refuse_internal(cx, &topic.name).map(|()| topic)
 }
 
 async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
@@ -202,7 +198,7 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
 }
 
 async fn add_partitions(cx: Cx, form: Params) -> Result<Plan, Failure> {
-    let topic = offsets::topic(&cx, &form)?;
+    let topic = topic_of_users(&cx, &form)?;
     let (name, old) = (form.get("topic"), topic.partitions.len());
     let new: i32 = form.number("partitions")?.unwrap_or_default();
     let wanted = CreatePartitionsTopic::default()

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     context::{Cx, Params, TIMEOUT},
-    pages::words::counted,
+    pages::{topics::refuse_internal, words::counted},
     reports::records::{Detail, Hit},
     ui::{self, Failure, Finding, Level, Page, Section},
 };
@@ -111,6 +111,7 @@ impl Target {
         let topic = target_topic(params);
         let allowed = cx.access().topic(Operation::WRITE, topic);
         allowed.map_err(|_| Failure::forbidden(format!("WRITE on the topic {topic}")))?;
+        refuse_internal(cx, topic)?;
         let count = search::partition_count(cx, topic)?;
         let partition = match (params.number("to_partition")?, &hit.key) {
             (Some(index), _) if (0..count).contains(&index) => index,

@@ -105,8 +105,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     };
     let params = [("topic", name)];
     let actions = html! {
-        (ui::action(&cx, "Add partitions", "add-partitions", &params))
         @if !super::is_internal(&config, name) {
+            (ui::action(&cx, "Add partitions", "add-partitions", &params))
             (ui::action(&cx, "Delete records", "delete-records", &params))
             (ui::action(&cx, "Delete topic", "delete-topic", &params))
         }

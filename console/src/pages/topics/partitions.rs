@@ -80,7 +80,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         .sorted_by(|row| row.log.and_then(|it| it.size_bytes))
         .number("", |row| actions(&cx, name, row))
         .render();
-    let add = ui::action(&cx, "Add partitions", "add-partitions", &[("topic", name)]);
+    let add = html! { @if !super::is_internal(&cx.config(), name) { (ui::action(&cx, "Add partitions", "add-partitions", &[("topic", name)])) } };
     Ok(page.actions(add).missing(&logs.missing).live().body(table))
 }
 
