@@ -157,6 +157,16 @@ impl HttpPort {
         broker: &Arc<Broker>,
         connections: usize,
     ) -> Result<JoinHandle<()>, StartError> {
+        let (address, security) = (self.address(), &self.listener.security);
+        if !address.ip().to_canonical().is_loopback() && !authenticates(&broker.config(), security)
+        {
+            warn!(
+                target: LOG,
+                "the console at {address} has no authentication, because the listener {} has none: everybody who reaches it is \
+                 User:ANONYMOUS. Set sordini.console.listener to a loopback address, or secure that listener",
+                security.name
+            );
+        }
         let routes = http::console::routes(Arc::new(ConsoleNode::new(broker, &self.listener)));
         self.serve(broker, "the console", routes, connections)
     }
@@ -235,4 +245,11 @@ pub(super) fn serve_metrics(
             _ = stopping.wait_for(|stopping| *stopping) => (),
         }
     })
+}
+
+/// Whether every client of the listener must prove who it is.
+fn authenticates(config: &Config, listener: &config::Listener) -> bool {
+    let tls = config.tls.get(&listener.name);
+    config.sasl.contains_key(&listener.name)
+        || tls.is_some_and(|it| it.client_auth == security::tls::ClientAuth::Required)
 }
