@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
     metadata_request::MetadataRequestTopic,
     metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic},
 };
-use protocol::topic_name;
+use protocol::{error::ErrorCode, topic_name};
 use replication::cluster::{ClusterImage, NO_LEADER, PartitionInfo, Topic};
 use security::acl::Operation;
 
@@ -27,6 +27,7 @@ use super::operations;
 use crate::{
     broker::Broker,
     request::{Context, Error},
+    services::activity::connection::Activity,
 };
 
 /// First version whose empty list means none.
@@ -41,6 +42,7 @@ const LOOK_UP_BY_ID: i16 = 12;
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
+    activity: Option<&Activity>,
     req: MetadataRequest,
 ) -> MetadataResponse {
     let mut req = req;
@@ -79,6 +81,9 @@ pub(crate) async fn handle(
                     Err(err) => refuse(asked, &err),
                 });
             }
+            activity
+                .iter()
+                .for_each(|it| record_unavailable(it, &topics));
             topics
         }
         _ => image
@@ -106,6 +111,23 @@ pub(crate) async fn handle(
         .with_controller_id(broker.node_id().into())
         .with_topics(topics)
         .with_cluster_authorized_operations(cluster_operations)
+}
+
+/// Tells the console of the first few topics that the client has named and cannot use.
+fn record_unavailable(activity: &Activity, topics: &[MetadataResponseTopic]) {
+    const RECORDED_MAX: usize = 3;
+    let errors = topics.iter().filter_map(|topic| {
+        let of_partitions = topic
+            .partitions
+            .iter()
+            .map(|it| (it.partition_index, it.error_code));
+        let mut codes = [(-1, topic.error_code)].into_iter().chain(of_partitions);
+        let (index, code) = codes.find(|(_, code)| *code != 0)?;
+        Some((topic.name.as_ref()?, index, ErrorCode::try_from_code(code)?))
+    });
+    for (name, index, code) in errors.take(RECORDED_MAX) {
+        activity.record_unavailable((name, index), code);
+    }
 }
 
 /// Leaves the topics that are to be found, if the request makes sense.

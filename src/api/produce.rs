@@ -333,6 +333,14 @@ impl Request {
                     broker.tell_of_refusal(client_id, (name, write.index), err);
                     if let Some(activity) = activity {
                         activity.record_refusal((name, write.index), err, now);
+                        // These errors are ordinary only while the client's metadata is old.
+                        if matches!(
+                            err.code(),
+                            ErrorCode::UnknownTopicOrPartition | ErrorCode::NotLeaderOrFollower
+                        ) && let Err(code) = broker.leader(name, write.index)
+                        {
+                            activity.record_unavailable((name, write.index), code);
+                        }
                     }
                     if acks == Acks::None && refused.is_none() {
                         refused = Some(format!("{name}-{}: {err}", write.index));

@@ -120,7 +120,7 @@ table! {
     // The connection serves no other request until the handler has returned.
     in_order {
         Codec(Req::ListOffsets(req)) => list_offsets::handle(broker, ctx, req).await,
-        Codec(Req::Metadata(req)) => metadata::handle(broker, ctx, req).await,
+        Codec(Req::Metadata(req)) => metadata::handle(broker, ctx, activity, req).await,
         Codec(Req::OffsetCommit(req)) => offset_commit::handle(broker, ctx, req).await,
         Codec(Req::OffsetFetch(req)) => offset_fetch::handle(broker, ctx, req).await,
         Codec(Req::FindCoordinator(req)) => find_coordinator::handle(broker, ctx, req).await,

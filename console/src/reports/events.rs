@@ -37,6 +37,7 @@ pub struct Event {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Kind {
+    /// Also a topic or a leader that a client has asked for in vain. `partition` is -1 if the whole topic is meant.
     RefusedBatch {
         client: Client,
         topic: String,
@@ -179,6 +180,19 @@ impl Kind {
 
     fn is_denial_of(&self, kind: &str, name: &str) -> bool {
         matches!(self, Self::Denial { resource_type, resource_name, .. } if resource_type == kind && resource_name == name)
+    }
+}
+
+impl Reason {
+    /// Whether the topic or its leader is missing, so that the client may have had no batch to send.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        const CODES: [&str; 4] = [
+            "UnknownTopicOrPartition",
+            "InvalidTopicException",
+            "LeaderNotAvailable",
+            "ListenerNotFound",
+        ];
+        matches!(self, Self::Other { code, .. } if CODES.contains(&&**code))
     }
 }
 

@@ -25,6 +25,7 @@ use crate::{
             self, Seen,
             sentence::{label, nodes, repeats, sentence},
         },
+        words::counted,
     },
     reports::{
         connections::Connection,
@@ -35,6 +36,9 @@ use crate::{
 
 /// What has not happened for this long is history.
 const RECENT_MS: i64 = 300_000;
+
+/// A client that has asked for a missing topic this often is in trouble.
+const LOOKUPS_MAX: u64 = 3;
 
 /// The state of the cluster that a diagnosis compares events with.
 pub(super) struct Facts<'a> {
@@ -88,7 +92,10 @@ impl<'a> Facts<'a> {
     }
 
     fn refusal(&self, event: &Event) -> Cause {
-        let is_recent = self.now - event.last_ms < RECENT_MS;
+        // Tools look for a topic before they create it. A client that needs the topic keeps asking.
+        let is_lookup = matches!(event.kind, Kind::RefusedBatch { partition: ..0, .. })
+            && event.count < LOOKUPS_MAX;
+        let is_recent = self.now - event.last_ms < RECENT_MS && !is_lookup;
         let (level, more, remedies) = match self.outlook(&event.kind) {
             Outlook::Resolved(why) => (Level::Good, html! { " " (why) }, Vec::new()),
             Outlook::Open(more, remedies) if is_recent => (Level::Critical, more, remedies),
@@ -107,7 +114,18 @@ impl<'a> Facts<'a> {
     fn outlook(&self, kind: &Kind) -> Outlook {
         let open = |remedies| Outlook::Open(Markup::default(), remedies);
         match kind {
-            Kind::RefusedBatch { topic, reason, .. } => match *reason {
+            Kind::RefusedBatch {
+                topic,
+                partition,
+                reason,
+                ..
+            } => match *reason {
+                Reason::Other { ref code, .. } if code == "UnknownTopicOrPartition" => {
+                    self.of_missing(topic, *partition)
+                }
+                Reason::Other { ref code, .. } if code == "LeaderNotAvailable" => {
+                    self.of_leaders(topic)
+                }
                 Reason::TooLarge { size, .. } => self.of_size(topic, size),
                 Reason::NotEnoughReplicas { required, .. } => self.of_replicas(topic, required),
                 _ => open(Vec::new()),
@@ -141,6 +159,42 @@ impl<'a> Facts<'a> {
                 })
             }
             _ => open(Vec::new()),
+        }
+    }
+
+    fn of_missing(&self, topic: &str, partition: i32) -> Outlook {
+        let Some(known) = self.image.topic(topic) else {
+            let remedy = Remedy {
+                label: "Create the topic".to_owned(),
+                action: "create-topic",
+                params: vec![("topic", topic.to_owned())],
+            };
+            let more = html! { " There is still no such topic: compare the name with the " a href="/topics" { "topics" } "." };
+            return Outlook::Open(more, vec![remedy]);
+        };
+        match partition < 0 || known.partitions.contains_key(&partition) {
+            true => Outlook::Resolved("It exists now."),
+            false => Outlook::Open(
+                html! { " The topic has " (counted(known.partitions.len(), "partition", "partitions")) "." },
+                Vec::new(),
+            ),
+        }
+    }
+
+    fn of_leaders(&self, topic: &str) -> Outlook {
+        let partitions = self
+            .image
+            .topic(topic)
+            .into_iter()
+            .flat_map(|it| it.partitions.values());
+        let offline = partitions.filter(|it| it.leader < 0);
+        let replicas: BTreeSet<i32> = offline.flat_map(|it| it.replicas.iter().copied()).collect();
+        match &Vec::from_iter(replicas)[..] {
+            [] => Outlook::Resolved("The topic lacks no leader now."),
+            replicas => Outlook::Open(
+                html! { " The offline partitions have their replicas on " (nodes(replicas)) "." },
+                Vec::new(),
+            ),
         }
     }
 

@@ -19,6 +19,7 @@ pub(in crate::pages) fn label(kind: &Kind) -> (Level, &'static str) {
     use Level::{Critical, Good, Info, Warning};
     match kind {
         Kind::RefusedBatch { reason, .. } => match reason {
+            _ if reason.is_unavailable() => (Warning, "Topic unavailable"),
             Reason::TooLarge { .. } => (Warning, "Batch too large"),
             Reason::NotEnoughReplicas { .. } => (Warning, "Too few replicas"),
             Reason::SchemaViolation(_) => (Warning, "Schema violation"),
@@ -48,7 +49,9 @@ pub(in crate::pages) fn sentence(kind: &Kind) -> Markup {
             partition,
             reason,
         } => html! {
-            (subject(client)) " could not write to " (link::partition(topic, *partition)) ": " (refusal(topic, reason)) "."
+            (subject(client)) @if reason.is_unavailable() { " could not use " } @else { " could not write to " }
+            @if *partition < 0 { "the topic " strong { (topic) } } @else { (link::partition(topic, *partition)) }
+            ": " (refusal(topic, reason)) "."
         },
         Kind::OversizedRequest { client, size, max } => html! {
             (subject(client)) " could not write: its request has " (count(*size)) " bytes, and "

@@ -3,7 +3,7 @@
 use std::{fmt::Display, hash::Hash};
 
 use console::reports::events::{Client, Kind, Reason};
-use protocol::{ApiKey, frame::TooLarge};
+use protocol::{ApiKey, error::ErrorCode, frame::TooLarge};
 use replication::{admission::Refusal, partition};
 use security::acl::{
     access::{Denial, Observer},
@@ -26,6 +26,27 @@ impl Activity {
             topic: topic.to_owned(),
             partition,
             reason: reason(err),
+        });
+    }
+
+    /// Records that the client cannot use a topic, or with a `partition` that is not negative one of its partitions. Such a client may
+    /// never get further than Metadata. Other codes than those of a missing topic or leader are ignored.
+    pub(crate) fn record_unavailable(&self, (topic, partition): (&str, i32), code: ErrorCode) {
+        let message = match code {
+            ErrorCode::UnknownTopicOrPartition => "it did not exist",
+            ErrorCode::InvalidTopicException => "its name is not valid",
+            ErrorCode::LeaderNotAvailable => "it had no leader",
+            ErrorCode::ListenerNotFound => "its leader lacks the listener that the client uses",
+            _ => return,
+        };
+        self.record(("batch", topic, code.code()), |client| Kind::RefusedBatch {
+            client,
+            topic: topic.to_owned(),
+            partition,
+            reason: Reason::Other {
+                code: format!("{code:?}"),
+                message: message.to_owned(),
+            },
         });
     }
 
