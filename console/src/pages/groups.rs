@@ -79,8 +79,8 @@ pub(crate) async fn of_topics(cx: &Cx) -> HashMap<String, (usize, i64)> {
 /// A card with the groups that have the largest lag. Nothing if none has any.
 pub(crate) async fn furthest_behind(cx: &Cx) -> Markup {
     let mut rows = Listing::with_ages(cx, None).await.rows;
-    rows.retain(|row| Some(0) < row.lag());
-    rows.sort_by_cached_key(|row| Reverse(row.lag()));
+    rows.retain(|row| Some(0) < row.lag() || 0 < row.uncommitted);
+    rows.sort_by_cached_key(|row| Reverse((row.lag(), row.uncommitted)));
     rows.truncate(FURTHEST_COUNT);
     if rows.is_empty() {
         return Markup::default();

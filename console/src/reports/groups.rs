@@ -52,7 +52,8 @@ pub struct Summary {
     pub rates: Option<Rates>,
     /// How many partitions have a lag.
     pub lagging_count: usize,
-    /// Some of those partitions, in the groups that are furthest behind.
+    /// Some of those partitions, in the groups that are furthest behind. Some assigned partitions without a commit follow, with
+    /// the offset -1.
     pub lagging: Vec<Position>,
     /// The [`Commit::standing_ms`] of each of `lagging`. Empty before the first sample.
     #[serde(default)]

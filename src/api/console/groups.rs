@@ -16,7 +16,7 @@ use console::reports::{
         QueueParts, Queues, Reader, SHARE, Summary,
     },
 };
-use coordinator::group::stats::{GroupView, MemberView};
+use coordinator::group::stats::{GroupView, MemberView, TopicView};
 use security::acl::access::Access;
 
 use super::blocking;
@@ -57,6 +57,7 @@ pub(super) async fn list(
             is_queue || query.topic.is_none() || !group.topics.is_empty()
         });
         let ends = Ends::of(&view, &broker.host, &Remote::for_console());
+        let mut uncommitted = uncommitted(broker, access, &view.groups, query.topic.as_deref());
         let mut groups: Vec<_> = view
             .groups
             .iter()
@@ -71,6 +72,9 @@ pub(super) async fn list(
                 summary.lagging = lagging(group, &ends, room.min(LAGGING_OF_GROUP_MAX));
                 room -= summary.lagging.len();
             }
+            summary
+                .lagging
+                .extend(uncommitted.remove(&group.id).into_iter().flatten());
             if let Some(progress) = progress.get(&group.id) {
                 progress.complete_summary(&mut summary);
             }
@@ -234,6 +238,54 @@ pub(super) async fn queues(
         }
     })
     .await
+}
+
+/// By group, the assigned partitions without a committed offset. Only groups that lack an offset in a topic that they read are looked
+/// at, and those that have none at all.
+fn uncommitted(
+    broker: &Broker,
+    access: &Access,
+    groups: &[GroupView],
+    only: Option<&str>,
+) -> HashMap<Arc<str>, Vec<Position>> {
+    let image = broker.image();
+    let lacks_offsets = |it: &TopicView| {
+        image
+            .topic(&it.name)
+            .is_some_and(|topic| it.offsets.len() < topic.partitions.len())
+    };
+    let groups = groups
+        .iter()
+        .filter(|it| it.kind != SHARE && it.state == "Stable");
+    let groups = groups.filter(|it| it.topics.is_empty() || it.topics.iter().any(lacks_offsets));
+    let (groups, mut found, mut room) = (
+        Vec::from_iter(groups.take(LAGGING_MAX)),
+        HashMap::new(),
+        LAGGING_MAX,
+    );
+    broker.groups().each(|coordinator| {
+        for group in &groups {
+            let Some(detail) = coordinator.detail(&group.id, &image) else {
+                continue;
+            };
+            let commits = detail.commits.iter().filter(|it| 0 <= it.offset);
+            let committed: HashSet<_> = commits.map(|it| (&*it.topic, it.partition)).collect();
+            let assigned = detail.members.iter().flat_map(|it| &it.assignment);
+            let assigned =
+                assigned.filter(|(topic, _)| is_chosen(only, topic) && access.sees_topic(topic));
+            let assigned = assigned
+                .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (&**topic, *index)));
+            let lacking = assigned
+                .filter(|it| !committed.contains(it))
+                .take(room.min(LAGGING_OF_GROUP_MAX));
+            let lacking: Vec<_> = lacking
+                .map(|(topic, index)| position(topic, index, -1))
+                .collect();
+            room -= lacking.len();
+            found.insert(Arc::clone(&group.id), lacking);
+        }
+    });
+    found
 }
 
 fn summary(group: &GroupView, ends: &Ends) -> Summary {

@@ -32,6 +32,8 @@ pub(in crate::pages) struct Row {
     pub(in crate::pages) age: Age,
     /// An offset stands before an unread record. Kafka calls such a group stable.
     is_stalled: bool,
+    /// The records in assigned partitions that have no committed offset.
+    pub(super) uncommitted: i64,
     /// Of a queue.
     pub(in crate::pages) outcomes: Outcomes,
 }
@@ -85,6 +87,7 @@ impl Listing {
             group,
             age: Age::Unknown,
             is_stalled: false,
+            uncommitted: 0,
             outcomes: Outcomes::default(),
         });
         let mut rows: Vec<Row> = rows.collect();
@@ -118,6 +121,13 @@ impl Listing {
         for row in &mut self.rows {
             let own;
             (own, logs) = logs.split_at(row.group.lagging.len());
+            let committed = row.group.lagging.iter().take_while(|it| 0 <= it.offset);
+            let (own, uncommitted) = own.split_at(committed.count());
+            row.uncommitted = uncommitted
+                .iter()
+                .flatten()
+                .map(records_of)
+                .fold(0, i64::saturating_add);
             row.age = row.age_by(own, now);
             row.is_stalled = is_stalled(&row.group, own);
         }
@@ -187,14 +197,18 @@ impl Row {
     }
 
     pub(super) fn state_cell(&self) -> Markup {
-        match self.is_stalled {
-            true => ui::badge(Level::Warning, "Stable, stalled"),
-            false => state_badge(&self.group.state),
+        match (self.is_stalled, self.uncommitted) {
+            (true, _) => ui::badge(Level::Warning, "Stable, stalled"),
+            (false, 1..) => ui::badge(Level::Warning, "Stable, not committed"),
+            (false, _) => state_badge(&self.group.state),
         }
     }
 
     pub(in crate::pages) fn lag_cell(&self) -> Markup {
-        html! { @if self.group.is_partial { "≥ " } (known(self.lag().map(fmt::count))) }
+        html! {
+            @if self.group.is_partial { "≥ " } (known(self.lag().map(fmt::count)))
+            @if 0 < self.uncommitted { " " span.muted { "and " (fmt::count(self.uncommitted)) " without a commit" } }
+        }
     }
 
     pub(in crate::pages) fn topics_cell(&self) -> Markup {
@@ -258,6 +272,14 @@ pub(in crate::pages) fn age_ms(log: Option<&Log>, now: i64) -> Option<i64> {
         } => Some((now - timestamp).max(0)),
         Next::Record { .. } | Next::Unknown => None,
         Next::Nothing => Some(0),
+    }
+}
+
+/// The records that a consumer finds from the log's start on. Markers count too, unless the log has nothing else.
+pub(super) fn records_of(log: &Log) -> i64 {
+    match log.next {
+        Next::Nothing => 0,
+        Next::Record { .. } | Next::Unknown => log.high_watermark.saturating_sub(log.start_offset),
     }
 }
 
@@ -347,6 +369,7 @@ mod tests {
                 group,
                 age: Age::Unknown,
                 is_stalled: false,
+                uncommitted: 0,
                 outcomes: Outcomes::default(),
             };
             let log = |&timestamp| {

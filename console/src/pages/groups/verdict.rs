@@ -9,7 +9,7 @@ mod tests;
 use maud::{Markup, html};
 
 use super::{
-    list::age_ms,
+    list::{age_ms, records_of},
     members::{Member, Rebalance},
     records, some_of,
 };
@@ -68,9 +68,14 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         facts.throttled().or_else(|| facts.stuck()),
     ];
     let mut findings: Vec<Finding> = causes.into_iter().flatten().collect();
+    let uncommitted = facts.uncommitted();
     if findings.is_empty() {
-        findings.push(facts.progress());
+        // With records in a partition that has no commit, nobody knows that the group is not behind.
+        findings.extend(
+            Some(facts.progress()).filter(|it| uncommitted.is_none() || Level::Good < it.level),
+        );
     }
+    findings.extend(uncommitted);
     let is_troubled = findings.iter().any(|it| Level::Warning <= it.level);
     findings.extend(facts.unassigned());
     findings.extend(
@@ -109,6 +114,22 @@ impl Partition {
                 && matches!(log.next, Next::Record { offset, .. } if stable <= offset)
         };
         self.is_committed() && self.log.is_some_and(is_held)
+    }
+
+    /// The first record that the group has not committed. `None` if there is none, or the leader has not responded.
+    fn next_offset(&self) -> Option<i64> {
+        let log = self.log?;
+        match log.next {
+            Next::Record { offset, .. } => Some(offset),
+            Next::Unknown => Some(self.commit.position.offset.max(log.start_offset)),
+            Next::Nothing => None,
+        }
+    }
+
+    /// Reads `record 7 of orders-0`.
+    fn record(&self, offset: i64) -> Markup {
+        let at = &self.commit.position;
+        html! { "record " (link::record(&at.topic, at.partition, offset)) " of " (self.link()) }
     }
 
     /// Transaction markers and aborted records count as lag, but no consumer has to process them.
@@ -241,16 +262,12 @@ impl Facts<'_> {
             .iter()
             .max_by_key(|it| (it.commit.standing_ms, it.lag()));
         let partition = longest.filter(|_| self.state == "Stable")?;
-        let (at, standing_ms) = (&partition.commit.position, partition.commit.standing_ms);
-        let offset = match partition.log?.next {
-            Next::Record { offset, .. } => offset,
-            _ => at.offset,
-        };
+        let (offset, standing_ms) = (partition.next_offset()?, partition.commit.standing_ms);
         let owner = partition.owner.and_then(|owner| self.members.get(owner));
         Some(finding(
             Level::Critical,
             html! {
-                "The group is stuck on record " (link::record(&at.topic, at.partition, offset)) " of " (partition.link()) ": "
+                "The group is stuck on " (partition.record(offset)) ": "
                 @match owner { Some(owner) => (owner.name()), None => "it" }
                 " has not committed this record for at least " (fmt::duration(standing_ms))
                 @if 1 < standing.len() { ", and " (standing.len()) " partitions stand still in all" }
@@ -258,6 +275,38 @@ impl Facts<'_> {
                 span.muted {
                     "A consumer commits whole batches, so the record that it fails on may be a later one."
                     @if standing_ms < 6 * PAUSE_MS && self.usual_standing_ms == 0 { " A healthy consumer that commits only once a minute would look the same so far." }
+                }
+            },
+        ))
+    }
+
+    /// A broker cannot tell a consumer that is stuck on its first record from one that began at the end and has got nothing since.
+    fn uncommitted(&self) -> Option<Finding> {
+        let waiting = self
+            .partitions
+            .iter()
+            .filter(|it| !it.is_committed() && self.state == "Stable");
+        let waiting = waiting.filter_map(|it| {
+            Some((
+                it,
+                it.log.as_ref().map(records_of).filter(|count| 0 < *count)?,
+            ))
+        });
+        let waiting: Vec<_> = waiting.collect();
+        let (partition, count) = waiting.iter().max_by_key(|(_, count)| *count)?;
+        let owner = self.members.get(partition.owner?)?;
+        let is_new = self
+            .last_rebalance
+            .is_some_and(|it| self.now - it.time_ms < self.pause_max_ms());
+        Some(finding(
+            if is_new { Level::Info } else { Level::Warning },
+            html! {
+                "The group has never committed in " (partition.link()) ", which has " (records(*count))
+                @if 1 < waiting.len() { ", nor in " (waiting.len() - 1) " more with records" }
+                ". " (owner.name()) " may be stuck on " (partition.record(partition.next_offset()?)) ". "
+                span.muted {
+                    "A consumer that has just started looks the same. So does one that does not commit, and one that began at the end, by "
+                    code { "auto.offset.reset=latest" } ", and has got no record since."
                 }
             },
         ))
@@ -271,6 +320,13 @@ impl Facts<'_> {
             .iter()
             .filter(|it| it.is_committed())
             .peekable();
+        if self.partitions.is_empty() {
+            let sentence = html! {
+                "No member is assigned a partition of a topic that you may see. If the group should read, the topics that its members "
+                "subscribe to may not exist. Their clients' pages name a missing topic."
+            };
+            return finding(Level::Info, sentence);
+        }
         if committed.peek().is_none() {
             let sentence = html! { "The group has not committed an offset in a topic that you may see, so its lag is unknown." };
             return finding(Level::Info, sentence);

@@ -157,6 +157,15 @@ fn a_group_at_the_last_stable_offset_waits_for_a_transaction_that_lasts() {
 }
 
 #[test]
+fn a_partition_with_records_and_no_commit_is_named_with_its_first_record() {
+    let text = verdict(|it| (it.commit.position.offset, it.log.start_offset) = (-1, 40));
+    let expected = "never committed in t-0, which has 60 records. app at host may be stuck on record 40 of t-0.";
+    assert!(text.contains(expected), "{text}");
+    let empty = verdict(|it| (it.commit.position.offset, it.log.next) = (-1, Next::Nothing));
+    assert!(!empty.contains("stuck"), "{empty}");
+}
+
+#[test]
 fn other_causes_are_named() {
     check("cannot read t-0, which has no leader.", |it| it.leader = -1);
     check(
