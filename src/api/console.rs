@@ -60,6 +60,7 @@ pub(crate) async fn handle(
         reports::topics::Topics => topics::load,
         reports::groups::Groups => groups::list,
         reports::groups::Group => groups::detail,
+        reports::groups::Restarts => groups::restarts,
         reports::groups::Offsets => groups::offsets,
         reports::groups::Queues => groups::queues,
         reports::groups::Inspect => inspect::handle,

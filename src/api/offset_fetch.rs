@@ -26,7 +26,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::again::{self, Room};
-use crate::{broker::Broker, request::Context};
+use crate::{broker::Broker, process::lock, request::Context};
 
 /// First version whose answer has a code for itself.
 const OWN_CODE: i16 = 2;
@@ -63,6 +63,27 @@ pub(crate) async fn handle(
         groups.push(fetch(broker, ctx, group, require_stable, &mut named).await);
     }
     OffsetFetchResponse::default().with_groups(groups)
+}
+
+/// A consumer names its partitions when it starts to read them.
+fn note_start(broker: &Broker, ctx: &Context, group_id: &str, response: &OffsetFetchResponseGroup) {
+    let image = broker.image();
+    let topics = response
+        .topics
+        .iter()
+        .filter_map(|it| Some((image.topic(&it.name)?, &it.partitions)));
+    let offsets = topics.flat_map(|(topic, partitions)| {
+        let known = partitions
+            .iter()
+            .filter(|it| it.error_code == 0 && topic.partitions.contains_key(&it.partition_index));
+        known.map(|it| ((topic.id, it.partition_index), it.committed_offset))
+    });
+    lock(&broker.services.events.starts).note_fetch(
+        group_id,
+        (ctx.peer, ctx.port).into(),
+        offsets,
+        ctx.now,
+    );
 }
 
 /// A request of the versions before 8 in the form of those since.
@@ -170,6 +191,8 @@ async fn fetch(
             if asks_for_all {
                 let topics = &mut answer.topics;
                 topics.retain(|topic| ctx.access.sees_topic(&topic.name));
+            } else {
+                note_start(broker, ctx, &group_id, &answer);
             }
             if ctx.version >= TOPIC_IDS {
                 // Of a topic that is gone only the name is known, and that is not asked for.

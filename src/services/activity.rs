@@ -4,3 +4,4 @@ pub(crate) mod connection;
 pub(crate) mod events;
 pub(crate) mod history;
 pub(crate) mod lag;
+pub(crate) mod starts;

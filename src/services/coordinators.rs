@@ -27,7 +27,7 @@ use super::{
     activity::events::Events,
     share::{Shares, persister},
 };
-use crate::host::Host;
+use crate::{host::Host, process::lock};
 
 const LOG: &str = "sordini::broker::start::coordinators";
 
@@ -54,7 +54,10 @@ pub(super) fn groups(
                     .host()
                     .spawn(persister::initialize(Arc::clone(&shares), job)),
             ),
-            Task::Report(rebalance) => events.record(event_of(rebalance)),
+            Task::Report(rebalance) => {
+                lock(&events.starts).note_rebalance(&rebalance.group_id);
+                events.record(event_of(rebalance));
+            }
         }
     };
     Runtime::new(topic_name::OFFSETS, Arc::clone(host), empty, begin)

@@ -124,6 +124,33 @@ pub struct Commit {
     pub trailing_ms: i64,
 }
 
+/// So many starts at one offset may be a crash loop.
+#[doc(hidden)]
+pub const RESTARTS_MIN: usize = 3;
+
+/// The offsets at which a group's consumers have started again and again. Only its coordinator has them.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Restarts {
+    pub id: String,
+}
+
+impl Query for Restarts {
+    const NAME: &'static str = "restarts";
+    type Report = Vec<Restart>;
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Restart {
+    /// The offset is -1 if none was committed.
+    pub position: Position,
+    pub count: u64,
+    /// The time of the first of the last [`RESTARTS_MIN`] starts, and that of the last.
+    pub since_ms: i64,
+    pub last_ms: i64,
+}
+
 /// What a consumer finds at these positions, of partitions that the broker leads.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Inspect {

@@ -13,7 +13,7 @@ use console::reports::{
     Refusal,
     groups::{
         Commit, Detail, Group, Groups, List, Member, Offsets, Outcomes, Position, QueuePartition,
-        QueueParts, Queues, Reader, SHARE, Summary,
+        QueueParts, Queues, Reader, Restart, Restarts, SHARE, Summary,
     },
 };
 use coordinator::group::stats::{GroupView, MemberView, TopicView};
@@ -93,9 +93,7 @@ pub(super) async fn detail(
     ctx: &Context,
     Group { id }: Group,
 ) -> Result<Option<Detail>, Refusal> {
-    if !ctx.access.sees_group(&id) {
-        return Err(Refusal::Forbidden(format!("DESCRIBE on the group {id}")));
-    }
+    describe_group(ctx, &id)?;
     blocking(broker, ctx, move |broker, access| {
         let (image, mut found) = (broker.image(), None);
         let states = broker.groups().each(|coordinator| {
@@ -140,6 +138,31 @@ pub(super) async fn detail(
         Ok(Some(detail))
     })
     .await?
+}
+
+pub(super) async fn restarts(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    Restarts { id }: Restarts,
+) -> Result<Vec<Restart>, Refusal> {
+    describe_group(ctx, &id)?;
+    let (image, starts) = (
+        broker.image(),
+        lock(&broker.services.events.starts).repeated(&id),
+    );
+    let restarts = starts.into_iter().filter_map(|((topic_id, index), start)| {
+        let topic = image
+            .topic_by_id(topic_id)
+            .filter(|it| ctx.access.sees_topic(&it.name))?;
+        let [since_ms, .., last_ms] = start.times_ms;
+        Some(Restart {
+            position: position(&topic.name, index, start.offset),
+            count: start.count,
+            since_ms,
+            last_ms,
+        })
+    });
+    Ok(restarts.collect())
 }
 
 pub(super) async fn offsets(
@@ -346,6 +369,13 @@ fn position(topic: &str, partition: i32, offset: i64) -> Position {
         topic: topic.to_owned(),
         partition,
         offset,
+    }
+}
+
+fn describe_group(ctx: &Context, id: &str) -> Result<(), Refusal> {
+    match ctx.access.sees_group(id) {
+        true => Ok(()),
+        false => Err(Refusal::Forbidden(format!("DESCRIBE on the group {id}"))),
     }
 }
 

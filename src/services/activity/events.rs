@@ -15,6 +15,7 @@ use std::{
 use console::reports::events::{EVENTS_MAX, Event, Kind, Reason};
 use network::clock;
 
+use super::starts::Starts;
 use crate::process::lock;
 
 /// After a longer pause, a repeat is a new event.
@@ -31,6 +32,7 @@ pub(crate) struct Events {
     /// Seeded at random, so that a client cannot make its key collide with another event's.
     hasher: RandomState,
     ring: Mutex<Ring>,
+    pub(crate) starts: Mutex<Starts>,
 }
 
 /// Ordered by the last repeat, oldest first.

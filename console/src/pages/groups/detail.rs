@@ -18,7 +18,7 @@ use crate::{
     context::Cx,
     pages::{transactions::Open, words::known},
     reports::{
-        groups::{CONSUMED, Commit, Group, LAG, Next, Position, SHARE},
+        groups::{CONSUMED, Commit, Group, LAG, Next, Position, Restart, Restarts, SHARE},
         history::{Line, Lines},
     },
     ui::{self, Descending, Failure, Level, Page, Section, Table, Unit, fmt, link},
@@ -41,13 +41,47 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
         return Ok(Redirect::to(&ui::url("/queue", &[("id", id)])).into_response());
     }
     let members = members::with_connections(detail.members, &connections);
-    let partitions = partitions(&cx, detail.commits, &members, &mut missing).await;
+    // Neither Apache Kafka nor an earlier release counts them.
+    let restarts = cx.query(coordinator, &Restarts { id: id.to_owned() }).await;
+    let partitions = partitions(
+        &cx,
+        detail.commits,
+        &members,
+        restarts.unwrap_or_default(),
+        &mut missing,
+    )
+    .await;
     let open = match partitions.iter().any(Partition::is_at_transaction) {
         true => Open::gather(&cx, None, &missing).await,
         false => Open::default(),
     };
+    let tools_kind = if detail.kind == "streams" {
+        "streams"
+    } else {
+        "consumer"
+    };
+    let params = [("group", id), ("kind", tools_kind)];
+    let skip = |at: &Position| {
+        let (partition, next) = (
+            at.partition.to_string(),
+            at.offset.saturating_add(1).to_string(),
+        );
+        let place = [
+            ("topic", &*at.topic),
+            ("partition", &partition),
+            ("to", "offset"),
+            ("value", &next),
+        ];
+        ui::action(
+            &cx,
+            "Skip this record",
+            "reset-offsets",
+            &[&params[..], &place].concat(),
+        )
+    };
     let facts = Facts {
         now: clock::now(),
+        skip: &skip,
         kind: &detail.kind,
         state: &detail.state,
         rates: detail.rates,
@@ -58,12 +92,6 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
         open: &open,
     };
 
-    let tools_kind = if detail.kind == "streams" {
-        "streams"
-    } else {
-        "consumer"
-    };
-    let params = [("group", id), ("kind", tools_kind)];
     let page = Page::new(&cx, Section::Groups, id)
         .subtitle(html! {
             (state_badge(&detail.state)) " A " (detail.kind) " group, coordinated by node " (link::node(coordinator))
@@ -84,11 +112,12 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
     Ok(page.missing(&missing).live().into_response())
 }
 
-/// The partitions that have an offset or an owner, in the order of topics and indexes.
+/// The partitions that have an offset, an owner or restarts, in the order of topics and indexes.
 async fn partitions(
     cx: &Cx,
     commits: Vec<Commit>,
     members: &[Member],
+    restarts: Vec<Restart>,
     missing: &mut Missing,
 ) -> Vec<Partition> {
     let mut owners = BTreeMap::new();
@@ -105,22 +134,28 @@ async fn partitions(
         .iter()
         .map(|it| (it.position.topic.as_str(), it.position.partition));
     let committed: BTreeSet<_> = committed.collect();
-    let uncommitted = owners.keys().filter(|key| !committed.contains(*key));
-    let uncommitted = uncommitted.map(|&(topic, partition)| Commit {
-        position: Position {
-            topic: topic.to_owned(),
-            partition,
-            offset: -1,
-        },
-        time_ms: -1,
-        ..Commit::default()
-    });
+    let restarted = restarts
+        .iter()
+        .map(|it| (it.position.topic.as_str(), it.position.partition));
+    let read: BTreeSet<_> = owners.keys().copied().chain(restarted).collect();
+    let uncommitted = read
+        .difference(&committed)
+        .map(|&(topic, partition)| Commit {
+            position: Position {
+                topic: topic.to_owned(),
+                partition,
+                offset: -1,
+            },
+            time_ms: -1,
+            ..Commit::default()
+        });
     let mut all: Vec<Commit> = uncommitted.collect();
     all.extend(commits);
     all.sort_by(|a, b| a.position.cmp(&b.position));
 
     let positions: Vec<_> = all.iter().map(|it| &it.position).collect();
     let logs = inspect(cx, &positions, missing).await;
+    let restarts: BTreeMap<_, _> = restarts.iter().map(|it| (&it.position, it)).collect();
     let image = cx.image();
     let partitions = all.into_iter().zip(logs).filter_map(|(commit, log)| {
         let at = &commit.position;
@@ -133,6 +168,7 @@ async fn partitions(
                 .leader,
             owner,
             is_unassigned: owner.is_none() && !owners.is_empty(),
+            restart: restarts.get(at).copied().cloned(),
             commit,
             log,
         })

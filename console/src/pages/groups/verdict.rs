@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     pages::{transactions::Open, words::finding},
-    reports::groups::{Commit, Log, Next, Rates},
+    reports::groups::{Commit, Log, Next, Position, Rates, Restart},
     ui::{Finding, Level, fmt, link},
 };
 
@@ -41,6 +41,8 @@ pub(super) struct Facts<'a> {
     pub(super) partitions: &'a [Partition],
     pub(super) last_rebalance: Option<&'a Rebalance>,
     pub(super) open: &'a Open,
+    /// The button that moves the group past a record.
+    pub(super) skip: &'a (dyn Fn(&Position) -> Markup + Sync),
 }
 
 /// A partition that has a committed offset or an owner.
@@ -56,6 +58,8 @@ pub(super) struct Partition {
     pub(super) owner: Option<usize>,
     /// Members have other partitions, and none has this one. Offsets outlast a subscription.
     pub(super) is_unassigned: bool,
+    /// At the committed offset.
+    pub(super) restart: Option<Restart>,
 }
 
 /// Each cause that the facts show, or else how the group gets on. A loss by retention is added.
@@ -65,7 +69,9 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         facts.behind_transaction(),
         facts.without_members(),
         facts.rebalancing(),
-        facts.throttled().or_else(|| facts.stuck()),
+        (facts.crash_loop())
+            .or_else(|| facts.throttled())
+            .or_else(|| facts.stuck()),
     ];
     let mut findings: Vec<Finding> = causes.into_iter().flatten().collect();
     let uncommitted = facts.uncommitted();
@@ -241,6 +247,43 @@ impl Facts<'_> {
                     " (" (it.cause) ")"
                 }
                 "."
+            },
+        ))
+    }
+
+    /// Members that join a new group one by one also start at the same offset, but they commit soon after.
+    fn crash_loop(&self) -> Option<Finding> {
+        let looping = self.partitions.iter().filter(|it| !it.is_at_transaction()).filter_map(|it| {
+            let restart = it.restart.as_ref()?;
+            let has_waited = matches!(it.log?.next, Next::Record { timestamp, .. } if timestamp <= restart.since_ms);
+            let has_lasted = self.members.is_empty() || self.pause_max_ms() <= self.now - restart.since_ms;
+            (has_waited && has_lasted).then_some((it, restart))
+        });
+        let looping: Vec<_> = looping.collect();
+        // A consumer that dies in one partition may not get to its others. Where it has failed first, it has started most often.
+        let (partition, restart) = looping
+            .iter()
+            .max_by_key(|(it, restart)| (restart.count, it.is_committed(), it.lag()))?;
+        let at = Position {
+            offset: partition.next_offset()?,
+            ..restart.position.clone()
+        };
+        let others: Vec<_> = looping
+            .iter()
+            .map(|it| it.0)
+            .filter(|it| !std::ptr::eq(*it, *partition))
+            .collect();
+        Some(finding(
+            Level::Critical,
+            html! {
+                "Consumers have started " (restart.count) " times at " (partition.record(at.offset)) " and never got past it, last at "
+                (fmt::time(restart.last_ms)) ". If they fail on this record, stop them and skip it. "
+                span.muted {
+                    "A consumer commits whole batches, so the record that it fails on may be a later one"
+                    @if !others.is_empty() { ", or the first unread one of " (links(&others)) }
+                    "."
+                }
+                .remedies { ((self.skip)(&at)) }
             },
         ))
     }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::reports::{
-    groups::{self, Position},
+    groups,
     transactions::{Hold, Transaction},
 };
 
@@ -19,6 +19,7 @@ struct Scene {
     is_unassigned: bool,
     last_rebalance: Option<Rebalance>,
     open: Open,
+    restart: Option<Restart>,
 }
 
 /// The findings after `change`, as one text without tags.
@@ -60,6 +61,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         is_unassigned: false,
         last_rebalance: None,
         open: Open::default(),
+        restart: None,
     };
     change(&mut scene);
     let partition = Partition {
@@ -68,6 +70,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         log: Some(scene.log).filter(|_| 0 <= scene.leader),
         owner: Some(0),
         is_unassigned: scene.is_unassigned,
+        restart: scene.restart,
     };
     let found = findings(&Facts {
         now: NOW,
@@ -79,6 +82,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         partitions: &[partition],
         last_rebalance: scene.last_rebalance.as_ref(),
         open: &scene.open,
+        skip: &|at| html! { "Skip " (at.offset) },
     });
     let html: Vec<String> = found
         .into_iter()
@@ -163,6 +167,26 @@ fn a_partition_with_records_and_no_commit_is_named_with_its_first_record() {
     assert!(text.contains(expected), "{text}");
     let empty = verdict(|it| (it.commit.position.offset, it.log.next) = (-1, Next::Nothing));
     assert!(!empty.contains("stuck"), "{empty}");
+}
+
+#[test]
+fn restarts_before_a_record_that_waits_are_a_crash_loop() {
+    let is_loop = |ago_ms: i64, has_members: bool| {
+        let text = verdict(|it| {
+            let position = it.commit.position.clone();
+            it.restart = Some(Restart {
+                position,
+                count: 23,
+                since_ms: NOW - ago_ms,
+                last_ms: NOW,
+            });
+            it.members.truncate(has_members.into());
+        });
+        text.contains("started 23 times at record 40 of t-0") && text.contains("Skip 40")
+    };
+    assert!(is_loop(10_000, true) && is_loop(1000, false));
+    // The members have had no time to commit; the record came after the restarts.
+    assert!(!is_loop(1000, true) && !is_loop(70_000, false));
 }
 
 #[test]
