@@ -12,8 +12,8 @@ pub(crate) mod tiering;
 
 use std::sync::{Arc, Mutex};
 
+use console::slots::Slots;
 use coordinator::group::{GroupCoordinator, stats::Stats};
-use tokio::sync::Semaphore;
 
 use self::{
     activity::{events::Events, history::History},
@@ -40,7 +40,7 @@ pub(crate) struct Services {
     pub(crate) telemetry: Telemetry,
     pub(crate) events: Arc<Events>,
     pub(crate) history: History,
-    pub(crate) scans: Arc<Semaphore>,
+    pub(crate) scans: Slots,
     following: Mutex<()>,
 }
 
@@ -64,7 +64,7 @@ impl Services {
             telemetry: Telemetry::new(),
             events,
             history: History::default(),
-            scans: Arc::new(Semaphore::new(SCANS_MAX)),
+            scans: Slots::new(SCANS_MAX),
             following: Mutex::default(),
         }
     }

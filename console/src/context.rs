@@ -14,13 +14,13 @@ use network::peer::relay::{self, Relay};
 use replication::cluster::ClusterImage;
 use security::acl::access::Access;
 use serde_json::Value;
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
     Console,
     login::Admitted,
     node::{Node, Request, User, Visitor},
     reports::{Query, Refusal},
+    slots::Slot,
     ui::Failure,
 };
 
@@ -108,11 +108,13 @@ impl Cx {
     }
 
     /// A response that outlasts its handler holds this.
-    pub(crate) fn stream_permit(&self) -> Result<OwnedSemaphorePermit, Failure> {
-        let permit = Arc::clone(&self.console.streams).try_acquire_owned();
-        let why =
-            "This node has too many searches, tails and exports. Close one, and reload the page.";
-        permit.map_err(|_| Failure::new(StatusCode::SERVICE_UNAVAILABLE, why))
+    pub(crate) fn stream_slot(&self) -> Result<Slot, Failure> {
+        let slot = self
+            .console
+            .streams
+            .try_acquire(&self.user.principal, self.user.address.ip());
+        let why = "You or this node have too many searches, tails and exports. Close one, and reload the page.";
+        slot.ok_or_else(|| Failure::new(StatusCode::SERVICE_UNAVAILABLE, why))
     }
 
     pub(crate) fn is_read_only(&self) -> bool {

@@ -16,7 +16,7 @@ use crate::{
     Console,
     context::Cx,
     login,
-    node::Visitor,
+    node::{User, Visitor},
     ui::{self, Failure},
 };
 
@@ -61,7 +61,9 @@ pub(crate) async fn admit(
         return ui::failure_page(&cx, &read_only());
     }
     request.extensions_mut().insert(cx.clone());
-    let mut response = in_turn(&console, request, next).await.into_response();
+    let mut response = in_turn(&console, &cx.user, request, next)
+        .await
+        .into_response();
     match response.extensions_mut().remove::<Failure>() {
         Some(failure) => ui::failure_page(&cx, &failure),
         None => response,
@@ -69,14 +71,24 @@ pub(crate) async fn admit(
 }
 
 /// The body is read before the turn is taken, so that a slow sender holds up nobody.
-async fn in_turn(console: &Console, request: Request, next: Next) -> Result<Response, Failure> {
+async fn in_turn(
+    console: &Console,
+    user: &User,
+    request: Request,
+    next: Next,
+) -> Result<Response, Failure> {
     let (head, body) = request.into_parts();
     let body = timeout(WAIT_MAX, to_bytes(body, FORM_SIZE_MAX)).await;
     let Ok(Ok(body)) = body else {
         let why = "The form is too large, or has not arrived in time.";
         return Err(Failure::new(StatusCode::BAD_REQUEST, why));
     };
-    let Ok(_turn) = timeout(WAIT_MAX, console.pages.acquire()).await else {
+    let Ok(_turn) = timeout(
+        WAIT_MAX,
+        console.pages.acquire(&user.principal, user.address.ip()),
+    )
+    .await
+    else {
         let why = "The console is busy with other pages. Try again.";
         return Err(Failure::new(StatusCode::SERVICE_UNAVAILABLE, why));
     };

@@ -24,6 +24,8 @@
 pub mod node;
 pub mod records;
 pub mod reports;
+#[doc(hidden)]
+pub mod slots;
 
 mod assets;
 mod context;
@@ -36,9 +38,8 @@ mod ui;
 use std::sync::{Arc, Mutex};
 
 use axum::{Router, middleware::from_fn_with_state};
-use tokio::sync::Semaphore;
 
-use self::{node::Node, sessions::Sessions};
+use self::{node::Node, sessions::Sessions, slots::Slots};
 
 /// So many pages are made at a time. Further requests wait, so that browsers cannot take the processors from producers.
 const PAGES_MAX: usize = 8;
@@ -50,8 +51,8 @@ const STREAMS_MAX: usize = 16;
 struct Console {
     node: Arc<dyn Node>,
     sessions: Mutex<Sessions>,
-    pages: Semaphore,
-    streams: Arc<Semaphore>,
+    pages: Slots,
+    streams: Slots,
 }
 
 /// The console's routes. Every request needs a [`node::Visitor`] as an extension. The caller refuses foreign hosts and origins.
@@ -59,8 +60,8 @@ pub fn routes(node: Arc<dyn Node>) -> Router {
     let console = Arc::new(Console {
         node,
         sessions: Mutex::default(),
-        pages: Semaphore::new(PAGES_MAX),
-        streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+        pages: Slots::new(PAGES_MAX),
+        streams: Slots::new(STREAMS_MAX),
     });
     pages::routes()
         .layer(from_fn_with_state(Arc::clone(&console), guard::admit))

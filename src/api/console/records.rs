@@ -21,15 +21,13 @@ use console::{
         Refusal,
         records::{Bounded, Bounds, Hit, Outcome, Scan, Scanned, Span, Surplus},
     },
+    slots::Slot,
 };
 use network::{clock, task};
 use replication::partition::{self, Isolation, Partition, Source};
 use security::acl::{Operation, access::Access};
 use storage::{aborted::Aborted, error::Error as StorageError};
-use tokio::{
-    sync::OwnedSemaphorePermit,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
 use crate::{
     broker::Broker,
@@ -63,7 +61,7 @@ struct Step {
     filter: Filter,
     deadline: Instant,
     /// The thread holds it too, because a thread goes on when the query is dropped.
-    _turn: OwnedSemaphorePermit,
+    _turn: Slot,
 }
 
 /// How current this broker's copy of the registry is.
@@ -116,8 +114,12 @@ pub(super) async fn scan(
         spans: std::mem::take(&mut query.spans),
         ..Scanned::default()
     };
-    let turn = timeout(WAIT_MAX, Arc::clone(&broker.services.scans).acquire_owned()).await;
-    if let Ok(Ok(turn)) = turn {
+    let turn = timeout(
+        WAIT_MAX,
+        broker.services.scans.acquire(&ctx.principal, ctx.peer),
+    )
+    .await;
+    if let Ok(turn) = turn {
         // Regular expressions can take long to compile.
         let filter = block_in_place(|| Filter::parse(&query.filter));
         let filter = filter.map_err(|err| Refusal::Failed(err.to_string()))?;

@@ -22,16 +22,16 @@ use crate::{
 const STEP_HITS: usize = 500;
 
 pub(super) async fn serve(cx: Cx) -> Result<Response, Failure> {
-    let permit = cx.stream_permit()?;
+    let slot = cx.stream_slot()?;
     let search = Search::begin(&cx, Detail::Export).await?;
     if search.is_tail() {
         return Err(bad_request("A tail has no end, so it cannot be exported."));
     }
     let name = format!("{}.jsonl", search.topic);
-    let lines = stream::unfold(Some((search, permit)), |state| async move {
-        let (mut search, permit) = state?;
+    let lines = stream::unfold(Some((search, slot)), |state| async move {
+        let (mut search, slot) = state?;
         let (lines, goes_on) = step(&mut search).await;
-        let next = goes_on.then_some((search, permit));
+        let next = goes_on.then_some((search, slot));
         Some((Ok::<_, Infallible>(lines), next))
     });
     Ok(record::attachment(&name, Body::from_stream(lines)))

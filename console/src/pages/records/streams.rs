@@ -13,7 +13,6 @@ use axum::{
 };
 use futures_util::{StreamExt, stream};
 use maud::{Markup, html};
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
     HITS_MAX,
@@ -24,6 +23,7 @@ use super::{
 use crate::{
     context::Cx,
     reports::records::{Detail, Hit},
+    slots::Slot,
     ui::{self, Failure},
 };
 
@@ -38,7 +38,7 @@ struct Stream {
     room: usize,
     second_began_at: Instant,
     last_status: String,
-    _permit: OwnedSemaphorePermit,
+    _slot: Slot,
 }
 
 pub(super) async fn serve(cx: Cx, headers: HeaderMap) -> Response {
@@ -61,7 +61,7 @@ pub(super) async fn serve(cx: Cx, headers: HeaderMap) -> Response {
 
 impl Stream {
     async fn open(cx: &Cx, headers: &HeaderMap) -> Result<Self, Failure> {
-        let permit = cx.stream_permit()?;
+        let slot = cx.stream_slot()?;
         let last_id = headers.get("last-event-id").and_then(|it| it.to_str().ok());
         let tokens = [
             last_id.unwrap_or_default(),
@@ -80,7 +80,7 @@ impl Stream {
             search,
             second_began_at: Instant::now(),
             last_status: String::new(),
-            _permit: permit,
+            _slot: slot,
         })
     }
 
