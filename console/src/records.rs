@@ -6,3 +6,4 @@ pub mod scan;
 
 mod field;
 mod number;
+mod pattern;

@@ -6,10 +6,13 @@
 
 use std::cmp::Ordering;
 
-use regex::bytes::Regex;
 use registry::json::Json;
 
-use super::{decoding::Content, number::Number};
+use super::{
+    decoding::Content,
+    number::Number,
+    pattern::{Budget, Pattern},
+};
 use crate::reports::records::Format;
 
 #[derive(Debug)]
@@ -22,7 +25,7 @@ pub(super) enum Step {
 pub(super) enum Test {
     /// It holds for the listed results of comparing the field with the literal.
     Compare(&'static [Ordering], Literal),
-    Matches(Regex),
+    Matches(Box<Pattern>),
     IsNull,
     IsNotNull,
 }
@@ -39,19 +42,24 @@ pub(super) const UNEQUAL: &[Ordering] = &[Ordering::Less, Ordering::Greater];
 
 impl Test {
     /// `content` is `None` for a null key or value, and for a missing header.
-    pub(super) fn holds(&self, content: Option<&Content<'_>>, path: &[Step]) -> bool {
+    pub(super) fn holds(
+        &self,
+        content: Option<&Content<'_>>,
+        path: &[Step],
+        budget: &Budget,
+    ) -> bool {
         let Some(content) = content else {
             return matches!(self, Self::IsNull);
         };
         let format = content.by_schema().map(|(format, _)| format);
         if path.is_empty() && format.is_none() {
-            return self.holds_for_bytes(content);
+            return self.holds_for_bytes(content, budget);
         }
         let format = format.unwrap_or(Format::Json);
-        (content.json()).is_some_and(|json| self.holds_at(json, path, format))
+        (content.json()).is_some_and(|json| self.holds_at(json, path, format, budget))
     }
 
-    fn holds_for_bytes(&self, content: &Content<'_>) -> bool {
+    fn holds_for_bytes(&self, content: &Content<'_>, budget: &Budget) -> bool {
         // Kafka's serializers write integers big-endian. Those of everyday size begin with a zero, which no text does.
         let integer = match *content.bytes {
             [0, b, c, d] => Some(i64::from_be_bytes([0, 0, 0, 0, 0, b, c, d])),
@@ -60,45 +68,54 @@ impl Test {
         };
         match (self, integer) {
             (Self::Compare(..), Some(integer)) => {
-                self.holds_for_scalar(integer.to_string().as_bytes())
+                self.holds_for_scalar(integer.to_string().as_bytes(), budget)
             }
-            _ => self.holds_for_scalar(content.bytes),
+            _ => self.holds_for_scalar(content.bytes, budget),
         }
     }
 
-    fn holds_at(&self, json: &Json, path: &[Step], format: Format) -> bool {
+    fn holds_at(&self, json: &Json, path: &[Step], format: Format, budget: &Budget) -> bool {
         match (json, path) {
-            (Json::Array(items), [Step::Item(index), rest @ ..]) => {
-                self.holds_at(items.get(*index).unwrap_or(&Json::Null), rest, format)
-            }
+            (Json::Array(items), [Step::Item(index), rest @ ..]) => self.holds_at(
+                items.get(*index).unwrap_or(&Json::Null),
+                rest,
+                format,
+                budget,
+            ),
             (Json::Array(_) | Json::Object(_), []) if matches!(self, Self::IsNotNull) => true,
-            (Json::Array(items), _) => items.iter().any(|it| self.holds_at(it, path, format)),
+            (Json::Array(items), _) => items
+                .iter()
+                .any(|it| self.holds_at(it, path, format, budget)),
             (Json::Object(members), _) => {
                 if let [Step::Member(wanted), rest @ ..] = path
                     && let Some((_, member)) =
                         (members.iter()).find(|(name, _)| is_named(name, wanted, format))
                 {
-                    return self.holds_at(member, rest, format);
+                    return self.holds_at(member, rest, format, budget);
                 }
                 match &members[..] {
                     // Avro's JSON wraps the value of a union in an object, under the name of its type.
-                    [(_, only)] if format == Format::Avro => self.holds_at(only, path, format),
+                    [(_, only)] if format == Format::Avro => {
+                        self.holds_at(only, path, format, budget)
+                    }
                     _ => !path.is_empty() && matches!(self, Self::IsNull),
                 }
             }
             (Json::Null, _) | (_, [_, ..]) => matches!(self, Self::IsNull),
-            (Json::Bool(value), []) => self.holds_for_scalar(value.to_string().as_bytes()),
-            (Json::Number(text) | Json::String(text), []) => self.holds_for_scalar(text.as_bytes()),
+            (Json::Bool(value), []) => self.holds_for_scalar(value.to_string().as_bytes(), budget),
+            (Json::Number(text) | Json::String(text), []) => {
+                self.holds_for_scalar(text.as_bytes(), budget)
+            }
         }
     }
 
-    fn holds_for_scalar(&self, scalar: &[u8]) -> bool {
+    fn holds_for_scalar(&self, scalar: &[u8], budget: &Budget) -> bool {
         match self {
             Self::Compare(accepted, literal) => match literal.compare(scalar) {
                 Some(ordering) => accepted.contains(&ordering),
                 None => *accepted == UNEQUAL,
             },
-            Self::Matches(regex) => regex.is_match(scalar),
+            Self::Matches(pattern) => pattern.is_match(scalar, budget),
             Self::IsNull => false,
             Self::IsNotNull => true,
         }

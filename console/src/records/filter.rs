@@ -16,12 +16,12 @@ use std::{fmt, ops::Range};
 
 use memchr::memmem::Finder;
 use protocol::{partitioner, record::View};
-use regex::bytes::Regex;
 use registry::framing::Part;
 
 use super::{
     decoding::{Content, Schemas},
     field::{EQUAL, Step, Test},
+    pattern::{Budget, Pattern},
 };
 
 /// The empty filter matches every record.
@@ -42,7 +42,7 @@ pub struct Mistake {
 enum Term {
     /// The spellings of one text.
     Text(Vec<Finder<'static>>),
-    Regex(Regex),
+    Regex(Box<Pattern>),
     Field(Part, Vec<Step>, Test),
     Header(String, Test),
 }
@@ -53,6 +53,7 @@ pub(super) struct Candidate<'a> {
     pub(super) key: Option<Content<'a>>,
     pub(super) value: Option<Content<'a>>,
     pub(super) schemas: &'a Schemas<'a>,
+    budget: Budget,
 }
 
 impl Filter {
@@ -92,9 +93,15 @@ impl Filter {
     pub(super) fn matches(&self, candidate: &Candidate<'_>) -> bool {
         self.terms.iter().all(|term| match term {
             Term::Text(spellings) => candidate.has_text(|text| contains(spellings, text)),
-            Term::Regex(regex) => candidate.has_text(|text| regex.is_match(text)),
-            Term::Field(Part::Key, path, test) => test.holds(candidate.key.as_ref(), path),
-            Term::Field(Part::Value, path, test) => test.holds(candidate.value.as_ref(), path),
+            Term::Regex(regex) => {
+                candidate.has_text(|text| regex.is_match(text, &candidate.budget))
+            }
+            Term::Field(Part::Key, path, test) => {
+                test.holds(candidate.key.as_ref(), path, &candidate.budget)
+            }
+            Term::Field(Part::Value, path, test) => {
+                test.holds(candidate.value.as_ref(), path, &candidate.budget)
+            }
             Term::Header(name, test) => candidate.has_header(name, test),
         })
     }
@@ -107,10 +114,16 @@ impl<'a> Candidate<'a> {
             value: Content::of(Part::Value, &record, schemas),
             record,
             schemas,
+            budget: Budget::new(),
         }
     }
 
-    pub(super) fn contents(&self) -> impl Iterator<Item = &Content<'a>> {
+    /// Whether the filter has not seen all of it, because decoding has failed or a regex was given up.
+    pub(super) fn is_undecided(&self) -> bool {
+        self.budget.has_failed() || self.contents().any(Content::has_failed)
+    }
+
+    fn contents(&self) -> impl Iterator<Item = &Content<'a>> {
         self.key.iter().chain(&self.value)
     }
 
@@ -130,8 +143,8 @@ impl<'a> Candidate<'a> {
             .map(|(_, value)| value.map(|it| Content::plain(it, self.schemas)))
             .peekable();
         match named.peek() {
-            None => test.holds(None, &[]),
-            Some(_) => named.any(|value| test.holds(value.as_ref(), &[])),
+            None => test.holds(None, &[], &self.budget),
+            Some(_) => named.any(|value| test.holds(value.as_ref(), &[], &self.budget)),
         }
     }
 }

@@ -148,7 +148,7 @@ impl Scanner<'_> {
     fn scan_record(&self, header: &Header, record: View<'_>, found: &mut Found) {
         let candidate = Candidate::new(record, self.schemas);
         if !self.filter.matches(&candidate) {
-            found.counts.undecoded += u64::from(candidate.contents().any(Content::has_failed));
+            found.counts.undecoded += u64::from(candidate.is_undecided());
         } else if self.query.surplus == Surplus::Skip && self.is_full(found) {
             found.counts.skipped += 1;
         } else {

@@ -96,7 +96,7 @@ pub enum Surplus {
 pub struct Counts {
     /// The bytes of the batches that were searched, as the log has them.
     pub size: u64,
-    /// Records that the filter needed decoded, and that could not be.
+    /// Records that the filter needed decoded, and that could not be, or in which a regular expression was given up.
     pub undecoded: u64,
     /// Batches that are damaged or too large, and were passed over.
     pub unreadable: u64,

@@ -63,7 +63,7 @@ fn gap(search: &Search) -> Option<String> {
     }
     ((counts.unreadable, counts.undecoded) != (0, 0)).then(|| {
         format!(
-            "Unreadable batches: {}. Records that the filter could not decode: {}.",
+            "Unreadable batches: {}. Records that the filter could not decode or finish: {}.",
             counts.unreadable, counts.undecoded
         )
     })

@@ -115,7 +115,7 @@ fn gaps(search: &Search) -> Vec<Finding> {
     }
     if counts.undecoded != 0 {
         sentences.push(html! {
-            (counted(counts.undecoded, "record", "records")) " could not be decoded, so the filter saw only the bytes."
+            (counted(counts.undecoded, "record", "records")) " could not be decoded, so the filter saw only the bytes, or took a regular expression too much work."
         });
     }
     if counts.unreadable != 0 {

@@ -5,7 +5,6 @@
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
 use memchr::memmem::Finder;
-use regex::bytes::{Regex, RegexBuilder};
 use registry::{framing::Part, json::Quoted};
 
 use super::{Mistake, Term};
@@ -13,13 +12,11 @@ use crate::records::{
     decoding::cut,
     field::{EQUAL, Literal, Step, Test, UNEQUAL},
     number::Number,
+    pattern::Pattern,
 };
 
 const SIZE_MAX: usize = 2000;
 const TERMS_MAX: usize = 16;
-
-/// Bytes of a compiled regex.
-const REGEX_SIZE_MAX: usize = 1 << 20;
 
 /// An operator comes before those that it begins with.
 const COMPARISONS: [(&str, &[Ordering]); 7] = [
@@ -222,19 +219,10 @@ impl<'a> Parser<'a> {
     }
 
     /// Compiles the pattern that was read from `start` on.
-    fn regex(&self, start: usize, pattern: &str) -> Result<Regex, Mistake> {
-        let regex = RegexBuilder::new(pattern)
-            .size_limit(REGEX_SIZE_MAX)
-            .build();
-        regex.map_err(|err| {
-            // The lines before the last one draw the pattern.
-            let message = err.to_string();
-            let reason = message.lines().last().unwrap_or_default();
-            let reason = reason.trim_start_matches("error: ").trim_end_matches('.');
-            Mistake {
-                place: start..self.at,
-                message: format!("The regular expression is invalid: {reason}."),
-            }
+    fn regex(&self, start: usize, pattern: &str) -> Result<Box<Pattern>, Mistake> {
+        Pattern::new(pattern).map_err(|reason| Mistake {
+            place: start..self.at,
+            message: format!("The regular expression is invalid: {reason}."),
         })
     }
 
