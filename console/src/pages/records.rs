@@ -150,7 +150,7 @@ fn form(cx: &Cx) -> Markup {
                     code { "value.order.id = 4711" } ", " code { "value.items[0].price >= 9.5" } ", "
                     code { "key = \"a b\"" } ", " code { "header.trace-id ~ /^7f/" } ", " code { "value = null" }
                 }),
-                ("Operators", html! { code { "= != < <= > >= ~" } ", and " code { "and" } " between conditions" }),
+                ("Operators", html! { code { "= != < <= > >= ~" } ", and " code { "and" } " or " code { "or" } " between conditions. " code { "and" } " binds more tightly." }),
             ]))
         }
     }

@@ -1,7 +1,8 @@
 //! The filter of a search (pure).
 //!
 //! ```text
-//! filter      term { "and" term }
+//! filter      all { "or" all }
+//! all         term { "and" term }
 //! term        text | "text" | /regex/ | field operator literal
 //! field       key path | value path | header.NAME
 //! path        { .name | ."name" | [index] }
@@ -27,7 +28,8 @@ use super::{
 /// The empty filter matches every record.
 #[derive(Debug)]
 pub struct Filter {
-    terms: Vec<Term>,
+    /// A record matches all terms of any one. There is at least one.
+    alternatives: Vec<Vec<Term>>,
 }
 
 /// Why a text is no filter.
@@ -60,23 +62,27 @@ impl Filter {
     /// # Errors
     /// The first mistake in `text`.
     pub fn parse(text: &str) -> Result<Self, Mistake> {
-        parser::parse(text).map(|terms| Self { terms })
+        parser::parse(text).map(|alternatives| Self { alternatives })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.terms.is_empty()
+        self.alternatives.iter().all(Vec::is_empty)
     }
 
     /// The partitions among `count` to which the Java client and librdkafka send the key that the filter requires.
     pub(crate) fn likely_partitions(&self, count: i32) -> Vec<i32> {
-        let keys = self.terms.iter().filter_map(|term| match term {
-            Term::Field(Part::Key, path, Test::Compare(accepted, literal))
-                if path.is_empty() && *accepted == EQUAL =>
-            {
-                Some(literal.text.as_bytes())
-            }
-            _ => None,
-        });
+        let keys = self
+            .alternatives
+            .iter()
+            .flatten()
+            .filter_map(|term| match term {
+                Term::Field(Part::Key, path, Test::Compare(accepted, literal))
+                    if path.is_empty() && *accepted == EQUAL =>
+                {
+                    Some(literal.text.as_bytes())
+                }
+                _ => None,
+            });
         let by_crc = |key| (crc32(key) % count.max(1).cast_unsigned()).cast_signed();
         keys.flat_map(|key| [partitioner::of_key(key, count), by_crc(key)])
             .collect()
@@ -84,14 +90,14 @@ impl Filter {
 
     /// False if none of these encoded records can match, unless it has a schema.
     pub(super) fn may_match_within(&self, records: &[u8]) -> bool {
-        self.terms.iter().all(|term| match term {
+        self.holds(|term| match term {
             Term::Text(spellings) => contains(spellings, records),
             _ => true,
         })
     }
 
     pub(super) fn matches(&self, candidate: &Candidate<'_>) -> bool {
-        self.terms.iter().all(|term| match term {
+        self.holds(|term| match term {
             Term::Text(spellings) => candidate.has_text(|text| contains(spellings, text)),
             Term::Regex(regex) => {
                 candidate.has_text(|text| regex.is_match(text, &candidate.budget))
@@ -104,6 +110,10 @@ impl Filter {
             }
             Term::Header(name, test) => candidate.has_header(name, test),
         })
+    }
+
+    fn holds(&self, is_true: impl Fn(&Term) -> bool) -> bool {
+        (self.alternatives.iter()).any(|terms| terms.iter().all(&is_true))
     }
 }
 

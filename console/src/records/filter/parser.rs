@@ -38,29 +38,38 @@ struct Parser<'a> {
     at: usize,
 }
 
-pub(super) fn parse(text: &str) -> Result<Vec<Term>, Mistake> {
+pub(super) fn parse(text: &str) -> Result<Vec<Vec<Term>>, Mistake> {
     if SIZE_MAX < text.len() {
         return Err(Mistake {
             place: cut(text, SIZE_MAX).len()..text.len(),
             message: format!("A filter has at most {SIZE_MAX} bytes."),
         });
     }
-    let (mut parser, mut terms) = (Parser { text, at: 0 }, Vec::new());
-    while !parser.skip_spaces().is_empty() {
-        if !terms.is_empty() && !parser.take_and() {
+    let (mut parser, mut alternatives, mut terms) =
+        (Parser { text, at: 0 }, Vec::new(), Vec::new());
+    for count in 0.. {
+        if parser.skip_spaces().is_empty() {
+            break;
+        }
+        if 0 < count && parser.take_word("or") {
+            alternatives.push(std::mem::take(&mut terms));
+        } else if 0 < count && !parser.take_word("and") {
             return Err(parser.mistake(
-                "Expected \"and\" or the end. A value with spaces needs quotes, and there is no \"or\".",
+                "Expected \"and\", \"or\" or the end. A value with spaces needs quotes.",
             ));
         }
         if parser.skip_spaces().is_empty() {
-            return Err(parser.mistake("Expected a condition after \"and\"."));
+            return Err(parser.mistake(
+                "Expected a condition. To find the word before, put the text in quotes.",
+            ));
         }
-        if terms.len() == TERMS_MAX {
+        if count == TERMS_MAX {
             return Err(parser.mistake(&format!("A filter has at most {TERMS_MAX} conditions.")));
         }
         terms.push(parser.term()?);
     }
-    Ok(terms)
+    alternatives.push(terms);
+    Ok(alternatives)
 }
 
 impl<'a> Parser<'a> {
@@ -227,16 +236,16 @@ impl<'a> Parser<'a> {
     }
 
     fn is_at_end_of_term(mut self) -> bool {
-        self.skip_spaces().is_empty() || self.take_and()
+        self.skip_spaces().is_empty() || self.take_word("and") || self.take_word("or")
     }
 
-    fn take_and(&mut self) -> bool {
+    fn take_word(&mut self, word: &str) -> bool {
         let mut ahead = *self;
-        let is_and = (ahead.take_while(|c| !c.is_whitespace())).eq_ignore_ascii_case("and");
-        if is_and {
+        let is_there = (ahead.take_while(|c| !c.is_whitespace())).eq_ignore_ascii_case(word);
+        if is_there {
             *self = ahead;
         }
-        is_and
+        is_there
     }
 
     fn take(&mut self, token: &str) -> bool {

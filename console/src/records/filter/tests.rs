@@ -97,6 +97,19 @@ fn texts_regexes_and_fields_find_json() {
 }
 
 #[test]
+fn and_binds_more_tightly_than_or() {
+    let matching = [
+        "4711 or 4712",
+        "4712 OR 4711",
+        "x and y or 4711",
+        "4711 or x and y",
+        "value = x or key = \"k 1\"",
+    ];
+    let others = ["4712 or 4713", "4711 and x or y", "\"4711 or 4712\""];
+    check(Some(b"order 4711"), &matching, &others);
+}
+
+#[test]
 fn a_record_with_a_schema_is_searched_as_it_is_decoded() {
     let avro = encoded(
         1,
@@ -144,7 +157,8 @@ fn a_mistake_has_its_place() {
     for (text, wrong, reason) in [
         ("value.id 4711", "4711", "Expected one of"),
         ("value.id =", "", "Expected a value"),
-        ("value.a = 1 or value.b = 2", "or", "Expected \"and\""),
+        ("value.a = 1 nor value.b = 2", "nor", "Expected \"and\""),
+        ("a or", "", "Expected a condition"),
         ("ä and", "", "Expected a condition"),
         ("key = \"a b", "\"a b", "The closing"),
         ("x and /a(/", "/a(/", "unclosed group"),
@@ -168,7 +182,7 @@ fn an_exact_key_has_the_partitions_of_both_partitioners() {
 
 proptest! {
     #[test]
-    fn any_text_is_a_filter_or_has_a_mistake(text in r#"(key|value|header|and|null|[ .\[\]"'/\\=!<~ä1e-]){0,12}"#) {
+    fn any_text_is_a_filter_or_has_a_mistake(text in r#"(key|value|header|and|or|null|[ .\[\]"'/\\=!<~ä1e-]){0,12}"#) {
         match Filter::parse(&text) {
             Ok(filter) => { with_record(Some(b"[{}]"), |it| filter.matches(it)); }
             Err(mistake) => assert!(text.get(mistake.place).is_some()),
