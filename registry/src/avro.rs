@@ -8,6 +8,7 @@ mod decoder;
 mod defaults;
 mod encoder;
 mod fault;
+mod logical;
 mod model;
 mod number;
 mod parser;
@@ -15,13 +16,15 @@ mod printer;
 
 use get_size2::GetSize;
 
+#[doc(hidden)]
+pub use self::logical::number_of_time;
 use self::{
     model::{Body, Kind, Model},
     parser::Checks,
     printer::Form,
 };
 use crate::{
-    json::Json,
+    json::{Json, output::Style},
     source::{Invalid, Source},
 };
 
@@ -96,13 +99,25 @@ impl Schema {
 
     /// A payload in Avro's JSON encoding, on one line.
     pub fn to_json(&self, payload: &[u8]) -> Result<String, Invalid> {
-        decoder::to_json(&self.model, payload)
+        decoder::to_json(&self.model, payload, Style::Standard)
     }
 
     /// The payload for a value in Avro's JSON encoding. A field with a default may be missing, and a union's value needs no wrapper if
     /// it fits one branch only.
     pub fn from_json(&self, json: &str) -> Result<Vec<u8>, Invalid> {
-        encoder::from_json(&self.model, json)
+        encoder::from_json(&self.model, json, Style::Standard)
+    }
+
+    pub(crate) fn to_readable_json(&self, payload: &[u8]) -> Result<String, Invalid> {
+        decoder::to_json(&self.model, payload, Style::Readable)
+    }
+
+    #[expect(
+        clippy::wrong_self_convention,
+        reason = "it is the reverse of `to_readable_json`"
+    )]
+    pub(crate) fn from_readable_json(&self, json: &str) -> Result<Vec<u8>, Invalid> {
+        encoder::from_json(&self.model, json, Style::Readable)
     }
 
     /// In bytes.

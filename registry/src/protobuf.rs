@@ -32,7 +32,10 @@ use prost_reflect::{DescriptorPool, MessageDescriptor};
 
 use self::syntax::File;
 use self::types::{Id, Types};
-use crate::source::{Invalid, Source};
+use crate::{
+    json::output::Style,
+    source::{Invalid, Source},
+};
 
 /// A file with all that it imports. Every type name in it resolves.
 ///
@@ -106,8 +109,17 @@ impl Schema {
 
     /// Protobuf's JSON mapping, on one line. Fails also for a schema that protoc would refuse.
     pub fn to_json(&self, indexes: &[u32], payload: &[u8]) -> Result<String, Invalid> {
+        self.to_json_in(Style::Standard, indexes, payload)
+    }
+
+    pub(crate) fn to_json_in(
+        &self,
+        style: Style,
+        indexes: &[u32],
+        payload: &[u8],
+    ) -> Result<String, Invalid> {
         self.validate(indexes, payload)?;
-        mapping::to_json(self.descriptor(indexes)?, payload)
+        mapping::to_json(self.descriptor(indexes)?, payload, style)
     }
 
     /// The reverse of [`Self::to_json`]. Unknown fields are refused.

@@ -197,6 +197,27 @@ impl Schema {
         }
     }
 
+    /// Like [`Self::to_json`], for people: Avro's logical types are decoded, and Protobuf's fields with default values are there.
+    #[doc(hidden)]
+    pub fn to_readable_json(&self, indexes: &[u32], payload: &[u8]) -> Result<String, Invalid> {
+        match self {
+            Self::Avro(schema) => schema.to_readable_json(payload),
+            Self::Protobuf(schema) => {
+                schema.to_json_in(crate::json::output::Style::Readable, indexes, payload)
+            }
+            Self::Json(schema) => schema.to_json(payload),
+        }
+    }
+
+    /// The reverse of [`Self::to_readable_json`].
+    #[doc(hidden)]
+    pub fn from_readable_json(&self, indexes: &[u32], json: &str) -> Result<Vec<u8>, Invalid> {
+        match self {
+            Self::Avro(schema) => schema.from_readable_json(json),
+            Self::Protobuf(_) | Self::Json(_) => self.from_json(indexes, json),
+        }
+    }
+
     /// Prepares the check of payloads. Fails with the reason if the schema can check none.
     pub(crate) fn compile(&self) -> Result<(), Invalid> {
         match self {

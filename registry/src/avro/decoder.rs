@@ -11,11 +11,15 @@ use std::{
 use super::{
     bounds::{DEPTH_MAX, spend},
     fault::Fault,
+    logical::Logical,
     model::{Body, Definition, Field, Kind, Model, Type},
     number,
 };
 use crate::{
-    json::{Quoted, output::Text},
+    json::{
+        Json, Quoted,
+        output::{Style, Text},
+    },
     source::Invalid,
 };
 
@@ -35,22 +39,24 @@ struct Decoder<'a, O> {
     definitions: &'a [Definition],
     rest: &'a [u8],
     values_left: u64,
+    style: Style,
     output: O,
 }
 
 pub(super) fn validate(model: &Model, payload: &[u8]) -> Result<(), Invalid> {
-    decode(model, payload, Discard).map(drop)
+    decode(model, payload, Style::Standard, Discard).map(drop)
 }
 
-pub(super) fn to_json(model: &Model, payload: &[u8]) -> Result<String, Invalid> {
-    decode(model, payload, Text::of(payload))?.finish()
+pub(super) fn to_json(model: &Model, payload: &[u8], style: Style) -> Result<String, Invalid> {
+    decode(model, payload, style, Text::of(payload))?.finish()
 }
 
-fn decode<O: Output>(model: &Model, payload: &[u8], output: O) -> Result<O, Invalid> {
+fn decode<O: Output>(model: &Model, payload: &[u8], style: Style, output: O) -> Result<O, Invalid> {
     let mut decoder = Decoder {
         definitions: &model.definitions,
         rest: payload,
         values_left: VALUES_MIN + VALUES_PER_BYTE * payload.len() as u64,
+        style,
         output,
     };
     if model.is_bare() {
@@ -75,6 +81,11 @@ impl<'a, O: Output> Decoder<'a, O> {
         }
         if !spend(&mut self.values_left, 1) {
             return Err(Fault::new("too many values for the payload's size"));
+        }
+        if self.style == Style::Readable
+            && let Some(json) = self.logical(ty)
+        {
+            return self.output.write(json);
         }
         match &ty.kind {
             Kind::Null => self.output.write("null"),
@@ -117,6 +128,24 @@ impl<'a, O: Output> Decoder<'a, O> {
                     .and_then(|bytes| self.output.write(Latin1(bytes))),
             },
         }
+    }
+
+    /// Takes a value only if it has a logical type's form.
+    fn logical(&mut self, ty: &Type) -> Option<Json> {
+        let (logical, before) = (Logical::of(ty, self.definitions)?, self.rest);
+        let json = match logical {
+            Logical::Decimal { size: None, .. } => self.bytes().map(|it| logical.of_bytes(it)),
+            Logical::Decimal {
+                size: Some(size), ..
+            } => self.take(size).map(|it| logical.of_bytes(it)),
+            Logical::Uuid => self.chunk::<16>().map(|it| logical.of_bytes(&it)),
+            _ if ty.kind == Kind::Int => self.int().map(|it| logical.of_number(it.into())),
+            _ => self.long().map(|it| logical.of_number(it)),
+        };
+        json.ok().flatten().or_else(|| {
+            self.rest = before;
+            None
+        })
     }
 
     fn record(&mut self, fields: &[Field], depth: usize) -> Result<(), Fault> {

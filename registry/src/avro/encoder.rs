@@ -5,10 +5,14 @@ use std::{collections::HashMap, str::FromStr};
 use super::{
     bounds::{DEPTH_MAX, cost, spend},
     fault::Fault,
+    logical::Logical,
     model::{Body, Definition, Field, Kind, Model, Type},
     number,
 };
-use crate::{json::Json, source::Invalid};
+use crate::{
+    json::{Json, output::Style},
+    source::Invalid,
+};
 
 /// A text may take this many steps, and [`STEPS_PER_BYTE`] more for each of its bytes. Defaults and tries of branches multiply its values.
 const STEPS_MIN: u64 = 200_000;
@@ -27,14 +31,16 @@ struct Encoder<'a> {
     payload: Vec<u8>,
     steps: u64,
     depth: usize,
+    style: Style,
 }
 
-pub(super) fn from_json(model: &Model, text: &str) -> Result<Vec<u8>, Invalid> {
+pub(super) fn from_json(model: &Model, text: &str, style: Style) -> Result<Vec<u8>, Invalid> {
     let mut encoder = Encoder {
         definitions: &model.definitions,
         payload: Vec::new(),
         steps: STEPS_MIN + STEPS_PER_BYTE * text.len() as u64,
         depth: 0,
+        style,
     };
     let json = Json::parse(text)?;
     if let Some(bytes) = json.as_str().filter(|_| model.is_bare()).and_then(latin1) {
@@ -50,6 +56,13 @@ impl Encoder<'_> {
             return Err(Fault::too_deep());
         }
         self.spend(scalar_text(json).map_or(1, cost))?;
+        if (self.style, origin) == (Style::Readable, Origin::Input)
+            && let Some(logical) = Logical::of(ty, self.definitions)
+            && let Some(underlying) = logical.underlying(json)?
+        {
+            self.spend(scalar_text(&underlying).map_or(1, cost))?;
+            return self.scalar(&underlying, &ty.kind);
+        }
         self.depth += 1;
         let result = match (&ty.kind, json) {
             (Kind::Array(item), Json::Array(items)) => self.array(items, item, origin),

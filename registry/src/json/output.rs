@@ -10,6 +10,14 @@ use crate::source::Invalid;
 const SIZE_MIN: usize = 4 << 20;
 const SIZE_PER_BYTE: usize = 32;
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Style {
+    /// As the format's specification has it.
+    Standard,
+    /// For people: Avro's logical types are decoded, and Protobuf's fields are there also if they have their default values.
+    Readable,
+}
+
 /// A write fails if the text would outgrow its payload's limit.
 pub(crate) struct Text {
     bytes: Vec<u8>,

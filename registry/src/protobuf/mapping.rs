@@ -4,13 +4,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMessage, Value};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions, Value,
+};
 
 use super::descriptor;
 use super::syntax::File;
 use super::types::Types;
 use super::validate::{DEPTH_MAX, TOO_DEEP};
-use crate::{json::output::Text, source::Invalid};
+use crate::{
+    json::output::{Style, Text},
+    source::Invalid,
+};
+
+/// Default values are left out of a payload whose messages declare more fields in all. An empty message takes two bytes.
+const DECLARED_MAX: usize = 100_000;
 
 pub(super) fn pool(files: &[Arc<File>], types: &Types) -> Result<DescriptorPool, Invalid> {
     // A `FileDescriptorSet`, whose field 1 has the files.
@@ -33,11 +41,20 @@ pub(super) fn pool(files: &[Arc<File>], types: &Types) -> Result<DescriptorPool,
         .map_err(|error| Invalid::new(format_args!("the schema has no JSON mapping: {error}")))
 }
 
-pub(super) fn to_json(descriptor: MessageDescriptor, payload: &[u8]) -> Result<String, Invalid> {
+pub(super) fn to_json(
+    descriptor: MessageDescriptor,
+    payload: &[u8],
+    style: Style,
+) -> Result<String, Invalid> {
     let message = DynamicMessage::decode(descriptor, payload).map_err(Invalid::new)?;
-    check_depth(&message, 1)?;
-    let mut text = Text::of(payload);
-    serde_json::to_writer(&mut text, &message).map_err(Invalid::new)?;
+    let has_defaults = declared_fields(&message, 1)? <= DECLARED_MAX && style == Style::Readable;
+    let (mut text, options) = (
+        Text::of(payload),
+        SerializeOptions::new().skip_default_fields(!has_defaults),
+    );
+    let written =
+        message.serialize_with_options(&mut serde_json::Serializer::new(&mut text), &options);
+    written.map_err(Invalid::new)?;
     text.finish()
 }
 
@@ -49,25 +66,27 @@ pub(super) fn from_json(descriptor: MessageDescriptor, json: &str) -> Result<Vec
     Ok(message.encode_to_vec())
 }
 
-/// The library unpacks each `Any` with a fresh limit, so a chain of them would overflow the stack.
-fn check_depth(message: &DynamicMessage, depth: usize) -> Result<(), Invalid> {
+/// Counts the fields that the message and those in it declare. Fails if they nest too deeply: the library unpacks each `Any` with a fresh
+/// limit, so a chain of them would overflow the stack.
+fn declared_fields(message: &DynamicMessage, depth: usize) -> Result<usize, Invalid> {
     if DEPTH_MAX < depth {
         return Err(Invalid::new(TOO_DEEP));
     }
     if let Some(packed) = unpack(message)? {
-        return check_depth(&packed, depth + 1);
+        return declared_fields(&packed, depth + 1);
     }
     let extensions = message.extensions().map(|(_, value)| value);
-    let mut values = message.fields().map(|(_, value)| value).chain(extensions);
-    values.try_for_each(|value| check_value(value, depth))
+    let values = message.fields().map(|(_, value)| value).chain(extensions);
+    let within: Result<usize, _> = values.map(|value| declared_within(value, depth)).sum();
+    Ok(within? + message.descriptor().fields().len())
 }
 
-fn check_value(value: &Value, depth: usize) -> Result<(), Invalid> {
+fn declared_within(value: &Value, depth: usize) -> Result<usize, Invalid> {
     match value {
-        Value::Message(message) => check_depth(message, depth + 1),
-        Value::List(values) => values.iter().try_for_each(|it| check_value(it, depth)),
-        Value::Map(entries) => entries.values().try_for_each(|it| check_value(it, depth)),
-        _ => Ok(()),
+        Value::Message(message) => declared_fields(message, depth + 1),
+        Value::List(values) => values.iter().map(|it| declared_within(it, depth)).sum(),
+        Value::Map(entries) => entries.values().map(|it| declared_within(it, depth)).sum(),
+        _ => Ok(0),
     }
 }
 
