@@ -49,6 +49,7 @@ pub(crate) async fn handle(
         reports::history::History => history::handle,
         reports::records::Bounds => records::bounds,
         reports::records::Scan => records::scan,
+        reports::records::ScanAs => records::scan_as,
         reports::connections::Connections => connections::handle,
         reports::events::Events => events::handle,
         reports::status::FullDirectories => status::full_directories,

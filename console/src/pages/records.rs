@@ -107,7 +107,7 @@ async fn results(cx: &Cx, mut search: Search, deadline: Instant) -> Result<Marku
             .record-list {
                 (view::heading())
                 .records data-stream=[stream] {
-                    @for hit in &hits { (view::row(&search.topic, hit, is_only)) }
+                    @for hit in &hits { (view::row(&search, hit, is_only)) }
                 }
             }
         }
@@ -139,6 +139,14 @@ fn form(cx: &Cx) -> Markup {
             input.at-time type="datetime-local" step="any" name="time" value=[time] aria-label="Time in UTC" title="Time in UTC";
             input type="number" min="0" name="partition" value=(params.get("partition")) aria-label="Partition"
                 placeholder="All partitions";
+            @for (name, part) in [("key_as", "Key"), ("value_as", "Value")] {
+                select name=(name) aria-label={ (part) " decoder" } {
+                    option value="" { (part) ": automatic" }
+                    @for (decoder, _) in search::DECODERS {
+                        option value=(decoder) selected[decoder == params.get(name)] { (part) ": " (decoder) }
+                    }
+                }
+            }
             button.primary { "Search" }
         }
         details.record-help {

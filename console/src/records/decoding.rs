@@ -1,4 +1,4 @@
-//! Keys, values and headers as text: by their schema, or else as JSON, UTF-8 or hex (pure).
+//! Keys, values and headers as text: by their schema, or else as JSON, UTF-8, a number or hex (pure).
 
 use std::{
     borrow::Cow,
@@ -14,10 +14,11 @@ use registry::{
     framing::{Framed, Part, SchemaId},
     json::Json,
     schema::{self, Schema},
+    source::Invalid,
 };
 use serde::de::IgnoredAny;
 
-use crate::reports::records::{Data, Detail, Format};
+use crate::reports::records::{Data, Decoder, Decoders, Detail, Format};
 
 /// Bytes of text in a [`Detail::Preview`].
 pub(crate) const PREVIEW_SIZE_MAX: usize = 16 << 10;
@@ -39,15 +40,21 @@ pub struct Schemas<'a> {
     look_up: &'a dyn Fn(Part, SchemaId) -> Lookup,
     /// By whether it is a key's, and the id.
     cache: RefCell<HashMap<(bool, SchemaId), Lookup>>,
+    decoders: Decoders,
 }
+
+/// One of a schema's conversions of a payload to JSON.
+type ToJson = fn(&Schema, &[u32], &[u8]) -> Result<String, Invalid>;
 
 /// A key, a value or a header's value. It is decoded when that is first needed.
 pub(super) struct Content<'a> {
     pub(super) bytes: &'a [u8],
-    /// `None` if it names no schema.
+    decoder: Decoder,
+    /// `None` if it names no schema, or the user has chosen a decoder.
     framed: Option<Result<(Part, Framed<'a>), String>>,
     schemas: &'a Schemas<'a>,
-    decoded: OnceCell<Result<(Format, String), String>>,
+    by_schema: OnceCell<Result<(Format, String), String>>,
+    by_decoder: OnceCell<Option<(Format, String)>>,
     /// The error is that of a document with too many values.
     json: OnceCell<Result<Option<Json>, ()>>,
 }
@@ -57,10 +64,34 @@ impl<'a> Schemas<'a> {
         Self {
             look_up,
             cache: RefCell::default(),
+            decoders: Decoders::default(),
         }
     }
 
-    fn decode(&self, part: Part, framed: &Framed<'_>) -> Result<(Format, String), String> {
+    #[doc(hidden)]
+    pub fn with_decoders(self, decoders: Decoders) -> Self {
+        Self { decoders, ..self }
+    }
+
+    /// Whether a page may show other text than the record's bytes have. It allocates nothing, so it can run on every record.
+    #[inline]
+    pub(super) fn may_decode(&self, record: &View<'_>) -> bool {
+        let may_be_decoded = |data: Option<&[u8]>| {
+            data.is_some_and(|it| matches!(it, [0 | 1, ..]) || is_integer(it))
+        };
+        self.decoders != Decoders::default()
+            || may_be_decoded(record.value)
+            || may_be_decoded(record.key)
+            || (record.headers())
+                .any(|(name, value)| name.ends_with(b"_schema_id") || value.is_some_and(is_integer))
+    }
+
+    fn decode(
+        &self,
+        part: Part,
+        framed: &Framed<'_>,
+        to_json: ToJson,
+    ) -> Result<(Format, String), String> {
         let mut cache = self.cache.borrow_mut();
         if CACHED_MAX <= cache.len() {
             cache.clear();
@@ -79,40 +110,36 @@ impl<'a> Schemas<'a> {
             schema::Format::Protobuf => Format::Protobuf,
             schema::Format::Json => Format::JsonSchema,
         };
-        let json = schema.to_json(&indexes, payload);
+        let json = to_json(schema, &indexes, payload);
         Ok((format, json.map_err(|err| err.to_string())?))
     }
-}
-
-/// Whether the key or the value may name a schema. It allocates nothing, so it can run on every record.
-#[inline]
-pub(super) fn may_have_schema(record: &View<'_>) -> bool {
-    let has_magic = |data: Option<&[u8]>| matches!(data, Some([0 | 1, ..]));
-    has_magic(record.value)
-        || has_magic(record.key)
-        || (record.headers()).any(|(name, _)| name.ends_with(b"_schema_id"))
 }
 
 impl<'a> Content<'a> {
     /// `None` if that part of the record is null.
     pub(super) fn of(part: Part, record: &View<'a>, schemas: &'a Schemas<'a>) -> Option<Self> {
-        let bytes = match part {
-            Part::Key => record.key?,
-            Part::Value => record.value?,
+        let (bytes, decoder) = match part {
+            Part::Key => (record.key?, schemas.decoders.key),
+            Part::Value => (record.value?, schemas.decoders.value),
         };
         let mut headers = record.headers();
         let has_header = headers.any(|it| it.0 == part.header().as_bytes() && it.1.is_some());
-        let may_be_framed = has_header || matches!(bytes, [0 | 1, ..]);
+        let may_be_framed =
+            decoder == Decoder::Automatic && (has_header || matches!(bytes, [0 | 1, ..]));
         let framed = may_be_framed.then(|| Framed::parse(part, bytes, record.headers()));
+        // A 64-bit number begins like a schema's id. No schema has the id 0, and keys are often numbers.
+        let is_long = |framed: &Framed<'_>| {
+            let is_undecodable = || schemas.decode(part, framed, Schema::to_json).is_err();
+            framed.id == SchemaId::Id(0)
+                || (part == Part::Key && bytes.len() == 8 && is_undecodable())
+        };
         let framed = match framed {
-            // No schema has the id 0, and every small 64-bit number begins like that.
-            Some(Ok(framed)) if has_header || framed.id != SchemaId::Id(0) => {
-                Some(Ok((part, framed)))
-            }
+            Some(Ok(framed)) if has_header || !is_long(&framed) => Some(Ok((part, framed))),
             Some(Err(err)) if has_header => Some(Err(err.to_string())),
             _ => None,
         };
         Some(Self {
+            decoder,
             framed,
             ..Self::plain(bytes, schemas)
         })
@@ -122,27 +149,42 @@ impl<'a> Content<'a> {
     pub(super) fn plain(bytes: &'a [u8], schemas: &'a Schemas<'a>) -> Self {
         Self {
             bytes,
+            decoder: Decoder::Automatic,
             framed: None,
             schemas,
-            decoded: OnceCell::new(),
+            by_schema: OnceCell::new(),
+            by_decoder: OnceCell::new(),
             json: OnceCell::new(),
         }
     }
 
-    /// The format of its schema, and the JSON that the schema makes of it.
-    pub(super) fn by_schema(&self) -> Option<(Format, &str)> {
-        let (format, json) = self.decoded()?.as_ref().ok()?;
-        Some((*format, json))
+    /// The text that a schema or a decoder makes of it. `None` if its bytes are shown as they are, or as hex.
+    pub(super) fn decoded(&self) -> Option<(Format, &str)> {
+        let by_schema = self.by_schema().and_then(|it| it.as_ref().ok());
+        let by_decoder = || {
+            self.by_decoder
+                .get_or_init(|| decode(self.decoder, self.bytes))
+                .as_ref()
+        };
+        let (format, text) = by_schema.or_else(by_decoder)?;
+        Some((*format, text))
     }
 
     /// `None` for binary data.
     pub(super) fn text(&self) -> Option<&str> {
-        match self.framed {
-            Some(_) => Some(self.by_schema()?.1),
-            None => str::from_utf8(self.bytes)
+        let is_plain = self.framed.is_none() && self.decoder == Decoder::Automatic;
+        let plain = || {
+            str::from_utf8(self.bytes)
                 .ok()
-                .filter(|it| !it.contains('\0')),
-        }
+                .filter(|it| is_plain && !it.contains('\0'))
+        };
+        self.decoded().map(|(_, text)| text).or_else(plain)
+    }
+
+    /// A JSON document with the escapes that a page shows, if it has others: `AT&T` for `AT\u0026T`.
+    pub(super) fn unescaped(&self) -> Option<String> {
+        let json = || self.json().map(Json::to_string);
+        has_optional_escape(self.bytes).then(json)?
     }
 
     pub(super) fn json(&self) -> Option<&Json> {
@@ -161,7 +203,7 @@ impl<'a> Content<'a> {
 
     /// Whether an attempt to decode it has failed.
     pub(super) fn has_failed(&self) -> bool {
-        matches!(self.decoded.get(), Some(Err(_))) || matches!(self.json.get(), Some(Err(())))
+        matches!(self.by_schema.get(), Some(Err(_))) || matches!(self.json.get(), Some(Err(())))
     }
 
     pub(super) fn show(&self, detail: Detail) -> Data {
@@ -173,23 +215,29 @@ impl<'a> Content<'a> {
             schema: None,
             failure: None,
         };
+        let framed = self.framed.as_ref().and_then(|it| it.as_ref().ok());
+        // An export has the standard JSON of its format, which other programs read.
+        let standard = framed.filter(|_| detail == Detail::Export);
+        let standard = standard
+            .and_then(|(part, framed)| self.schemas.decode(*part, framed, Schema::to_json).ok());
         let text = match detail {
             Detail::Raw => None,
             Detail::Preview | Detail::Export => {
-                data.failure = self.decoded().and_then(|it| it.as_ref().err().cloned());
+                data.failure = self.failure();
                 // Escapes would make such a text six times as large.
                 let has_escapes = |text: &&str| {
                     text.bytes()
                         .any(|it| it < b' ' && !it.is_ascii_whitespace())
                 };
-                self.text()
+                (standard.as_ref().map(|it| &*it.1).or(self.text()))
                     .filter(|text| detail == Detail::Preview || !has_escapes(text))
             }
         };
         let text: Cow<'_, str> = match text {
             Some(text) => {
-                data.format = (self.by_schema()).map_or_else(|| format_of(text), |it| it.0);
-                data.schema = (self.framed.iter().flatten().next()).map(|it| it.1.id.to_string());
+                data.format = (self.decoded()).map_or_else(|| format_of(text), |it| it.0);
+                data.schema =
+                    (framed.filter(|_| data.failure.is_none())).map(|it| it.1.id.to_string());
                 text.into()
             }
             None if detail == Detail::Preview => {
@@ -206,14 +254,64 @@ impl<'a> Content<'a> {
         data
     }
 
-    fn decoded(&self) -> Option<&Result<(Format, String), String>> {
+    fn failure(&self) -> Option<String> {
+        let is_number = matches!(self.decoder, Decoder::Integer | Decoder::Float);
+        let no_number = || {
+            (is_number && self.decoded().is_none())
+                .then(|| "its bytes are no such number".to_owned())
+        };
+        (self.by_schema().and_then(|it| it.as_ref().err().cloned())).or_else(no_number)
+    }
+
+    fn by_schema(&self) -> Option<&Result<(Format, String), String>> {
         let framed = self.framed.as_ref()?;
-        Some(self.decoded.get_or_init(|| {
+        Some(self.by_schema.get_or_init(|| {
             let (part, framed) = framed.as_ref().map_err(String::clone)?;
-            let decoded = self.schemas.decode(*part, framed);
+            let decoded = self.schemas.decode(*part, framed, Schema::to_readable_json);
             decoded.map_err(|why| format!("schema {}: {why}", framed.id))
         }))
     }
+}
+
+/// Whether JSON in these bytes may escape a character that needs no escape.
+pub(super) fn has_optional_escape(bytes: &[u8]) -> bool {
+    memchr::memchr_iter(b'\\', bytes).any(|at| matches!(bytes.get(at + 1), Some(b'u' | b'/')))
+}
+
+fn decode(decoder: Decoder, bytes: &[u8]) -> Option<(Format, String)> {
+    let number = match (decoder, bytes.len()) {
+        (Decoder::Text, _) => {
+            let text = String::from_utf8_lossy(bytes).into_owned();
+            return Some((format_of(&text), text));
+        }
+        (Decoder::Automatic, _) if !is_integer(bytes) => return None,
+        (Decoder::Automatic | Decoder::Integer, 1 | 2 | 4 | 8) => {
+            let sign = i64::from(bytes[0].cast_signed() >> 7);
+            (bytes
+                .iter()
+                .fold(sign, |it, byte| it << 8 | i64::from(*byte)))
+            .to_string()
+        }
+        (Decoder::Float, 4) => format!("{:?}", f32::from_be_bytes(bytes.try_into().ok()?)),
+        (Decoder::Float, 8) => format!("{:?}", f64::from_be_bytes(bytes.try_into().ok()?)),
+        _ => return None,
+    };
+    // JSON has no NaN and no infinity.
+    let is_finite = number.ends_with(|c: char| c.is_ascii_digit());
+    Some((
+        if is_finite {
+            Format::Json
+        } else {
+            Format::Utf8
+        },
+        number,
+    ))
+}
+
+/// Whether the bytes have the size of an `Integer` or a `Long`, and are no text.
+fn is_integer(bytes: &[u8]) -> bool {
+    let is_binary = |c: char| c.is_control() && !c.is_ascii_whitespace();
+    matches!(bytes.len(), 4 | 8) && str::from_utf8(bytes).map_or(true, |it| it.contains(is_binary))
 }
 
 /// The longest beginning of `text` with at most `size_max` bytes.

@@ -3,10 +3,11 @@
 //! - A comparison holds if it holds for any value at the path. A path goes through every item of an array.
 //! - A missing field equals `null`, and satisfies no other comparison.
 //! - A number also equals a string that spells it, because Protobuf's JSON has 64-bit numbers as strings.
+//! - Avro's dates and times compare with a text as they are shown, and with a number as they are stored.
 
 use std::cmp::Ordering;
 
-use registry::json::Json;
+use registry::{avro::number_of_time, json::Json};
 
 use super::{
     decoding::Content,
@@ -51,26 +52,15 @@ impl Test {
         let Some(content) = content else {
             return matches!(self, Self::IsNull);
         };
-        let format = content.by_schema().map(|(format, _)| format);
-        if path.is_empty() && format.is_none() {
-            return self.holds_for_bytes(content, budget);
-        }
-        let format = format.unwrap_or(Format::Json);
-        (content.json()).is_some_and(|json| self.holds_at(json, path, format, budget))
-    }
-
-    fn holds_for_bytes(&self, content: &Content<'_>, budget: &Budget) -> bool {
-        // Kafka's serializers write integers big-endian. Those of everyday size begin with a zero, which no text does.
-        let integer = match *content.bytes {
-            [0, b, c, d] => Some(i64::from_be_bytes([0, 0, 0, 0, 0, b, c, d])),
-            [0, ..] => content.bytes.try_into().ok().map(i64::from_be_bytes),
-            _ => None,
-        };
-        match (self, integer) {
-            (Self::Compare(..), Some(integer)) => {
-                self.holds_for_scalar(integer.to_string().as_bytes(), budget)
+        match (content.decoded(), path) {
+            (None, []) => self.holds_for_scalar(content.bytes, Format::Utf8, budget),
+            (Some((format @ (Format::Json | Format::Utf8), text)), []) => {
+                self.holds_for_scalar(text.as_bytes(), format, budget)
             }
-            _ => self.holds_for_scalar(content.bytes, budget),
+            (decoded, _) => {
+                let format = decoded.map_or(Format::Json, |(format, _)| format);
+                (content.json()).is_some_and(|json| self.holds_at(json, path, format, budget))
+            }
         }
     }
 
@@ -102,16 +92,18 @@ impl Test {
                 }
             }
             (Json::Null, _) | (_, [_, ..]) => matches!(self, Self::IsNull),
-            (Json::Bool(value), []) => self.holds_for_scalar(value.to_string().as_bytes(), budget),
+            (Json::Bool(value), []) => {
+                self.holds_for_scalar(value.to_string().as_bytes(), format, budget)
+            }
             (Json::Number(text) | Json::String(text), []) => {
-                self.holds_for_scalar(text.as_bytes(), budget)
+                self.holds_for_scalar(text.as_bytes(), format, budget)
             }
         }
     }
 
-    fn holds_for_scalar(&self, scalar: &[u8], budget: &Budget) -> bool {
+    fn holds_for_scalar(&self, scalar: &[u8], format: Format, budget: &Budget) -> bool {
         match self {
-            Self::Compare(accepted, literal) => match literal.compare(scalar) {
+            Self::Compare(accepted, literal) => match literal.compare(scalar, format) {
                 Some(ordering) => accepted.contains(&ordering),
                 None => *accepted == UNEQUAL,
             },
@@ -124,11 +116,19 @@ impl Test {
 
 impl Literal {
     /// How `scalar` compares with the literal. `None` if only the literal is a number.
-    fn compare(&self, scalar: &[u8]) -> Option<Ordering> {
-        match &self.number {
-            Some(number) => Some(Number::parse(str::from_utf8(scalar).ok()?)?.compare(number)),
-            None => Some(scalar.cmp(self.text.as_bytes())),
-        }
+    fn compare(&self, scalar: &[u8], format: Format) -> Option<Ordering> {
+        let Some(number) = &self.number else {
+            return Some(scalar.cmp(self.text.as_bytes()));
+        };
+        let text = str::from_utf8(scalar).ok()?;
+        let of_time = || {
+            Number::parse(
+                &(format == Format::Avro)
+                    .then(|| number_of_time(text))??
+                    .to_string(),
+            )
+        };
+        Some(Number::parse(text).or_else(of_time)?.compare(number))
     }
 }
 

@@ -9,7 +9,7 @@
 //! operator    = != < <= > >= ~
 //! ```
 //!
-//! A text or a regex looks at the key, the value and the headers. It looks at the decoded form of a key or value that has a schema.
+//! A text or a regex looks at the key, the value and the headers. It finds what a page shows of them.
 
 mod parser;
 
@@ -20,7 +20,7 @@ use protocol::{partitioner, record::View};
 use registry::framing::Part;
 
 use super::{
-    decoding::{Content, Schemas},
+    decoding::{Content, Schemas, has_optional_escape},
     field::{EQUAL, Step, Test},
     pattern::{Budget, Pattern},
 };
@@ -88,10 +88,10 @@ impl Filter {
             .collect()
     }
 
-    /// False if none of these encoded records can match, unless it has a schema.
+    /// False if none of these encoded records can match, unless it is decoded.
     pub(super) fn may_match_within(&self, records: &[u8]) -> bool {
         self.holds(|term| match term {
-            Term::Text(spellings) => contains(spellings, records),
+            Term::Text(spellings) => contains(spellings, records) || has_optional_escape(records),
             _ => true,
         })
     }
@@ -138,13 +138,20 @@ impl<'a> Candidate<'a> {
     }
 
     fn has_text(&self, is_wanted: impl Fn(&[u8]) -> bool) -> bool {
-        let is_in = |content: &Content<'_>| match content.by_schema() {
-            Some((_, json)) => is_wanted(json.as_bytes()),
-            None => is_wanted(content.bytes),
+        let is_in = |content: &Content<'_>| {
+            let has_text = match content.decoded() {
+                Some((_, text)) => is_wanted(text.as_bytes()),
+                None => is_wanted(content.bytes),
+            };
+            has_text
+                || content
+                    .unescaped()
+                    .is_some_and(|it| is_wanted(it.as_bytes()))
         };
+        let is_in_header = |value| is_in(&Content::plain(value, self.schemas));
         let mut headers = self.record.headers();
         self.contents().any(is_in)
-            || headers.any(|(name, value)| is_wanted(name) || value.is_some_and(&is_wanted))
+            || headers.any(|(name, value)| is_wanted(name) || value.is_some_and(is_in_header))
     }
 
     fn has_header(&self, name: &str, test: &Test) -> bool {

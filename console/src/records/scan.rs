@@ -12,7 +12,7 @@ use protocol::{
 };
 
 use super::{
-    decoding::{Content, Schemas, may_have_schema},
+    decoding::{Content, Schemas},
     filter::{Candidate, Filter},
 };
 use crate::reports::records::{
@@ -103,7 +103,9 @@ impl Scanner<'_> {
             header.compression() != Compression::None || self.filter.may_match_within(&bytes);
         let searched = Batch::parse(bytes).and_then(|batch| {
             let records = batch.records(DECOMPRESSED_MAX)?;
-            let blocks = blocks(records.views(), may_match)?;
+            let blocks = blocks(records.views(), |it| {
+                may_match || self.schemas.may_decode(it)
+            })?;
             Ok(self.scan_blocks(header, blocks, may_match, found))
         });
         searched.unwrap_or_else(|err| {
@@ -127,7 +129,9 @@ impl Scanner<'_> {
             let offsets = found.span.start..found.span.end;
             let records = block.take(BLOCK).flatten();
             let mut records: Vec<_> = records
-                .filter(|it| offsets.contains(&it.offset) && (may_match || may_have_schema(it)))
+                .filter(|it| {
+                    offsets.contains(&it.offset) && (may_match || self.schemas.may_decode(it))
+                })
                 .collect();
             if is_backward {
                 records.reverse();
@@ -201,13 +205,16 @@ fn split(mut bytes: Bytes) -> Vec<(Header, Bytes)> {
 }
 
 /// The beginning of each block in which a record may match. It checks all records.
-fn blocks(mut records: Views<'_>, may_match: bool) -> Result<Vec<Views<'_>>, BatchError> {
+fn blocks<'a>(
+    mut records: Views<'a>,
+    may_match: impl Fn(&View<'a>) -> bool,
+) -> Result<Vec<Views<'a>>, BatchError> {
     let mut blocks = Vec::new();
     loop {
         let (start, mut count, mut is_needed) = (records.clone(), 0, false);
         for record in records.by_ref().take(BLOCK) {
             let record = record?;
-            is_needed = is_needed || may_match || may_have_schema(&record);
+            is_needed = is_needed || may_match(&record);
             count += 1;
         }
         blocks.extend(is_needed.then_some(start));

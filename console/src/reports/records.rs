@@ -39,6 +39,35 @@ pub struct Scan {
     pub surplus: Surplus,
 }
 
+/// A [`Scan`] with decoders that the user has chosen.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ScanAs {
+    pub scan: Scan,
+    pub decoders: Decoders,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Decoders {
+    pub key: Decoder,
+    pub value: Decoder,
+}
+
+/// Numbers are big-endian, as Kafka's serializers write them.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Decoder {
+    /// By the schema that it names, or else as text, as an integer of 4 or 8 bytes, or as hex.
+    #[default]
+    Automatic,
+    /// UTF-8, with replacement characters.
+    Text,
+    Integer,
+    Float,
+    Hex,
+}
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Scanned {
     pub hits: Vec<Hit>,
@@ -146,6 +175,7 @@ pub enum Format {
     Avro,
     Protobuf,
     JsonSchema,
+    /// An object or an array, or the number that a key or a value is in binary.
     Json,
     Utf8,
     Hex,
@@ -159,6 +189,11 @@ impl Query for Bounds {
 
 impl Query for Scan {
     const NAME: &'static str = "record-scan";
+    type Report = Scanned;
+}
+
+impl Query for ScanAs {
+    const NAME: &'static str = "record-scan-as";
     type Report = Scanned;
 }
 
@@ -247,6 +282,19 @@ impl Hit {
         let headers = headers.flat_map(|(name, value)| std::iter::once(name).chain(value));
         let all = self.key.iter().chain(&self.value).chain(headers);
         all.map(|data| size_of::<Data>() + data.text.len()).sum()
+    }
+}
+
+impl Data {
+    pub(crate) fn is_number(&self) -> bool {
+        self.format == Format::Json && !self.text.trim_start().starts_with(['{', '['])
+    }
+
+    pub(crate) fn format_name(&self) -> String {
+        match self.is_number() {
+            true => format!("{}-bit number", 8 * self.size),
+            false => self.format.name().to_owned(),
+        }
     }
 }
 

@@ -19,7 +19,7 @@ use console::{
     },
     reports::{
         Refusal,
-        records::{Bounded, Bounds, Hit, Outcome, Scan, Scanned, Span, Surplus},
+        records::{Bounded, Bounds, Decoders, Hit, Outcome, Scan, ScanAs, Scanned, Span, Surplus},
     },
     slots::Slot,
 };
@@ -59,6 +59,7 @@ struct Step {
     access: Access,
     query: Scan,
     filter: Filter,
+    decoders: Decoders,
     deadline: Instant,
     /// The thread holds it too, because a thread goes on when the query is dropped.
     _turn: Slot,
@@ -106,7 +107,19 @@ pub(super) async fn bounds(
 pub(super) async fn scan(
     broker: &Arc<Broker>,
     ctx: &Context,
-    mut query: Scan,
+    scan: Scan,
+) -> Result<Scanned, Refusal> {
+    let decoders = Decoders::default();
+    scan_as(broker, ctx, ScanAs { scan, decoders }).await
+}
+
+pub(super) async fn scan_as(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    ScanAs {
+        scan: mut query,
+        decoders,
+    }: ScanAs,
 ) -> Result<Scanned, Refusal> {
     authorize(ctx, &query.topic)?;
     query.hits_max = query.hits_max.min(HITS_MAX);
@@ -128,6 +141,7 @@ pub(super) async fn scan(
             access: ctx.access.clone(),
             query,
             filter,
+            decoders,
             deadline: Instant::now() + STEP,
             _turn: turn,
         };
@@ -292,7 +306,7 @@ impl Step {
         let scanner = Scanner {
             query: &self.query,
             filter: &self.filter,
-            schemas: &Schemas::new(&look_up),
+            schemas: &Schemas::new(&look_up).with_decoders(self.decoders),
             is_late: &|| is_stale.get() || deadline <= Instant::now(),
         };
         let mut found = scanner.scan(span, bytes, high_watermark);

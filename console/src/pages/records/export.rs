@@ -114,7 +114,7 @@ fn members(name: &str, data: Option<&Data>) -> String {
         true => data.text.replace(['\n', '\r'], " "),
         false => Quoted(&data.text).to_string(),
     };
-    let format = data.format.name();
+    let format = data.format_name();
     let mut members = format!(r#""{name}":{text},"{name}_format":"{format}""#);
     for (suffix, text) in [("schema", &data.schema), ("error", &data.failure)] {
         if let Some(text) = text {

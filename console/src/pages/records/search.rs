@@ -17,7 +17,9 @@ use crate::{
     records::filter::{Filter, Mistake},
     reports::{
         Query, Refusal,
-        records::{Bounds, Detail, Hit, Order, Scan, Scanned, Span, Surplus},
+        records::{
+            Bounds, Decoder, Decoders, Detail, Hit, Order, Scan, ScanAs, Scanned, Span, Surplus,
+        },
     },
     ui::{self, Failure},
 };
@@ -30,7 +32,24 @@ const SIZE_MAX: u64 = 1 << 30;
 const BACKOFF: Duration = Duration::from_millis(20);
 
 /// The parameters that say what is searched.
-const PARAMS: [&str; 6] = ["name", "filter", "from", "partition", "offset", "time"];
+const PARAMS: [&str; 8] = [
+    "name",
+    "filter",
+    "from",
+    "partition",
+    "offset",
+    "time",
+    "key_as",
+    "value_as",
+];
+
+/// The values of the parameters `key_as` and `value_as`. Any other chooses [`Decoder::Automatic`].
+pub(super) const DECODERS: [(&str, Decoder); 4] = [
+    ("text", Decoder::Text),
+    ("integer", Decoder::Integer),
+    ("float", Decoder::Float),
+    ("hex", Decoder::Hex),
+];
 
 pub(super) struct Search {
     pub(super) cx: Cx,
@@ -186,7 +205,7 @@ impl Search {
             queries.push((leader, partitions, query));
         }
         let mut all = Scanned::default();
-        for scanned in self.query(queries).await? {
+        for scanned in self.scan(queries).await? {
             all.hits.extend(scanned.hits);
             all.spans.extend(scanned.spans);
             all.counts.add(scanned.counts);
@@ -309,6 +328,28 @@ impl Search {
             }
         }
         led
+    }
+
+    /// An earlier release knows no decoders, so they are sent only if the user has chosen one.
+    async fn scan(&mut self, queries: Vec<(i32, Vec<i32>, Scan)>) -> Result<Vec<Scanned>, Failure> {
+        let chosen = |param| {
+            DECODERS
+                .iter()
+                .find(|it| it.0 == self.cx.params.get(param))
+                .map(|it| it.1)
+                .unwrap_or_default()
+        };
+        let decoders = Decoders {
+            key: chosen("key_as"),
+            value: chosen("value_as"),
+        };
+        if decoders == Decoders::default() {
+            return self.query(queries).await;
+        }
+        let queries = queries
+            .into_iter()
+            .map(|(leader, partitions, scan)| (leader, partitions, ScanAs { scan, decoders }));
+        self.query(queries.collect()).await
     }
 
     /// Sends each query to its leader, all at once. The partitions of a silent leader fail.

@@ -96,8 +96,7 @@ impl Stream {
         let mut events = Vec::new();
         if !hits.is_empty() {
             let is_only = !self.search.is_tail() && self.search.progress.hit_count == 1;
-            let rows =
-                html! { @for hit in &hits { (view::row(&self.search.topic, hit, is_only)) } };
+            let rows = html! { @for hit in &hits { (view::row(&self.search, hit, is_only)) } };
             events.push(event(name, rows));
         }
         if !goes_on {

@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use registry::json::Json;
 
+use super::search::Search;
 use crate::{
     pages::words::counted,
     records::decoding::{PREVIEW_SIZE_MAX, cut},
@@ -25,7 +26,11 @@ pub(super) fn heading() -> Markup {
 }
 
 /// One line, which opens to the whole record.
-pub(super) fn row(topic: &str, hit: &Hit, is_open: bool) -> Markup {
+pub(super) fn row(search: &Search, hit: &Hit, is_open: bool) -> Markup {
+    let mut decoders =
+        Vec::from(["key_as", "value_as"].map(|name| (name, search.cx.params.get(name))));
+    decoders.retain(|(_, decoder)| !decoder.is_empty());
+    let topic = &search.topic;
     html! {
         details.record open[is_open] {
             summary.record-line {
@@ -37,7 +42,7 @@ pub(super) fn row(topic: &str, hit: &Hit, is_open: bool) -> Markup {
             }
             .record-body {
                 (contents(topic, hit))
-                p { a.button href=(url("/record", topic, hit, &[])) { "Open the record" } }
+                p { a.button href=(url("/record", topic, hit, &decoders)) { "Open the record" } }
             }
         }
     }
@@ -59,7 +64,7 @@ pub(super) fn contents(topic: &str, hit: &Hit) -> Markup {
                             None => { span.muted { "null" } }
                             Some(value) => {
                                 span.mono { (in_line(value, &value.text)) } " "
-                                span.muted { (value.format.name()) }
+                                span.muted { (value.format_name()) }
                                 @if value.is_cut { ", cut. " a href=(download(&index.to_string())) { "Download" } }
                             }
                         }
@@ -92,7 +97,7 @@ fn part(label: &str, data: Option<&Data>, download: &str) -> Markup {
         h3 {
             (label) " "
             span.muted {
-                (data.format.name())
+                (data.format_name())
                 @if let Some(schema) = &data.schema { ", schema " (schema) }
                 ", " (ui::fmt::bytes(data.size as u64))
                 @if data.is_cut { ", cut here" }

@@ -2,7 +2,10 @@
 //!
 //! People paste log lines, paths and pieces of JSON. A term that is not clearly a field, a quotation or a regex is therefore a text.
 
-use std::cmp::Ordering::{self, Equal, Greater, Less};
+use std::{
+    cmp::Ordering::{self, Equal, Greater, Less},
+    collections::BTreeSet,
+};
 
 use memchr::memmem::Finder;
 use registry::{framing::Part, json::Quoted};
@@ -288,7 +291,8 @@ fn is_in_name(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '_' | '-' | '$' | '@')
 }
 
-/// Finds the text as it is, and as it is in a JSON string. Some JSON writers, such as Python's, escape all but ASCII.
+/// Finds the text as it is, as it is in a JSON string, and as the bytes that a page shows so. Some JSON writers, such as Python's, escape
+/// all but ASCII.
 fn text_term(text: &str) -> Term {
     let quoted = Quoted(text).to_string();
     let in_json = &quoted[1..quoted.len() - 1];
@@ -299,13 +303,26 @@ fn text_term(text: &str) -> Term {
         });
         units.collect::<String>()
     };
-    let mut spellings = vec![
+    let spellings = [
         text.to_owned(),
         in_json.to_owned(),
         in_ascii(|unit| format!("\\u{unit:04x}")),
         in_ascii(|unit| format!("\\u{unit:04X}")),
+        // A page has one space after a member's name, and shows line breaks as escapes.
+        text.replace("\": ", "\":"),
+        text.replace("\": ", "\" : "),
+        text.replace("\\n", "\n")
+            .replace("\\r", "\r")
+            .replace("\\t", "\t"),
     ];
-    spellings.dedup();
+    let byte = |digits: &str| {
+        u8::from_str_radix(digits, 16)
+            .ok()
+            .filter(|_| digits.len() == 2)
+    };
+    let of_hex: Option<Vec<u8>> = text.split(' ').map(byte).collect();
+    let mut spellings = BTreeSet::from(spellings.map(String::into_bytes));
+    spellings.extend(of_hex.filter(|bytes| 1 < bytes.len()));
     let finders = spellings.iter().map(|it| Finder::new(it).into_owned());
     Term::Text(finders.collect())
 }

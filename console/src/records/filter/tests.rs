@@ -12,12 +12,16 @@ use crate::reports::records::{Data, Detail};
 
 const AVRO: &str = r#"{"type": "record", "name": "Event", "fields": [{"name": "note", "type": ["null", "string"]},
     {"name": "order", "type": ["null", {"type": "record", "name": "Order", "fields": [{"name": "id", "type": ["null", "long"]}]}]}]}"#;
+const LOGICAL: &str = r#"{"type": "record", "name": "Sale", "fields": [
+    {"name": "sum", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}},
+    {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}}]}"#;
 const PROTOBUF: &str = "syntax = \"proto3\"; message Order { int64 order_id = 1; }";
 
 fn schema(id: SchemaId) -> Result<Arc<Schema>, String> {
     let (format, text) = match id {
         SchemaId::Id(1) => (Format::Avro, AVRO),
         SchemaId::Id(2) => (Format::Protobuf, PROTOBUF),
+        SchemaId::Id(3) => (Format::Avro, LOGICAL),
         _ => return Err("unknown".to_owned()),
     };
     Ok(Arc::new(Schema::parse(format, text, &[]).unwrap()))
@@ -125,6 +129,53 @@ fn a_record_with_a_schema_is_searched_as_it_is_decoded() {
         "value.orderId > 9223372036854775806",
     ];
     check(Some(&protobuf), &matching, &["value.orderId < 10"]);
+}
+
+#[test]
+fn whatever_a_page_shows_is_found() {
+    let json = br#"{"customer":"AT\u0026T","path":"a\/b","id":4711}"#;
+    check(
+        Some(json),
+        &[
+            "AT&T",
+            "a/b",
+            "/T&T/",
+            r#""id": 4711"#,
+            r#""customer": "AT&T""#,
+        ],
+        &["AT&X"],
+    );
+    check(Some(b"two\nlines"), &[r"two\nlines"], &[]);
+    check(Some(b"\xff\x01\x02"), &["ff 01"], &["ff 02"]);
+    check(
+        Some(&encoded(2, &[0], "{}")),
+        &["value.order_id = 0", "orderId"],
+        &["value.order_id = null"],
+    );
+    for number in [&(-4711_i32).to_be_bytes()[..], &(-4711_i64).to_be_bytes()] {
+        check(
+            Some(number),
+            &["4711", "value = -4711", "value < 0"],
+            &["4712"],
+        );
+    }
+    let logical = encoded(3, &[], r#"{"sum": "\u0004\u00e2", "at": 1000}"#);
+    let matching = [
+        "12.50",
+        "value.sum = 12.5",
+        "value.sum > 9",
+        "value.at < 1970-01-02",
+        "value.at = 1000",
+    ];
+    check(
+        Some(&logical),
+        &matching,
+        &["value.sum = 1250", "value.at > 1000"],
+    );
+    let exported = with_record(Some(&logical), |it| {
+        it.value.as_ref().unwrap().show(Detail::Export)
+    });
+    assert!(exported.text.ends_with(r#""at":1000}"#), "{exported:?}");
 }
 
 #[test]
