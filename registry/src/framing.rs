@@ -52,8 +52,16 @@ pub struct Indexes {
 
 /// The bytes in front of a payload. `indexes` is empty unless the schema is Protobuf.
 pub fn prefix(id: i32, indexes: &[u32]) -> Vec<u8> {
-    let mut prefix = vec![MAGIC_ID];
-    prefix.extend(id.to_be_bytes());
+    with_indexes([&[MAGIC_ID][..], &id.to_be_bytes()].concat(), indexes)
+}
+
+/// Like [`prefix`], for a schema's GUID. Confluent's serializers put this into a header.
+#[doc(hidden)]
+pub fn guid_prefix(guid: Uuid, indexes: &[u32]) -> Vec<u8> {
+    with_indexes([&[MAGIC_GUID][..], guid.as_bytes()].concat(), indexes)
+}
+
+fn with_indexes(mut prefix: Vec<u8>, indexes: &[u32]) -> Vec<u8> {
     match indexes {
         [] => (),
         [0] => prefix.push(0),

@@ -5,6 +5,7 @@
 
 mod connections;
 mod disk_usage;
+mod encode;
 mod events;
 mod groups;
 mod history;
@@ -50,6 +51,7 @@ pub(crate) async fn handle(
         reports::records::Bounds => records::bounds,
         reports::records::Scan => records::scan,
         reports::records::ScanAs => records::scan_as,
+        reports::records::Encode => encode::handle,
         reports::connections::Connections => connections::handle,
         reports::events::Events => events::handle,
         reports::status::FullDirectories => status::full_directories,

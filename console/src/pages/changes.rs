@@ -14,6 +14,7 @@ mod groups;
 mod offsets;
 mod partitions;
 mod plan;
+mod records;
 mod subjects;
 mod topics;
 mod undelete;
@@ -38,12 +39,13 @@ use crate::{
     ui::{self, Failure, Level, Page, Section},
 };
 
-const ACTIONS: [&Action; 22] = [
+const ACTIONS: [&Action; 23] = [
     &topics::CREATE,
     &topics::DELETE,
     &undelete::UNDELETE,
     &topics::ADD_PARTITIONS,
     &topics::DELETE_RECORDS,
+    &records::WRITE,
     &configs::SET,
     &groups::RESET_OFFSETS,
     &groups::DELETE,
@@ -76,7 +78,8 @@ struct Action {
 }
 
 pub(crate) fn routes() -> Router {
-    ACTIONS.into_iter().fold(Router::new(), |router, action| {
+    let edit = Router::new().route("/change/edit-record", get(records::edit));
+    ACTIONS.into_iter().fold(edit, |router, action| {
         let show = move |cx: Cx| async move { action.show(&cx) };
         let submit = move |cx: Cx, body: Bytes| action.submit(cx, body);
         router.route(&action.path(), get(show).post(submit))

@@ -3,8 +3,9 @@
 //! The page searches for a moment, so that it is of use without script. A stream or a link goes on from there.
 
 mod export;
+pub(super) mod producing;
 mod progress;
-mod record;
+pub(super) mod record;
 mod resend;
 mod search;
 mod status;
@@ -73,7 +74,17 @@ async fn page(cx: Cx) -> Result<Response, Failure> {
             Err(failure) => return Err(failure),
         },
     };
-    Ok((status, page.body(body)).into_response())
+    Ok((
+        status,
+        page.actions(write_button(&cx, cx.params.get("name")))
+            .body(body),
+    )
+        .into_response())
+}
+
+/// Nothing for an internal topic.
+pub(super) fn write_button(cx: &Cx, topic: &str) -> Markup {
+    html! { @if !super::topics::is_internal(&cx.config(), topic) { (ui::action(cx, "Write a record", "write-record", &[("topic", topic)])) } }
 }
 
 async fn results(cx: &Cx, mut search: Search, deadline: Instant) -> Result<Markup, Failure> {

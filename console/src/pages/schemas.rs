@@ -285,7 +285,7 @@ fn validated(topic: &str, part: &str, check: Option<Check>) -> Markup {
 }
 
 /// A broker whose registry is off still reads the topic that another registry writes.
-fn has_registry(cx: &Cx) -> bool {
+pub(super) fn has_registry(cx: &Cx) -> bool {
     let registry = &cx.config().registry;
     registry.is_on || cx.image().topic(&registry.topic).is_some()
 }

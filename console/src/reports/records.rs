@@ -82,6 +82,28 @@ pub struct Scanned {
     pub lag: u64,
 }
 
+/// The payload for a key or a value in the JSON that pages show. Any broker serves it. Needs WRITE on the topic.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Encode {
+    pub topic: String,
+    /// `key` or `value`.
+    pub part: String,
+    /// An id or a GUID.
+    pub schema: String,
+    /// Of Protobuf: a message's full name, or its indexes with dots between them. Empty is the first.
+    pub message: String,
+    pub json: String,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Encoded {
+    /// The schema's id or GUID with its magic byte, and the indexes of a Protobuf message.
+    pub framing: Vec<u8>,
+    pub payload: Vec<u8>,
+}
+
 /// The offsets of a partition that are still to be searched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
@@ -195,6 +217,11 @@ impl Query for Scan {
 impl Query for ScanAs {
     const NAME: &'static str = "record-scan-as";
     type Report = Scanned;
+}
+
+impl Query for Encode {
+    const NAME: &'static str = "record-encode";
+    type Report = Encoded;
 }
 
 impl Scanned {

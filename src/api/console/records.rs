@@ -43,7 +43,7 @@ use crate::{
 const STEP: Duration = Duration::from_millis(200);
 
 /// How long a step waits for its turn, and how long for the registry.
-const WAIT_MAX: Duration = Duration::from_millis(600);
+pub(super) const WAIT_MAX: Duration = Duration::from_millis(600);
 
 /// The interval between looks at a read from remote storage. The read outlasts the step.
 const REMOTE_POLL: Duration = Duration::from_millis(5);

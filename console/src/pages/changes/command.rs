@@ -65,9 +65,14 @@ impl Command {
     }
 
     /// An option that names a file, whose text comes through a pipe.
-    pub(super) fn file(mut self, name: &str, text: impl Display) -> Self {
+    pub(super) fn file(self, name: &str, text: impl Display) -> Self {
+        self.input(text).option(name, "/dev/stdin")
+    }
+
+    /// A line for the standard input.
+    pub(super) fn input(mut self, text: impl Display) -> Self {
         self.input = Some(text.to_string());
-        self.option(name, "/dev/stdin")
+        self
     }
 
     pub(super) fn only_if(mut self, is_equal: bool) -> Self {

@@ -19,7 +19,8 @@ pub(super) struct Field {
 
 enum Input {
     Line,
-    Lines,
+    /// With its number of rows.
+    Lines(u8),
     /// The first is the default.
     Choice(&'static [&'static str]),
 }
@@ -51,8 +52,13 @@ impl Field {
         self
     }
 
-    pub(super) const fn lines(mut self) -> Self {
-        self.input = Input::Lines;
+    pub(super) const fn lines(self) -> Self {
+        let rows = if self.is_required { 16 } else { 3 };
+        self.rows(rows)
+    }
+
+    pub(super) const fn rows(mut self, rows: u8) -> Self {
+        self.input = Input::Lines(rows);
         self
     }
 
@@ -64,7 +70,7 @@ impl Field {
     fn normalize(&self, value: &str) -> String {
         match self.input {
             Input::Line => value.to_owned(),
-            Input::Lines => value.replace("\r\n", "\n"),
+            Input::Lines(_) => value.replace("\r\n", "\n"),
             Input::Choice(choices) => {
                 let word = |text: &str| text.replace('_', "").to_ascii_lowercase();
                 let is_meant = |choice: &&str| value.is_empty() || word(choice) == word(value);
@@ -122,8 +128,8 @@ pub(super) fn render(path: &str, fields: &[Field], values: &Params) -> Markup {
                         Input::Line => {
                             input name=(field.name) value=(value) required[field.is_required] autocomplete="off" spellcheck="false";
                         }
-                        Input::Lines => {
-                            textarea.mono name=(field.name) rows=(if field.is_required { 16 } else { 3 }) required[field.is_required] spellcheck="false" { (value) }
+                        Input::Lines(rows) => {
+                            textarea.mono name=(field.name) rows=(rows) required[field.is_required] spellcheck="false" { (value) }
                         }
                         Input::Choice(choices) => {
                             select name=(field.name) { @for choice in choices { option selected[*choice == value] { (choice) } } }

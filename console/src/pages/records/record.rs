@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     context::{Cx, Params},
-    pages::groups,
+    pages::{groups, topics::is_internal},
     reports::records::{Data, Detail, Hit, Outcome},
     ui::{self, Failure, Finding, Level, Page, Section},
 };
@@ -45,7 +45,10 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     };
     let actions = html! {
         a.button href=(ui::url(PATH, &onward)) { "Records from here" }
-        @if !cx.is_read_only() { a.button href=(view::url("/record/send", topic, &hit, &[])) { "Send again" } }
+        @if !cx.is_read_only() && !is_internal(&cx.config(), topic) {
+            a.button href=(view::url("/record/send", topic, &hit, &[])) { "Send again" }
+            a.button href=(view::url("/change/edit-record", topic, &hit, &[])) { "Edit and send" }
+        }
     };
     let contents = html! { .record-body { (view::contents(topic, &hit)) } };
     let title = format!("Offset {offset} of {topic}-{partition}");
@@ -74,7 +77,11 @@ pub(super) async fn download(cx: Cx) -> Result<Response, Failure> {
 }
 
 /// The record that `topic`, `partition` and `offset` name.
-pub(super) async fn read(cx: &Cx, params: &Params, detail: Detail) -> Result<Hit, Failure> {
+pub(in crate::pages) async fn read(
+    cx: &Cx,
+    params: &Params,
+    detail: Detail,
+) -> Result<Hit, Failure> {
     Search::one(cx, params.get("topic"), place(params)?, detail).await
 }
 

@@ -2,37 +2,18 @@
 
 use axum::{http::StatusCode, response::Redirect};
 use bytes::Bytes;
-use kafka_protocol::messages::{
-    ProduceRequest,
-    produce_request::{PartitionProduceData, TopicProduceData},
-};
 use maud::html;
-use network::clock;
-use protocol::{batch::Builder, error::ErrorCode, partitioner};
-use security::acl::Operation;
 
 use super::{
-    record,
-    search::{self, bad_request},
-    view,
+    producing::{Record, Target},
+    record, view,
 };
 use crate::{
-    context::{Cx, Params, TIMEOUT},
-    pages::{topics::refuse_internal, words::counted},
+    context::{Cx, Params},
+    pages::words::counted,
     reports::records::{Detail, Hit},
     ui::{self, Failure, Finding, Level, Page, Section},
 };
-
-/// The last version of Produce that has the names of topics.
-const PRODUCE: i16 = 12;
-
-const ACKS_ALL: i16 = -1;
-
-/// The place to which the record goes.
-struct Target {
-    topic: String,
-    partition: i32,
-}
 
 pub(super) async fn preview(cx: Cx) -> Result<Page, Failure> {
     if cx.is_read_only() {
@@ -54,7 +35,7 @@ pub(super) async fn preview(cx: Cx) -> Result<Page, Failure> {
             label { "Partition " input type="number" min="0" name="to_partition" value=(params.get("to_partition")) placeholder="automatic"; }
             button { "Preview" }
         }
-        @match Target::of(&cx, params, &hit) {
+        @match target(&cx, params, &hit) {
             Err(failure) => { p.error { (failure.message) } }
             Ok(target) => {
                 (ui::findings(effects(&hit, &target)))
@@ -83,8 +64,8 @@ pub(super) async fn preview(cx: Cx) -> Result<Page, Failure> {
 pub(super) async fn send(cx: Cx, form: Bytes) -> Result<Redirect, Failure> {
     let params = Params::parse(&form);
     let hit = record::read(&cx, &params, Detail::Raw).await?;
-    let target = Target::of(&cx, &params, &hit)?;
-    let offset = produce(&cx, &target, batch(&hit)?).await?;
+    let target = target(&cx, &params, &hit)?;
+    let offset = target.produce(&cx, &Record::of(&hit)?).await?;
     let (partition, offset) = (target.partition.to_string(), offset.to_string());
     let place = [
         ("topic", &*target.topic),
@@ -105,29 +86,20 @@ pub(super) async fn sent(cx: Cx) -> Result<Page, Failure> {
     Ok(page.body(ui::findings(vec![Finding { level, sentence }])))
 }
 
-impl Target {
-    /// Without a choice, the record stays in its partition. In another topic it goes where the Java client would send its key.
-    fn of(cx: &Cx, params: &Params, hit: &Hit) -> Result<Self, Failure> {
-        let topic = target_topic(params);
-        let allowed = cx.access().topic(Operation::WRITE, topic);
-        allowed.map_err(|_| Failure::forbidden(format!("WRITE on the topic {topic}")))?;
-        refuse_internal(cx, topic)?;
-        let count = search::partition_count(cx, topic)?;
-        let partition = match (params.number("to_partition")?, &hit.key) {
-            (Some(index), _) if (0..count).contains(&index) => index,
-            (Some(index), _) => {
-                return Err(bad_request(format!("{topic} has no partition {index}.")));
-            }
-            (None, Some(key)) if topic != params.get("topic") => {
-                partitioner::of_key(&record::bytes(key)?, count)
-            }
-            (None, _) => hit.partition % count.max(1),
-        };
-        Ok(Self {
-            topic: topic.to_owned(),
-            partition,
-        })
-    }
+/// Without a choice, the record stays in its partition. In another topic it goes where the Java client would send its key.
+fn target(cx: &Cx, params: &Params, hit: &Hit) -> Result<Target, Failure> {
+    let (topic, key) = (
+        target_topic(params),
+        hit.key.as_ref().map(record::bytes).transpose()?,
+    );
+    let key = key.as_deref().filter(|_| topic != params.get("topic"));
+    Target::new(
+        cx,
+        topic,
+        params.number("to_partition")?,
+        key,
+        hit.partition,
+    )
 }
 
 fn target_topic(params: &Params) -> &str {
@@ -181,61 +153,4 @@ fn command(cx: &Cx, topic: &str, hit: &Hit, target: &Target) -> String {
         produce += " --reader-property null.marker=null";
     }
     format!("{consume} |\n  {produce}")
-}
-
-fn batch(hit: &Hit) -> Result<Bytes, Failure> {
-    if hit.headers.len() < hit.header_count {
-        return Err(bad_request(
-            "The record has too many headers for the console.",
-        ));
-    }
-    let bytes = |data: &Option<_>| data.as_ref().map(record::bytes).transpose();
-    let mut headers = Vec::new();
-    for (name, value) in &hit.headers {
-        headers.push((record::bytes(name)?, bytes(value)?));
-    }
-    let headers = headers.iter().map(|it| (&it.0[..], it.1.as_deref()));
-    let mut builder = Builder::new();
-    builder.push(
-        clock::now(),
-        bytes(&hit.key)?.as_deref(),
-        bytes(&hit.value)?.as_deref(),
-        &headers.collect::<Vec<_>>(),
-    );
-    let batch = builder.build().map(|it| it.bytes().clone());
-    batch.ok_or_else(|| bad_request("The record is too large for a batch."))
-}
-
-/// Returns the offset. It sends the batch once, because a retry could write it twice.
-async fn produce(cx: &Cx, target: &Target, batch: Bytes) -> Result<i64, Failure> {
-    let leader = (cx.image().partition(&target.topic, target.partition)).map(|it| it.leader);
-    let leader = leader
-        .filter(|it| 0 <= *it)
-        .ok_or_else(client::leaderless)?;
-    let partition = PartitionProduceData::default()
-        .with_index(target.partition)
-        .with_records(Some(batch));
-    let topic = TopicProduceData::default()
-        .with_name(client::topic_name(&target.topic))
-        .with_partition_data(vec![partition]);
-    let request = ProduceRequest::default()
-        .with_acks(ACKS_ALL)
-        .with_timeout_ms(TIMEOUT.as_millis().try_into().unwrap_or(i32::MAX))
-        .with_topic_data(vec![topic]);
-    let uncertain = |why: String| {
-        let advice = "The record may be written all the same. Look at the end of the partition before you send it again.";
-        let why = why.trim_end_matches('.');
-        Failure::new(StatusCode::GATEWAY_TIMEOUT, format!("{why}. {advice}"))
-    };
-    let response = cx.client().at(leader, PRODUCE, &request).await;
-    let response = response.map_err(|err| uncertain(err.to_string()))?;
-    let outcome = (response.responses.first()).and_then(|it| it.partition_responses.first());
-    let outcome = outcome.ok_or_else(|| uncertain("The response is empty".to_owned()))?;
-    match client::refused(outcome.error_code, outcome.error_message.as_ref()) {
-        Ok(()) => Ok(outcome.base_offset),
-        Err(it) if it.code.is_retriable() && it.code != ErrorCode::NotEnoughReplicas => {
-            Err(uncertain(it.to_string()))
-        }
-        Err(refusal) => Err(refusal.into()),
-    }
 }

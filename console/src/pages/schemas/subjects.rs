@@ -12,7 +12,7 @@ const PRETTY_SIZE_MAX: usize = 128 << 10;
 #[derive(Deserialize)]
 pub(crate) struct Version {
     pub(crate) version: i32,
-    pub(super) id: i32,
+    pub(crate) id: i32,
     #[serde(rename = "schemaType", default = "avro")]
     pub(super) format: String,
     schema: String,

@@ -105,6 +105,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     };
     let params = [("topic", name)];
     let actions = html! {
+        (crate::pages::records::write_button(&cx, name))
         @if !super::is_internal(&config, name) {
             (ui::action(&cx, "Add partitions", "add-partitions", &params))
             (ui::action(&cx, "Delete records", "delete-records", &params))

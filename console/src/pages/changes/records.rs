@@ -1,0 +1,359 @@
+//! Writing a record: a new one, or one that is edited first.
+//!
+//! The form of an edit gives back the record's bytes unless the user changes it. Bytes that a text field would alter are in Base64.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use axum::response::Response;
+use base64::{Engine, prelude::BASE64_STANDARD as BASE64};
+use maud::html;
+use registry::{
+    framing::{Framed, Part},
+    json::Json,
+    schema,
+};
+use security::escape::is_special;
+
+use super::{
+    Action,
+    command::Command,
+    form::{self, Field},
+    plan::{Back, Plan, counted, invalid},
+    topics::TOPIC,
+};
+use crate::{
+    context::{Cx, Params},
+    pages::{
+        records::{
+            producing::{Record, Target},
+            record,
+        },
+        schemas::{
+            has_registry,
+            subjects::{Version, found},
+        },
+    },
+    reports::{
+        Refusal,
+        records::{Data, Detail, Encode, Format},
+    },
+    ui::{self, Failure, Section, fmt, link},
+};
+
+const FORMATS: &[&str] = &["text", "schema", "int32", "int64", "base64", "null"];
+const SCHEMA_HINT: &str = "For the format schema: an id, and for Protobuf a message's name after it. Empty means the topic's latest.";
+
+pub(super) const WRITE: Action = Action {
+    name: "write-record",
+    title: "Write record",
+    section: Section::Topics,
+    fields: &[
+        TOPIC,
+        Field::optional("value", "Value", "").rows(10),
+        Field::required("value_format", "Format of the value")
+            .one_of(FORMATS)
+            .hint("With schema, the value is JSON for a schema of the registry."),
+        Field::optional("value_schema", "Schema of the value", SCHEMA_HINT),
+        Field::optional("key", "Key", "An empty text means no key.").rows(1),
+        Field::required("key_format", "Format of the key").one_of(FORMATS),
+        Field::optional("key_schema", "Schema of the key", SCHEMA_HINT),
+        Field::optional(
+            "headers",
+            "Headers",
+            "One on each line: name=text, name:=Base64, or only the name for null.",
+        )
+        .lines(),
+        Field::optional(
+            "partition",
+            "Partition",
+            "Empty means that of the key, as the Java client chooses it, or else 0.",
+        ),
+    ],
+    plan: |cx, form| Box::pin(write(cx, form)),
+};
+
+/// The form of [`WRITE`], filled with the record that the URL names.
+pub(super) async fn edit(cx: Cx) -> Result<Response, Failure> {
+    if cx.is_read_only() {
+        return Err(crate::guard::read_only());
+    }
+    let shown = record::read(&cx, &cx.params, Detail::Preview).await?;
+    let mut record = Record::of(&record::read(&cx, &cx.params, Detail::Raw).await?)?;
+    let mut values = Params::default();
+    for (part, bytes, shown) in [
+        (Part::Key, &record.key, shown.key),
+        (Part::Value, &record.value, shown.value),
+    ] {
+        let schema = bytes
+            .as_deref()
+            .zip(shown.as_ref())
+            .and_then(|(bytes, shown)| schema_of(part, bytes, shown, &record.headers));
+        let (format, text) = match (bytes, shown) {
+            (Some(bytes), Some(shown)) => editable(bytes, &shown, schema.is_some()),
+            _ => ("null", String::new()),
+        };
+        if format == "schema" {
+            record
+                .headers
+                .retain(|(name, _)| name != part.header().as_bytes());
+            values
+                .0
+                .push((format!("{part}_schema"), schema.unwrap_or_default()));
+        }
+        values.0.extend([
+            (part.to_string(), text),
+            (format!("{part}_format"), format.to_owned()),
+        ]);
+    }
+    let headers: Option<String> = record.headers.iter().map(header_line).collect();
+    let headers = headers.ok_or_else(|| {
+        invalid("The form cannot hold the name of one of the headers. \"Send again\" keeps it.")
+    })?;
+    values.0.push(("headers".to_owned(), headers));
+    Ok(WRITE.form(&cx, &form::values(WRITE.fields, &values, &cx.params), None))
+}
+
+async fn write(cx: Cx, form: Params) -> Result<Plan, Failure> {
+    let topic = form.get("topic");
+    let headers = form::lines(form.get("headers")).map(header);
+    let mut record = Record {
+        headers: headers.collect::<Result<_, _>>()?,
+        ..Record::default()
+    };
+    record.key = bytes(&cx, &form, Part::Key, &mut record.headers).await?;
+    record.value = bytes(&cx, &form, Part::Value, &mut record.headers).await?;
+    let target = Target::new(
+        &cx,
+        topic,
+        form.number("partition")?,
+        record.key.as_deref(),
+        0,
+    )?;
+
+    let size = |part: &Option<Vec<u8>>| {
+        part.as_ref()
+            .map_or("null".to_owned(), |it| fmt::bytes(it.len() as u64))
+    };
+    let effect = html! {
+        "This appends one record to " (link::partition(topic, target.partition)) ", with the current time. It cannot be taken back."
+    };
+    let shown = |part: &str, bytes| {
+        html! {
+            span.muted { (size(bytes)) @if bytes.is_some() { ", " (form.get(&format!("{part}_format"))) } }
+            @if bytes.is_some() { (ui::code(form.get(part))) }
+        }
+    };
+    let facts = ui::facts(&[
+        ("Key", shown("key", &record.key)),
+        ("Value", shown("value", &record.value)),
+        (
+            "Headers",
+            html! { (counted(record.headers.len(), "header")) },
+        ),
+    ]);
+    let is_tombstone = record.key.is_some() && record.value.is_none();
+    let lacks_schema = !["schema", "base64", "null"].contains(&form.get("value_format"))
+        && latest(&cx, topic, Part::Value)
+            .await
+            .is_ok_and(|it| it.is_some());
+    // The latest schema may change before the confirmation.
+    let mut basis = DefaultHasher::new();
+    (
+        target.partition,
+        &record.key,
+        &record.value,
+        &record.headers,
+    )
+        .hash(&mut basis);
+
+    let (command, as_user) = (command(&cx, &form, &record), cx.clone());
+    let back = Back::to("the records", "/topic/records", &[("name", topic)]);
+    let plan = Plan::new(&cx, command, back, move |_, _| async move {
+        let offset = target.produce(&as_user, &record).await?;
+        Ok(format!(
+            "Wrote the record at offset {offset} of {}-{}.",
+            target.topic, target.partition
+        ))
+    });
+    let without_schema = html! { "The topic has a schema for its values, and this value has none. Consumers may fail on it. Choose the format schema." };
+    Ok(plan
+        .effect(effect)
+        .warning_if(lacks_schema, without_schema)
+        .warning_if(
+            is_tombstone,
+            html! { "The value is null. In a compacted topic, the record deletes its key." },
+        )
+        .details("Record", facts)
+        .basis(basis.finish()))
+}
+
+type Header = (Vec<u8>, Option<Vec<u8>>);
+
+/// The key or the value of the form. A schema's GUID goes into a header, as Confluent's serializers have it.
+async fn bytes(
+    cx: &Cx,
+    form: &Params,
+    part: Part,
+    headers: &mut Vec<Header>,
+) -> Result<Option<Vec<u8>>, Failure> {
+    let (topic, text, format) = (
+        form.get("topic"),
+        form.get(&part.to_string()),
+        form.get(&format!("{part}_format")),
+    );
+    let bytes = match format {
+        "text" if part == Part::Key && text.is_empty() => return Ok(None),
+        "null" if text.is_empty() => return Ok(None),
+        "text" => Some(text.into()),
+        "int32" => text
+            .trim()
+            .parse()
+            .ok()
+            .map(|it: i32| it.to_be_bytes().into()),
+        "int64" => text
+            .trim()
+            .parse()
+            .ok()
+            .map(|it: i64| it.to_be_bytes().into()),
+        "base64" => BASE64
+            .decode(String::from_iter(text.split_whitespace()))
+            .ok(),
+        "schema" => {
+            let named = form.get(&format!("{part}_schema")).trim();
+            let (schema, message) = named.split_once(' ').unwrap_or((named, ""));
+            let missing = || {
+                invalid(format!(
+                    "There is no subject {topic}-{part}. Register a schema, or name one by its id."
+                ))
+            };
+            let query = Encode {
+                topic: topic.to_owned(),
+                part: part.to_string(),
+                schema: match schema {
+                    "" => latest(cx, topic, part)
+                        .await?
+                        .ok_or_else(missing)?
+                        .id
+                        .to_string(),
+                    _ => schema.to_owned(),
+                },
+                message: message.trim().to_owned(),
+                json: text.to_owned(),
+            };
+            let mut encoded = cx
+                .query(cx.config().node_id, &query)
+                .await
+                .map_err(|refusal| match refusal {
+                    Refusal::Failed(why) => invalid(why),
+                    forbidden => forbidden.into(),
+                })?;
+            if query.schema.parse::<i32>().is_err() {
+                headers.push((
+                    part.header().into(),
+                    Some(std::mem::take(&mut encoded.framing)),
+                ));
+            }
+            Some([encoded.framing, encoded.payload].concat())
+        }
+        _ => None,
+    };
+    bytes
+        .map(Some)
+        .ok_or_else(|| invalid(format!("The {part} does not have the format {format}.")))
+}
+
+async fn latest(cx: &Cx, topic: &str, part: Part) -> Result<Option<Version>, Failure> {
+    match has_registry(cx) {
+        true => found(Version::read(cx, &format!("{topic}-{part}"), None).await),
+        false => Ok(None),
+    }
+}
+
+fn header(line: &str) -> Result<Header, Failure> {
+    let Some((name, text)) = line.split_once('=') else {
+        return Ok((line.into(), None));
+    };
+    let Some(name) = name.strip_suffix(':') else {
+        return Ok((name.into(), Some(text.into())));
+    };
+    let value = BASE64
+        .decode(text)
+        .map_err(|_| invalid(format!("The header {name} is not in Base64.")))?;
+    Ok((name.into(), Some(value)))
+}
+
+/// The reverse of [`header`]. `None` if no line can have the name.
+fn header_line((name, value): &Header) -> Option<String> {
+    let in_line = |bytes| plain_text(bytes).filter(|it| it.trim() == *it && !it.contains('\n'));
+    let name =
+        in_line(name).filter(|it| !it.is_empty() && !it.contains('=') && !it.ends_with(':'))?;
+    Some(match value.as_deref().map(|it| in_line(it).ok_or(it)) {
+        None => format!("{name}\n"),
+        Some(Ok(text)) => format!("{name}={text}\n"),
+        Some(Err(bytes)) => format!("{name}:={}\n", BASE64.encode(bytes)),
+    })
+}
+
+/// The field `*_schema` for a key or a value that its schema has decoded whole.
+fn schema_of(part: Part, bytes: &[u8], shown: &Data, headers: &[Header]) -> Option<String> {
+    let id = shown.schema.clone().filter(|_| !shown.is_cut)?;
+    if shown.format != Format::Protobuf {
+        return Some(id);
+    }
+    let headers = headers
+        .iter()
+        .map(|(name, value)| (&name[..], value.as_deref()));
+    let (indexes, _) = Framed::parse(part, bytes, headers)
+        .ok()?
+        .split(schema::Format::Protobuf)
+        .ok()?;
+    let indexes: Vec<String> = indexes.iter().map(u32::to_string).collect();
+    Some(format!("{id} {}", indexes.join(".")))
+}
+
+/// The format and the text of a field.
+fn editable(bytes: &[u8], shown: &Data, has_schema: bool) -> (&'static str, String) {
+    let json = Json::parse(&shown.text)
+        .ok()
+        .filter(|_| has_schema)
+        .map(|it| format!("{it:#}"));
+    if let Some(json) = json.filter(|it| plain_text(it.as_bytes()).is_some()) {
+        return ("schema", json);
+    }
+    match (plain_text(bytes), bytes.len()) {
+        (Some(text), 1..) => ("text", text.to_owned()),
+        (_, 4) if shown.is_number() => ("int32", shown.text.clone()),
+        (_, 8) if shown.is_number() => ("int64", shown.text.clone()),
+        _ => ("base64", BASE64.encode(bytes)),
+    }
+}
+
+/// `None` unless a text area gives the bytes back: a page makes special characters visible, and a browser drops a first line feed.
+fn plain_text(bytes: &[u8]) -> Option<&str> {
+    let is_altered =
+        |c: char| (is_special(c) || "\u{200e}\u{200f}\u{61c}".contains(c)) && !"\n\t".contains(c);
+    str::from_utf8(bytes)
+        .ok()
+        .filter(|it| !it.contains(is_altered) && !it.starts_with('\n'))
+}
+
+/// The tool takes a line of text, with a tab after the key.
+fn command(cx: &Cx, form: &Params, record: &Record) -> Command {
+    let (key, value) = (form.get("key"), form.get("value"));
+    let is_text = |part: &str| {
+        form.get(&format!("{part}_format")) == "text" && !form.get(part).contains(['\n', '\t'])
+    };
+    let command = Command::new(cx, "produce").option("topic", form.get("topic"));
+    let command = command.only_if(
+        is_text("key")
+            && is_text("value")
+            && record.headers.is_empty()
+            && form.get("partition").is_empty(),
+    );
+    match key {
+        "" => command.input(value),
+        _ => command
+            .words("--reader-property parse.key=true")
+            .input(format!("{key}\t{value}")),
+    }
+}

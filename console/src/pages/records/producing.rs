@@ -1,0 +1,141 @@
+//! The Produce request with which the console writes one record as its user.
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use kafka_protocol::messages::{
+    ProduceRequest,
+    produce_request::{PartitionProduceData, TopicProduceData},
+};
+use network::clock;
+use protocol::{batch::Builder, error::ErrorCode, partitioner};
+use security::acl::Operation;
+
+use super::{
+    record,
+    search::{self, bad_request},
+};
+use crate::{
+    context::{Cx, TIMEOUT},
+    pages::topics::refuse_internal,
+    reports::records::Hit,
+    ui::Failure,
+};
+
+/// The last version of Produce that has the names of topics.
+const PRODUCE: i16 = 12;
+
+const ACKS_ALL: i16 = -1;
+
+/// `None` is null.
+#[derive(Debug, Default)]
+pub(in crate::pages) struct Record {
+    pub(in crate::pages) key: Option<Vec<u8>>,
+    pub(in crate::pages) value: Option<Vec<u8>>,
+    pub(in crate::pages) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+/// A partition to which the user may write.
+pub(in crate::pages) struct Target {
+    pub(in crate::pages) topic: String,
+    pub(in crate::pages) partition: i32,
+}
+
+impl Record {
+    /// `hit` is raw.
+    pub(in crate::pages) fn of(hit: &Hit) -> Result<Self, Failure> {
+        if hit.headers.len() < hit.header_count {
+            return Err(bad_request(
+                "The record has too many headers for the console.",
+            ));
+        }
+        let bytes = |data: &Option<_>| data.as_ref().map(record::bytes).transpose();
+        let headers = hit
+            .headers
+            .iter()
+            .map(|(name, value)| Ok((record::bytes(name)?, bytes(value)?)));
+        Ok(Self {
+            key: bytes(&hit.key)?,
+            value: bytes(&hit.value)?,
+            headers: headers.collect::<Result<_, Failure>>()?,
+        })
+    }
+
+    fn batch(&self) -> Result<Bytes, Failure> {
+        let headers: Vec<_> = self
+            .headers
+            .iter()
+            .map(|it| (&it.0[..], it.1.as_deref()))
+            .collect();
+        let mut builder = Builder::new();
+        builder.push(
+            clock::now(),
+            self.key.as_deref(),
+            self.value.as_deref(),
+            &headers,
+        );
+        let batch = builder.build().map(|it| it.bytes().clone());
+        batch.ok_or_else(|| bad_request("The record is too large for a batch."))
+    }
+}
+
+impl Target {
+    /// The `chosen` partition, or else the one to which the Java client sends the key, or else `fallback` modulo their number.
+    pub(in crate::pages) fn new(
+        cx: &Cx,
+        topic: &str,
+        chosen: Option<i32>,
+        key: Option<&[u8]>,
+        fallback: i32,
+    ) -> Result<Self, Failure> {
+        let allowed = cx.access().topic(Operation::WRITE, topic);
+        allowed.map_err(|_| Failure::forbidden(format!("WRITE on the topic {topic}")))?;
+        refuse_internal(cx, topic)?;
+        let count = search::partition_count(cx, topic)?;
+        let partition = match (chosen, key) {
+            (Some(index), _) if (0..count).contains(&index) => index,
+            (Some(index), _) => {
+                return Err(bad_request(format!("{topic} has no partition {index}.")));
+            }
+            (None, Some(key)) => partitioner::of_key(key, count),
+            (None, None) => fallback % count.max(1),
+        };
+        Ok(Self {
+            topic: topic.to_owned(),
+            partition,
+        })
+    }
+
+    /// Returns the offset. It sends the batch once, because a retry could write it twice.
+    pub(in crate::pages) async fn produce(&self, cx: &Cx, record: &Record) -> Result<i64, Failure> {
+        let leader = (cx.image().partition(&self.topic, self.partition)).map(|it| it.leader);
+        let leader = leader
+            .filter(|it| 0 <= *it)
+            .ok_or_else(client::leaderless)?;
+        let partition = PartitionProduceData::default()
+            .with_index(self.partition)
+            .with_records(Some(record.batch()?));
+        let topic = TopicProduceData::default()
+            .with_name(client::topic_name(&self.topic))
+            .with_partition_data(vec![partition]);
+        let request = ProduceRequest::default()
+            .with_acks(ACKS_ALL)
+            .with_timeout_ms(TIMEOUT.as_millis().try_into().unwrap_or(i32::MAX))
+            .with_topic_data(vec![topic]);
+        let uncertain = |why: String| {
+            let advice = "The record may be written all the same. Look at the end of the partition before you send it again.";
+            let why = why.trim_end_matches('.');
+            Failure::new(StatusCode::GATEWAY_TIMEOUT, format!("{why}. {advice}"))
+        };
+        let response = cx.client().at(leader, PRODUCE, &request).await;
+        let response = response.map_err(|err| uncertain(err.to_string()))?;
+        let outcome = (response.responses.first()).and_then(|it| it.partition_responses.first());
+        let outcome = outcome.ok_or_else(|| uncertain("The response is empty".to_owned()))?;
+        match client::refused(outcome.error_code, outcome.error_message.as_ref()) {
+            Ok(()) => Ok(outcome.base_offset),
+            Err(it) if it.code.is_retriable() && it.code != ErrorCode::NotEnoughReplicas => {
+                Err(uncertain(it.to_string()))
+            }
+            Err(refusal) => Err(refusal.into()),
+        }
+    }
+}
