@@ -10,6 +10,7 @@ mod events;
 mod groups;
 mod history;
 mod inspect;
+mod kafka;
 mod records;
 mod status;
 mod topics;
@@ -22,8 +23,22 @@ use console::reports::{self, Query, Refusal};
 use network::task;
 use protocol::{between_brokers::ConsoleResponse, error::ErrorCode};
 use security::acl::access::Access;
+use serde::Serialize;
 
 use crate::{broker::Broker, request::Context};
+
+/// Runs the handler that has the query `$name`. A row is a query, and its handler: `async fn($at, &Context, Q) -> Result<Q::Report, Refusal>`.
+macro_rules! table {
+    ($at:expr, $ctx:expr, $name:expr, $body:expr; { $($query:ty => $handler:path,)* } else $otherwise:expr) => {
+        match $name {
+            $(<$query>::NAME => {
+                let query: $query = serde_json::from_slice($body).or(Err(ErrorCode::InvalidRequest))?;
+                encode::<<$query as Query>::Report>(&Box::pin($handler($at, $ctx, query)).await)
+            })*
+            _ => $otherwise,
+        }
+    };
+}
 
 /// Runs the query `name`. Its body and the result are JSON.
 pub(crate) async fn handle(
@@ -32,42 +47,62 @@ pub(crate) async fn handle(
     name: &str,
     body: &[u8],
 ) -> Result<Bytes, ErrorCode> {
-    /// A row is a query, and its handler: `async fn(&Arc<Broker>, &Context, Q) -> Result<Q::Report, Refusal>`.
-    macro_rules! table {
-        ($($query:ty => $handler:path,)*) => {
-            match name {
-                $(<$query>::NAME => {
-                    let query: $query = serde_json::from_slice(body).or(Err(ErrorCode::InvalidRequest))?;
-                    encode::<$query>(&Box::pin($handler(broker, ctx, query)).await)
-                })*
-                // The console is of a newer release.
-                _ => Err(ErrorCode::UnsupportedVersion),
-            }
-        };
-    }
     broker.services.history.queried.notify_one();
     table! {
-        reports::history::History => history::handle,
-        reports::records::Bounds => records::bounds,
-        reports::records::Scan => records::scan,
-        reports::records::ScanAs => records::scan_as,
-        reports::records::Encode => encode::handle,
-        reports::connections::Connections => connections::handle,
-        reports::events::Events => events::handle,
-        reports::status::FullDirectories => status::full_directories,
-        reports::status::Status => status::handle,
-        reports::status::HungDirectories => status::hung_directories,
-        reports::topics::DiskUsage => disk_usage::handle,
-        reports::topics::Logs => topics::logs,
-        reports::topics::RemoteSegments => topics::remote_segments,
-        reports::topics::Topics => topics::load,
-        reports::groups::Groups => groups::list,
-        reports::groups::Group => groups::detail,
-        reports::groups::Restarts => groups::restarts,
-        reports::groups::Offsets => groups::offsets,
-        reports::groups::Queues => groups::queues,
-        reports::groups::Inspect => inspect::handle,
-        reports::transactions::Transactions => transactions::handle,
+        broker, ctx, name, body; {
+            reports::history::History => history::handle,
+            reports::records::Bounds => records::bounds,
+            reports::records::Scan => records::scan,
+            reports::records::ScanAs => records::scan,
+            reports::records::Encode => encode::handle,
+            reports::connections::Connections => connections::handle,
+            reports::events::Events => events::handle,
+            reports::status::FullDirectories => status::full_directories,
+            reports::status::Status => status::handle,
+            reports::status::HungDirectories => status::hung_directories,
+            reports::topics::DiskUsage => disk_usage::handle,
+            reports::topics::Logs => topics::logs,
+            reports::topics::RemoteSegments => topics::remote_segments,
+            reports::topics::Topics => topics::load,
+            reports::groups::Groups => groups::list,
+            reports::groups::Group => groups::detail,
+            reports::groups::Restarts => groups::restarts,
+            reports::groups::Offsets => groups::offsets,
+            reports::groups::Queues => groups::queues,
+            reports::groups::Inspect => inspect::handle,
+            reports::transactions::Transactions => transactions::handle,
+        }
+        // The console is of a newer release.
+        else Err(ErrorCode::UnsupportedVersion)
+    }
+}
+
+/// Like [`handle`], about the broker `id`, which runs Apache Kafka.
+pub(crate) async fn handle_for_kafka(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    id: i32,
+    name: &str,
+    body: &[u8],
+) -> Result<Bytes, ErrorCode> {
+    let unreported = format!(
+        "Node {id} runs Apache Kafka, which does not report its clients, events, charts and transactions."
+    );
+    table! {
+        &kafka::Kafka { broker: Arc::clone(broker), id }, ctx, name, body; {
+            reports::groups::Group => kafka::groups::detail,
+            reports::groups::Groups => kafka::groups::list,
+            reports::groups::Inspect => kafka::logs::inspect,
+            reports::groups::Offsets => kafka::groups::offsets,
+            reports::groups::Queues => kafka::nothing,
+            reports::records::Bounds => kafka::logs::bounds,
+            reports::records::Scan => records::scan_kafka,
+            reports::records::ScanAs => records::scan_kafka,
+            reports::status::Status => kafka::disks::status,
+            reports::topics::DiskUsage => kafka::disks::usage,
+            reports::topics::Logs => kafka::logs::of_topic,
+            reports::topics::Topics => kafka::disks::load,
+        } else encode::<()>(&Err(Refusal::Failed(unreported)))
     }
 }
 
@@ -82,7 +117,7 @@ async fn blocking<R: Send + 'static>(
     made.map_err(|err| Refusal::Failed(err.to_string()))
 }
 
-fn encode<Q: Query>(report: &Result<Q::Report, Refusal>) -> Result<Bytes, ErrorCode> {
+fn encode<R: Serialize>(report: &Result<R, Refusal>) -> Result<Bytes, ErrorCode> {
     let encoded = serde_json::to_vec(report).or(Err(ErrorCode::UnknownServerError))?;
     Ok(encoded.into())
 }

@@ -16,12 +16,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use config::Config;
 use network::{
     peer::{self, Peer},
     stream::{Caller, Security},
 };
-use protocol::{ApiKey, error::ErrorCode};
+use protocol::{ApiKey, error::ErrorCode, program::Program};
 use replication::{
     cluster::ClusterImage,
     metadata::{Active, Images, Way},
@@ -74,6 +75,8 @@ pub(crate) struct Error {
 enum Cause {
     NoAddress,
     RouteLost,
+    /// The request is sordini's own, and the node runs Apache Kafka.
+    Kafka,
     Peer(peer::Error),
 }
 
@@ -135,6 +138,42 @@ impl Router {
         route: Route<'_>,
         request: &R,
     ) -> Result<R::Response, Error> {
+        let version = |peer: &Peer| match R::key() {
+            // ApiVersions does not list the requests that only sordini has. Apache Kafka would log an error for each.
+            ApiKey::Console | ApiKey::SchemaRegistry => match Program::of(peer.versions()) {
+                Program::Kafka => Err(Cause::Kafka),
+                Program::Sordini { .. } => Ok(R::NEWEST),
+            },
+            key => Ok(peer.version_within(key, *R::versions().start()..=R::NEWEST)?),
+        };
+        let call = |mut peer: Peer, version| async move {
+            Ok((peer.call(version, request, R::TIMEOUT).await?, peer))
+        };
+        self.exchange(route, R::TIMEOUT, version, call).await
+    }
+
+    /// Like [`Self::call`], with a body that is encoded already. The response's body is not decoded.
+    pub(crate) async fn call_written(
+        &self,
+        route: Route<'_>,
+        (key, version): (ApiKey, i16),
+        body: &[u8],
+        timeout: Duration,
+    ) -> Result<Bytes, Error> {
+        let call = |mut peer: Peer, version| async move {
+            Ok((peer.call_written(key, version, body, timeout).await?, peer))
+        };
+        self.exchange(route, timeout, |_| Ok(version), call).await
+    }
+
+    /// Runs `call` on a connection of the route, with the version that `version` chooses for it.
+    async fn exchange<T, F: Future<Output = Result<(T, Peer), peer::Error>>>(
+        &self,
+        route: Route<'_>,
+        timeout: Duration,
+        version: impl FnOnce(&Peer) -> Result<i16, Cause>,
+        call: impl FnOnce(Peer, i16) -> F,
+    ) -> Result<T, Error> {
         let (pool, address) = match route {
             Route::Leader(leader) => (&self.brokers, self.address_of(leader.id)),
             Route::Broker(id) => (&self.brokers, self.address_of(id)),
@@ -145,14 +184,16 @@ impl Router {
         let mut was_sent = false;
         let exchange = async {
             let address = address.ok_or(Cause::NoAddress)?;
-            let mut peer = pool.take(&address, R::TIMEOUT).await?;
-            let version = match R::key() {
-                // ApiVersions does not list the requests that only sordini has.
-                ApiKey::Console | ApiKey::SchemaRegistry => R::NEWEST,
-                key => peer.version_within(key, *R::versions().start()..=R::NEWEST)?,
+            let peer = pool.take(&address, timeout).await?;
+            let version = match version(&peer) {
+                Ok(version) => version,
+                Err(cause) => {
+                    pool.keep(peer);
+                    return Err(cause);
+                }
             };
             was_sent = true;
-            let response = peer.call(version, request, R::TIMEOUT).await?;
+            let (response, peer) = call(peer, version).await?;
             pool.keep(peer);
             Ok(response)
         };
@@ -259,6 +300,13 @@ pub(crate) fn only<T>(
     check(code(&result)).map(|()| result)
 }
 
+impl Error {
+    /// Whether the request was not sent because only sordini serves it, and the node runs Apache Kafka.
+    pub(crate) fn is_kafka(&self) -> bool {
+        matches!(self.cause, Cause::Kafka)
+    }
+}
+
 impl From<peer::Error> for Cause {
     fn from(err: peer::Error) -> Self {
         Self::Peer(err)
@@ -276,6 +324,7 @@ impl fmt::Display for Error {
         match &self.cause {
             Cause::NoAddress => f.write_str("it is not a registered broker"),
             Cause::RouteLost => f.write_str("it was fenced or replaced"),
+            Cause::Kafka => f.write_str("it runs Apache Kafka"),
             Cause::Peer(err) => err.fmt(f),
         }
     }

@@ -34,11 +34,11 @@ impl ConsoleNode {
 
     /// The console has its own, shorter timeouts.
     async fn call_remote(&self, user: &User, id: i32, request: Request) -> io::Result<Bytes> {
-        let (query, body) = match request {
+        let (query, body) = match request.clone() {
             Request::Kafka(frame) => (None, frame),
             Request::Query { name, body } => (Some(name.into()), body),
         };
-        let request = ConsoleRequest {
+        let relayed = ConsoleRequest {
             principal: user.principal.as_str().to_owned().into(),
             client_address: user.address.to_string().into(),
             by_token: user.by_token,
@@ -46,8 +46,12 @@ impl ConsoleNode {
             query,
             body,
         };
-        let response = self.broker.router().call(Route::Broker(id), &request).await;
-        let response = response.map_err(io::Error::other)?;
+        let response = match self.broker.router().call(Route::Broker(id), &relayed).await {
+            Err(err) if err.is_kafka() => {
+                return relay::serve_for_kafka(&self.broker, user, id, request).await;
+            }
+            response => response.map_err(io::Error::other)?,
+        };
         match ErrorCode::try_from_code(response.error_code) {
             None => Ok(response.body),
             Some(code) => Err(refused(code)),

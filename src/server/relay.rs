@@ -1,15 +1,21 @@
 //! The requests of a console's user, which no connection carries. They are served as that user's own.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use console::node::{Request, User};
+use kafka_protocol::{messages::RequestHeader, protocol::Decodable};
 use network::{clock, task};
 use protocol::{
     ApiKey,
     between_brokers::{ConsoleRequest, ConsoleResponse},
     error::ErrorCode,
-    request, versions,
+    request::{self, Header},
+    versions,
 };
 use security::principal::Principal;
 
@@ -17,11 +23,15 @@ use super::{dispatch::dispatch, forwarding, reply::Reply};
 use crate::{
     api,
     broker::{Broker, budget::Held},
+    host::router::Route,
     request::{Context, Role, Software},
 };
 
 /// Bytes of the size that precedes a response on a connection.
 const SIZE_PREFIX: usize = 4;
+
+/// For a broker of Apache Kafka. The console has its own, shorter timeouts.
+const KAFKA_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serves a request at this broker. `listener` is the Kafka listener whose addresses the responses advertise.
 pub(crate) async fn serve(
@@ -74,6 +84,53 @@ pub(super) async fn serve_remote(
             body: Bytes::new(),
         },
     }
+}
+
+/// Serves a request in place of the broker `id`, which runs Apache Kafka. That broker cannot be told who the user is, so a query is
+/// authorized here. A request of Kafka's goes on in this broker's name only if the user may do everything anyway.
+pub(crate) async fn serve_for_kafka(
+    broker: &Arc<Broker>,
+    user: &User,
+    id: i32,
+    request: Request,
+) -> io::Result<Bytes> {
+    let mut frame = match request {
+        Request::Kafka(frame) => frame,
+        Request::Query { name, body } => {
+            let ctx = context(broker, user, "", ApiKey::Console);
+            let served = api::console::handle_for_kafka(broker, &ctx, id, &name, &body).await;
+            return served.map_err(io::Error::other);
+        }
+    };
+    if (broker.fixed_config().authorizer.as_ref())
+        .is_some_and(|it| !it.is_super_user(&user.principal))
+    {
+        return Err(io::Error::other(
+            "it runs Apache Kafka, to which the console sends requests only for super users",
+        ));
+    }
+    let checked = request::check(frame.clone()).map_err(io::Error::other)?;
+    let &Header {
+        api_key,
+        version,
+        correlation_id,
+        ..
+    } = checked.header();
+    RequestHeader::decode(&mut frame, api_key.request_header_version(version))
+        .map_err(io::Error::other)?;
+    let response =
+        broker
+            .router()
+            .call_written(Route::Broker(id), (api_key, version), &frame, KAFKA_TIMEOUT);
+    let body = response.await.map_err(io::Error::other)?;
+    let tagged_fields: &[u8] = if api_key.response_header_version(version) == 0 {
+        &[]
+    } else {
+        &[0]
+    };
+    Ok([&correlation_id.to_be_bytes()[..], tagged_fields, &body]
+        .concat()
+        .into())
 }
 
 async fn serve_frame(

@@ -44,6 +44,10 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
     if findings.is_empty() {
         findings.push(all_is_well(&survey));
     }
+    let of_kafka = survey.brokers.iter().filter(|(_, it)| it.is_kafka());
+    findings.extend(findings::of_kafka(&Vec::from_iter(
+        of_kafka.map(|(id, _)| *id),
+    )));
 
     let (image, config, access) = (cx.image(), cx.config(), cx.access());
     let own = image

@@ -224,6 +224,13 @@ impl Query for Encode {
     type Report = Encoded;
 }
 
+impl From<Scan> for ScanAs {
+    fn from(scan: Scan) -> Self {
+        let decoders = Decoders::default();
+        Self { scan, decoders }
+    }
+}
+
 impl Scanned {
     /// Merges the hits of all partitions by time, and removes those beyond `hits_max` or [`HITS_SIZE_MAX`]. Returns the partitions
     /// whose spans got hits back.

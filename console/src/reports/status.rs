@@ -9,6 +9,10 @@ use super::Query;
 /// So many partitions of an [`Affected`] are named.
 const NAMED_MAX: usize = 3;
 
+/// The [`NodeStatus::version`] of a broker that runs Apache Kafka. Its status has only its directories.
+#[doc(hidden)]
+pub const APACHE_KAFKA: &str = "Apache Kafka";
+
 /// Needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Status;

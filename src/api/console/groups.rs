@@ -16,7 +16,7 @@ use console::reports::{
         QueueParts, Queues, Reader, Restart, Restarts, SHARE, Summary,
     },
 };
-use coordinator::group::stats::{GroupView, MemberView, TopicView};
+use coordinator::group::stats::{self, GroupView, MemberView, TopicView, View};
 use security::acl::access::Access;
 
 use super::blocking;
@@ -41,51 +41,62 @@ pub(super) async fn list(
 ) -> Result<List, Refusal> {
     blocking(broker, ctx, move |broker, access| {
         let (mut view, states) = lag::view(broker.groups());
-        let image = broker.image();
-        view.groups.retain_mut(|group| {
-            let is_queue = group.kind == SHARE;
-            if (query.only_queues && !is_queue) || !access.sees_group(&group.id) {
-                return false;
-            }
-            group.topics.retain_mut(|topic| {
-                topic.offsets.retain(|(_, offset)| 0 <= *offset);
-                !topic.offsets.is_empty()
-                    && is_chosen(query.topic.as_deref(), &topic.name)
-                    && image.topic(&topic.name).is_some()
-                    && access.sees_topic(&topic.name)
-            });
-            is_queue || query.topic.is_none() || !group.topics.is_empty()
-        });
-        let ends = Ends::of(&view, &broker.host, &Remote::for_console());
-        let mut uncommitted = uncommitted(broker, access, &view.groups, query.topic.as_deref());
-        let mut groups: Vec<_> = view
-            .groups
-            .iter()
-            .map(|it| (summary(it, &ends), it))
-            .collect();
-        let total = |it: &Summary| it.topics.iter().map(|it| i128::from(it.1)).sum::<i128>();
-        groups.sort_by_cached_key(|(summary, _)| Reverse(total(summary)));
-
-        let (progress, mut room) = (lock(&broker.services.history.progress), LAGGING_MAX);
-        let groups = groups.into_iter().map(|(mut summary, group)| {
-            if 0 < summary.lagging_count && 0 < room {
-                summary.lagging = lagging(group, &ends, room.min(LAGGING_OF_GROUP_MAX));
-                room -= summary.lagging.len();
-            }
-            summary
-                .lagging
-                .extend(uncommitted.remove(&group.id).into_iter().flatten());
-            if let Some(progress) = progress.get(&group.id) {
-                progress.complete_summary(&mut summary);
-            }
-            summary
-        });
-        List {
-            groups: groups.collect(),
-            is_partial: 0 < view.left_out + states.loading + states.failed,
-        }
+        view.left_out += states.loading + states.failed;
+        list_of(broker, access, view, &query)
     })
     .await
+}
+
+/// Blocks until the leaders have told their offsets.
+pub(super) fn list_of(
+    broker: &Arc<Broker>,
+    access: &Access,
+    mut view: View,
+    query: &Groups,
+) -> List {
+    let image = broker.image();
+    view.groups.retain_mut(|group| {
+        let is_queue = group.kind == SHARE;
+        if (query.only_queues && !is_queue) || !access.sees_group(&group.id) {
+            return false;
+        }
+        group.topics.retain_mut(|topic| {
+            topic.offsets.retain(|(_, offset)| 0 <= *offset);
+            !topic.offsets.is_empty()
+                && is_chosen(query.topic.as_deref(), &topic.name)
+                && image.topic(&topic.name).is_some()
+                && access.sees_topic(&topic.name)
+        });
+        is_queue || query.topic.is_none() || !group.topics.is_empty()
+    });
+    let ends = Ends::of(&view, &broker.host, &Remote::for_console());
+    let mut uncommitted = uncommitted(broker, access, &view.groups, query.topic.as_deref());
+    let mut groups: Vec<_> = view
+        .groups
+        .iter()
+        .map(|it| (summary(it, &ends), it))
+        .collect();
+    let total = |it: &Summary| it.topics.iter().map(|it| i128::from(it.1)).sum::<i128>();
+    groups.sort_by_cached_key(|(summary, _)| Reverse(total(summary)));
+
+    let (progress, mut room) = (lock(&broker.services.history.progress), LAGGING_MAX);
+    let groups = groups.into_iter().map(|(mut summary, group)| {
+        if 0 < summary.lagging_count && 0 < room {
+            summary.lagging = lagging(group, &ends, room.min(LAGGING_OF_GROUP_MAX));
+            room -= summary.lagging.len();
+        }
+        summary
+            .lagging
+            .extend(uncommitted.remove(&group.id).into_iter().flatten());
+        if let Some(progress) = progress.get(&group.id) {
+            progress.complete_summary(&mut summary);
+        }
+        summary
+    });
+    List {
+        groups: groups.collect(),
+        is_partial: 0 < view.left_out,
+    }
 }
 
 pub(super) async fn detail(
@@ -107,37 +118,48 @@ pub(super) async fn detail(
                 )),
             };
         };
-        let commits = group.commits.iter().filter(|it| 0 <= it.offset);
-        let commits = commits.filter(|it| image.topic(&it.topic).is_some());
-        let sees_all = commits.clone().all(|it| access.sees_topic(&it.topic));
-        let commits = commits.filter(|it| sees_all || access.sees_topic(&it.topic));
-        let commits = commits.take(ROWS_MAX).map(|it| Commit {
-            position: position(&it.topic, it.partition, it.offset),
-            time_ms: it.timestamp,
-            ..Commit::default()
-        });
-        let mut detail = Detail {
-            kind: group.kind.to_owned(),
-            state: group.state.to_owned(),
-            commits: commits.collect(),
-            members: group
-                .members
-                .into_iter()
-                .map(|it| member(it, access))
-                .collect(),
-            ..Detail::default()
-        };
-        if let Some(progress) = lock(&broker.services.history.progress).get(&*id) {
-            progress.complete(&mut detail);
-        }
-        // Rates and lines are sums over all of the group's topics.
-        match sees_all {
-            true => detail.lines = broker.services.history.groups.lines(&id),
-            false => detail.rates = None,
-        }
-        Ok(Some(detail))
+        Ok(Some(detail_of(broker, access, &id, group)))
     })
     .await?
+}
+
+/// Leaves out what the user may not see.
+pub(super) fn detail_of(
+    broker: &Broker,
+    access: &Access,
+    id: &str,
+    group: stats::Detail,
+) -> Detail {
+    let image = broker.image();
+    let commits = group.commits.iter().filter(|it| 0 <= it.offset);
+    let commits = commits.filter(|it| image.topic(&it.topic).is_some());
+    let sees_all = commits.clone().all(|it| access.sees_topic(&it.topic));
+    let commits = commits.filter(|it| sees_all || access.sees_topic(&it.topic));
+    let commits = commits.take(ROWS_MAX).map(|it| Commit {
+        position: position(&it.topic, it.partition, it.offset),
+        time_ms: it.timestamp,
+        ..Commit::default()
+    });
+    let mut detail = Detail {
+        kind: group.kind.to_owned(),
+        state: group.state.to_owned(),
+        commits: commits.collect(),
+        members: group
+            .members
+            .into_iter()
+            .map(|it| member(it, access))
+            .collect(),
+        ..Detail::default()
+    };
+    if let Some(progress) = lock(&broker.services.history.progress).get(id) {
+        progress.complete(&mut detail);
+    }
+    // Rates and lines are sums over all of the group's topics.
+    match sees_all {
+        true => detail.lines = broker.services.history.groups.lines(id),
+        false => detail.rates = None,
+    }
+    detail
 }
 
 pub(super) async fn restarts(
@@ -364,7 +386,7 @@ fn member(mut member: MemberView, access: &Access) -> Member {
     }
 }
 
-fn position(topic: &str, partition: i32, offset: i64) -> Position {
+pub(super) fn position(topic: &str, partition: i32, offset: i64) -> Position {
     Position {
         topic: topic.to_owned(),
         partition,
@@ -372,7 +394,7 @@ fn position(topic: &str, partition: i32, offset: i64) -> Position {
     }
 }
 
-fn describe_group(ctx: &Context, id: &str) -> Result<(), Refusal> {
+pub(super) fn describe_group(ctx: &Context, id: &str) -> Result<(), Refusal> {
     match ctx.access.sees_group(id) {
         true => Ok(()),
         false => Err(Refusal::Forbidden(format!("DESCRIBE on the group {id}"))),

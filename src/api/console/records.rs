@@ -29,6 +29,7 @@ use security::acl::{Operation, access::Access};
 use storage::{aborted::Aborted, error::Error as StorageError};
 use tokio::time::{sleep, timeout};
 
+use super::kafka::Kafka;
 use crate::{
     broker::Broker,
     process::workers::block_in_place,
@@ -56,6 +57,8 @@ const ANY_EPOCH: i32 = -1;
 /// The state that a step shares with its blocking thread.
 struct Step {
     broker: Arc<Broker>,
+    /// The leader, unless this broker is.
+    kafka: Option<Kafka>,
     access: Access,
     query: Scan,
     filter: Filter,
@@ -107,14 +110,22 @@ pub(super) async fn bounds(
 pub(super) async fn scan(
     broker: &Arc<Broker>,
     ctx: &Context,
-    scan: Scan,
+    query: impl Into<ScanAs>,
 ) -> Result<Scanned, Refusal> {
-    let decoders = Decoders::default();
-    scan_as(broker, ctx, ScanAs { scan, decoders }).await
+    step(broker, None, ctx, query.into()).await
 }
 
-pub(super) async fn scan_as(
+pub(super) async fn scan_kafka(
+    kafka: &Kafka,
+    ctx: &Context,
+    query: impl Into<ScanAs>,
+) -> Result<Scanned, Refusal> {
+    step(&kafka.broker, Some(kafka), ctx, query.into()).await
+}
+
+async fn step(
     broker: &Arc<Broker>,
+    kafka: Option<&Kafka>,
     ctx: &Context,
     ScanAs {
         scan: mut query,
@@ -138,6 +149,7 @@ pub(super) async fn scan_as(
         let filter = filter.map_err(|err| Refusal::Failed(err.to_string()))?;
         let step = Step {
             broker: Arc::clone(broker),
+            kafka: kafka.cloned(),
             access: ctx.access.clone(),
             query,
             filter,
@@ -174,7 +186,12 @@ impl Step {
             if finished.contains(&span.partition) {
                 continue;
             }
-            match self.advance(span, &mut freshness).await {
+            let advanced = match &self.kafka {
+                None => (self.advance(span, &mut freshness).await).map_err(|err| err.to_string()),
+                Some(kafka) => (self.advance_at(kafka, span, &mut freshness).await)
+                    .map_err(|err| err.to_string()),
+            };
+            match advanced {
                 Ok(None) => (),
                 Ok(Some(found)) => {
                     *span = found.span;
@@ -184,7 +201,7 @@ impl Step {
                     scanned.hits.extend(found.hits);
                     finished.extend(scanned.trim(order, hits_max, surplus));
                 }
-                Err(err) => scanned.failed.push((span.partition, err.to_string())),
+                Err(why) => scanned.failed.push((span.partition, why)),
             }
         }
         let lags = scanned.spans.iter().filter_map(|span| {
@@ -243,6 +260,52 @@ impl Step {
         }
     }
 
+    /// Like [`Self::advance`], with a read from a broker of Apache Kafka.
+    async fn advance_at(
+        self: &Arc<Self>,
+        kafka: &Kafka,
+        span: &mut Span,
+        freshness: &mut Freshness,
+    ) -> Result<Option<Found>, Refusal> {
+        if span.is_empty() {
+            return Ok(None);
+        }
+        let offset = scan::next_read(span, self.query.order);
+        let read = match kafka
+            .read(&self.query.topic, span.partition, offset)
+            .await?
+        {
+            Ok(read) => read,
+            Err(log_start_offset) => {
+                span.start = log_start_offset;
+                return Ok(None);
+            }
+        };
+        if self.query.surplus == Surplus::Keep {
+            span.end = span.end.min(read.high_watermark);
+        }
+        // Also below the high watermark, Kafka may return nothing: from remote storage, or under a quota.
+        if read.bytes.is_empty() {
+            return Ok(None);
+        }
+        loop {
+            let (step, read, span, known) = (Arc::clone(self), read.clone(), *span, *freshness);
+            let searched = task::spawn_blocking(move || {
+                let mut found =
+                    step.search_bytes(span, read.bytes.clone(), read.high_watermark, known)?;
+                read.mark_transactions(&mut found.hits);
+                Some(found)
+            });
+            match searched
+                .await
+                .map_err(|err| Refusal::Failed(err.to_string()))?
+            {
+                None => *freshness = self.catch_up().await,
+                found => return Ok(found),
+            }
+        }
+    }
+
     /// `None` if the records have not come by the end of the step.
     async fn read_remote(
         &self,
@@ -281,6 +344,21 @@ impl Step {
                 (bytes, None, high_watermark)
             }
         };
+        let Some(mut found) = self.search_bytes(span, bytes, high_watermark, freshness) else {
+            return Ok(None);
+        };
+        mark_transactions(&mut found.hits, partition, aborted)?;
+        Ok(Some(found))
+    }
+
+    /// As [`Self::search`], after the read.
+    fn search_bytes(
+        &self,
+        span: Span,
+        bytes: Bytes,
+        high_watermark: i64,
+        freshness: Freshness,
+    ) -> Option<Found> {
         // A slow read or a wait for the registry must not leave each step a single record.
         let deadline = self.deadline.max(Instant::now() + STEP / 4);
         let (readable, is_stale) = (
@@ -309,12 +387,7 @@ impl Step {
             schemas: &Schemas::new(&look_up).with_decoders(self.decoders),
             is_late: &|| is_stale.get() || deadline <= Instant::now(),
         };
-        let mut found = scanner.scan(span, bytes, high_watermark);
-        if is_stale.get() {
-            return Ok(None);
-        }
-        mark_transactions(&mut found.hits, partition, aborted)?;
-        Ok(Some(found))
+        Some(scanner.scan(span, bytes, high_watermark)).filter(|_| !is_stale.get())
     }
 
     /// The next batches of the span, and the high watermark. Blocks.
@@ -342,7 +415,7 @@ impl Step {
     }
 }
 
-fn authorize(ctx: &Context, topic: &str) -> Result<(), Refusal> {
+pub(super) fn authorize(ctx: &Context, topic: &str) -> Result<(), Refusal> {
     let allowed = ctx.access.topic(Operation::READ, topic);
     allowed.map_err(|_| Refusal::Forbidden(format!("READ on the topic {topic}")))
 }

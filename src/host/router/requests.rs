@@ -44,6 +44,12 @@ outbound! {
 
     SchemaRegistryRequest: between_brokers::VERSION, 10_000;
     ConsoleRequest: between_brokers::VERSION, 30_000;
+    // The console sends these to brokers of Apache Kafka.
+    codec::ConsumerGroupDescribeRequest: 0, 5_000;
+    codec::DescribeGroupsRequest: 5, 5_000;
+    codec::DescribeLogDirsRequest: 4, 5_000;
+    codec::ListGroupsRequest: 5, 5_000;
+    codec::OffsetFetchRequest: 9, 5_000;
 
     codec::AllocateProducerIdsRequest: 0, 30_000;
     codec::AlterPartitionRequest: 3, 30_000;

@@ -165,7 +165,7 @@ impl Listing {
     pub(in crate::pages) fn note(&self) -> Markup {
         let has = |is_it: fn(&Row) -> bool| self.rows.iter().any(is_it);
         html! {
-            @if self.is_partial { p.notice { "Some groups are missing: a coordinator is loading them, or has more than this list can hold." } }
+            @if self.is_partial { p.notice { "Some groups are missing: a coordinator is loading them, or has more than this list can hold, or runs Apache Kafka and has groups of other kinds." } }
             @if has(|row| Some(0) < row.lag()) {
                 p.muted {
                     "The time is the age of the oldest record that waits, by its timestamp."

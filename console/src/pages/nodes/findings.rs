@@ -7,7 +7,10 @@ use super::{
     survey::{Broker, Quorum, Survey},
 };
 use crate::{
-    pages::words::{counted, finding, list, naming, node},
+    pages::{
+        events::sentence::nodes,
+        words::{counted, finding, list, naming, node},
+    },
     reports::{
         history::{REFUSED_CONNECTIONS, STEP_MS},
         status::NodeStatus,
@@ -48,6 +51,15 @@ pub(super) fn of_node(survey: &Survey, id: i32) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// `ids` are the brokers that run Apache Kafka.
+pub(crate) fn of_kafka(ids: &[i32]) -> Option<Finding> {
+    let sentence = html! {
+        "Apache Kafka runs on " (nodes(ids)) ". The console reads records, consumer groups and disks there. "
+        "The charts, the events and the clients are only those of sordini's brokers."
+    };
+    (!ids.is_empty()).then(|| finding(Level::Info, sentence))
 }
 
 pub(super) fn of_quorum(quorum: &Quorum) -> Option<Finding> {

@@ -83,7 +83,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         @if let Some(broker) = broker.filter(|_| status.is_some()) {
             (ui::card("Disks", disk::table(&cx, Disk::all(id, broker).collect())))
             @if let Some(filling) = filling { (ui::card("What fills the disks", filling)) }
-            (charts(broker))
+            @if !broker.is_kafka() { (charts(broker)) }
         }
         @if broker.is_some() {
             (ui::card("Listeners", listeners(&cx, id, status)))

@@ -19,7 +19,7 @@ use crate::{
     reports::{
         Refusal,
         history::{History, Line, Lines, Subject},
-        status::{FullDirectories, HungDirectories, NodeStatus, Status},
+        status::{APACHE_KAFKA, FullDirectories, HungDirectories, NodeStatus, Status},
     },
 };
 
@@ -160,6 +160,10 @@ impl Survey {
 }
 
 impl Broker {
+    pub(crate) fn is_kafka(&self) -> bool {
+        (self.status.as_ref()).is_some_and(|it| it.version == APACHE_KAFKA)
+    }
+
     pub(crate) fn last(&self, metric: &str) -> Option<f64> {
         self.lines.get(metric)?.last().map(f64::from)
     }

@@ -1,0 +1,111 @@
+//! The disks of a broker of Apache Kafka, by DescribeLogDirs.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use console::reports::{
+    Refusal,
+    status::{APACHE_KAFKA, Directory, NodeStatus, Space, Status},
+    topics::{DiskUsage, Load, TopicUsage, Topics},
+};
+use kafka_protocol::messages::{
+    DescribeLogDirsRequest, describe_log_dirs_response::DescribeLogDirsResult,
+};
+
+use super::Kafka;
+use crate::{api::console::topics::describe_cluster, request::Context};
+
+/// The most topics in the report of [`DiskUsage`].
+const LARGEST_MAX: usize = 20;
+
+pub(in crate::api::console) async fn status(
+    kafka: &Kafka,
+    ctx: &Context,
+    _: Status,
+) -> Result<NodeStatus, Refusal> {
+    describe_cluster(ctx)?;
+    let directories = kafka.directories().await?.into_iter().map(|it| Directory {
+        path: it.log_dir.to_string(),
+        space: (it.error_code == 0).then(|| Space {
+            total_bytes: size(it.total_bytes),
+            usable_bytes: size(it.usable_bytes),
+        }),
+        log_bytes: (it.topics.iter().flat_map(|it| &it.partitions))
+            .map(|it| size(it.partition_size))
+            .fold(0, u64::saturating_add),
+        is_cordoned: false,
+    });
+    Ok(NodeStatus {
+        version: APACHE_KAFKA.to_owned(),
+        directories: directories.collect(),
+        ..NodeStatus::default()
+    })
+}
+
+pub(in crate::api::console) async fn load(
+    kafka: &Kafka,
+    ctx: &Context,
+    _: Topics,
+) -> Result<Load, Refusal> {
+    let sizes = kafka.sizes(ctx).await?.into_iter();
+    let sizes =
+        sizes.map(|(topic, sizes)| (topic, sizes.into_values().fold(0, u64::saturating_add)));
+    Ok(Load {
+        sizes: sizes.collect(),
+        ..Load::default()
+    })
+}
+
+pub(in crate::api::console) async fn usage(
+    kafka: &Kafka,
+    ctx: &Context,
+    query: DiskUsage,
+) -> Result<Vec<TopicUsage>, Refusal> {
+    describe_cluster(ctx)?;
+    let mut sizes = load(kafka, ctx, Topics).await?.sizes;
+    sizes.retain(|(name, size)| 0 < *size && query.topic.as_ref().is_none_or(|it| it == name));
+    sizes.sort_by_key(|(_, size)| Reverse(*size));
+    let largest = sizes.into_iter().take(LARGEST_MAX);
+    Ok(largest
+        .map(|(name, size_bytes)| TopicUsage {
+            name,
+            size_bytes,
+            growth: None,
+            obstacles: Vec::new(),
+        })
+        .collect())
+}
+
+impl Kafka {
+    /// The bytes in its replicas by topic and index, as far as the user may see them.
+    pub(super) async fn sizes(
+        &self,
+        ctx: &Context,
+    ) -> Result<BTreeMap<String, BTreeMap<i32, u64>>, Refusal> {
+        let mut sizes = BTreeMap::<_, BTreeMap<_, _>>::new();
+        if describe_cluster(ctx).is_ok() {
+            let topics = self
+                .directories()
+                .await?
+                .into_iter()
+                .flat_map(|it| it.topics);
+            for topic in topics.filter(|it| ctx.access.sees_topic(&it.name)) {
+                let current = topic.partitions.iter().filter(|it| !it.is_future_key);
+                let of_topic = sizes.entry(topic.name.to_string()).or_default();
+                of_topic.extend(current.map(|it| (it.partition_index, size(it.partition_size))));
+            }
+        }
+        Ok(sizes)
+    }
+
+    async fn directories(&self) -> Result<Vec<DescribeLogDirsResult>, Refusal> {
+        let response = self
+            .call(&DescribeLogDirsRequest::default().with_topics(None))
+            .await?;
+        self.check(response.error_code).map(|()| response.results)
+    }
+}
+
+/// Kafka has -1 for an unknown size.
+fn size(bytes: i64) -> u64 {
+    bytes.try_into().unwrap_or(0)
+}

@@ -1,0 +1,278 @@
+//! The partitions that a broker of Apache Kafka leads, by ListOffsets and Fetch.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use console::{
+    records::scan::READ_SIZE,
+    reports::{
+        Refusal,
+        groups::{self, INSPECTED_MAX, Inspect, Next},
+        records::{Bounded, Bounds, Hit, Outcome, Span},
+        topics::{self, Logs, TopicLogs},
+    },
+};
+use kafka_protocol::messages::{
+    BrokerId, FetchRequest, ListOffsetsRequest,
+    fetch_request::{FetchPartition, FetchTopic},
+    fetch_response::PartitionData,
+    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+};
+use protocol::{batch::Header, error::ErrorCode};
+
+use super::Kafka;
+use crate::{
+    api::console::{
+        records::authorize,
+        topics::{describe_cluster, describe_topic},
+    },
+    host::leader::{EARLIEST, LATEST},
+    request::Context,
+};
+
+const READ_UNCOMMITTED: i8 = 0;
+const READ_COMMITTED: i8 = 1;
+
+/// By topic and index.
+type Offsets = BTreeMap<(String, i32), i64>;
+
+/// One read of a log.
+#[derive(Clone)]
+pub(in crate::api::console) struct Read {
+    pub(in crate::api::console) bytes: Bytes,
+    pub(in crate::api::console) high_watermark: i64,
+    last_stable_offset: i64,
+    /// The producer and the first offset of each aborted transaction that has records in `bytes`.
+    aborted: Vec<(i64, i64)>,
+}
+
+pub(in crate::api::console) async fn bounds(
+    kafka: &Kafka,
+    ctx: &Context,
+    query: Bounds,
+) -> Result<Bounded, Refusal> {
+    authorize(ctx, &query.topic)?;
+    let partitions = query
+        .partitions
+        .iter()
+        .map(|index| (&*query.topic, *index))
+        .collect();
+    let starts = kafka
+        .offsets(
+            &partitions,
+            query.since_ms.unwrap_or(EARLIEST),
+            READ_UNCOMMITTED,
+        )
+        .await?;
+    let ends = kafka.offsets(&partitions, LATEST, READ_UNCOMMITTED).await?;
+    let mut bounded = Bounded::default();
+    for index in query.partitions {
+        let key = (query.topic.clone(), index);
+        match starts.get(&key).zip(ends.get(&key)) {
+            // No record is as late as the time.
+            Some((..0, &end)) => bounded.spans.push(Span::new(index, end, end)),
+            Some((&start, &end)) => bounded.spans.push(Span::new(index, start, end)),
+            None => bounded.failed.push((
+                index,
+                "its leader runs Apache Kafka, and has not told its offsets".to_owned(),
+            )),
+        }
+    }
+    Ok(bounded)
+}
+
+pub(in crate::api::console) async fn of_topic(
+    kafka: &Kafka,
+    ctx: &Context,
+    Logs { topic }: Logs,
+) -> Result<TopicLogs, Refusal> {
+    describe_topic(ctx, &topic)?;
+    let image = kafka.broker.image();
+    let partitions = image
+        .topic(&topic)
+        .into_iter()
+        .flat_map(|it| it.partitions.iter());
+    let led = partitions
+        .filter(|(_, it)| it.leader == kafka.id)
+        .map(|(index, _)| (&*topic, *index))
+        .collect();
+    let starts = kafka.offsets(&led, EARLIEST, READ_UNCOMMITTED).await?;
+    let ends = kafka.offsets(&led, LATEST, READ_UNCOMMITTED).await?;
+    let sizes = kafka.sizes(ctx).await?.remove(&topic).unwrap_or_default();
+    let led = starts.iter().filter_map(|(key, start)| {
+        Some(topics::Log {
+            index: key.1,
+            start_offset: *start,
+            high_watermark: *ends.get(key)?,
+            size_bytes: sizes.get(&key.1).copied(),
+            tiered: None,
+        })
+    });
+    Ok(TopicLogs {
+        led: led.collect(),
+        size_bytes: describe_cluster(ctx)
+            .is_ok()
+            .then(|| sizes.into_values().fold(0, u64::saturating_add)),
+    })
+}
+
+/// It reads no record, so it knows neither ages nor markers.
+pub(in crate::api::console) async fn inspect(
+    kafka: &Kafka,
+    ctx: &Context,
+    query: Inspect,
+) -> Result<Vec<Option<groups::Log>>, Refusal> {
+    let positions = query.positions.iter().take(INSPECTED_MAX);
+    let visible = positions
+        .clone()
+        .filter(|it| ctx.access.sees_topic(&it.topic));
+    let partitions = visible.map(|it| (&*it.topic, it.partition)).collect();
+    let starts = kafka
+        .offsets(&partitions, EARLIEST, READ_UNCOMMITTED)
+        .await?;
+    let stable = kafka.offsets(&partitions, LATEST, READ_COMMITTED).await?;
+    let ends = kafka.offsets(&partitions, LATEST, READ_UNCOMMITTED).await?;
+    let logs = positions.map(|at| {
+        let key = (at.topic.clone(), at.partition);
+        let (start_offset, high_watermark) = (*starts.get(&key)?, *ends.get(&key)?);
+        Some(groups::Log {
+            start_offset,
+            last_stable_offset: *stable.get(&key)?,
+            high_watermark,
+            next: match at.offset.max(start_offset) < high_watermark {
+                true => Next::Unknown,
+                false => Next::Nothing,
+            },
+            ..groups::Log::default()
+        })
+    });
+    Ok(logs.collect())
+}
+
+impl Kafka {
+    /// The batches from `offset` on, or the log start offset if `offset` is not in the log.
+    pub(in crate::api::console) async fn read(
+        &self,
+        topic: &str,
+        index: i32,
+        offset: i64,
+    ) -> Result<Result<Read, i64>, Refusal> {
+        // Only a read of committed records lists the aborted transactions.
+        let mut data = self.fetch(topic, index, offset, READ_COMMITTED).await?;
+        if (data.last_stable_offset..data.high_watermark).contains(&offset) {
+            data = self.fetch(topic, index, offset, READ_UNCOMMITTED).await?;
+        }
+        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+            let starts = self
+                .offsets(&[(topic, index)].into(), EARLIEST, READ_UNCOMMITTED)
+                .await?;
+            let start = starts.into_values().next().filter(|start| offset < *start);
+            return Ok(start.map_or_else(|| Ok(Read::beyond_end(offset)), Err));
+        }
+        self.check(data.error_code)?;
+        let aborted = data.aborted_transactions.into_iter().flatten();
+        Ok(Ok(Read {
+            bytes: data.records.unwrap_or_default(),
+            high_watermark: data.high_watermark,
+            last_stable_offset: data.last_stable_offset,
+            aborted: aborted
+                .map(|it| (it.producer_id.0, it.first_offset))
+                .collect(),
+        }))
+    }
+
+    async fn fetch(
+        &self,
+        topic: &str,
+        index: i32,
+        offset: i64,
+        isolation: i8,
+    ) -> Result<PartitionData, Refusal> {
+        let partition = FetchPartition::default()
+            .with_partition(index)
+            .with_fetch_offset(offset)
+            .with_partition_max_bytes(READ_SIZE.try_into().unwrap_or(i32::MAX));
+        let topic = FetchTopic::default()
+            .with_topic(client::topic_name(topic))
+            .with_partitions(vec![partition]);
+        let request = FetchRequest::default()
+            .with_isolation_level(isolation)
+            .with_topics(vec![topic]);
+        let response = self.call(&request).await?;
+        self.check(response.error_code)?;
+        let data = response
+            .responses
+            .into_iter()
+            .flat_map(|it| it.partitions)
+            .next();
+        data.ok_or_else(|| self.refusal(ErrorCode::ThrottlingQuotaExceeded))
+    }
+
+    /// A partition with an error is left out.
+    async fn offsets(
+        &self,
+        partitions: &BTreeSet<(&str, i32)>,
+        timestamp: i64,
+        isolation: i8,
+    ) -> Result<Offsets, Refusal> {
+        let partitions = Vec::from_iter(partitions);
+        let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|of_topic| {
+            let partition = |index| {
+                ListOffsetsPartition::default()
+                    .with_partition_index(index)
+                    .with_timestamp(timestamp)
+            };
+            ListOffsetsTopic::default()
+                .with_name(client::topic_name(of_topic[0].0))
+                .with_partitions(of_topic.iter().map(|it| partition(it.1)).collect())
+        });
+        let request = ListOffsetsRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_isolation_level(isolation)
+            .with_topics(topics.collect());
+        let mut offsets = Offsets::new();
+        for topic in self.call(&request).await?.topics {
+            let found = topic.partitions.iter().filter(|it| it.error_code == 0);
+            offsets
+                .extend(found.map(|it| ((topic.name.to_string(), it.partition_index), it.offset)));
+        }
+        Ok(offsets)
+    }
+}
+
+impl Read {
+    fn beyond_end(offset: i64) -> Self {
+        Self {
+            bytes: Bytes::new(),
+            high_watermark: offset,
+            last_stable_offset: offset,
+            aborted: Vec::new(),
+        }
+    }
+
+    /// Sets the outcome of the hits of transactions. Kafka does not tell it beyond the last stable offset, so those count as open.
+    pub(in crate::api::console) fn mark_transactions(&self, hits: &mut [Hit]) {
+        let (mut markers, mut rest) = (BTreeSet::new(), &self.bytes[..]);
+        while let Ok(header) = Header::parse(rest) {
+            markers.extend(
+                header
+                    .is_control()
+                    .then_some((header.producer_id, header.base_offset)),
+            );
+            rest = rest.get(header.size..).unwrap_or_default();
+        }
+        for hit in hits.iter_mut().filter(|it| it.transaction.is_some()) {
+            let place = (hit.producer_id, hit.offset);
+            let has_hit = |first: &(i64, i64)| {
+                first.0 == place.0
+                    && *first <= place
+                    && markers.range(*first..place).next().is_none()
+            };
+            if self.aborted.iter().any(has_hit) {
+                hit.transaction = Some(Outcome::Aborted);
+            } else if self.last_stable_offset <= hit.offset {
+                hit.transaction = Some(Outcome::Open);
+            }
+        }
+    }
+}
