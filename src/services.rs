@@ -16,7 +16,7 @@ use console::slots::Slots;
 use coordinator::group::{GroupCoordinator, stats::Stats};
 
 use self::{
-    activity::{events::Events, history::History},
+    activity::{events::Events, history::History, last_states::LastStates},
     coordinators::{regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions},
     registry::Registry,
     share::Shares,
@@ -40,6 +40,7 @@ pub(crate) struct Services {
     pub(crate) telemetry: Telemetry,
     pub(crate) events: Arc<Events>,
     pub(crate) history: History,
+    pub(crate) last_states: LastStates,
     pub(crate) scans: Slots,
     following: Mutex<()>,
 }
@@ -64,6 +65,7 @@ impl Services {
             telemetry: Telemetry::new(),
             events,
             history: History::default(),
+            last_states: LastStates::default(),
             scans: Slots::new(SCANS_MAX),
             following: Mutex::default(),
         }

@@ -6,6 +6,8 @@ pub mod connections;
 pub mod events;
 pub mod groups;
 pub mod history;
+#[doc(hidden)]
+pub mod last_state;
 pub mod records;
 pub mod status;
 pub mod topics;

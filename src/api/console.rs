@@ -57,6 +57,8 @@ pub(crate) async fn handle(
             reports::records::Encode => encode::handle,
             reports::connections::Connections => connections::handle,
             reports::events::Events => events::handle,
+            reports::history::Sampling => history::sampling,
+            reports::last_state::LastStates => events::last_states,
             reports::status::FullDirectories => status::full_directories,
             reports::status::Status => status::handle,
             reports::status::HungDirectories => status::hung_directories,

@@ -23,7 +23,7 @@ use tracing::{error, warn};
 
 use crate::{
     broker::{Broker, cleaner, isr},
-    services::activity::{connection, history},
+    services::activity::{connection, history, last_states},
 };
 
 const LOG: &str = "sordini::upkeep";
@@ -60,6 +60,9 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         broker.spawn_until_stop(|broker| async move { broker.measure_load().await }),
         broker.spawn_until_stop(tier),
         broker.spawn_until_stop(keep_history),
+        broker.spawn_until_stop(|broker| async move {
+            last_states::share_regularly(&broker.services).await
+        }),
         broker.spawn_until_stop(|broker| async move { broker.services.registry.follow().await }),
         task::spawn(cleaner::run(Arc::clone(broker))),
         task::spawn(watch_directories(Arc::clone(broker), to_tell)),

@@ -6,7 +6,7 @@ use network::task;
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
-use crate::{broker::Broker, host::Failure};
+use crate::{broker::Broker, host::Failure, services::activity::last_states};
 
 const LOG: &str = "sordini::broker::running";
 
@@ -48,8 +48,15 @@ impl Running {
     }
 
     /// Returns when the broker cannot go on, with the reason. A clean shutdown is no longer possible: the process should exit.
+    /// It first tells the reason to two other brokers, for their consoles, which takes at most 500 ms.
     pub async fn failed(&self) -> Failure {
-        self.broker.failure().await
+        let failure = self.broker.failure().await;
+        Box::pin(last_states::share(
+            &self.broker.services,
+            Some(failure.to_string()),
+        ))
+        .await;
+        failure
     }
 
     /// Stops the broker: completes in-flight requests and closes the logs, so that the next start needs no recovery.

@@ -25,6 +25,7 @@ use crate::{
     broker::{Broker, budget::Held},
     host::router::Route,
     request::{Context, Role, Software},
+    services::activity::last_states,
 };
 
 /// Bytes of the size that precedes a response on a connection.
@@ -57,6 +58,10 @@ pub(super) async fn serve_remote(
 ) -> ConsoleResponse {
     let served = async {
         broker.admit_node(ctx)?;
+        if req.query.as_deref() == Some(last_states::KEEP) {
+            let kept = broker.services.last_states.keep(&req.body, &broker.image());
+            return kept.map(|()| Bytes::new());
+        }
         let user = User {
             principal: Principal::parse(&req.principal).ok_or(ErrorCode::InvalidRequest)?,
             address: req

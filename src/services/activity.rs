@@ -4,4 +4,5 @@ pub(crate) mod connection;
 pub(crate) mod events;
 pub(crate) mod history;
 pub(crate) mod lag;
+pub(crate) mod last_states;
 pub(crate) mod starts;

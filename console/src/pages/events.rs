@@ -10,8 +10,9 @@ use replication::cluster::NO_LEADER;
 use security::acl::Operation;
 
 use self::sentence::{label, repeats, sentence};
+use super::nodes::survey::last_states;
 use crate::{
-    context::Cx,
+    context::{Cx, Gathered},
     reports::{
         Refusal,
         events::{EVENTS_MAX, Event, Events, Kind},
@@ -55,8 +56,26 @@ pub(crate) async fn card(cx: &Cx, query: &Events) -> Markup {
 
 /// The events of all brokers, newest first, and the brokers without a report.
 pub(super) async fn gather(cx: &Cx, query: &Events) -> (Vec<Seen>, Vec<(i32, Refusal)>) {
-    let gathered = cx.query_all(query).await;
-    (merged(gathered.reports), gathered.missing)
+    let (
+        Gathered {
+            mut reports,
+            missing,
+        },
+        states,
+    ) = tokio::join!(cx.query_all(query), last_states(cx));
+    let image = cx.image();
+    for mut state in states {
+        let is_current = image
+            .brokers
+            .get(&state.node)
+            .is_some_and(|it| it.epoch == state.epoch);
+        // A fenced broker's own console has its events already.
+        if !is_current || reports.iter().all(|(node, _)| *node != state.node) {
+            state.events.retain(|it| query.selects(&it.kind));
+            reports.push((state.node, state.events));
+        }
+    }
+    (merged(reports), missing)
 }
 
 pub(super) fn table(cx: &Cx, id: &str, events: Vec<Seen>, empty: Markup) -> Markup {
@@ -90,7 +109,7 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
     };
     let (events, missing) = gather(&cx, &query).await;
     let subtitle = html! {
-        "Each broker remembers its last " (fmt::count(EVENTS_MAX as i64)) " events, until it stops."
+        "Each broker remembers its last " (fmt::count(EVENTS_MAX as i64)) " events. When it stops, two others keep the last 100."
         @if let Some(topic) = &query.topic { " These name the topic " (link::topic(topic)) "." }
         @if let Some(group) = &query.group { " These name the group " (link::group(group)) "." }
     };

@@ -1,6 +1,7 @@
 //! The list of nodes with the quorum and the reassignments, and the routes of a node's pages.
 
 pub(super) mod balance;
+pub(super) mod coverage;
 pub(super) mod disk;
 pub(super) mod findings;
 pub(super) mod survey;

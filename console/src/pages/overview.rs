@@ -59,7 +59,7 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
     });
     let internal = survey.health.partitions.saturating_sub(partitions);
     let [bytes_in, bytes_out, records_in] =
-        [BYTES_IN, BYTES_OUT, RECORDS_IN].map(|metric| Line::sum(survey.lines(metric)));
+        [BYTES_IN, BYTES_OUT, RECORDS_IN].map(|metric| survey.sum(metric));
     let p99 = Line::combine(survey.lines(PRODUCE_P99), f32::max);
     let rate = |line: &Line| known(line.last().map(|it| fmt::byte_rate(it.into())));
     let running = survey
@@ -92,9 +92,7 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
                     (ui::chart("Records", Unit::Rate, &[("In", &records_in)]))
                     (ui::chart("Produce latency", Unit::Millis, &[("p99, slowest node", &p99)]))
                 }))
-                @if survey.brokers.values().any(|it| it.silence.is_some()) {
-                    p.muted { "Each broker keeps its own history, so the charts also lack the past of those that do not respond." }
-                }
+                @if bytes_in.values.contains(&None) { p.muted { "The charts have gaps where a broker's part is unknown." } }
             }
             (ui::card("Disks", disk::table(&cx, disks)))
         }

@@ -8,7 +8,10 @@ mod partitions;
 mod producers;
 mod tiered;
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use axum::{Router, http::StatusCode, routing::get};
 use config::Config;
@@ -18,15 +21,13 @@ use replication::cluster::Topic;
 use self::health::State;
 use super::{
     groups,
+    nodes::coverage::Coverage,
     settings::{self, Kind},
     words::{count, counted, key, known},
 };
 use crate::{
     context::{Cx, Gathered},
-    reports::{
-        history::Line,
-        topics::{Load, Log, Rates, TopicLogs, Topics},
-    },
+    reports::topics::{Load, Log, Rates, TopicLogs, Topics},
     ui::{self, Ascending, Failure, Page, Section, Table, fmt, link},
 };
 
@@ -46,14 +47,14 @@ struct Row<'a> {
     state: State,
     size_bytes: u64,
     /// Of each broker on which the topic is among the busiest.
-    rates: Vec<&'a Rates>,
+    rates: BTreeMap<i32, &'a Rates>,
     /// How many groups have offsets in it, and the sum of their lags.
     groups: Option<(usize, i64)>,
 }
 
 impl Row<'_> {
     fn rate(&self, of: fn(&Rates) -> f32) -> f64 {
-        self.rates.iter().map(|it| f64::from(of(it))).sum()
+        self.rates.values().map(|it| f64::from(of(it))).sum()
     }
 
     fn replication_factor(&self) -> usize {
@@ -63,7 +64,11 @@ impl Row<'_> {
 }
 
 async fn list(cx: Cx) -> Result<Page, Failure> {
-    let (loads, groups) = tokio::join!(cx.query_all(&Topics), groups::of_topics(&cx));
+    let (loads, groups, coverage) = tokio::join!(
+        cx.query_all(&Topics),
+        groups::of_topics(&cx),
+        Coverage::query(&cx)
+    );
     let (image, config, access) = (cx.image(), cx.config(), cx.access());
     let visible = image.topics().filter(|it| access.sees_topic(&it.name));
     let (internal, mut topics): (Vec<_>, Vec<_>) =
@@ -80,7 +85,8 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
     }
     let rows = topics.iter().map(|topic| {
         let states = health::states(&image, &config, topic).map(|(.., state)| state);
-        let rates = loads_of().filter_map(|load| load.rates.get(&*topic.name));
+        let rates = (loads.reports.iter())
+            .filter_map(|(id, load)| Some((*id, load.rates.get(&*topic.name)?)));
         Row {
             topic,
             state: states.max().unwrap_or(State::Healthy),
@@ -99,7 +105,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         }
     };
     let body = html! {
-        (table(&cx, rows.collect()))
+        (table(&cx, rows.collect(), &coverage))
         @if loads_of().any(|load: &Load| load.has_more_rates) {
             p.muted { "Each broker keeps the rates of its busiest topics only." }
         }
@@ -115,7 +121,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         .body(body))
 }
 
-fn table(cx: &Cx, rows: Vec<Row<'_>>) -> Markup {
+fn table(cx: &Cx, rows: Vec<Row<'_>>, coverage: &Coverage) -> Markup {
     let bytes_in: fn(&Rates) -> f32 = |it| it.bytes_in.last().unwrap_or(0.0);
     let shown = |row: &Row<'_>, of: fn(&Rates) -> f32, format: fn(f64) -> String| {
         known((!row.rates.is_empty()).then(|| format(row.rate(of))))
@@ -143,7 +149,11 @@ fn table(cx: &Cx, rows: Vec<Row<'_>>) -> Markup {
         .number("In", move |row| shown(row, bytes_in, fmt::byte_rate))
         .sorted_by(move |row| key(row.rate(bytes_in)))
         .column("Last 10 min", |row| {
-            let line = Line::sum(row.rates.iter().map(|it| &it.bytes_in));
+            let line = coverage.sum(
+                holders(row.topic)
+                    .into_iter()
+                    .map(|id| (id, row.rates.get(&id).map(|it| &it.bytes_in))),
+            );
             html! { @if 1 < line.values.len() { (ui::sparkline(&line.values)) } }
         })
         .number("Out", move |row| {
@@ -201,6 +211,14 @@ fn leaders_logs<'a>(topic: &Topic, logs: &'a Gathered<TopicLogs>) -> HashMap<i32
         by_index.extend(led.map(|log| (log.index, log)));
     }
     by_index
+}
+
+/// The brokers that have a replica.
+fn holders(topic: &Topic) -> BTreeSet<i32> {
+    let partitions = topic.partitions.values();
+    partitions
+        .flat_map(|it| it.replicas.iter().copied())
+        .collect()
 }
 
 pub(super) fn is_internal(config: &Config, topic: &str) -> bool {

@@ -149,6 +149,14 @@ pub struct AclEntry {
     pub pattern: String,
 }
 
+impl Events {
+    #[doc(hidden)]
+    pub fn selects(&self, kind: &Kind) -> bool {
+        (self.topic.as_ref()).is_none_or(|it| kind.names_topic(it))
+            && (self.group.as_ref()).is_none_or(|it| kind.names_group(it))
+    }
+}
+
 impl Kind {
     pub fn client(&self) -> Option<&Client> {
         match self {

@@ -48,6 +48,21 @@ pub enum Subject {
 /// By metric. Empty for a topic or a group that is not among the broker's busiest.
 pub type Lines = BTreeMap<String, Line>;
 
+/// Since when a broker has taken samples. Needs no permission.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Sampling;
+
+/// Times are in milliseconds since the epoch.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Sampled {
+    /// `None` before the first sample.
+    pub since_ms: Option<i64>,
+    /// When the brokers were fenced that still are.
+    pub fenced_at: BTreeMap<i32, i64>,
+}
+
 /// One metric over time.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Line {
@@ -73,6 +88,11 @@ pub fn disk_used(path: &str) -> String {
 impl Query for History {
     const NAME: &'static str = "history";
     type Report = Lines;
+}
+
+impl Query for Sampling {
+    const NAME: &'static str = "sampling";
+    type Report = Sampled;
 }
 
 impl Line {
@@ -126,7 +146,28 @@ impl Line {
         })
     }
 
-    fn at(&self, time_ms: i64) -> Option<f32> {
+    /// The time of the first value.
+    #[doc(hidden)]
+    pub fn start_ms(&self) -> i64 {
+        self.end_ms
+            .saturating_sub((self.values.len() as i64 - 1) * STEP_MS)
+    }
+
+    /// This line, with the values of an earlier one where it has none.
+    pub(crate) fn or(&self, earlier: &Line) -> Line {
+        let end_ms = self.end_ms.max(earlier.end_ms);
+        let times = (0..)
+            .map(|back| end_ms.saturating_sub(back * STEP_MS))
+            .take(VALUES_MAX);
+        let times = times.take_while(|time| self.start_ms().min(earlier.start_ms()) <= *time);
+        let mut values: Vec<_> = times
+            .map(|time| self.at(time).or(earlier.at(time)))
+            .collect();
+        values.reverse();
+        Line { end_ms, values }
+    }
+
+    pub(crate) fn at(&self, time_ms: i64) -> Option<f32> {
         let back = usize::try_from(self.end_ms.saturating_sub(time_ms) / STEP_MS).ok()?;
         *self.values.iter().nth_back(back)?
     }

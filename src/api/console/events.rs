@@ -1,13 +1,15 @@
-//! The query for this broker's events.
+//! The queries for this broker's events, and for those that stopped brokers have left with it.
 
 use std::sync::Arc;
 
 use console::reports::{
     Refusal,
-    events::{Event, Events, Kind, Reason},
+    events::{EVENTS_MAX, Event, Events, Kind, Reason},
+    last_state::{LastState, LastStates},
 };
 use security::acl::{Operation, ResourceType, access::Access};
 
+use super::topics::describe_cluster;
 use crate::{broker::Broker, request::Context};
 
 pub(super) async fn handle(
@@ -15,16 +17,32 @@ pub(super) async fn handle(
     ctx: &Context,
     query: Events,
 ) -> Result<Vec<Event>, Refusal> {
-    if !ctx.access.has_cluster(Operation::DESCRIBE) {
-        return Err(Refusal::Forbidden("DESCRIBE on the cluster".to_owned()));
-    }
-    let (topic, group) = (query.topic.as_deref(), query.group.as_deref());
-    let mut events = broker.services.events.newest(|kind| {
-        topic.is_none_or(|it| kind.names_topic(it)) && group.is_none_or(|it| kind.names_group(it))
-    });
+    describe_cluster(ctx)?;
+    let mut events = broker
+        .services
+        .events
+        .newest(|kind| query.selects(kind), EVENTS_MAX);
     events.retain_mut(|event| redact(&mut event.kind, &ctx.access));
     events.truncate(query.limit);
     Ok(events)
+}
+
+pub(super) async fn last_states(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    _: LastStates,
+) -> Result<Vec<LastState>, Refusal> {
+    describe_cluster(ctx)?;
+    let mut states = broker
+        .services
+        .last_states
+        .of_stopped(&broker.image(), ctx.now);
+    for state in &mut states {
+        state
+            .events
+            .retain_mut(|event| redact(&mut event.kind, &ctx.access));
+    }
+    Ok(states)
 }
 
 /// Removes what the user may not see, and returns whether anything is left. A denial names its resource, as the ACLs do that the same

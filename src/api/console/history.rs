@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use console::reports::{
     Refusal,
-    history::{History, Lines, SIZE, Subject},
+    history::{History, Lines, SIZE, Sampled, Sampling, Subject},
 };
 use security::acl::Operation;
 
@@ -30,4 +30,16 @@ pub(super) async fn handle(
         lines.remove(SIZE);
     }
     Ok(lines)
+}
+
+pub(super) async fn sampling(
+    broker: &Arc<Broker>,
+    _: &Context,
+    _: Sampling,
+) -> Result<Sampled, Refusal> {
+    let history = &broker.services.history;
+    Ok(Sampled {
+        since_ms: history.since_ms(),
+        fenced_at: history.fenced_at(),
+    })
 }

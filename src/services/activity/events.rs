@@ -60,11 +60,15 @@ impl Events {
         lock(&self.ring).record(key, describe, clock::now());
     }
 
-    /// The events that `is_wanted` selects, newest first.
-    pub(crate) fn newest(&self, is_wanted: impl Fn(&Kind) -> bool) -> Vec<Event> {
+    /// At most `count` of the events that `is_wanted` selects, newest first.
+    pub(crate) fn newest(&self, is_wanted: impl Fn(&Kind) -> bool, count: usize) -> Vec<Event> {
         let ring = lock(&self.ring);
         let events = ring.0.iter().rev().map(|entry| &*entry.event);
-        events.filter(|it| is_wanted(&it.kind)).cloned().collect()
+        events
+            .filter(|it| is_wanted(&it.kind))
+            .take(count)
+            .cloned()
+            .collect()
     }
 }
 
@@ -204,7 +208,7 @@ mod tests {
         };
         events.record(fencing.clone());
         (0..3000).for_each(|cause| events.record(rebalance(&cause.to_string())));
-        let kept = events.newest(|_| true);
+        let kept = events.newest(|_| true, usize::MAX);
         assert_eq!(kept.len(), EVENTS_MAX);
         assert_eq!(kept[0].kind, rebalance("2999"));
         assert_eq!(kept[EVENTS_MAX - 2].kind, rebalance("2001"));

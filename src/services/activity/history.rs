@@ -74,10 +74,18 @@ struct Rings {
 /// Takes a sample at each multiple of [`STEP_MS`]. A node without a console starts when another node's console first queries it.
 pub(crate) async fn keep(services: Arc<Services>, connection_count: impl Fn() -> usize) {
     let config = services.host.fixed_config();
+    let mut sampler = Sampler::new();
     if config.console.wanted_listener().is_none() {
         services.history.queried.notified().await;
+        // All traffic since the start would otherwise be that of the first sample.
+        let host = Arc::clone(&services.host);
+        let baseline = task::spawn_blocking(move || {
+            sampler.sample(&host, &History::default(), 0, 0);
+            sampler
+        });
+        let Ok(next) = baseline.await else { return };
+        sampler = next;
     }
-    let mut sampler = Sampler::new();
     loop {
         let wait_ms = INTERVAL_MIN_MS + STEP_MS - (clock::now() + INTERVAL_MIN_MS) % STEP_MS;
         tokio::time::sleep(Duration::from_millis(wait_ms.unsigned_abs())).await;
@@ -111,6 +119,13 @@ impl History {
                 fenced_at.insert(*id, after.timestamp);
             }
         }
+    }
+
+    /// The time of the oldest sample.
+    pub(crate) fn since_ms(&self) -> Option<i64> {
+        let node = lock(&self.node);
+        let (_, values) = node.values.first()?;
+        Some(node.end_ms - (values.len() as i64 - 1) * STEP_MS)
     }
 
     pub(crate) fn lines(&self, subject: &Subject) -> Lines {

@@ -21,6 +21,9 @@ use crate::{
 const CERTIFICATE_NOTICE_MS: i64 = 7 * 86_400_000;
 const REGISTRY_AGE_MAX_MS: i64 = 60_000;
 
+/// For how long a failure is named although its node runs again.
+const FAILURE_SHOWN_MS: i64 = 3_600_000;
+
 /// The samples of five minutes.
 const RECENT_VALUES: usize = 30;
 
@@ -42,10 +45,11 @@ pub(super) fn of_node(survey: &Survey, id: i32) -> Vec<Finding> {
     let absence = broker.and_then(|broker| absence(survey, id, broker));
     let mut findings = Vec::from_iter(absence.or_else(|| of_voter(survey, id)));
     if let Some(broker) = broker {
+        findings.extend(last_words(id, broker, survey.now));
         findings.extend(broker.hung_directories.iter().map(|path| hang(id, path)));
         findings.extend(Disk::all(id, broker).filter_map(|disk| disk.finding()));
-        findings.extend(refused_connections(id, broker));
         if let Some(status) = &broker.status {
+            findings.extend(refused_connections(id, broker));
             findings.extend(of_replicas(id, status));
             findings.extend(of_services(id, status, survey.now));
         }
@@ -111,6 +115,35 @@ fn absence(survey: &Survey, id: i32, broker: &Broker) -> Option<Finding> {
     }
     let stopping = html! { (node(id)) " is shutting down, and hands over its partitions." };
     broker.is_stopping.then(|| finding(Level::Info, stopping))
+}
+
+/// Why a node has stopped, as far as it has told the others.
+fn last_words(id: i32, broker: &Broker, now: i64) -> Option<Finding> {
+    let (state, is_back) = (
+        broker.last_state.as_ref()?,
+        broker.silence.is_none() && !broker.is_fenced,
+    );
+    if let Some(why) = &state.failure {
+        let sentence = html! {
+            (node(id)) " stopped at " (fmt::time(state.at_ms)) " because " (why.trim_end_matches('.')) "." @if is_back { " It runs again." }
+        };
+        let level = if is_back {
+            Level::Info
+        } else {
+            Level::Critical
+        };
+        return (!is_back || now - state.at_ms < FAILURE_SHOWN_MS)
+            .then(|| finding(level, sentence));
+    }
+    let failed = state.directories.iter().filter(|it| it.space.is_none());
+    let troubles = (failed.map(|it| (&it.path, " had failed")))
+        .chain(state.full_directories.iter().map(|it| (it, " was full")))
+        .chain(state.hung_directories.iter().map(|it| (it, " hung")));
+    let troubles: Vec<_> = troubles
+        .map(|(path, trouble)| html! { "the directory " code { (path) } (trouble) })
+        .collect();
+    let sentence = html! { (node(id)) " last reported at " (fmt::time(state.at_ms)) ", when " (list(&troubles)) "." };
+    (broker.silence.is_some() && !troubles.is_empty()).then(|| finding(Level::Warning, sentence))
 }
 
 fn hang(id: i32, path: &str) -> Finding {

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     context::Cx,
     pages::{
+        events,
         settings::{self, Kind},
         words::{counted, known},
     },
@@ -22,10 +23,11 @@ use crate::{
             BYTES_IN, BYTES_OUT, CONNECTIONS, CPU, Line, MEMORY, PRODUCE_P99, RECORDS_IN, REQUESTS,
             SIZE,
         },
+        last_state::LastState,
         status::NodeStatus,
         topics::DiskUsage,
     },
-    ui::{self, Failure, Page, Section, Table, Unit, fmt},
+    ui::{self, Failure, Level, Page, Section, Table, Unit, fmt},
 };
 
 pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
@@ -84,6 +86,9 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
             (ui::card("Disks", disk::table(&cx, Disk::all(id, broker).collect())))
             @if let Some(filling) = filling { (ui::card("What fills the disks", filling)) }
             @if !broker.is_kafka() { (charts(broker)) }
+        } @else if let Some((broker, state)) = broker.and_then(|it| Some((it, it.last_state.as_ref()?))) {
+            (ui::card("Last state", last_state(&cx, state)))
+            (charts(broker))
         }
         @if broker.is_some() {
             (ui::card("Listeners", listeners(&cx, id, status)))
@@ -158,6 +163,23 @@ fn frame(cx: &Cx, id: i32) -> Page {
     match cx.image().brokers.contains_key(&id) {
         true => page.tabs(&tabs),
         false => page,
+    }
+}
+
+fn last_state(cx: &Cx, state: &LastState) -> Markup {
+    let directories = Table::new(cx, "disks", state.directories.iter().collect())
+        .column("Directory", |it| html! { span.mono { (it.path) } })
+        .number("Free", |it| match it.space {
+            Some(space) => {
+                html! { (fmt::bytes(space.usable_bytes)) " of " (fmt::bytes(space.total_bytes)) }
+            }
+            None => ui::badge(Level::Critical, "failed"),
+        });
+    let seen = state.events.iter().map(|it| (state.node, it.clone()));
+    html! {
+        p.muted { "The node has left this with other brokers at " (fmt::time(state.at_ms)) "." }
+        (directories.render())
+        (events::table(cx, "events", seen.collect(), html! { p.muted { "It had no events." } }))
     }
 }
 

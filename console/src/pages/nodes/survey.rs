@@ -1,6 +1,7 @@
 //! The facts about all nodes, gathered at once. They need no active controller.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
@@ -13,12 +14,14 @@ use kafka_protocol::messages::{
 use network::clock;
 use security::acl::Operation;
 
+use super::coverage::{Coverage, Known};
 use crate::{
-    context::{Cx, Gathered, TIMEOUT},
+    context::{Cx, TIMEOUT},
     pages::topics::health::Health,
     reports::{
         Refusal,
         history::{History, Line, Lines, Subject},
+        last_state::{LastState, LastStates},
         status::{APACHE_KAFKA, FullDirectories, HungDirectories, NodeStatus, Status},
     },
 };
@@ -44,7 +47,10 @@ pub(crate) struct Broker {
     pub(crate) silence: Option<String>,
     /// `None` and empty without a response, or without DESCRIBE on the cluster.
     pub(crate) status: Option<NodeStatus>,
+    /// With the values that its earlier processes have left with other brokers.
     pub(crate) lines: Lines,
+    /// Of its last process that has stopped, or is fenced.
+    pub(crate) last_state: Option<LastState>,
     pub(crate) full_directories: Vec<String>,
     pub(crate) hung_directories: Vec<String>,
 }
@@ -82,12 +88,13 @@ impl Survey {
         let history = History {
             subject: Subject::Node,
         };
-        let (statuses, full, hung, histories, quorum) = tokio::join!(
+        let (statuses, full, hung, histories, quorum, last_states) = tokio::join!(
             cx.query_all(&Status),
             cx.query_all(&FullDirectories),
             cx.query_all(&HungDirectories),
             cx.query_all(&history),
-            Quorum::describe(cx)
+            Quorum::describe(cx),
+            last_states(cx)
         );
         let (image, config, access) = (cx.image(), cx.config(), cx.access());
         let mut statuses_by_id = BTreeMap::from_iter(statuses.reports);
@@ -96,7 +103,16 @@ impl Survey {
         let mut hung = BTreeMap::from_iter(hung.reports);
         let mut histories = BTreeMap::from_iter(histories.reports);
         let brokers = image.brokers.iter().map(|(id, registered)| {
+            let states = last_states.iter().filter(|it| it.node == *id);
+            let mut lines = histories.remove(id).unwrap_or_default();
+            for (metric, earlier) in states.clone().flat_map(|it| &it.lines) {
+                let line = lines
+                    .get(metric)
+                    .map_or_else(|| earlier.clone(), |it| it.or(earlier));
+                lines.insert(metric.clone(), line);
+            }
             let broker = Broker {
+                last_state: states.clone().next().cloned(),
                 is_fenced: registered.fenced,
                 is_stopping: registered.in_controlled_shutdown,
                 silence: match refusals.remove(id) {
@@ -105,7 +121,7 @@ impl Survey {
                 },
                 status: statuses_by_id.remove(id),
                 hung_directories: hung.remove(id).unwrap_or_default(),
-                lines: histories.remove(id).unwrap_or_default(),
+                lines,
                 full_directories: full.remove(id).unwrap_or_default(),
             };
             (*id, broker)
@@ -137,6 +153,26 @@ impl Survey {
             .filter_map(move |it| it.lines.get(metric))
     }
 
+    /// The sum of a metric over all of sordini's brokers.
+    pub(crate) fn sum(&self, metric: &str) -> Line {
+        let brokers = self.brokers.iter().filter(|(_, it)| !it.is_kafka());
+        let known = brokers.clone().map(|(id, broker)| {
+            let since_ms = broker.lines.get(metric).map(Line::start_ms);
+            // A fencing that nobody has seen was before all samples.
+            let fenced_ms = broker
+                .is_fenced
+                .then(|| self.fenced_at(*id).unwrap_or(i64::MIN));
+            (
+                *id,
+                Known {
+                    since_ms,
+                    fenced_ms,
+                },
+            )
+        });
+        Coverage(known.collect()).sum(brokers.map(|(id, it)| (*id, it.lines.get(metric))))
+    }
+
     /// When a fenced broker was fenced, if another one has seen that.
     pub(crate) fn fenced_at(&self, id: i32) -> Option<i64> {
         let statuses = self.brokers.values().filter_map(|it| it.status.as_ref());
@@ -165,7 +201,8 @@ impl Broker {
     }
 
     pub(crate) fn last(&self, metric: &str) -> Option<f64> {
-        self.lines.get(metric)?.last().map(f64::from)
+        let line = self.lines.get(metric).filter(|_| self.status.is_some())?;
+        line.last().map(f64::from)
     }
 }
 
@@ -235,7 +272,11 @@ impl Quorum {
     }
 }
 
-/// The sum of a metric over all brokers.
-pub(crate) fn total(history: &Gathered<Lines>, metric: &str) -> Line {
-    Line::sum(history.reports.iter().filter_map(|(_, it)| it.get(metric)))
+/// The states that brokers have left with the others, newest first.
+pub(crate) async fn last_states(cx: &Cx) -> Vec<LastState> {
+    let reports = cx.query_all(&LastStates).await.reports.into_iter();
+    let mut states: Vec<_> = reports.flat_map(|(_, states)| states).collect();
+    states.sort_by_key(|it| Reverse((it.node, it.epoch, it.failure.is_some(), it.at_ms)));
+    states.dedup_by_key(|it| (it.node, it.epoch));
+    states
 }

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     context::Cx,
     pages::{
-        nodes::{disk, survey::total},
+        nodes::{coverage::Coverage, disk},
         words::{count, known},
     },
     reports::{
@@ -34,10 +34,11 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let usage = DiskUsage {
         topic: Some(name.to_owned()),
     };
-    let (logs, history, mut usage) = tokio::join!(
+    let (logs, history, mut usage, coverage) = tokio::join!(
         cx.query_all(&logs),
         cx.query_all(&history),
-        cx.query_all(&usage)
+        cx.query_all(&usage),
+        Coverage::query(&cx)
     );
     // Most users of a topic have no permission on the cluster, and need no reminder of that.
     usage
@@ -70,7 +71,16 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     ]);
 
     let [bytes_in, bytes_out, records_in, size] =
-        [BYTES_IN, BYTES_OUT, RECORDS_IN, SIZE].map(|metric| total(&history, metric));
+        [BYTES_IN, BYTES_OUT, RECORDS_IN, SIZE].map(|metric| {
+            let line = |id| {
+                history
+                    .reports
+                    .iter()
+                    .find(|it| it.0 == id)
+                    .and_then(|it| it.1.get(metric))
+            };
+            coverage.sum(super::holders(&topic).into_iter().map(|id| (id, line(id))))
+        });
     // The sum lacks the brokers on which the topic is not among the busiest.
     let holders = logs
         .reports

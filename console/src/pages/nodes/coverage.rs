@@ -1,0 +1,135 @@
+//! Sums over brokers. Where a broker's part is unknown, the sum has a gap, because a smaller value would look like a drop in traffic.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    context::Cx,
+    reports::history::{Line, STEP_MS, Sampling},
+};
+
+/// By broker. One that never has samples, such as a broker of Apache Kafka, is left out.
+#[derive(Debug, Default)]
+pub(crate) struct Coverage(pub(crate) BTreeMap<i32, Known>);
+
+/// In milliseconds since the epoch.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Known {
+    /// The time of the broker's first sample. `None` if it has reported none.
+    pub(crate) since_ms: Option<i64>,
+    /// It has had no traffic since.
+    pub(crate) fenced_ms: Option<i64>,
+}
+
+impl Coverage {
+    /// By the brokers' own samples.
+    pub(crate) async fn query(cx: &Cx) -> Self {
+        let (reports, image) = (cx.query_all(&Sampling).await.reports, cx.image());
+        let fencings = reports.iter().flat_map(|(_, it)| &it.fenced_at);
+        let fenced = fencings.filter(|(id, _)| image.brokers.get(id).is_some_and(|it| it.fenced));
+        let mut known = BTreeMap::<i32, Known>::new();
+        for (id, at) in fenced {
+            known.entry(*id).or_default().fenced_ms = Some(*at);
+        }
+        for (id, report) in &reports {
+            known.entry(*id).or_default().since_ms = report.since_ms;
+        }
+        Self(known)
+    }
+
+    /// `parts` are the brokers that may have a part in the sum, with their lines. Before its line begins, a broker's part is 0.
+    pub(crate) fn sum<'a>(&self, parts: impl IntoIterator<Item = (i32, Option<&'a Line>)>) -> Line {
+        let parts = Vec::from_iter(parts);
+        let mut sum = Line::sum(parts.iter().filter_map(|(_, line)| *line));
+        let times = (0..).map(|step| sum.start_ms().saturating_add(step * STEP_MS));
+        let times = Vec::from_iter(times.take(sum.values.len()));
+        for (time, value) in times.into_iter().zip(&mut sum.values) {
+            if parts
+                .iter()
+                .any(|(id, line)| self.0.get(id).is_some_and(|it| it.lacks(*line, time)))
+            {
+                *value = None;
+            }
+        }
+        sum
+    }
+}
+
+impl Known {
+    fn lacks(self, line: Option<&Line>, time_ms: i64) -> bool {
+        // A value is of the step before its time.
+        let has_served = self
+            .fenced_ms
+            .is_none_or(|fenced| time_ms - STEP_MS < fenced);
+        let has_gap = line.is_some_and(|it| it.start_ms() <= time_ms && it.at(time_ms).is_none());
+        has_served && (has_gap || self.since_ms.is_none_or(|since| time_ms < since))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The sum of a broker with 1 at the steps 1 to 6, and of a second one. -1 is a gap.
+    fn sum(since: Option<i64>, fenced: Option<i64>, end: i64, values: &[f32]) -> Vec<f32> {
+        let line = |end: i64, values: &[f32]| Line {
+            end_ms: end * STEP_MS,
+            values: values
+                .iter()
+                .map(|it| Some(*it).filter(|it| 0.0 <= *it))
+                .collect(),
+        };
+        let [since_ms, fenced_ms] = [since, fenced].map(|step| step.map(|it| it * STEP_MS));
+        let first = Known {
+            since_ms: Some(0),
+            fenced_ms: None,
+        };
+        let coverage = Coverage(
+            [
+                (1, first),
+                (
+                    2,
+                    Known {
+                        since_ms,
+                        fenced_ms,
+                    },
+                ),
+            ]
+            .into(),
+        );
+        let (steady, second) = (line(6, &[1.0; 6]), line(end, values));
+        let sum = coverage.sum([
+            (1, Some(&steady)),
+            (2, Some(&second).filter(|_| !values.is_empty())),
+        ]);
+        sum.values
+            .into_iter()
+            .map(|it| it.unwrap_or(-1.0))
+            .collect()
+    }
+
+    #[test]
+    fn a_part_that_is_unknown_leaves_a_gap_and_one_that_is_nothing_does_not() {
+        // It has restarted; it has missed a sample; the topic has become busy there.
+        assert_eq!(
+            sum(Some(5), None, 6, &[2.0, 2.0]),
+            [-1.0, -1.0, -1.0, -1.0, 3.0, 3.0]
+        );
+        assert_eq!(
+            sum(Some(0), None, 6, &[2.0, -1.0, 2.0]),
+            [1.0, 1.0, 1.0, 3.0, -1.0, 3.0]
+        );
+        assert_eq!(
+            sum(Some(0), None, 6, &[2.0]),
+            [1.0, 1.0, 1.0, 1.0, 1.0, 3.0]
+        );
+        // It is away, and its history is lost, or kept by another.
+        assert_eq!(
+            sum(None, Some(3), 0, &[]),
+            [-1.0, -1.0, -1.0, 1.0, 1.0, 1.0]
+        );
+        assert_eq!(
+            sum(Some(1), Some(3), 2, &[2.0, 2.0]),
+            [3.0, 3.0, -1.0, 1.0, 1.0, 1.0]
+        );
+    }
+}

@@ -1,0 +1,144 @@
+//! The state that a broker leaves with others, so that the console can tell what happened before it stopped.
+//!
+//! A broker sends it to the next two brokers by id, every [`INTERVAL`] and when it fails. It is kept only in memory.
+
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+
+use console::reports::{
+    history::Subject,
+    last_state::LastState,
+    status::{Directory, Space},
+};
+use futures_util::future::join_all;
+use network::clock;
+use protocol::{between_brokers::ConsoleRequest, error::ErrorCode};
+use replication::cluster::ClusterImage;
+use tokio::time::{sleep, timeout};
+
+use crate::{host::router::Route, process::lock, services::Services};
+
+/// The query of the Console request that carries a state. It has no user.
+pub(crate) const KEEP: &str = "keep-state";
+
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// A broker that has failed exits after this time in any case.
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+const KEEPERS: usize = 2;
+const EVENTS_MAX: usize = 100;
+
+/// The bytes of a state's JSON.
+const SIZE_MAX: usize = 1 << 20;
+
+/// So many processes of one node are remembered, and for so long after the node runs again.
+const PROCESSES_MAX: usize = 3;
+const KEPT_MS: i64 = 3_600_000;
+
+/// By node id, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct LastStates(Mutex<BTreeMap<i32, Vec<LastState>>>);
+
+pub(crate) async fn share_regularly(services: &Services) {
+    loop {
+        sleep(INTERVAL).await;
+        share(services, None).await;
+    }
+}
+
+/// Sends this broker's state to its keepers. It makes no call that a disk could block.
+pub(crate) async fn share(services: &Services, failure: Option<String>) {
+    let (host, image) = (&services.host, services.host.image());
+    let others = image
+        .brokers
+        .values()
+        .filter(|it| !it.fenced && it.id != host.node_id());
+    let mut keepers: Vec<i32> = others.map(|it| it.id).collect();
+    if keepers.is_empty() || !host.fixed_config().is_broker {
+        return;
+    }
+    keepers.sort_by_key(|id| *id < host.node_id());
+    let Ok(body) = serde_json::to_vec(&state(services, failure)) else {
+        return;
+    };
+    let request = ConsoleRequest {
+        query: Some(KEEP.into()),
+        body: body.into(),
+        ..ConsoleRequest::default()
+    };
+    let calls = keepers
+        .into_iter()
+        .take(KEEPERS)
+        .map(|id| host.router().call(Route::Broker(id), &request));
+    // A keeper that has missed this state gets the next.
+    let _ = timeout(TIMEOUT, join_all(Vec::from_iter(calls))).await;
+}
+
+fn state(services: &Services, failure: Option<String>) -> LastState {
+    let mut state = LastState {
+        node: services.host.node_id(),
+        epoch: services.host.epoch(),
+        at_ms: clock::now(),
+        failure,
+        events: services.events.newest(|_| true, EVENTS_MAX),
+        lines: services.history.lines(&Subject::Node),
+        ..LastState::default()
+    };
+    for directory in services.host.partitions().directories() {
+        let (path, space) = (
+            directory.path().to_string_lossy().into_owned(),
+            directory.known_space(),
+        );
+        let is_full = directory.file_system().is_some_and(|it| it.is_full());
+        state.full_directories.extend(is_full.then(|| path.clone()));
+        state
+            .hung_directories
+            .extend(directory.is_hung().then(|| path.clone()));
+        let space = (!directory.is_offline()).then_some(Space {
+            total_bytes: space.map_or(0, |it| it.total),
+            usable_bytes: space.map_or(0, |it| it.usable),
+        });
+        state.directories.push(Directory {
+            path,
+            space,
+            ..Directory::default()
+        });
+    }
+    state
+}
+
+impl LastStates {
+    /// # Errors
+    /// INVALID_REQUEST if `json` is no state, or is too large.
+    pub(crate) fn keep(&self, json: &[u8], image: &ClusterImage) -> Result<(), ErrorCode> {
+        let state =
+            (json.len() <= SIZE_MAX).then(|| serde_json::from_slice::<LastState>(json).ok());
+        let state = state.flatten().ok_or(ErrorCode::InvalidRequest)?;
+        let mut nodes = lock(&self.0);
+        let states = nodes.entry(state.node).or_default();
+        match states.iter_mut().find(|it| it.epoch == state.epoch) {
+            // A regular state may arrive after the last.
+            Some(kept) if kept.failure.is_some() => (),
+            Some(kept) => *kept = state,
+            None => states.push(state),
+        }
+        states.drain(..states.len().saturating_sub(PROCESSES_MAX));
+        nodes.retain(|id, _| image.brokers.contains_key(id));
+        Ok(())
+    }
+
+    /// The states of the processes that do not serve any more.
+    pub(crate) fn of_stopped(&self, image: &ClusterImage, now: i64) -> Vec<LastState> {
+        let has_stopped = |state: &&LastState| match image.brokers.get(&state.node) {
+            Some(broker) if broker.epoch == state.epoch => broker.fenced || state.failure.is_some(),
+            Some(broker) => broker.fenced || now.saturating_sub(state.at_ms) < KEPT_MS,
+            None => false,
+        };
+        lock(&self.0)
+            .values()
+            .flatten()
+            .filter(has_stopped)
+            .cloned()
+            .collect()
+    }
+}
