@@ -10,6 +10,8 @@ pub mod history;
 pub mod last_state;
 pub mod records;
 pub mod status;
+#[doc(hidden)]
+pub mod telemetry;
 pub mod topics;
 pub mod transactions;
 

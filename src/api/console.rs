@@ -13,6 +13,7 @@ mod inspect;
 mod kafka;
 mod records;
 mod status;
+mod telemetry;
 mod topics;
 mod transactions;
 
@@ -62,6 +63,7 @@ pub(crate) async fn handle(
             reports::status::FullDirectories => status::full_directories,
             reports::status::Status => status::handle,
             reports::status::HungDirectories => status::hung_directories,
+            reports::telemetry::Telemetry => telemetry::handle,
             reports::topics::DiskUsage => disk_usage::handle,
             reports::topics::Logs => topics::logs,
             reports::topics::RemoteSegments => topics::remote_segments,

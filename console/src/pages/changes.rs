@@ -7,6 +7,7 @@
 
 mod access;
 mod balancing;
+pub(super) mod client_metrics;
 mod command;
 mod configs;
 mod form;
@@ -39,7 +40,7 @@ use crate::{
     ui::{self, Failure, Level, Page, Section},
 };
 
-const ACTIONS: [&Action; 23] = [
+const ACTIONS: [&Action; 25] = [
     &topics::CREATE,
     &topics::DELETE,
     &undelete::UNDELETE,
@@ -49,6 +50,8 @@ const ACTIONS: [&Action; 23] = [
     &configs::SET,
     &groups::RESET_OFFSETS,
     &groups::DELETE,
+    &client_metrics::SUBSCRIBE,
+    &client_metrics::UNSUBSCRIBE,
     &access::ADD_ACL,
     &access::REMOVE_ACL,
     &access::SET_QUOTA,

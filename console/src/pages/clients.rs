@@ -1,6 +1,7 @@
 //! Clients, by client id and principal: their connections to all brokers, and why they are refused.
 
 mod diagnosis;
+mod own_view;
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -10,9 +11,13 @@ use network::clock;
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use self::diagnosis::{Cause, Facts};
+use self::{
+    diagnosis::{Cause, Facts},
+    own_view::OwnView,
+};
 use super::{
     access::require,
+    changes::client_metrics::is_subscribed,
     events::{self, Seen},
 };
 use crate::{
@@ -21,6 +26,7 @@ use crate::{
         Refusal,
         connections::{Connection, Connections, LastError, Traffic},
         events::{EVENTS_MAX, Events},
+        telemetry::Telemetry,
     },
     ui::{self, Failure, Finding, Level, Page, Section, Table, fmt, link},
 };
@@ -122,7 +128,15 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
 
 async fn one(cx: Cx) -> Result<Page, Failure> {
     let (id, name) = (cx.params.get("id"), cx.params.get("principal"));
-    let gathered = gather(&cx, Some((id.to_owned(), name.to_owned()))).await?;
+    let telemetry = Telemetry {
+        client_id: id.to_owned(),
+        principal: name.to_owned(),
+    };
+    let (gathered, pushed) = tokio::join!(
+        gather(&cx, Some((id.to_owned(), name.to_owned()))),
+        cx.query_all(&telemetry)
+    );
+    let (gathered, own_view) = (gathered?, OwnView::new(pushed.reports));
     let (mut client, mut findings) = (Client::default(), Vec::new());
     for other in gathered.clients.into_iter().filter(|it| it.id == id) {
         if other.principal == name {
@@ -134,6 +148,14 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
     }
     let causes = client.causes.iter().take(CLIENT_FINDINGS_MAX);
     findings.extend(causes.map(|it| finding(&cx, it)));
+    findings.extend(
+        own_view.findings(
+            client
+                .connections
+                .iter()
+                .any(|(_, it)| it.throttling.is_some()),
+        ),
+    );
     if findings.is_empty() {
         let (level, text) = match client.connections.is_empty() {
             true => (
@@ -161,7 +183,13 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
         (principal(name))
         @for software in client.software() { " · " (software) }
     };
+    let (is_subscribed, params) = (
+        is_subscribed(&cx, id),
+        [("client", id), ("principal", name)],
+    );
     let actions = html! {
+        @if is_subscribed { (ui::action(&cx, "End the subscription", "unsubscribe", &params)) }
+        @else if !id.is_empty() { (ui::action(&cx, "Subscribe to its metrics", "subscribe", &params)) }
         @if !name.is_empty() && cx.access().is_guarded() {
             a.button href=(ui::url("/access/acls", &[("principal", name)])) { "ACLs" }
         }
@@ -170,6 +198,10 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
     let body = html! {
         (ui::findings(findings))
         (stats)
+        @if !own_view.is_empty() { (own_view.table(&cx)) }
+        @else if is_subscribed {
+            p.muted { "No metrics have arrived yet. The Java client pushes them from 3.7 on, and librdkafka after 2.5.0, within 45 s." }
+        }
         (ui::card("Connections", html! { (connections(&cx, client.connections)) (unlisted_note(gathered.unlisted)) }))
         (ui::card("Events", events::table(&cx, "events", client.events, none)))
     };

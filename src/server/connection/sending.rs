@@ -109,7 +109,8 @@ impl Connection {
         }
         let ended = Instant::now();
         let sending = began.unwrap_or(ended)..ended;
-        self.activity.count_response(response_size);
+        self.activity
+            .count_response(response_size, ended - meter.read_at);
         meter.record(self.broker.metrics(), sending, response_size);
         Ok(())
     }

@@ -42,6 +42,8 @@ pub(crate) struct Activity {
     opened_ms: i64,
     last_request_ms: AtomicI64,
     totals: Traffic<AtomicU64>,
+    /// The responses, and the sum of their requests' times in microseconds.
+    served: [AtomicU64; 2],
     topics: [TopicSlot; TOPICS_MAX],
     state: Mutex<State>,
 }
@@ -66,6 +68,8 @@ struct State {
     throttling: Option<(i64, ApiKey, i64)>,
     /// The last two samples with their times, the older first.
     samples: [(i64, Traffic<u64>); 2],
+    /// [`Activity::served`] at those samples.
+    served: [[u64; 2]; 2],
 }
 
 /// Folds a topic id into 64 bits, to fit an atomic. Ids are random, so keys do not collide in practice.
@@ -84,6 +88,7 @@ impl Activity {
             opened_ms: now,
             last_request_ms: AtomicI64::new(now),
             totals: Traffic::default(),
+            served: Default::default(),
             topics: Default::default(),
             state: Mutex::new(State {
                 principal: Principal::anonymous(),
@@ -92,14 +97,18 @@ impl Activity {
                 last_error: None,
                 throttling: None,
                 samples: [(now, Traffic::default()); 2],
+                served: Default::default(),
             }),
         })
     }
 
     /// Samples the totals. To be called each [`SAMPLE_INTERVAL`].
     pub(crate) fn sample(&self, now: i64) {
-        let samples = &mut lock(&self.state).samples;
+        let State {
+            samples, served, ..
+        } = &mut *lock(&self.state);
         *samples = [samples[1], (now, self.totals())];
+        *served = [served[1], self.served()];
     }
 
     pub(crate) fn set_principal(&self, principal: &Principal) {
@@ -130,7 +139,10 @@ impl Activity {
         self.last_request_ms.store(now, Relaxed);
     }
 
-    pub(crate) fn count_response(&self, size: usize) {
+    /// `time` is from the request's last byte to the response's.
+    pub(crate) fn count_response(&self, size: usize, time: Duration) {
+        add(&self.served[0], 1);
+        add(&self.served[1], time.as_micros().try_into().unwrap_or(0));
         add(&self.totals.bytes_out, size);
     }
 
@@ -210,6 +222,22 @@ impl Activity {
             }),
             topics,
         })
+    }
+
+    /// The mean time of the recent requests. `None` if there were none, or the connection is another client's.
+    #[expect(clippy::cast_precision_loss, reason = "a mean is approximate")]
+    pub(crate) fn request_ms(&self, client_id: &str, principal: &str) -> Option<f64> {
+        let state = lock(&self.state);
+        let ([count, micros], before) = (self.served(), state.served[0]);
+        let is_known = *state.client_id == *client_id
+            && state.principal.as_str() == principal
+            && before[0] < count;
+        is_known
+            .then(|| micros.wrapping_sub(before[1]) as f64 / (count - before[0]) as f64 / 1000.0)
+    }
+
+    fn served(&self) -> [u64; 2] {
+        self.served.each_ref().map(|it| it.load(Relaxed))
     }
 
     fn totals(&self) -> Traffic<u64> {

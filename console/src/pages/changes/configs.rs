@@ -52,7 +52,7 @@ pub(super) const SET: Action = Action {
 
 /// A resource with settings, by the codes of Kafka's protocol.
 #[derive(Clone)]
-struct Resource {
+pub(super) struct Resource {
     kind: i8,
     name: StrBytes,
     /// The source of the values that are set for this very resource.
@@ -80,7 +80,7 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let is_asked = is_secret && is_set;
     if !is_asked {
         resource
-            .alter(cx.client(), key, value.clone(), true)
+            .alter(cx.client(), vec![(key, value.clone())], true)
             .await?;
     }
     let old = resource.describe(cx.client(), key).await?;
@@ -124,7 +124,7 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let (done, key) = (format!("Changed {key} for {subject}."), key.to_owned());
     let mut plan = Plan::new(&cx, command, back, move |client, secret| async move {
         let value = is_asked.then(|| secret.reveal().to_owned()).or(value);
-        resource.alter(client, &key, value, false).await?;
+        resource.alter(client, vec![(&key, value)], false).await?;
         Ok(done)
     });
     plan.secret_label = is_asked.then_some("Value");
@@ -218,6 +218,15 @@ fn may_delete_records(key: &str, old: Option<&str>, new: Option<&str>) -> bool {
 }
 
 impl Resource {
+    pub(super) fn client_metrics(name: &str) -> Self {
+        Self {
+            kind: 16,
+            name: name.to_owned().into(),
+            own_source: 7,
+            broker: None,
+        }
+    }
+
     async fn describe(
         &self,
         client: Client,
@@ -236,24 +245,25 @@ impl Resource {
         Ok(result.configs.into_iter().find(|it| *it.name == *key))
     }
 
-    /// Deletes the key if there is no value.
-    async fn alter(
+    /// Deletes a key that has no value.
+    pub(super) async fn alter(
         &self,
         client: Client,
-        key: &str,
-        value: Option<String>,
+        configs: Vec<(&str, Option<String>)>,
         validate_only: bool,
     ) -> Result<(), Failure> {
         const SET: i8 = 0;
         const DELETE: i8 = 1;
-        let config = AlterableConfig::default()
-            .with_name(key.to_owned().into())
-            .with_config_operation(if value.is_some() { SET } else { DELETE })
-            .with_value(value.map(Into::into));
+        let configs = configs.into_iter().map(|(key, value)| {
+            AlterableConfig::default()
+                .with_name(key.to_owned().into())
+                .with_config_operation(if value.is_some() { SET } else { DELETE })
+                .with_value(value.map(Into::into))
+        });
         let resource = AlterConfigsResource::default()
             .with_resource_type(self.kind)
             .with_resource_name(self.name.clone())
-            .with_configs(vec![config]);
+            .with_configs(configs.collect());
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![resource])
             .with_validate_only(validate_only);

@@ -1,0 +1,137 @@
+//! Subscribing to the metrics of one client id, and ending that subscription.
+
+use std::fmt::Write;
+
+use maud::html;
+use replication::cluster::ResourceKind;
+
+use super::{
+    Action,
+    command::Command,
+    configs::Resource,
+    form::Field,
+    plan::{Back, Plan, invalid},
+};
+use crate::{
+    context::{Cx, Params},
+    ui::{Failure, Section},
+};
+
+const INTERVAL_MS: &str = "5000";
+
+const FIELDS: &[Field] = &[
+    Field::required("client", "Client id"),
+    Field::optional(
+        "principal",
+        "Principal",
+        "Only for the way back. A subscription holds for the client id of all principals.",
+    ),
+];
+
+pub(super) const SUBSCRIBE: Action = Action {
+    name: "subscribe",
+    title: "Subscribe to metrics",
+    section: Section::Clients,
+    fields: FIELDS,
+    plan: |cx, form| Box::pin(change(cx, form, true)),
+};
+
+pub(super) const UNSUBSCRIBE: Action = Action {
+    name: "unsubscribe",
+    title: "End the subscription",
+    section: Section::Clients,
+    fields: FIELDS,
+    plan: |cx, form| Box::pin(change(cx, form, false)),
+};
+
+/// Whether the console has a subscription for this client id.
+pub(in crate::pages) fn is_subscribed(cx: &Cx, client_id: &str) -> bool {
+    cx.image()
+        .config(ResourceKind::ClientMetrics, &name(client_id))
+        .is_some()
+}
+
+async fn change(cx: Cx, form: Params, subscribes: bool) -> Result<Plan, Failure> {
+    let id = form.get("client");
+    if subscribes && !cx.config().telemetry().is_enabled {
+        return Err(invalid(
+            "This broker has sordini.telemetry.enable=false, so its clients push no metrics.",
+        ));
+    }
+    let (name, selector) = (name(id), format!("client_id={}", literal(id)));
+    let configs = [
+        ("metrics", "*"),
+        ("interval.ms", INTERVAL_MS),
+        ("match", &selector),
+    ];
+    let configs = configs.map(|(key, value)| (key, subscribes.then(|| value.to_owned())));
+    let resource = Resource::client_metrics(&name);
+    resource.alter(cx.client(), configs.to_vec(), true).await?;
+
+    let command = Command::new(&cx, "client-metrics").option("name", &name);
+    let (command, effect, done) = match subscribes {
+        true => (
+            command
+                .words("--alter")
+                .option("metrics", "*")
+                .option("interval", INTERVAL_MS)
+                .option("match", &selector),
+            html! { "Clients with the id " strong { (id) } " push their metrics every 5 s, until the subscription is ended. They need no restart." },
+            format!("Subscribed to {id}. Its first metrics arrive within 45 s."),
+        ),
+        false => (
+            command.words("--delete"),
+            html! { "The subscription " code { (name) } " is deleted. Other subscriptions may still match the client." },
+            format!("Ended the subscription to {id}."),
+        ),
+    };
+    let back = Back::to(
+        "the client",
+        "/client",
+        &[("id", id), ("principal", form.get("principal"))],
+    );
+    let plan = Plan::new(&cx, command, back, move |client, _| async move {
+        resource
+            .alter(client, configs.into(), false)
+            .await
+            .map(|()| done)
+    });
+    Ok(plan.effect(effect))
+}
+
+fn name(client_id: &str) -> String {
+    format!("console-{client_id}")
+}
+
+/// A regular expression for exactly this text, in Java's syntax too. It has none of the commas, spaces and equals signs that end a selector.
+fn literal(text: &str) -> String {
+    text.chars().fold(String::new(), |mut pattern, c| {
+        // Writing to a string cannot fail.
+        let _ = match c.is_ascii_alphanumeric() || "-_".contains(c) {
+            true => pattern.write_char(c),
+            false => write!(pattern, r"\x{{{:x}}}", u32::from(c)),
+        };
+        pattern
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use config::client_metrics::{Client, Subscription};
+
+    use super::*;
+
+    #[test]
+    fn a_subscription_matches_its_client_id_alone() {
+        let id = " a.b,c=ü( ";
+        let configs = [("match".to_owned(), format!("client_id={}", literal(id)))].into();
+        let subscription = Subscription::parse(&configs).unwrap();
+        let matches = |id| {
+            subscription.matches(&Client {
+                id,
+                ..Client::default()
+            })
+        };
+        assert!(matches(id) && !matches(" aXb,c=ü( "));
+    }
+}

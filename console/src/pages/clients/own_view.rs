@@ -1,0 +1,327 @@
+//! A client as it sees itself, by the metrics that it pushes, beside the brokers' view of it (pure).
+
+use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr};
+
+use maud::{Markup, html};
+
+use crate::{
+    context::Cx,
+    pages::words::{finding, known},
+    reports::telemetry::{Instance, Report},
+    ui::{self, Finding, Level, Table, fmt, link},
+};
+
+/// An application that waits in `poll` for less than this share of its time is what limits its consumer.
+const IDLE_RATIO_MIN: f64 = 0.1;
+
+/// A tenth of the default `max.poll.interval.ms`.
+const BETWEEN_POLLS_MAX_MS: f64 = 30_000.0;
+
+/// The share of its time that `send` may wait for the buffer, and how long a record may wait in it.
+const BUFFER_WAIT_RATIO_MAX: f64 = 0.05;
+const QUEUE_TIME_MAX_MS: f64 = 5000.0;
+
+/// A producer has up to five requests in flight, and the broker's time does not count how long one waits behind the others.
+const IN_FLIGHT: f64 = 5.0;
+
+/// A smaller difference between the client's and the broker's time is no finding.
+const NETWORK_MIN_MS: f64 = 50.0;
+
+/// The metrics in the table, with their labels and units. librdkafka has only the idle ratio and the queue time.
+const SHOWN: [(&str, &str, Format); 9] = [
+    ("producer_record_send_rate", "Records sent", fmt::rate),
+    ("producer_record_error_total", "Records given up", count),
+    ("producer_record_retry_total", "Records sent again", count),
+    (
+        "producer_record_queue_time_max",
+        "Longest wait in the buffer",
+        duration,
+    ),
+    (
+        "producer_bufferpool_wait_ratio",
+        "Time waiting for the buffer",
+        percent,
+    ),
+    (
+        "consumer_fetch_manager_records_consumed_rate",
+        "Records consumed",
+        fmt::rate,
+    ),
+    (
+        "consumer_fetch_manager_records_lag_max",
+        "Largest lag",
+        count,
+    ),
+    ("consumer_poll_idle_ratio_avg", "Time in poll", percent),
+    (
+        "consumer_time_between_poll_max",
+        "Longest time between polls",
+        duration,
+    ),
+];
+
+type Format = fn(f64) -> String;
+
+#[derive(Debug, Default)]
+pub(super) struct OwnView {
+    instances: Vec<Instance>,
+    /// The brokers' own times, by broker and the client's host.
+    request_ms: BTreeMap<(i32, IpAddr), f64>,
+}
+
+impl OwnView {
+    /// Of an instance that has changed its broker, the newest push counts.
+    pub(super) fn new(reports: Vec<(i32, Report)>) -> Self {
+        let mut view = Self::default();
+        for (node, report) in reports {
+            view.instances.extend(report.instances);
+            view.request_ms.extend(
+                report
+                    .request_ms
+                    .into_iter()
+                    .map(|(host, ms)| ((node, host), ms)),
+            );
+        }
+        view.instances
+            .sort_by_cached_key(|it| (it.id.clone(), Reverse(it.received_ms)));
+        view.instances.dedup_by(|a, b| a.id == b.id);
+        view
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.instances.is_empty()
+    }
+
+    /// Each cause once, for the first instance that has it. A quota's delay looks like the network's, so `is_throttled` leaves that out.
+    pub(super) fn findings(&self, is_throttled: bool) -> Vec<Finding> {
+        let open = || self.instances.iter().filter(|it| !it.is_closed);
+        let causes = [
+            self.instances
+                .iter()
+                .filter_map(given_up)
+                .max_by_key(|it| it.level),
+            open().find_map(full_buffer),
+            open().find_map(slow_application),
+            open()
+                .filter(|_| !is_throttled)
+                .find_map(|it| self.slow_network(it)),
+        ];
+        causes.into_iter().flatten().collect()
+    }
+
+    pub(super) fn table(&self, cx: &Cx) -> Markup {
+        let mut table = Table::new(cx, "instances", self.instances.iter().collect())
+            .column("Instance", |it| html! {
+                span.mono { (it.id) } br; span.muted { (it.host) ", " @if it.is_closed { "closed " } (fmt::time(it.received_ms)) }
+            })
+            .column("Requests: the client's time, the broker's", |it| html! {
+                @for (node, own_ms, broker_ms) in self.latencies(it) {
+                    div { "Node " (link::node(node)) ": " (duration(own_ms)) ", " (duration(broker_ms)) }
+                }
+            });
+        for (name, label, format) in SHOWN {
+            if self.instances.iter().any(|it| it.values.contains_key(name)) {
+                table = table.number(label, move |it| {
+                    known(it.values.get(name).copied().map(format))
+                });
+            }
+        }
+        ui::card(
+            "The client's own view",
+            html! {
+                (table.render())
+                p.muted { "The brokers' scrapes have all of its metrics, with the prefix " code { "kafka_client_" } "." }
+            },
+        )
+    }
+
+    fn slow_network(&self, instance: &Instance) -> Option<Finding> {
+        let is_producer = instance.values.keys().any(|it| it.starts_with("producer_"));
+        // A consumer's requests wait at the broker for records, and the two sides average over different periods.
+        let factor = if is_producer { IN_FLIGHT } else { 2.0 };
+        let mut latencies = self.latencies(instance);
+        let (node, own_ms, broker_ms) = latencies
+            .find(|(_, own_ms, broker_ms)| factor * broker_ms + NETWORK_MIN_MS < *own_ms)?;
+        let sentence = html! {
+            "The time goes to the network: " (name(instance)) " waits " (duration(own_ms)) " for a response of node " (link::node(node))
+            ", which takes " (duration(broker_ms)) " itself. "
+            span.muted { "A client whose threads get too little CPU time looks the same." }
+        };
+        Some(finding(Level::Warning, sentence))
+    }
+
+    /// Each broker that both sides have a time for: its id, the client's time, and its own.
+    fn latencies(&self, instance: &Instance) -> impl Iterator<Item = (i32, f64, f64)> {
+        let own = instance.request_ms.iter();
+        own.filter_map(|(node, ms)| {
+            Some((*node, *ms, *self.request_ms.get(&(*node, instance.host))?))
+        })
+    }
+}
+
+fn given_up(instance: &Instance) -> Option<Finding> {
+    let total = value(instance, "producer_record_error_total").filter(|it| 0.0 < *it)?;
+    let is_recent = value(instance, "producer_record_error_rate").is_some_and(|it| 0.0 < it);
+    let sentence = html! {
+        "The producer has given up records: " (name(instance)) " has failed " (count(total)) " since its start"
+        @if is_recent { ", some in the last minute" } ". No broker may have seen them. The application's callbacks got the errors."
+    };
+    Some(finding(
+        if is_recent {
+            Level::Critical
+        } else {
+            Level::Warning
+        },
+        sentence,
+    ))
+}
+
+fn full_buffer(instance: &Instance) -> Option<Finding> {
+    let ratio =
+        value(instance, "producer_bufferpool_wait_ratio").filter(|it| BUFFER_WAIT_RATIO_MAX < *it);
+    let queued_ms =
+        value(instance, "producer_record_queue_time_max").filter(|it| QUEUE_TIME_MAX_MS < *it);
+    let sentence = match (ratio, queued_ms) {
+        (Some(ratio), _) => html! {
+            "The producer's buffer is full: " (name(instance)) " waits for room in it for " (percent(ratio))
+            " of its time. The application writes faster than its records leave."
+        },
+        (None, Some(ms)) => html! {
+            "The producer's buffer fills: records of " (name(instance)) " wait up to " (duration(ms)) " before they are sent. Unless "
+            code { "linger.ms" } " is that long, the application writes faster than its records leave."
+        },
+        (None, None) => return None,
+    };
+    Some(finding(Level::Warning, sentence))
+}
+
+fn slow_application(instance: &Instance) -> Option<Finding> {
+    let idle = value(instance, "consumer_poll_idle_ratio_avg").filter(|it| *it < IDLE_RATIO_MIN);
+    let pause_ms =
+        value(instance, "consumer_time_between_poll_max").filter(|it| BETWEEN_POLLS_MAX_MS < *it);
+    let sentence = html! {
+        "The application is slow, and not the cluster: " (name(instance))
+        @if let Some(idle) = idle { " spends " (percent(1.0 - idle)) " of its time outside of " code { "poll" } }
+        @if idle.and(pause_ms).is_some() { ", and" }
+        @if let Some(ms) = pause_ms { " takes up to " (duration(ms)) " between two polls" }
+        "."
+    };
+    idle.or(pause_ms).map(|_| finding(Level::Warning, sentence))
+}
+
+fn value(instance: &Instance, name: &str) -> Option<f64> {
+    instance.values.get(name).copied()
+}
+
+fn name(instance: &Instance) -> Markup {
+    html! { "the instance " span.mono { (instance.id) } " at " (instance.host) }
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "a client's number may saturate"
+)]
+fn count(value: f64) -> String {
+    fmt::count(value.round() as i64)
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "a client's number may saturate"
+)]
+fn duration(ms: f64) -> String {
+    match (0.0..10.0).contains(&ms) {
+        true => format!("{ms:.1} ms"),
+        false => fmt::duration(ms.round() as i64),
+    }
+}
+
+fn percent(ratio: f64) -> String {
+    format!("{:.0} %", 100.0 * ratio.clamp(0.0, 1.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pages::words::texts;
+
+    /// The findings for an instance with these values and this latency at node 1, which takes 10 ms itself.
+    fn findings(values: &[(&str, f64)], latency_ms: f64) -> String {
+        let host = IpAddr::from([10, 0, 0, 1]);
+        let instance = |received_ms, values: &[(&str, f64)]| Instance {
+            id: "i".to_owned(),
+            host,
+            received_ms,
+            is_closed: false,
+            values: values
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), *value))
+                .collect(),
+            request_ms: [(1, latency_ms)].into(),
+        };
+        let outdated = instance(1, &[("producer_record_error_total", 9.0)]);
+        let view = OwnView::new(vec![
+            (
+                1,
+                Report {
+                    instances: vec![outdated],
+                    request_ms: [(host, 10.0)].into(),
+                },
+            ),
+            (
+                2,
+                Report {
+                    instances: vec![instance(2, values)],
+                    ..Report::default()
+                },
+            ),
+        ]);
+        texts(&view.findings(false)).join(" ")
+    }
+
+    #[test]
+    fn each_cause_begins_at_its_threshold() {
+        for (name, healthy, troubled, expected) in [
+            (
+                "producer_record_error_total",
+                0.0,
+                1234.0,
+                "has failed 1,234 since its start.",
+            ),
+            (
+                "producer_bufferpool_wait_ratio",
+                0.05,
+                0.9,
+                "waits for room in it for 90 % of its time",
+            ),
+            (
+                "producer_record_queue_time_max",
+                5000.0,
+                8000.0,
+                "wait up to 8 s before they are sent",
+            ),
+            (
+                "consumer_poll_idle_ratio_avg",
+                0.1,
+                0.02,
+                "spends 98 % of its time outside of poll.",
+            ),
+            (
+                "consumer_time_between_poll_max",
+                30_000.0,
+                60_000.0,
+                "takes up to 1 min between two polls.",
+            ),
+        ] {
+            assert_eq!(findings(&[(name, healthy)], 10.0), "");
+            let text = findings(&[(name, troubled)], 10.0);
+            assert!(text.contains(expected), "{text}");
+        }
+        let producer = [("producer_record_send_rate", 1.0)];
+        assert_eq!(findings(&producer, 100.0), "");
+        assert!(
+            findings(&producer, 101.0)
+                .contains("waits 101 ms for a response of node 1, which takes 10 ms itself")
+        );
+    }
+}
