@@ -260,6 +260,27 @@ fn a_default_address_for_metrics_that_is_taken_is_a_warning_and_one_that_was_ask
     );
 }
 
+#[test]
+fn a_console_without_authentication_beyond_loopback_is_a_warning() {
+    for (address, count) in [("0.0.0.0", 1), ("127.0.0.1", 0)] {
+        let dir = tempfile::tempdir().unwrap();
+        let console = [
+            "--override",
+            &format!("sordini.console.listener={address}:0"),
+        ];
+        let mut broker = broker_in(dir.path())
+            .args(console)
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let said = lines_of_start(&mut broker);
+        let warnings = said
+            .iter()
+            .filter(|line| line.contains("WARN") && line.contains("has no authentication"));
+        assert_eq!(warnings.count(), count, "{said:#?}");
+    }
+}
+
 /// A container's first process hears of no signal that it does not ask for, and a start may take minutes.
 #[test]
 fn a_start_can_be_interrupted() {

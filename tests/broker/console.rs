@@ -4,6 +4,7 @@ mod changes;
 mod clients;
 mod cluster;
 mod groups;
+mod kafka;
 mod listener;
 mod login;
 mod permissions;

@@ -36,12 +36,16 @@ use kafka_protocol::messages::{
     metadata_response::MetadataResponsePartition,
     offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
 };
-use protocol::messages;
+use protocol::{error::ErrorCode, messages};
 use sordini::Failure;
 use storage::disk::{self, Disk, Entry, File, Lock, Mode, Space};
 
-use crate::common::{
-    Client, TestBroker, batch, fetch_request, produce_request, topic_name, values,
+use crate::{
+    common::{
+        Client, TestBroker, batch, fetch_request, http::CONSOLE, produce_request, topic_name,
+        values,
+    },
+    console::until_shown,
 };
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
@@ -354,6 +358,37 @@ fn replicas_move_no_faster_than_they_may() {
         in_directory(&mut client, from).is_empty()
     });
     assert!(Duration::from_secs(COUNT as u64 - 1) <= begun.elapsed());
+}
+
+#[test]
+fn the_console_of_another_node_tells_why_a_node_has_stopped_and_keeps_its_events() {
+    let first = TestBroker::start_with_controller(&[CONSOLE]);
+    let (machine, own) = (Machine::new(3), first.properties_of_second());
+    let mut second = machine.start(&Vec::from_iter(
+        own.iter().map(|(key, value)| (*key, &**value)),
+    ));
+    let mut client = first.client();
+    client.create_topic_replicated("photos", &[2], &[("max.message.bytes", "70")]);
+    crate::common::wait::until(|| {
+        let response = second
+            .client()
+            .produce("photos", 0, batch(&["a record that is too large"]));
+        response.responses[0].partition_responses[0].error_code == ErrorCode::MessageTooLarge.code()
+    });
+    machine.first_is_broken.store(true, Ordering::Release);
+    client.create_topic_on("orders", &[2, 2, 2]);
+    let running = second.running.as_ref().expect("it runs");
+    let failed = async { tokio::time::timeout(PATIENCE, running.failed()).await };
+    let why = second.runtime.block_on(failed).expect("it has failed");
+    second.stop();
+
+    let text = until_shown(&first.console(), "/node?id=2", "Last state");
+    assert!(
+        text.contains(&format!("because {why}.")) && text.contains("its batch is too large"),
+        "{text}"
+    );
+    let text = until_shown(&first.console(), "/", "Node 2 stopped at");
+    assert!(text.contains("could not write to photos-0"), "{text}");
 }
 
 #[test]

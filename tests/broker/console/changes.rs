@@ -36,12 +36,13 @@ for group in billing 'old group'; do
     sordini groups @ --reset-offsets --group "$group" --topic a.b --to-offset 1 --execute
 done
 sordini topics @ --delete --topic gone
+sordini client-metrics @ --alter --name console-old --metrics x
 sordini acls @ --add --allow-principal User:eve --operation Read --group audit
 sordini configs @ --alter --user eve --add-config 'SCRAM-SHA-256=[password=x]'
 "#;
 
 /// The action with its values, a part of the preview, and a command that succeeds only after the change. None needs another.
-const CHANGES: [(&str, &str, &str); 22] = [
+const CHANGES: [(&str, &str, &str); 25] = [
     (
         "create-topic?topic=new&partitions=3&configs=cleanup.policy%3Dcompact,delete",
         "The topic new is created with 3 partitions and replication factor 1.",
@@ -147,6 +148,21 @@ const CHANGES: [(&str, &str, &str); 22] = [
         "delete-subject?subject=old",
         "old loses 1 version",
         "schemas % --list | xargs | grep -x orders-value",
+    ),
+    (
+        "write-record?topic=axb&key=k&value=it's+new",
+        "This appends one record to axb-",
+        "get-offsets @ --topic axb | grep -E 'axb:[0-3]:1'",
+    ),
+    (
+        "subscribe?client=shop,1",
+        "Clients with the id shop,1 push their metrics every 5 s",
+        r"client-metrics @ --describe --name console-shop,1 | grep -F 'match=client_id=shop\x{2c}1'",
+    ),
+    (
+        "unsubscribe?client=old",
+        "The subscription console-old is deleted.",
+        "client-metrics @ --list | grep -c old | grep 0",
     ),
     (
         "set-config?type=brokers&name=1&key=log.cleaner.threads&value=2",
@@ -304,6 +320,56 @@ fn only_what_was_previewed_and_named_is_deleted() {
 }
 
 #[test]
+fn no_change_is_offered_that_loses_the_state_of_an_internal_topic() {
+    let broker = TestBroker::start_with(&[&SETTINGS[..], &[CONSOLE]].concat());
+    broker.client().create_topic("orders", 1);
+    assert!(shell(
+        &broker,
+        "sordini groups @ --reset-offsets --group billing --topic orders --to-offset 0 --execute"
+    ));
+    let (console, topic) = (broker.console(), "__consumer_offsets");
+    let submit = |target: &str| console.call("POST", &format!("/change/{target}"), "step=preview");
+    for target in [
+        format!("add-partitions?topic={topic}&partitions=2"),
+        format!("delete-records?topic={topic}"),
+        format!("delete-topic?topic={topic}"),
+        format!("write-record?topic={topic}&value=x"),
+        format!("set-config?name={topic}&key=cleanup.policy&value=delete"),
+        format!("set-config?name={topic}&key=cleanup.policy&operation=delete"),
+        format!("set-config?name={topic}&key=unclean.leader.election.enable&value=true"),
+        "create-topic?topic=__transaction_state".to_owned(),
+    ] {
+        let text = submit(&target).text();
+        assert!(
+            text.contains("this change could lose it"),
+            "{target}: {text}"
+        );
+    }
+    assert_eq!(
+        submit(&format!(
+            "set-config?name={topic}&key=flush.messages&value=1"
+        ))
+        .status,
+        200
+    );
+    for page in ["", "/partitions", "/records", "/settings"] {
+        let body = console.get(&format!("/topic{page}?name={topic}")).body;
+        for action in [
+            "add-partitions",
+            "delete-",
+            "write-record",
+            "key=cleanup.policy",
+        ] {
+            assert!(
+                !body.contains(&format!("/change/{action}"))
+                    && !body.contains(&format!(";{action}")),
+                "{page} has {action}"
+            );
+        }
+    }
+}
+
+#[test]
 fn the_removal_of_an_unlimited_retention_gets_a_warning() {
     let broker = TestBroker::start_with(&[CONSOLE]);
     let mut client = broker.client();
@@ -400,7 +466,7 @@ fn a_subject_is_hidden_from_a_user_who_may_not_describe_its_topic() {
 }
 
 #[track_caller]
-fn preview(console: &Http, target: &str) -> Response {
+pub(super) fn preview(console: &Http, target: &str) -> Response {
     let (action, values) = target.split_once('?').expect("it has values");
     let preview = console.call("POST", &format!("/change/{action}"), values);
     assert_eq!(preview.status, 200, "{target}: {}", preview.text());
@@ -408,7 +474,7 @@ fn preview(console: &Http, target: &str) -> Response {
 }
 
 /// Fills in and submits the form of a preview.
-fn confirm(console: &Http, target: &str, preview: &Response) -> Response {
+pub(super) fn confirm(console: &Http, target: &str, preview: &Response) -> Response {
     let (action, _) = target.split_once('?').expect("it has values");
     let previewed = found(preview, r#"name="previewed" value="([^"]*)""#);
     let previewed = previewed

@@ -10,7 +10,10 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
-use super::until_shown;
+use super::{
+    changes::{confirm, preview},
+    until_shown,
+};
 use crate::{
     common::{
         Client, TestBroker, batch,
@@ -21,6 +24,7 @@ use crate::{
         cluster::until,
         security::{SASL, set_password},
     },
+    telemetry::{gauge, new_push},
 };
 
 const ANONYMOUS: &str = "/client?id=test&principal=User:ANONYMOUS";
@@ -301,4 +305,81 @@ fn a_stopped_broker_shows_as_events_and_as_the_reason_for_refused_batches() {
     });
     let why = "1 replica was in sync, and min.insync.replicas requires 2 for acks=all. The ISR still lacks node 2.";
     until_shown(&console, ANONYMOUS, why);
+}
+
+#[test]
+fn a_missing_topic_and_a_missing_leader_are_named_with_their_errors() {
+    let first =
+        TestBroker::start_with_controller(&[CONSOLE, ("auto.create.topics.enable", "false")]);
+    let mut second = first.join(&[]);
+    let (console, mut client) = (first.console(), first.client());
+    client.create_topic_on("mail", &[1, 2]);
+    let mut look_up = |name| {
+        let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+        client.call(
+            12,
+            &MetadataRequest::default().with_topics(Some(vec![topic])),
+        );
+    };
+    let missing = "could not use the topic odrers: it did not exist (UnknownTopicOrPartition). There is still no such topic";
+    look_up("odrers");
+    until_shown(&console, ANONYMOUS, missing);
+    // One request may be a tool's.
+    assert!(!console.get("/").text().contains("Clients in trouble"));
+    (0..2).for_each(|_| look_up("odrers"));
+    until_shown(&console, "/", missing);
+
+    second.stop();
+    until_shown(&console, "/", "1 partition is offline");
+    look_up("mail");
+    let offline = "could not use mail-1: it had no leader (LeaderNotAvailable). The offline partitions have their replicas on node 2.";
+    until_shown(&console, ANONYMOUS, offline);
+    client.produce("mail", 7, batch(&["a"]));
+    until_shown(
+        &console,
+        ANONYMOUS,
+        "could not use mail-7: it did not exist (UnknownTopicOrPartition). The topic has 2 partitions.",
+    );
+    client.create_topic("odrers", 1);
+    until_shown(
+        &console,
+        ANONYMOUS,
+        "(UnknownTopicOrPartition). It exists now.",
+    );
+}
+
+#[test]
+fn a_clients_page_subscribes_to_it_and_shows_its_view_beside_the_brokers() {
+    let broker = TestBroker::start_with(&[CONSOLE]);
+    let (console, mut client) = (broker.console(), broker.client());
+    client.create_topic("orders", 1);
+    assert!(
+        console
+            .get(ANONYMOUS)
+            .body
+            .contains("/change/subscribe?client=test")
+    );
+    let target = "subscribe?client=test";
+    assert_eq!(
+        confirm(&console, target, &preview(&console, target)).status,
+        200
+    );
+    until_shown(&console, ANONYMOUS, "No metrics have arrived yet.");
+
+    let metrics = [
+        gauge("producer.record.error.total", 17.0, &[]),
+        gauge(
+            "producer.node.request.latency.avg",
+            600_000.0,
+            &[("node_id", "node-1")],
+        ),
+    ];
+    let push = new_push(&mut client, metrics.concat());
+    assert_eq!(client.call(0, &push).error_code, 0);
+    let text = until_shown(&console, ANONYMOUS, "has failed 17 since its start");
+    assert!(
+        text.contains("waits 10 min for a response of node 1, which takes"),
+        "{text}"
+    );
+    assert!(!console.get(ALICE).text().contains("17 since"));
 }

@@ -2,14 +2,16 @@
 
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, ConsumerGroupHeartbeatRequest, CreateAclsRequest,
-    FindCoordinatorRequest, GroupId, InitProducerIdRequest, JoinGroupRequest, OffsetCommitRequest,
-    TransactionalId,
+    CreatePartitionsRequest, FindCoordinatorRequest, GroupId, InitProducerIdRequest,
+    JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest, TransactionalId,
     alter_share_group_offsets_request::{
         AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
     },
     create_acls_request::AclCreation,
+    create_partitions_request::CreatePartitionsTopic,
     join_group_request::JoinGroupRequestProtocol,
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+    offset_fetch_request::OffsetFetchRequestTopic,
 };
 use network::clock;
 use protocol::batch::Builder;
@@ -18,7 +20,10 @@ use security::{
     sasl::oauthbearer::unsecured_token,
 };
 
-use super::until_shown;
+use super::{
+    changes::{confirm, preview},
+    until_shown,
+};
 use crate::{
     common::{
         Client, TestBroker, batch,
@@ -107,7 +112,7 @@ fn heartbeat(client: &mut Client, group: &'static str, epoch: i32) -> i32 {
 }
 
 /// A member joins, and commits this offset.
-fn consume_to(client: &mut Client, group: &'static str, offset: i64) {
+pub(super) fn consume_to(client: &mut Client, group: &'static str, offset: i64) {
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default()
         .with_name(topic_name("orders"))
@@ -263,4 +268,75 @@ fn a_queue_has_a_length_without_members() {
     let bob = console_of(&broker, "bob");
     assert_eq!(bob.get("/queue?id=jobs").status, 403);
     until_shown(&bob, "/queues", "There are no queues that you may see.");
+}
+
+#[test]
+fn a_member_that_has_never_committed_in_a_partition_is_named_with_its_first_record() {
+    let (broker, mut client) = start();
+    let more = CreatePartitionsTopic::default()
+        .with_name(topic_name("orders"))
+        .with_count(2)
+        .with_assignments(None);
+    client.call(
+        3,
+        &CreatePartitionsRequest::default()
+            .with_topics(vec![more])
+            .with_timeout_ms(LONG_MS),
+    );
+    client.produce("orders", 1, batch(&["d", "e"]));
+    consume_to(&mut client, "billing", 3);
+    let root = console_of(&broker, "root");
+    let expected = "never committed in orders-1, which has 2 records. test at 127.0.0.1 may be stuck on record 0 of orders-1.";
+    assert!(!until_shown(&root, "/group?id=billing", expected).contains("not behind"));
+    for target in ["/", "/groups"] {
+        assert!(
+            until_shown(&root, target, "Stable, not committed")
+                .contains("0 and 2 without a commit")
+        );
+    }
+}
+
+#[test]
+fn the_record_of_a_crash_loop_is_named_and_can_be_skipped() {
+    let (broker, mut client) = start();
+    consume_to(&mut client, "billing", 1);
+    heartbeat(&mut client, "billing", -1);
+    for group in ["billing", "never-committed"] {
+        for _ in 0..23 {
+            let mut consumer = broker.client();
+            heartbeat(&mut consumer, group, 0);
+            let topic = OffsetFetchRequestTopic::default()
+                .with_name(topic_name("orders"))
+                .with_partition_indexes(vec![0]);
+            consumer.call(
+                7,
+                &OffsetFetchRequest::default()
+                    .with_group_id(GroupId(group.into()))
+                    .with_topics(Some(vec![topic])),
+            );
+            heartbeat(&mut consumer, group, -1);
+        }
+    }
+    let root = console_of(&broker, "root");
+    until_shown(
+        &root,
+        "/group?id=never-committed",
+        "Consumers have started 23 times at record 0 of orders-0",
+    );
+    until_shown(
+        &root,
+        "/group?id=billing",
+        "Consumers have started 23 times at record 1 of orders-0",
+    );
+    let skip =
+        "reset-offsets?group=billing&kind=consumer&topic=orders&partition=0&to=offset&value=2";
+    assert!(
+        root.get("/group?id=billing")
+            .body
+            .contains(&skip.replace('&', "&amp;"))
+    );
+    assert_eq!(confirm(&root, skip, &preview(&root, skip)).status, 200);
+    assert!(
+        !until_shown(&root, "/group?id=billing", "is 1 record behind").contains("have started")
+    );
 }

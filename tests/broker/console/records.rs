@@ -9,11 +9,19 @@ use kafka_protocol::messages::{
     CreateAclsRequest, CreatePartitionsRequest, create_acls_request::AclCreation,
     create_partitions_request::CreatePartitionsTopic,
 };
+use network::clock;
 use protocol::batch::{Batch, Builder};
 use regex::Regex;
-use security::acl::{Operation, PatternType, Permission, ResourceType};
+use security::{
+    acl::{Operation, PatternType, Permission, ResourceType},
+    sasl::oauthbearer::unsecured_token,
+};
 
-use super::until_shown;
+use super::{
+    changes::{confirm, preview},
+    login::log_in,
+    until_shown,
+};
 use crate::{
     common::{
         Client, NOW, TestBroker, batch,
@@ -257,4 +265,230 @@ fn records_need_read_at_every_step_and_a_foreign_schema_needs_describe() {
     until_sent("skipped, because a tail shows at most 100 a second");
     set_acl(&mut admin, "orders", Operation::READ, Permission::DENY);
     until_sent("The tail has ended. This needs READ on the topic orders.");
+}
+
+#[test]
+fn escapes_and_numeric_keys_are_found_and_the_user_can_choose_the_decoder() {
+    let broker = TestBroker::start_with(&[CONSOLE]);
+    let mut client = broker.client();
+    client.create_topic("orders", 1);
+    // A time in milliseconds begins like a schema's id.
+    let records: [(&[u8], &[u8]); 3] = [
+        (&4711_i32.to_be_bytes(), br#"{"customer":"AT\u0026T"}"#),
+        (&1_900_000_000_000_i64.to_be_bytes(), &1.5_f64.to_be_bytes()),
+        (b"plain", b"other"),
+    ];
+    for (key, value) in records {
+        let mut builder = Builder::new();
+        builder.push(NOW, Some(key), Some(value), &[]);
+        client.produce(
+            "orders",
+            0,
+            builder.build().expect("a record").bytes().clone(),
+        );
+    }
+    for (query, expected) in [
+        ("filter=AT%26T", "One record matches AT&T: offset 0"),
+        ("filter=4711", "Key 32-bit number, 4 B Download 4711"),
+        (
+            "filter=key+%3D+1900000000000",
+            "Key 64-bit number, 8 B Download 1900000000000",
+        ),
+        (
+            "filter=1.5&value_as=float",
+            "Value 64-bit number, 8 B Download 1.5",
+        ),
+        (
+            "filter=other&key_as=hex",
+            "Key hex, 5 B Download 70 6c 61 69 6e",
+        ),
+        (
+            "filter=other&key_as=integer",
+            "its bytes are no such number",
+        ),
+        ("filter=4711+or+plain", "2 records match"),
+    ] {
+        let text = broker
+            .console()
+            .get(&format!("/topic/records?name=orders&{query}"))
+            .text();
+        assert!(text.contains(expected), "{query}: {text}");
+    }
+}
+
+#[test]
+fn a_regex_that_explodes_in_one_record_is_given_up_there_and_the_search_goes_on() {
+    let broker = TestBroker::start_with(&[CONSOLE]);
+    let mut client = broker.client();
+    client.create_topic("orders", 1);
+    let letters = (0..900_000_u32).map(|at| if at.count_ones() % 2 == 0 { 'a' } else { 'b' });
+    client.produce("orders", 0, batch(&[&String::from_iter(letters), "found"]));
+    let export = "/topic/records/export?name=orders&from=oldest&filter=/a[ab]{12000}c|found/";
+    let body = broker
+        .console()
+        .get(
+            &export
+                .replace('|', "%7C")
+                .replace('{', "%7B")
+                .replace('}', "%7D"),
+        )
+        .body;
+    assert!(
+        body.contains(r#""value":"found""#) && body.contains("could not decode or finish: 1."),
+        "{body}"
+    );
+}
+
+#[test]
+fn the_tails_of_one_user_leave_room_for_those_of_another() {
+    let broker = TestBroker::start_with(&[&SASL[..], &[CONSOLE]].concat());
+    broker.client().create_topic("orders", 1);
+    let console_of = |user| {
+        let token = unsecured_token(user, clock::now(), 600_000);
+        log_in(&broker, &format!("token={token}")).expect("it is right")
+    };
+    let tail = |console: &Http, expected: &str| {
+        let mut stream = follow(console, "/topic/records?name=orders&from=tail");
+        stream(expected);
+        stream
+    };
+    let alice = console_of("alice");
+    let _open: Vec<_> = (0..8)
+        .map(|_| tail(&alice, "Waiting for new records"))
+        .collect();
+    drop(tail(&alice, "too many searches"));
+    drop(tail(&console_of("bob"), "Waiting for new records"));
+}
+
+/// The values of a form's fields, as a browser would send them.
+fn filled(form: &Response) -> String {
+    let fields = [
+        r#"<input name="(\w+)" value="([^"]*)""#,
+        r#"(?s)<textarea[^>]* name="(\w+)"[^>]*>(.*?)</textarea>"#,
+        r#"<select name="(\w+)">(?:<option>\w+</option>)*<option selected>(\w+)"#,
+    ];
+    let mut sent = String::from("step=preview");
+    for pattern in fields {
+        for field in Regex::new(pattern)
+            .expect("it is valid")
+            .captures_iter(&form.body)
+        {
+            let entities = [
+                ("&lt;", "<"),
+                ("&gt;", ">"),
+                ("&quot;", "\""),
+                ("&amp;", "&"),
+                ("\n", "\r\n"),
+            ];
+            let value = entities
+                .iter()
+                .fold(field[2].to_owned(), |text, (from, to)| {
+                    text.replace(from, to)
+                });
+            sent += &format!(
+                "&{}={}",
+                &field[1],
+                String::from_iter(value.bytes().map(|it| format!("%{it:02x}")))
+            );
+        }
+    }
+    sent
+}
+
+#[test]
+fn a_record_is_written_for_its_schema_and_an_edit_keeps_what_is_not_changed() {
+    let broker = TestBroker::start_with(&[CONSOLE, REGISTRY]);
+    let (console, mut client) = (broker.console(), broker.client());
+    client.create_topic("orders", 1);
+    let id = broker.registry().register("orders-value", "AVRO", ORDER);
+    let shop = "syntax = \"proto3\"; message A {} message B { int32 n = 1; }";
+    let protobuf = broker.registry().register("orders-key", "PROTOBUF", shop);
+    let stored = |client: &mut Client, offset: i64| {
+        let bytes = client.fetch("orders", 0, offset).responses[0].partitions[0]
+            .records
+            .clone()
+            .expect("records");
+        let size = protocol::batch::Header::parse(&bytes)
+            .expect("a batch")
+            .size;
+        let records = Batch::parse(bytes.slice(..size))
+            .expect("a batch")
+            .records(usize::MAX)
+            .expect("records");
+        let record = records
+            .views()
+            .next()
+            .expect("a record")
+            .expect("it is whole");
+        let headers: Vec<_> = record
+            .headers()
+            .map(|(name, value)| (name.to_vec(), value.map(<[u8]>::to_vec)))
+            .collect();
+        (
+            record.key.map(<[u8]>::to_vec),
+            record.value.map(<[u8]>::to_vec),
+            headers,
+        )
+    };
+
+    let new = format!(
+        "write-record?topic=orders&value_format=schema&value=%7B%22id%22:4711%7D&key_format=schema&key=%7B%7D&key_schema={protobuf}+B"
+    );
+    assert_eq!(
+        confirm(&console, &new, &preview(&console, &new)).status,
+        200
+    );
+    let key = [&[0][..], &protobuf.to_be_bytes(), b"\x02\x02"].concat();
+    assert_eq!(
+        stored(&mut client, 0),
+        (Some(key), Some(order(id)), Vec::new())
+    );
+    let misfit = console.call(
+        "POST",
+        &format!("/change/{}", new.replace("4711", "true")),
+        "step=preview",
+    );
+    assert!(
+        misfit.text().contains("The value does not fit the schema"),
+        "{}",
+        misfit.text()
+    );
+    assert!(
+        preview(&console, "write-record?topic=orders&value=x")
+            .text()
+            .contains("Consumers may fail on it")
+    );
+
+    let values: [&[u8]; 6] = [
+        b"two\nlines <&>",
+        b"\nfirst",
+        b"a\r\n",
+        b"",
+        b"\xff",
+        &7_i64.to_be_bytes(),
+    ];
+    values
+        .iter()
+        .for_each(|value| write(&mut client, "orders", 0, NOW, value));
+    let edit = |offset: i64, change: fn(String) -> String| {
+        let form = console.get(&format!(
+            "/change/edit-record?topic=orders&partition=0&offset={offset}"
+        ));
+        let preview = console.call("POST", "/change/write-record", &change(filled(&form)));
+        assert_eq!(
+            confirm(&console, "write-record?", &preview).status,
+            200,
+            "{}",
+            preview.text()
+        );
+    };
+    for offset in 0..7 {
+        edit(offset, |sent| sent);
+        assert_eq!(stored(&mut client, 7 + offset), stored(&mut client, offset));
+    }
+    edit(0, |sent| sent.replace("%34%37%31%31", "1"));
+    assert_eq!(
+        stored(&mut client, 14).1,
+        Some([&order(id)[..5], b"\x02\x02"].concat())
+    );
 }

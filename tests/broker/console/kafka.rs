@@ -1,0 +1,175 @@
+//! A cluster in which a broker runs Apache Kafka. Broker 2 plays that part: behind a proxy, it does not tell that it is sordini.
+
+use std::{
+    io::{self, Read, Write},
+    net::{Shutdown, SocketAddr, TcpListener, TcpStream},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    thread,
+};
+
+use protocol::ApiKey;
+
+use super::{
+    changes::{confirm, preview},
+    groups::consume_to,
+    login::log_in,
+    until_shown,
+};
+use crate::{
+    common::{
+        TestBroker, batch, framed,
+        http::CONSOLE,
+        peers::closed_port,
+        roaming::{Bootstrap, Transactions},
+    },
+    registry::security::{AUTHORIZER, SASL},
+};
+
+const SETTINGS: [(&str, &str); 5] = [
+    AUTHORIZER,
+    ("super.users", "User:ANONYMOUS;User:root"),
+    ("transaction.state.log.num.partitions", "1"),
+    ("offsets.topic.num.partitions", "1"),
+    ("group.consumer.session.timeout.ms", "60000"),
+];
+
+/// Counts the requests that Apache Kafka would not know.
+fn proxy(listener: TcpListener, broker: SocketAddr, unknown: Arc<AtomicUsize>) {
+    let forward = move |mut client: TcpStream| -> io::Result<()> {
+        let mut server = TcpStream::connect(broker)?;
+        let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
+        thread::spawn(move || (io::copy(&mut from, &mut to), to.shutdown(Shutdown::Both)));
+        loop {
+            let mut size = [0; 4];
+            client.read_exact(&mut size)?;
+            let mut frame = vec![0; u32::from_be_bytes(size) as usize];
+            client.read_exact(&mut frame)?;
+            let is = |key: ApiKey| frame.starts_with(&(key as i16).to_be_bytes());
+            unknown.fetch_add(is(ApiKey::Console).into(), Relaxed);
+            // The name of the client's software comes after its client id.
+            if let Some(at) = frame
+                .windows(7)
+                .rposition(|it| it == b"sordini")
+                .filter(|_| is(ApiKey::ApiVersions))
+            {
+                frame[at..at + 7].copy_from_slice(b"another");
+            }
+            server.write_all(&framed(&frame))?;
+        }
+    };
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let forward = forward.clone();
+            thread::spawn(move || forward(client));
+        }
+    });
+}
+
+#[test]
+fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
+    let first = TestBroker::start_with_controller(&[&SASL[..], &SETTINGS, &[CONSOLE]].concat());
+    let (listener, port) = (
+        TcpListener::bind("127.0.0.1:0").expect("a port"),
+        closed_port(),
+    );
+    let with_sasl = |plain: SocketAddr| format!("PLAINTEXT://{plain},SASL_PLAINTEXT://127.0.0.1:0");
+    let (own, advertised) = (
+        with_sasl(([127, 0, 0, 1], port).into()),
+        with_sasl(listener.local_addr().expect("it is bound")),
+    );
+    let unknown = Arc::default();
+    proxy(
+        listener,
+        ([127, 0, 0, 1], port).into(),
+        Arc::clone(&unknown),
+    );
+    let second = first.join(
+        &[
+            &SASL[..],
+            &SETTINGS,
+            &[("listeners", &*own), ("advertised.listeners", &*advertised)],
+        ]
+        .concat(),
+    );
+    for topic in ["orders", "payments", "__consumer_offsets"] {
+        first.client().create_topic_on(topic, &[2]);
+    }
+    let root = log_in(&first, &format!("token={}", token("root"))).expect("it is right");
+    until_shown(
+        &root,
+        "/topic/partitions?name=__consumer_offsets",
+        "0 healthy 2 2 0 0",
+    );
+    second
+        .client()
+        .produce("orders", 0, batch(&["4710", "4711", "4712"]));
+    consume_to(&mut second.client(), "billing", 2);
+    let mut producer = Transactions::begin(
+        &Bootstrap::from([(1, first.address), (2, second.address)]),
+        "shop",
+        "payments",
+    );
+    producer.write();
+    until_shown(
+        &root,
+        "/record?topic=payments&partition=0&offset=0",
+        "is still open",
+    );
+    producer.end();
+    producer.run_one();
+
+    for (target, expected) in [
+        ("/", "The cluster is healthy: 2 brokers respond"),
+        ("/", "Apache Kafka runs on node 2."),
+        ("/nodes", "Apache Kafka"),
+        ("/node?id=2", "orders 94 B"),
+        ("/topic?name=orders", "Offsets retained 3"),
+        (
+            "/topic/records?name=orders&filter=4711",
+            "One record matches 4711: offset 1 of orders-0",
+        ),
+        (
+            "/topic/records?name=orders&filter=4711&from=oldest",
+            "The group billing has passed this record.",
+        ),
+        ("/record?topic=payments&partition=0&offset=0", "was aborted"),
+        ("/record?topic=payments&partition=0&offset=2", ", committed"),
+        ("/groups", "billing consumer Stable orders 1 – 1"),
+        ("/group?id=billing", "test at 127.0.0.1"),
+        (
+            "/clients",
+            "Node 2 runs Apache Kafka, which does not report",
+        ),
+    ] {
+        let text = until_shown(&root, target, expected);
+        assert!(!text.contains("does not respond"), "{target}: {text}");
+    }
+    assert_eq!(unknown.load(Relaxed), 0);
+
+    // The requests have the broker's principal, which is a super user.
+    let bob = log_in(&first, &format!("token={}", token("bob"))).expect("it is right");
+    for target in [
+        "/topic/records?name=orders",
+        "/group?id=billing",
+        "/node?id=2",
+    ] {
+        assert_eq!(bob.get(target).status, 403, "{target}");
+    }
+    assert!(
+        !bob.get("/groups").body.contains("billing") && !bob.get("/topics").body.contains("orders")
+    );
+    let target = "write-record?topic=orders&value=x";
+    let result = confirm(&root, target, &preview(&root, target));
+    assert!(
+        result.text().contains("Wrote the record at offset 3"),
+        "{}",
+        result.text()
+    );
+}
+
+fn token(user: &str) -> String {
+    security::sasl::oauthbearer::unsecured_token(user, network::clock::now(), 600_000)
+}
