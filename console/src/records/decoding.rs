@@ -229,8 +229,12 @@ impl<'a> Content<'a> {
                     text.bytes()
                         .any(|it| it < b' ' && !it.is_ascii_whitespace())
                 };
+                // A guessed number would not tell how many bytes it had.
+                let is_guessed = self.decoder == Decoder::Automatic
+                    && standard.is_none()
+                    && is_integer(self.bytes);
                 (standard.as_ref().map(|it| &*it.1).or(self.text()))
-                    .filter(|text| detail == Detail::Preview || !has_escapes(text))
+                    .filter(|text| detail == Detail::Preview || !(is_guessed || has_escapes(text)))
             }
         };
         let text: Cow<'_, str> = match text {

@@ -314,6 +314,12 @@ fn escapes_and_numeric_keys_are_found_and_the_user_can_choose_the_decoder() {
             .text();
         assert!(text.contains(expected), "{query}: {text}");
     }
+    let export = |query: &str| {
+        let path = format!("/topic/records/export?name=orders&filter=4711{query}");
+        broker.console().get(&path).body
+    };
+    assert!(export("").contains(r#""key":"AAASZw==""#));
+    assert!(export("&key_as=integer").contains(r#""key":4711"#));
 }
 
 #[test]
