@@ -22,7 +22,6 @@ use crate::{
     common::{
         TestBroker, batch, framed,
         http::CONSOLE,
-        peers::closed_port,
         roaming::{Bootstrap, Transactions},
     },
     registry::security::{AUTHORIZER, SASL},
@@ -70,30 +69,18 @@ fn proxy(listener: TcpListener, broker: SocketAddr, unknown: Arc<AtomicUsize>) {
 
 #[test]
 fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
-    let first = TestBroker::start_with_controller(&[&SASL[..], &SETTINGS, &[CONSOLE]].concat());
-    let (listener, port) = (
-        TcpListener::bind("127.0.0.1:0").expect("a port"),
-        closed_port(),
-    );
-    let with_sasl = |plain: SocketAddr| format!("PLAINTEXT://{plain},SASL_PLAINTEXT://127.0.0.1:0");
-    let (own, advertised) = (
-        with_sasl(([127, 0, 0, 1], port).into()),
-        with_sasl(listener.local_addr().expect("it is bound")),
-    );
+    let listeners = "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
+    let protocols = "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT";
+    let protocols = ("listener.security.protocol.map", protocols);
+    let own = [CONSOLE, ("listeners", listeners), protocols];
+    let first = TestBroker::start_with_controller(&[&SASL[..], &SETTINGS, &own].concat());
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("it is bound");
+    let advertised = format!("PLAINTEXT://{address},SASL_PLAINTEXT://127.0.0.1:0");
+    let own = [("advertised.listeners", &*advertised), protocols];
+    let second = first.join(&[&SASL[..], &SETTINGS, &own].concat());
     let unknown = Arc::default();
-    proxy(
-        listener,
-        ([127, 0, 0, 1], port).into(),
-        Arc::clone(&unknown),
-    );
-    let second = first.join(
-        &[
-            &SASL[..],
-            &SETTINGS,
-            &[("listeners", &*own), ("advertised.listeners", &*advertised)],
-        ]
-        .concat(),
-    );
+    proxy(listener, second.address, Arc::clone(&unknown));
     for topic in ["orders", "payments", "__consumer_offsets"] {
         first.client().create_topic_on(topic, &[2]);
     }
