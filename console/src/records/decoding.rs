@@ -160,13 +160,11 @@ impl<'a> Content<'a> {
 
     /// The text that a schema or a decoder makes of it. `None` if its bytes are shown as they are, or as hex.
     pub(super) fn decoded(&self) -> Option<(Format, &str)> {
-        let by_schema = self.by_schema().and_then(|it| it.as_ref().ok());
-        let by_decoder = || {
-            self.by_decoder
-                .get_or_init(|| decode(self.decoder, self.bytes))
-                .as_ref()
+        let by_decoder = || decode(self.decoder, self.bytes);
+        let (format, text) = match self.by_schema() {
+            Some(by_schema) => by_schema.as_ref().ok()?,
+            None => self.by_decoder.get_or_init(by_decoder).as_ref()?,
         };
-        let (format, text) = by_schema.or_else(by_decoder)?;
         Some((*format, text))
     }
 
