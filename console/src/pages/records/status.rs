@@ -115,7 +115,7 @@ fn gaps(search: &Search) -> Vec<Finding> {
     }
     if counts.undecoded != 0 {
         sentences.push(html! {
-            (counted(counts.undecoded, "record", "records")) " could not be decoded, so the filter saw only the bytes, or took a regular expression too much work."
+            (counted(counts.undecoded, "record", "records")) " could not be decoded, or cost a regular expression too much work. The filter may have missed a match there."
         });
     }
     if counts.unreadable != 0 {
