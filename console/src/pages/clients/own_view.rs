@@ -31,17 +31,13 @@ const NETWORK_MIN_MS: f64 = 50.0;
 const SHOWN: [(&str, &str, Format); 9] = [
     ("producer_record_send_rate", "Records sent", fmt::rate),
     ("producer_record_error_total", "Records given up", count),
-    ("producer_record_retry_total", "Records sent again", count),
+    ("producer_record_retry_total", "Retries", count),
     (
         "producer_record_queue_time_max",
-        "Longest wait in the buffer",
+        "Longest in the buffer",
         duration,
     ),
-    (
-        "producer_bufferpool_wait_ratio",
-        "Time waiting for the buffer",
-        percent,
-    ),
+    ("producer_bufferpool_wait_ratio", "Buffer full", percent),
     (
         "consumer_fetch_manager_records_consumed_rate",
         "Records consumed",
@@ -114,7 +110,7 @@ impl OwnView {
             .column("Instance", |it| html! {
                 span.mono { (it.id) } br; span.muted { (it.host) ", " @if it.is_closed { "closed " } (fmt::time(it.received_ms)) }
             })
-            .column("Requests: the client's time, the broker's", |it| html! {
+            .column("Latency: client, broker", |it| html! {
                 @for (node, own_ms, broker_ms) in self.latencies(it) {
                     div { "Node " (link::node(node)) ": " (duration(own_ms)) ", " (duration(broker_ms)) }
                 }
@@ -197,8 +193,15 @@ fn full_buffer(instance: &Instance) -> Option<Finding> {
 
 fn slow_application(instance: &Instance) -> Option<Finding> {
     let idle = value(instance, "consumer_poll_idle_ratio_avg").filter(|it| *it < IDLE_RATIO_MIN);
-    let pause_ms =
-        value(instance, "consumer_time_between_poll_max").filter(|it| BETWEEN_POLLS_MAX_MS < *it);
+    let Some(pause_ms) = value(instance, "consumer_time_between_poll_max") else {
+        // librdkafka returns one record from a poll, and its ratio is the mean of all polls. A burst of records makes it small.
+        let sentence = html! {
+            "The application may be slow: " (name(instance)) " seldom waits in " code { "poll" } ". "
+            span.muted { "With librdkafka, one that keeps up with bursts of records looks the same. The lag of its group tells." }
+        };
+        return idle.map(|_| finding(Level::Info, sentence));
+    };
+    let pause_ms = Some(pause_ms).filter(|it| BETWEEN_POLLS_MAX_MS < *it);
     let sentence = html! {
         "The application is slow, and not the cluster: " (name(instance))
         @if let Some(idle) = idle { " spends " (percent(1.0 - idle)) " of its time outside of " code { "poll" } }
@@ -304,7 +307,7 @@ mod tests {
                 "consumer_poll_idle_ratio_avg",
                 0.1,
                 0.02,
-                "spends 98 % of its time outside of poll.",
+                "Info: The application may be slow",
             ),
             (
                 "consumer_time_between_poll_max",
@@ -317,6 +320,11 @@ mod tests {
             let text = findings(&[(name, troubled)], 10.0);
             assert!(text.contains(expected), "{text}");
         }
+        let java = [
+            ("consumer_poll_idle_ratio_avg", 0.02),
+            ("consumer_time_between_poll_max", 900.0),
+        ];
+        assert!(findings(&java, 10.0).contains("spends 98 % of its time outside of poll."));
         let producer = [("producer_record_send_rate", 1.0)];
         assert_eq!(findings(&producer, 100.0), "");
         assert!(
