@@ -52,6 +52,24 @@ impl Coverage {
         }
         sum
     }
+
+    /// As [`Coverage::sum`], but a log has a size also before its line begins.
+    pub(crate) fn sum_of_sizes<'a>(
+        &self,
+        parts: impl Iterator<Item = (i32, Option<&'a Line>)>,
+    ) -> Line {
+        let parts = Vec::from_iter(parts);
+        let starts = parts
+            .iter()
+            .filter_map(|(_, line)| line.map(Line::start_ms));
+        let last_start_ms = starts.max().unwrap_or_default();
+        let mut sum = self.sum(parts);
+        let unknown = 0..(last_start_ms - sum.start_ms()) / STEP_MS;
+        unknown
+            .zip(&mut sum.values)
+            .for_each(|(_, value)| *value = None);
+        sum
+    }
 }
 
 impl Known {
@@ -105,6 +123,18 @@ mod tests {
             .into_iter()
             .map(|it| it.unwrap_or(-1.0))
             .collect()
+    }
+
+    #[test]
+    fn a_sum_of_sizes_begins_with_its_last_line() {
+        let line = |count| Line {
+            end_ms: 6 * STEP_MS,
+            values: vec![Some(1.0); count],
+        };
+        let (leader, follower) = (line(3), line(2));
+        let parts = [(1, Some(&leader)), (2, Some(&follower))];
+        let sum = Coverage::default().sum_of_sizes(parts.into_iter());
+        assert_eq!(sum.values, [None, Some(2.0), Some(2.0)]);
     }
 
     #[test]

@@ -70,17 +70,16 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         ),
     ]);
 
-    let [bytes_in, bytes_out, records_in, size] =
-        [BYTES_IN, BYTES_OUT, RECORDS_IN, SIZE].map(|metric| {
-            let line = |id| {
-                history
-                    .reports
-                    .iter()
-                    .find(|it| it.0 == id)
-                    .and_then(|it| it.1.get(metric))
-            };
-            coverage.sum(super::holders(&topic).into_iter().map(|id| (id, line(id))))
-        });
+    let parts = |metric: &'static str| {
+        let reports = &history.reports;
+        let line = move |id| reports.iter().find(|it| it.0 == id)?.1.get(metric);
+        super::holders(&topic)
+            .into_iter()
+            .map(move |id| (id, line(id)))
+    };
+    let [bytes_in, bytes_out, records_in] =
+        [BYTES_IN, BYTES_OUT, RECORDS_IN].map(|metric| coverage.sum(parts(metric)));
+    let size = coverage.sum_of_sizes(parts(SIZE));
     // The sum lacks the brokers on which the topic is not among the busiest.
     let holders = logs
         .reports
