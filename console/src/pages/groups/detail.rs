@@ -88,7 +88,7 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
         usual_standing_ms: detail.usual_standing_ms,
         members: &members,
         partitions: &partitions,
-        last_rebalance: rebalances.iter().flatten().next(),
+        rebalances: rebalances.as_deref().unwrap_or_default(),
         open: &open,
     };
 

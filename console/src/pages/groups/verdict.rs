@@ -28,6 +28,11 @@ const STREAMS_PAUSE_MS: i64 = 20_000;
 /// A loss by retention that is nearer than this is critical.
 const LOSS_SOON_MS: i64 = 3_600_000;
 
+/// A client that has dropped out of its group so often, last within so many milliseconds, is in trouble. The time is twice the default of
+/// `max.poll.interval.ms`.
+const DROPOUTS_MIN: u64 = 3;
+const DROPOUTS_MS: i64 = 600_000;
+
 /// How many partitions or members a sentence names.
 const NAMED: usize = 3;
 
@@ -39,7 +44,8 @@ pub(super) struct Facts<'a> {
     pub(super) usual_standing_ms: i64,
     pub(super) members: &'a [Member],
     pub(super) partitions: &'a [Partition],
-    pub(super) last_rebalance: Option<&'a Rebalance>,
+    /// Newest first.
+    pub(super) rebalances: &'a [Rebalance],
     pub(super) open: &'a Open,
     /// The button that moves the group past a record.
     pub(super) skip: &'a (dyn Fn(&Position) -> Markup + Sync),
@@ -70,6 +76,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         facts.without_members(),
         facts.rebalancing(),
         (facts.crash_loop())
+            .or_else(|| facts.dropouts())
             .or_else(|| facts.throttled())
             .or_else(|| facts.stuck()),
     ];
@@ -241,7 +248,7 @@ impl Facts<'_> {
             html! {
                 "The group is rebalancing"
                 @if !awaited.is_empty() { ", and waits for " (names(&awaited)) }
-                @if let Some(it) = self.last_rebalance {
+                @if let Some(it) = self.rebalances.first() {
                     "; it began at " (fmt::time(it.time_ms))
                     @if !it.member.is_empty() { " because of " (it.member) }
                     " (" (it.cause) ")"
@@ -288,6 +295,31 @@ impl Facts<'_> {
         ))
     }
 
+    /// A member that drops out loses its work since the last commit. A slow one may never get to commit.
+    fn dropouts(&self) -> Option<Finding> {
+        // Members also leave when they are redeployed, but then the group goes on.
+        let is_standing = self.rates.is_none_or(|it| it.consumed == 0.0)
+            && (0 < self.lag() || !self.partitions.iter().any(Partition::is_committed));
+        let is_dropout = |it: &&Rebalance| {
+            it.cause.contains("time") || is_standing && it.cause.starts_with("a member leaves")
+        };
+        let dropouts = self.rebalances.iter().filter(is_dropout);
+        let last = dropouts
+            .clone()
+            .next()
+            .filter(|it| self.now - it.time_ms < DROPOUTS_MS)?;
+        let count: u64 = dropouts
+            .filter(|it| it.member == last.member)
+            .map(|it| it.count)
+            .sum();
+        (DROPOUTS_MIN <= count).then(|| finding(Level::Warning, html! {
+            "Members keep dropping out of the group: " (count) " times"
+            @if !last.member.is_empty() { " " (last.member) }
+            ", last at " (fmt::time(last.time_ms)) " (" (last.cause) "). "
+            span.muted { "A member drops out when it crashes, or takes longer than " code { "max.poll.interval.ms" } " between two polls." }
+        }))
+    }
+
     fn throttled(&self) -> Option<Finding> {
         let throttled: Vec<_> = self.members.iter().filter(|it| it.is_throttled).collect();
         (!throttled.is_empty() && 0 < self.lag()).then(|| finding(Level::Warning, html! {
@@ -317,6 +349,9 @@ impl Facts<'_> {
                 ". "
                 span.muted {
                     "A consumer commits whole batches, so the record that it fails on may be a later one."
+                    @if self.rates.is_some_and(|it| 0.0 < it.consumed) {
+                        " The group has lately committed other records, so it may only be too slow to get to this one."
+                    }
                     @if standing_ms < 6 * PAUSE_MS && self.usual_standing_ms == 0 { " A healthy consumer that commits only once a minute would look the same so far." }
                 }
             },
@@ -339,7 +374,8 @@ impl Facts<'_> {
         let (partition, count) = waiting.iter().max_by_key(|(_, count)| *count)?;
         let owner = self.members.get(partition.owner?)?;
         let is_new = self
-            .last_rebalance
+            .rebalances
+            .first()
             .is_some_and(|it| self.now - it.time_ms < self.pause_max_ms());
         Some(finding(
             if is_new { Level::Info } else { Level::Warning },

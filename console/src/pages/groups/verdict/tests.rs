@@ -17,7 +17,7 @@ struct Scene {
     log: Log,
     leader: i32,
     is_unassigned: bool,
-    last_rebalance: Option<Rebalance>,
+    rebalances: Vec<Rebalance>,
     open: Open,
     restart: Option<Restart>,
 }
@@ -59,7 +59,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         },
         leader: 1,
         is_unassigned: false,
-        last_rebalance: None,
+        rebalances: Vec::new(),
         open: Open::default(),
         restart: None,
     };
@@ -80,7 +80,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         usual_standing_ms: scene.usual_standing_ms,
         members: &scene.members,
         partitions: &[partition],
-        last_rebalance: scene.last_rebalance.as_ref(),
+        rebalances: &scene.rebalances,
         open: &scene.open,
         skip: &|at| html! { "Skip " (at.offset) },
     });
@@ -202,7 +202,7 @@ fn other_causes_are_named() {
     check("because of new at host (a member joins).", |it| {
         (it.state, it.members[0].facts.is_awaited) = ("PreparingRebalance", true);
         let (member, cause) = ("new at host".to_owned(), "a member joins".to_owned());
-        it.last_rebalance = Some(Rebalance {
+        it.rebalances.push(Rebalance {
             time_ms: NOW,
             count: 1,
             first_ms: NOW,
@@ -236,4 +236,44 @@ fn the_rates_tell_the_time_to_catch_up_or_to_a_loss() {
     check("up to 5 records that the group has not committed", |it| {
         it.log.start_offset = 45
     });
+}
+
+#[test]
+fn members_that_keep_dropping_out_are_named_and_a_redeployment_is_not() {
+    let is_named = |cause: &str, count, ago_ms: i64, consumed| {
+        let text = verdict(|it| {
+            it.rates = rates(1.0, consumed);
+            it.rebalances.push(Rebalance {
+                time_ms: NOW - ago_ms,
+                count,
+                first_ms: 0,
+                member: "app at host".to_owned(),
+                cause: cause.to_owned(),
+            });
+        });
+        text.contains("Members keep dropping out of the group: 3 times app at host")
+    };
+    let (expired, closed) = (
+        "a member leaves: consumer poll timeout has expired.",
+        "a member leaves",
+    );
+    assert!(
+        is_named(expired, 3, 0, 1.0) && is_named("a member's session has timed out", 3, 0, 1.0)
+    );
+    assert!(!is_named(expired, 2, 0, 1.0) && !is_named(expired, 3, DROPOUTS_MS, 1.0));
+    // librdkafka gives no reason.
+    assert!(
+        is_named(closed, 3, 0, 0.0)
+            && !is_named(closed, 3, 0, 1.0)
+            && !is_named("a member joins", 3, 0, 0.0)
+    );
+}
+
+#[test]
+fn a_group_that_commits_elsewhere_may_only_be_slow() {
+    let is_doubted = |consumed| {
+        let text = verdict(|it| (it.commit.standing_ms, it.rates) = (10_000, rates(9.0, consumed)));
+        text.contains("may only be too slow to get to this one")
+    };
+    assert!(is_doubted(1.0) && !is_doubted(0.0));
 }
