@@ -172,7 +172,7 @@ impl Call {
             }
         });
         if error != 0 {
-            activity.set_last_error(self.header.api_key, error, self.ctx.now);
+            activity.record_error(&self.header, error, self.ctx.now);
         }
     }
 

@@ -37,7 +37,8 @@ pub struct Event {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Kind {
-    /// Also a topic or a leader that a client has asked for in vain. `partition` is -1 if the whole topic is meant.
+    /// Also a topic or a leader that a client has asked for in vain. `partition` is -1 if the whole topic is meant. `topic` is empty
+    /// if the transaction coordinator has refused a producer's epoch.
     RefusedBatch {
         client: Client,
         topic: String,
@@ -158,6 +159,12 @@ impl Events {
 }
 
 impl Kind {
+    /// Whether the transaction coordinator has refused a producer's epoch. Such an event names no topic.
+    #[doc(hidden)]
+    pub fn is_of_fenced_producer(&self) -> bool {
+        matches!(self, Self::RefusedBatch { topic, reason, .. } if topic.is_empty() && !reason.is_unavailable())
+    }
+
     pub fn client(&self) -> Option<&Client> {
         match self {
             Self::RefusedBatch { client, .. }

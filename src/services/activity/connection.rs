@@ -129,7 +129,7 @@ impl Activity {
         lock(&self.state).software.clone()
     }
 
-    pub(crate) fn set_last_error(&self, api_key: ApiKey, code: i16, now: i64) {
+    fn set_last_error(&self, api_key: ApiKey, code: i16, now: i64) {
         lock(&self.state).last_error = Some((now, api_key, code));
     }
 

@@ -1,8 +1,8 @@
 //! Why a client cannot write, and the pages of ACLs and quotas.
 
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, CreateAclsRequest, InitProducerIdRequest, MetadataRequest,
-    SaslAuthenticateRequest, SaslHandshakeRequest,
+    AlterClientQuotasRequest, CreateAclsRequest, EndTxnRequest, InitProducerIdRequest,
+    MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest, TransactionalId,
     alter_client_quotas_request::{EntityData, EntryData, OpData},
     create_acls_request::AclCreation,
     metadata_request::MetadataRequestTopic,
@@ -18,7 +18,9 @@ use crate::{
     common::{
         Client, TestBroker, batch,
         http::{CONSOLE, Http, REGISTRY},
-        produce_request, topic_name,
+        produce_request,
+        roaming::{Bootstrap, Link, Wanted},
+        topic_name,
     },
     registry::{
         cluster::until,
@@ -382,4 +384,28 @@ fn a_clients_page_subscribes_to_it_and_shows_its_view_beside_the_brokers() {
         "{text}"
     );
     assert!(!console.get(ALICE).text().contains("17 since"));
+}
+
+#[test]
+fn a_fenced_producer_is_named_after_it_has_gone() {
+    let broker = TestBroker::start_with(&[CONSOLE, ("transaction.state.log.num.partitions", "1")]);
+    let mut coordinator = Link::new(
+        &Bootstrap::from([(1, broker.address)]),
+        Wanted::Transactions("shop"),
+    );
+    let id = TransactionalId("shop".into());
+    let init = InitProducerIdRequest::default()
+        .with_transactional_id(Some(id.clone()))
+        .with_transaction_timeout_ms(60_000);
+    let [old, _] = [(); 2].map(|()| coordinator.call(4, &init, |it| it.error_code));
+    let end = EndTxnRequest::default()
+        .with_transactional_id(id)
+        .with_producer_id(old.producer_id)
+        .with_producer_epoch(old.producer_epoch);
+    assert_eq!(
+        broker.client().call(3, &end).error_code,
+        ErrorCode::ProducerFenced.code()
+    );
+    let fenced = "The client test (User:ANONYMOUS at 127.0.0.1) could not go on with its transaction: another producer has the same transactional.id";
+    until_shown(&broker.console(), "/", fenced);
 }

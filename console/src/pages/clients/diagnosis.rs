@@ -93,7 +93,7 @@ impl<'a> Facts<'a> {
 
     fn refusal(&self, event: &Event) -> Cause {
         // Tools look for a topic before they create it. A client that needs the topic keeps asking.
-        let is_lookup = matches!(event.kind, Kind::RefusedBatch { partition: ..0, .. })
+        let is_lookup = matches!(&event.kind, Kind::RefusedBatch { partition: ..0, reason, .. } if reason.is_unavailable())
             && event.count < LOOKUPS_MAX;
         let is_recent = self.now - event.last_ms < RECENT_MS && !is_lookup;
         let (level, more, remedies) = match self.outlook(&event.kind) {

@@ -18,6 +18,7 @@ const NAMED_MAX: usize = 3;
 pub(in crate::pages) fn label(kind: &Kind) -> (Level, &'static str) {
     use Level::{Critical, Good, Info, Warning};
     match kind {
+        _ if kind.is_of_fenced_producer() => (Warning, "Producer fenced"),
         Kind::RefusedBatch { reason, .. } => match reason {
             _ if reason.is_unavailable() => (Warning, "Topic unavailable"),
             Reason::TooLarge { .. } => (Warning, "Batch too large"),
@@ -43,6 +44,9 @@ pub(in crate::pages) fn label(kind: &Kind) -> (Level, &'static str) {
 
 pub(in crate::pages) fn sentence(kind: &Kind) -> Markup {
     match kind {
+        Kind::RefusedBatch { client, reason, .. } if kind.is_of_fenced_producer() => html! {
+            (subject(client)) " could not go on with its transaction: " (refusal("", reason)) "."
+        },
         Kind::RefusedBatch {
             client,
             topic,

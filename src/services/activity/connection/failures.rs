@@ -3,7 +3,7 @@
 use std::{fmt::Display, hash::Hash};
 
 use console::reports::events::{Client, Kind, Reason};
-use protocol::{ApiKey, error::ErrorCode, frame::TooLarge};
+use protocol::{ApiKey, error::ErrorCode, frame::TooLarge, request::Header};
 use replication::{admission::Refusal, partition};
 use security::acl::{
     access::{Denial, Observer},
@@ -48,6 +48,32 @@ impl Activity {
                 message: message.to_owned(),
             },
         });
+    }
+
+    /// Notes the first error of a response. A fenced producer closes its connections, so that error is also an event.
+    pub(crate) fn record_error(&self, header: &Header, code: i16, now: i64) {
+        self.set_last_error(header.api_key, code, now);
+        let is_of_producer = match header.api_key {
+            // Later versions are between brokers.
+            ApiKey::AddPartitionsToTxn => header.version < 4,
+            ApiKey::InitProducerId
+            | ApiKey::AddOffsetsToTxn
+            | ApiKey::EndTxn
+            | ApiKey::TxnOffsetCommit => true,
+            _ => false,
+        };
+        let code = ErrorCode::try_from_code(code).filter(|_| is_of_producer);
+        if let Some(code @ (ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch)) = code {
+            self.record("fenced", |client| Kind::RefusedBatch {
+                client,
+                topic: String::new(),
+                partition: -1,
+                reason: Reason::Other {
+                    code: format!("{code:?}"),
+                    message: "another producer has the same transactional.id, or the transaction has timed out".to_owned(),
+                },
+            });
+        }
     }
 
     /// `arrived` is the beginning of the frame, with its size.
