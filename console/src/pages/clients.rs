@@ -9,6 +9,7 @@ use axum::{Router, routing::get};
 use maud::{Markup, html};
 use network::clock;
 use protocol::error::ErrorCode;
+use replication::cluster::ClusterImage;
 use security::acl::Operation;
 
 use self::{
@@ -136,6 +137,7 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
         gather(&cx, Some((id.to_owned(), name.to_owned()))),
         cx.query_all(&telemetry)
     );
+    let is_complete = pushed.missing.is_empty();
     let (gathered, own_view) = (gathered?, OwnView::new(pushed.reports));
     let (mut client, mut findings) = (Client::default(), Vec::new());
     for other in gathered.clients.into_iter().filter(|it| it.id == id) {
@@ -156,6 +158,9 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
                 .any(|(_, it)| it.throttling.is_some()),
         ),
     );
+    if findings.is_empty() && is_complete && !own_view.is_served() {
+        findings.extend(client.only_bootstraps(&cx.image()));
+    }
     if findings.is_empty() {
         let (level, text) = match client.connections.is_empty() {
             true => (
@@ -263,6 +268,24 @@ impl Client {
     /// The worst cause that may still hold.
     fn trouble(&self) -> Option<&Cause> {
         self.causes.first().filter(|it| Level::Warning <= it.level)
+    }
+
+    /// For a client that has lately asked for nothing but metadata. No broker sees the connections that fail on their way.
+    fn only_bootstraps(&self, image: &ClusterImage) -> Option<Finding> {
+        let (_, connection) = self.connections.first()?;
+        let has_written = self.connections.iter().any(|(_, it)| !it.topics.is_empty());
+        let endpoints = image.brokers.values().flat_map(|it| &it.endpoints);
+        let addresses = endpoints
+            .filter(|it| it.name == connection.listener)
+            .map(|it| it.address().to_string());
+        let sentence = html! {
+            "The brokers remember no refusal of this client, but it asks only for metadata. It is idle, or it cannot reach what the listener "
+            (connection.listener) " advertises: " (few(addresses.collect())) "."
+        };
+        (!has_written).then_some(Finding {
+            level: Level::Info,
+            sentence,
+        })
     }
 
     /// By the client ids that brokers give their own connections. Any client may use them, so this decides only the order.

@@ -27,7 +27,7 @@ pub struct Report {
     /// Those that have pushed to this broker.
     pub instances: Vec<Instance>,
     /// By the client's host: the mean milliseconds from a request's arrival to the end of its response, on the slowest connection, over
-    /// the last 10 to 20 s.
+    /// the last 10 to 20 s. Requests for authentication, metadata and telemetry do not count.
     pub request_ms: BTreeMap<IpAddr, f64>,
 }
 

@@ -110,7 +110,7 @@ impl Connection {
         let ended = Instant::now();
         let sending = began.unwrap_or(ended)..ended;
         self.activity
-            .count_response(response_size, ended - meter.read_at);
+            .count_response(meter.api_key, response_size, ended - meter.read_at);
         meter.record(self.broker.metrics(), sending, response_size);
         Ok(())
     }

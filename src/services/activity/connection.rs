@@ -42,7 +42,7 @@ pub(crate) struct Activity {
     opened_ms: i64,
     last_request_ms: AtomicI64,
     totals: Traffic<AtomicU64>,
-    /// The responses, and the sum of their requests' times in microseconds.
+    /// The responses that are not [for bootstrapping](is_for_bootstrap), and the sum of their requests' times in microseconds.
     served: [AtomicU64; 2],
     topics: [TopicSlot; TOPICS_MAX],
     state: Mutex<State>,
@@ -140,9 +140,11 @@ impl Activity {
     }
 
     /// `time` is from the request's last byte to the response's.
-    pub(crate) fn count_response(&self, size: usize, time: Duration) {
-        add(&self.served[0], 1);
-        add(&self.served[1], time.as_micros().try_into().unwrap_or(0));
+    pub(crate) fn count_response(&self, api_key: ApiKey, size: usize, time: Duration) {
+        if !is_for_bootstrap(api_key) {
+            add(&self.served[0], 1);
+            add(&self.served[1], time.as_micros().try_into().unwrap_or(0));
+        }
         add(&self.totals.bytes_out, size);
     }
 
@@ -247,6 +249,24 @@ impl Activity {
             bytes_out: self.totals.bytes_out.load(Relaxed),
         }
     }
+}
+
+/// Whether a client gets as far as this request with nothing but its bootstrap address.
+fn is_for_bootstrap(api_key: ApiKey) -> bool {
+    use ApiKey::{
+        ApiVersions, FindCoordinator, GetTelemetrySubscriptions, Metadata, PushTelemetry,
+        SaslAuthenticate, SaslHandshake,
+    };
+    matches!(
+        api_key,
+        ApiVersions
+            | SaslHandshake
+            | SaslAuthenticate
+            | Metadata
+            | FindCoordinator
+            | GetTelemetrySubscriptions
+            | PushTelemetry
+    )
 }
 
 /// A counter has one writer, so it needs no locked instruction.

@@ -409,3 +409,17 @@ fn a_fenced_producer_is_named_after_it_has_gone() {
     let fenced = "The client test (User:ANONYMOUS at 127.0.0.1) could not go on with its transaction: another producer has the same transactional.id";
     until_shown(&broker.console(), "/", fenced);
 }
+
+#[test]
+fn a_client_that_gets_no_further_than_metadata_is_told_from_one_that_writes() {
+    let broker = TestBroker::start_with(&[CONSOLE]);
+    let (console, mut client) = (broker.console(), broker.client());
+    client.call(12, &MetadataRequest::default());
+    let unreachable = format!(
+        "cannot reach what the listener PLAINTEXT advertises: {}.",
+        broker.address
+    );
+    until_shown(&console, ANONYMOUS, &unreachable);
+    client.create_topic("orders", 1);
+    until_shown(&console, ANONYMOUS, "and no quota throttles it");
+}

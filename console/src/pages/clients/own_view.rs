@@ -88,6 +88,11 @@ impl OwnView {
         self.instances.is_empty()
     }
 
+    /// Whether a broker has lately served more than metadata to the client.
+    pub(super) fn is_served(&self) -> bool {
+        !self.request_ms.is_empty()
+    }
+
     /// Each cause once, for the first instance that has it. A quota's delay looks like the network's, so `is_throttled` leaves that out.
     pub(super) fn findings(&self, is_throttled: bool) -> Vec<Finding> {
         let open = || self.instances.iter().filter(|it| !it.is_closed);
