@@ -8,6 +8,7 @@
 //! pages     a file for each section: facts in, findings and HTML out
 //! ui        the parts of pages
 //! context   a page's requests to the cluster, all in its user's name
+//! slots     the shares of users in pages, streams and scans
 //! reports   the queries for what only a broker knows, and their reports
 //! records   the filter, the decoding and the scan of a search                 pure
 //! ```
@@ -16,6 +17,10 @@
 //!   with the user's principal and address, so ACLs, quotas and the audit log need no second implementation. Between brokers it travels
 //!   in a request of `protocol::between_brokers`, whose sender needs CLUSTER_ACTION.
 //! - The broker that has a fact authorizes it. The exception is the cluster image, which a page filters by the user's `Access`.
+//! - A broker of Apache Kafka cannot take such a request. The console's own broker authorizes the user, and asks it by Kafka's requests
+//!   (`src/api/console/kafka.rs`).
+//! - Each broker leaves its last state with two others, because a node that has stopped cannot say why
+//!   (`src/services/activity/last_states.rs`).
 //! - A list costs a constant number of requests for each broker. They are sent together, and the page names a broker that has not
 //!   responded in 2 s.
 //! - A search leaves no state at a broker. It runs in steps of 200 ms, each authorized again, and its URL holds the remaining offsets.
