@@ -301,7 +301,9 @@ impl Facts<'_> {
         let is_standing = self.rates.is_none_or(|it| it.consumed == 0.0)
             && (0 < self.lag() || !self.partitions.iter().any(Partition::is_committed));
         let is_dropout = |it: &&Rebalance| {
-            it.cause.contains("time") || is_standing && it.cause.starts_with("a member leaves")
+            // The reason that a client gives for joining may have its id.
+            let is_timeout = it.cause.contains("time") && !it.cause.starts_with("a member joins");
+            is_timeout || is_standing && it.cause.starts_with("a member leaves")
         };
         let dropouts = self.rebalances.iter().filter(is_dropout);
         let last = dropouts

@@ -265,7 +265,7 @@ fn members_that_keep_dropping_out_are_named_and_a_redeployment_is_not() {
     assert!(
         is_named(closed, 3, 0, 0.0)
             && !is_named(closed, 3, 0, 1.0)
-            && !is_named("a member joins", 3, 0, 0.0)
+            && !is_named("a member joins: as realtime-1", 3, 0, 0.0)
     );
 }
 
