@@ -46,8 +46,8 @@ pub struct Scrape<'a> {
     lines: Vec<String>,
     /// The series that suit the recorder. They wait for the end of the scrape, because their metric may yet bypass it.
     pending: Vec<Series>,
-    /// The metrics that clients have pushed, with their headings.
-    pushed: String,
+    /// The metrics that clients have pushed, by name, with their headings.
+    pushed: BTreeMap<String, String>,
     /// By subject.
     usage: [Usage; Subject::ALL.len()],
     windows: &'a mut Windows,
@@ -131,7 +131,7 @@ impl<'a> Scrape<'a> {
             now,
             lines: vec![String::new(); list::ALL.len()],
             pending: Vec::new(),
-            pushed: String::new(),
+            pushed: BTreeMap::new(),
             usage: Default::default(),
             windows,
             turn,
@@ -158,38 +158,32 @@ impl<'a> Scrape<'a> {
         self.gauge(metric, labels, value);
     }
 
-    /// Adds a metric that clients have pushed. `name` has only letters, digits and underscores, and is given once in a scrape. Each of
-    /// `series` is its labels and its value.
+    /// Adds a series that a client has pushed. `name` has only letters, digits and underscores.
     pub(crate) fn client_metric<'l>(
         &mut self,
         name: &str,
-        series: impl Iterator<Item = (Vec<(&'l str, &'l str)>, f64)>,
+        labels: impl Iterator<Item = (&'l str, &'l str)>,
+        value: f64,
     ) {
-        // The name decides, so that two clients cannot give one metric two types.
-        let kind = match name.ends_with("_total") {
-            true => Kind::Counter,
-            false => Kind::Gauge,
-        };
-        let (name, text) = (format!("{CLIENT_PREFIX}{name}"), &mut self.pushed);
         let usage = &mut self.usage[Subject::ClientMetrics as usize];
-        write_help_line(text, &name, None, None, "A metric that clients push.");
-        write_type_line(text, &name, None, None, kind.name());
-        for (labels, value) in series {
-            if usage.series_left_out == 0 {
-                push_line(text, [&name, ""], &labels, value);
-                if text.len() <= Subject::ClientMetrics.bytes_max() {
-                    usage.bytes = text.len();
-                    continue;
-                }
-            }
+        if Subject::ClientMetrics.bytes_max() <= usage.bytes {
             usage.series_left_out += 1;
+            return;
         }
-        text.truncate(usage.bytes);
-    }
-
-    /// Counts series of clients that are not offered to [`Self::client_metric`].
-    pub(crate) fn leave_out_client_metrics(&mut self, count: usize) {
-        self.usage[Subject::ClientMetrics as usize].series_left_out += count;
+        let name = format!("{CLIENT_PREFIX}{name}");
+        let text = self.pushed.entry(name.clone()).or_default();
+        let size = text.len();
+        if text.is_empty() {
+            // The name decides, so that two clients cannot give one metric two types.
+            let kind = match name.ends_with("_total") {
+                true => Kind::Counter,
+                false => Kind::Gauge,
+            };
+            write_help_line(text, &name, None, None, "A metric that clients push.");
+            write_type_line(text, &name, None, None, kind.name());
+        }
+        push_line(text, [&name, ""], &Vec::from_iter(labels), value);
+        usage.bytes += text.len() - size;
     }
 
     /// A histogram of microseconds, shown in milliseconds.
@@ -274,10 +268,9 @@ impl<'a> Scrape<'a> {
                 lines => lines.push_str(&series.line),
             }
         }
-        // This part can be most of the scrape, and is not copied.
-        let mut text = self.pushed;
-        text.push_str(&sorted(&recorder.handle().render()));
-        text.reserve(self.lines.iter().map(|lines| lines.len() + 256).sum());
+        let mut text = sorted(&recorder.handle().render());
+        let parts = self.lines.iter().chain(self.pushed.values());
+        text.reserve(parts.map(|lines| lines.len() + 256).sum());
         for (metric, lines) in list::ALL.iter().zip(self.lines) {
             if !lines.is_empty() {
                 write_help_line(&mut text, metric.name, None, None, &metric.help());
@@ -285,6 +278,7 @@ impl<'a> Scrape<'a> {
                 text.push_str(&lines);
             }
         }
+        text.extend(self.pushed.into_values());
         text
     }
 }

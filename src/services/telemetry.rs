@@ -17,6 +17,7 @@ pub(crate) mod points;
 pub(crate) mod subscriptions;
 
 use std::{
+    net::IpAddr,
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -116,7 +117,7 @@ impl Telemetry {
             id: ctx.client_id.as_deref().unwrap_or_default(),
             software_name,
             software_version,
-            address: &ctx.peer.to_canonical().to_string(),
+            address: &as_in_java(ctx.peer),
             port: &ctx.port.to_string(),
         };
         Subscribed::of(&self.subscriptions.load(), &client)
@@ -160,6 +161,14 @@ impl Telemetry {
 
 pub(crate) fn count(counter: &AtomicU64, amount: usize) {
     counter.fetch_add(amount as u64, Relaxed);
+}
+
+/// Subscriptions match this text, in which no zeros of an IPv6 address are left out.
+fn as_in_java(address: IpAddr) -> String {
+    match address.to_canonical() {
+        IpAddr::V4(address) => address.to_string(),
+        IpAddr::V6(address) => address.segments().map(|it| format!("{it:x}")).join(":"),
+    }
 }
 
 fn decode(codec: Compression, payload: &[u8], size_max: usize) -> Result<Points, ErrorCode> {

@@ -253,6 +253,11 @@ fn a_flood_of_pushes_leaves_the_scrape_bounded_and_the_brokers_own_series_whole(
         let request = new_push(&mut client, metrics.clone());
         assert_eq!(push(&mut client, &request), None);
     }
+    // It has the lowest id, and its name sorts after those of the flood.
+    let mut request = new_push(&mut client, gauge("producer.a", 1.0, &[]));
+    request.client_instance_id = Uuid::from_u128(7);
+    request.subscription_id = subscription(&mut client, request.client_instance_id).subscription_id;
+    assert_eq!(push(&mut client, &request), None);
     let text = broker
         .running
         .as_ref()
@@ -260,7 +265,7 @@ fn a_flood_of_pushes_leaves_the_scrape_bounded_and_the_brokers_own_series_whole(
         .broker()
         .metrics()
         .render();
-    assert!(text.len() < 33 << 20);
+    assert!(text.len() < 33 << 20 && text.contains("\nkafka_client_producer_a{"));
     let left_out =
         |subject| format!("sordini_metrics_series_left_out{{subject=\"{subject}\"}} 0\n");
     assert!(!text.contains(&left_out("client_metrics")) && text.contains(&left_out("node")));

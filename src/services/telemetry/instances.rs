@@ -89,13 +89,14 @@ impl Instances {
 
     /// Replaces the instance's last push. Returns how many pushes were dropped for lack of memory, which may include this one.
     pub(crate) fn insert(&mut self, push: Push) -> usize {
-        self.remove(&push.principal, push.instance_id);
+        let is_known = self.remove(&push.principal, push.instance_id);
         let (size, mut dropped) = (push.size(), 0);
         let own_size = size + self.owners.get(&push.principal).map_or(0, |it| it.size);
         while SIZE_MAX < self.size + size {
             dropped += 1;
             let largest = self.owners.values().max_by_key(|it| it.size);
-            let largest = largest.filter(|it| own_size < it.size);
+            // Made-up ids of the same principal would otherwise take the place of each client whose push grows.
+            let largest = largest.filter(|it| is_known || own_size < it.size);
             let Some(victim) = largest.and_then(|it| it.instances.values().next()) else {
                 return dropped;
             };
@@ -125,9 +126,18 @@ impl Instances {
         instances.map(|it| Arc::clone(&it.push)).collect()
     }
 
-    fn remove(&mut self, principal: &str, id: Uuid) {
+    /// The first of each principal, then the second of each, and so on.
+    pub(crate) fn pushes_in_turns(&self) -> Vec<Arc<Push>> {
+        let owners = self.owners.values();
+        let mut turns = Vec::from_iter(owners.flat_map(|it| it.instances.values().enumerate()));
+        turns.sort_by_key(|(turn, _)| *turn);
+        turns.iter().map(|(_, it)| Arc::clone(&it.push)).collect()
+    }
+
+    /// Returns whether the instance was there.
+    fn remove(&mut self, principal: &str, id: Uuid) -> bool {
         let Some(owner) = self.owners.get_mut(principal) else {
-            return;
+            return false;
         };
         let size = owner.instances.remove(&id).map_or(0, |it| it.push.size());
         owner.size -= size;
@@ -135,6 +145,7 @@ impl Instances {
         if owner.instances.is_empty() {
             self.owners.remove(principal);
         }
+        0 < size
     }
 }
 
@@ -226,5 +237,18 @@ mod tests {
             [&*pushes[0].principal, &*pushes[1].principal],
             ["alice", "bob"]
         );
+
+        let grown = Push {
+            client_id: "x".repeat(INSTANCE_SIZE_MIN),
+            ..push("mallory", 5)
+        };
+        assert_eq!(instances.insert(grown), 1);
+        assert!(
+            instances.owners["mallory"]
+                .instances
+                .contains_key(&Uuid::from_u128(5))
+        );
+        instances.insert(push("zoe", 0));
+        assert_eq!(&*instances.pushes_in_turns()[3].principal, "zoe");
     }
 }

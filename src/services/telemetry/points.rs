@@ -12,6 +12,9 @@ use super::otlp;
 const POINTS_MAX: usize = 2000;
 const TEXT_MAX: usize = 256 << 10;
 
+/// Further points are dropped unread. A few kilobytes can decompress to a million.
+const READ_MAX: usize = 20_000;
+
 /// A point with more labels, or with more bytes in a name or a label's value, is dropped. Every topic's name fits.
 const LABELS_MAX: usize = 8;
 const NAME_MAX: usize = 256;
@@ -51,12 +54,15 @@ impl Points {
     /// `metrics_data` is OpenTelemetry's message. Points of single partitions get the room that the others leave.
     pub(super) fn decode(metrics_data: &[u8]) -> Result<Self, Malformed> {
         let (mut points, mut of_partitions) = (Self::default(), Self::default());
+        let mut count = 0;
         otlp::walk(metrics_data, &mut |point| {
             // The Java client sends NaN for an average without samples.
             if !point.value.is_finite() {
                 return Ok(());
             }
-            match series(&point)? {
+            count += 1;
+            let series = (count <= READ_MAX).then(|| series(&point));
+            match series.transpose()?.flatten() {
                 None => points.dropped += 1,
                 Some((series, true)) => of_partitions.push(&series, point.value),
                 Some((series, false)) => points.push(&series, point.value),
@@ -104,6 +110,10 @@ impl<'a> Point<'a> {
     /// Without `org.apache.kafka.`, and with underscores: `producer_record_error_total`.
     pub(crate) fn name(&self) -> &'a str {
         self.series.split(SEPARATOR).next().unwrap_or_default()
+    }
+
+    pub(crate) fn is_of_partition(&self) -> bool {
+        self.labels().any(|(name, _)| name == "partition")
     }
 
     /// Names and values, by name.
