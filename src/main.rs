@@ -128,6 +128,7 @@ async fn run(mut config: Config) -> Exit {
         signal = told => info!("{signal} received"),
         why = running.failed() => {
             error!("Shutdown broker because {why}");
+            running.announce(&why).await;
             return exit_after(&why);
         }
     }

@@ -48,15 +48,18 @@ impl Running {
     }
 
     /// Returns when the broker cannot go on, with the reason. A clean shutdown is no longer possible: the process should exit.
-    /// It first tells the reason to two other brokers, for their consoles, which takes at most 500 ms.
     pub async fn failed(&self) -> Failure {
-        let failure = self.broker.failure().await;
-        Box::pin(last_states::share(
+        self.broker.failure().await
+    }
+
+    /// Tells two other brokers why this one [has failed](Self::failed), for their consoles. It takes at most 500 ms.
+    #[doc(hidden)]
+    pub async fn announce(&self, failure: &Failure) {
+        Box::pin(last_states::share_last(
             &self.broker.services,
-            Some(failure.to_string()),
+            failure.to_string(),
         ))
         .await;
-        failure
     }
 
     /// Stops the broker: completes in-flight requests and closes the logs, so that the next start needs no recovery.

@@ -380,6 +380,7 @@ fn the_console_of_another_node_tells_why_a_node_has_stopped_and_keeps_its_events
     let running = second.running.as_ref().expect("it runs");
     let failed = async { tokio::time::timeout(PATIENCE, running.failed()).await };
     let why = second.runtime.block_on(failed).expect("it has failed");
+    second.runtime.block_on(running.announce(&why));
     second.stop();
 
     let text = until_shown(&first.console(), "/node?id=2", "Last state");

@@ -1,6 +1,6 @@
 //! The state that a broker leaves with others, so that the console can tell what happened before it stopped.
 //!
-//! A broker sends it to the next two brokers by id, every [`INTERVAL`] and when it fails. It is kept only in memory.
+//! A broker sends it to the next two brokers by id that take it, every [`INTERVAL`] and when it fails. It is kept only in memory.
 
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
@@ -23,7 +23,7 @@ pub(crate) const KEEP: &str = "keep-state";
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// A broker that has failed exits after this time in any case.
-const TIMEOUT: Duration = Duration::from_millis(500);
+const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 
 const KEEPERS: usize = 2;
 const EVENTS_MAX: usize = 100;
@@ -42,12 +42,17 @@ pub(crate) struct LastStates(Mutex<BTreeMap<i32, Vec<LastState>>>);
 pub(crate) async fn share_regularly(services: &Services) {
     loop {
         sleep(INTERVAL).await;
-        share(services, None).await;
+        // A keeper that has missed this state gets the next.
+        let _ = timeout(INTERVAL, share(services, None)).await;
     }
 }
 
+pub(crate) async fn share_last(services: &Services, failure: String) {
+    let _ = timeout(EXIT_TIMEOUT, share(services, Some(failure))).await;
+}
+
 /// Sends this broker's state to its keepers. It makes no call that a disk could block.
-pub(crate) async fn share(services: &Services, failure: Option<String>) {
+async fn share(services: &Services, failure: Option<String>) {
     let (host, image) = (&services.host, services.host.image());
     let others = image
         .brokers
@@ -66,12 +71,18 @@ pub(crate) async fn share(services: &Services, failure: Option<String>) {
         body: body.into(),
         ..ConsoleRequest::default()
     };
-    let calls = keepers
-        .into_iter()
-        .take(KEEPERS)
-        .map(|id| host.router().call(Route::Broker(id), &request));
-    // A keeper that has missed this state gets the next.
-    let _ = timeout(TIMEOUT, join_all(Vec::from_iter(calls))).await;
+    // Apache Kafka and older releases keep no state.
+    let candidates = Mutex::new(keepers.into_iter());
+    let next = || lock(&candidates).next();
+    let find_keeper = || async {
+        while let Some(id) = next() {
+            let response = host.router().call(Route::Broker(id), &request).await;
+            if response.is_ok_and(|it| it.error_code == 0) {
+                break;
+            }
+        }
+    };
+    join_all([(); KEEPERS].map(|()| find_keeper())).await;
 }
 
 fn state(services: &Services, failure: Option<String>) -> LastState {

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::{
     context::Cx,
-    reports::history::{Line, STEP_MS, Sampling},
+    reports::{
+        Refusal,
+        history::{Line, STEP_MS, Sampling},
+    },
 };
 
 /// By broker. One that never has samples, such as a broker of Apache Kafka, is left out.
@@ -34,6 +37,14 @@ impl Coverage {
             known.entry(*id).or_default().since_ms = report.since_ms;
         }
         Self(known)
+    }
+
+    /// `missing` are the brokers that have not responded to a query that all of them serve.
+    pub(crate) fn with_silent(mut self, missing: &[(i32, Refusal)]) -> Self {
+        for (id, _) in missing {
+            self.0.entry(*id).or_default();
+        }
+        self
     }
 
     /// `parts` are the brokers that may have a part in the sum, with their lines. Before its line begins, a broker's part is 0.
