@@ -55,7 +55,7 @@ pub(super) fn groups(
                     .spawn(persister::initialize(Arc::clone(&shares), job)),
             ),
             Task::Report(rebalance) => {
-                lock(&events.starts).note_rebalance(&rebalance.group_id);
+                lock(&events.starts).note_rebalance(&rebalance.group_id, &rebalance.cause);
                 events.record(event_of(rebalance));
             }
         }

@@ -1,7 +1,7 @@
 //! How often consumers have started at the same offset of a partition, which tells a crash loop on one record (pure).
 //!
 //! A consumer fetches the committed offsets of the partitions that it is assigned. Monitors fetch them too, so at most one fetch counts
-//! after each rebalance, and only from another connection than the last.
+//! after each join of a member, and only from another connection than the last.
 
 use std::{
     collections::HashMap,
@@ -46,7 +46,13 @@ pub(crate) struct Start {
 }
 
 impl Starts {
-    pub(crate) fn note_rebalance(&mut self, group: &str) {
+    pub(crate) fn note_rebalance(&mut self, group: &str, cause: &str) {
+        if !["a member joins", "a static member is replaced"]
+            .iter()
+            .any(|it| cause.starts_with(it))
+        {
+            return;
+        }
         self.rebalance_count += 1;
         let group = self.groups.entry(self.hasher.hash_one(group));
         group.or_default().rebalance = self.rebalance_count;
@@ -115,13 +121,18 @@ impl Starts {
 mod tests {
     use super::*;
 
-    /// Each step is whether the group has rebalanced, the client's port, and the offset that it gets. Returns the count of starts.
+    /// Each step is whether a member has joined or left, the client's port, and the offset that it gets. Returns the count of starts.
     fn count(steps: &[(bool, u16, i64)]) -> Option<u64> {
         let mut starts = Starts::default();
-        for &(has_rebalanced, port, offset) in steps {
-            if has_rebalanced {
-                starts.note_rebalance("g");
-            }
+        for &(has_joined, port, offset) in steps {
+            starts.note_rebalance(
+                "g",
+                if has_joined {
+                    "a member joins"
+                } else {
+                    "a member leaves"
+                },
+            );
             let offsets = [((Uuid::nil(), 0), offset)].into_iter();
             starts.note_fetch("g", ([127, 0, 0, 1], port).into(), offsets, 0);
         }
@@ -147,7 +158,7 @@ mod tests {
     fn many_groups_and_partitions_displace_the_oldest() {
         let mut starts = Starts::default();
         for group in (0..2 * GROUPS_MAX).map(|it| it.to_string()) {
-            starts.note_rebalance(&group);
+            starts.note_rebalance(&group, "a member joins");
             let offsets = (0..100).map(|index| ((Uuid::nil(), index), 0));
             starts.note_fetch(&group, ([127, 0, 0, 1], 1).into(), offsets, 0);
         }

@@ -33,6 +33,9 @@ const LOSS_SOON_MS: i64 = 3_600_000;
 const DROPOUTS_MIN: u64 = 3;
 const DROPOUTS_MS: i64 = 600_000;
 
+/// Restarts and dropouts that are older than this belong to no loop. Kubernetes waits up to five minutes between two restarts.
+const LOOP_MS: i64 = 1_800_000;
+
 /// How many partitions or members a sentence names.
 const NAMED: usize = 3;
 
@@ -264,7 +267,9 @@ impl Facts<'_> {
             let restart = it.restart.as_ref()?;
             let has_waited = matches!(it.log?.next, Next::Record { timestamp, .. } if timestamp <= restart.since_ms);
             let has_lasted = self.members.is_empty() || self.pause_max_ms() <= self.now - restart.since_ms;
-            (has_waited && has_lasted).then_some((it, restart))
+            // Without a commit, a healthy consumer that begins at the end starts there each time.
+            let is_telling = it.is_committed() || self.now - restart.since_ms < LOOP_MS;
+            (has_waited && has_lasted && is_telling).then_some((it, restart))
         });
         let looping: Vec<_> = looping.collect();
         // A consumer that dies in one partition may not get to its others. Where it has failed first, it has started most often.
@@ -281,7 +286,11 @@ impl Facts<'_> {
             .filter(|it| !std::ptr::eq(*it, *partition))
             .collect();
         Some(finding(
-            Level::Critical,
+            if partition.is_committed() {
+                Level::Critical
+            } else {
+                Level::Warning
+            },
             html! {
                 "Consumers have started " (restart.count) " times at " (partition.record(at.offset)) " and never got past it, last at "
                 (fmt::time(restart.last_ms)) ". If they fail on this record, stop them and skip it. "
@@ -289,6 +298,10 @@ impl Facts<'_> {
                     "A consumer commits whole batches, so the record that it fails on may be a later one"
                     @if !others.is_empty() { ", or the first unread one of " (links(&others)) }
                     "."
+                    @if !partition.is_committed() {
+                        " The group has no offset there. Consumers that begin at the end, by " code { "auto.offset.reset=latest" }
+                        ", look the same, and would read the whole partition after a skip."
+                    }
                 }
                 .remedies { ((self.skip)(&at)) }
             },

@@ -187,6 +187,27 @@ fn restarts_before_a_record_that_waits_are_a_crash_loop() {
     assert!(is_loop(10_000, true) && is_loop(1000, false));
     // The members have had no time to commit; the record came after the restarts.
     assert!(!is_loop(1000, true) && !is_loop(70_000, false));
+
+    let uncommitted = |ago_ms: i64| {
+        verdict(|it| {
+            (it.commit.position.offset, it.log.next) = (
+                -1,
+                Next::Record {
+                    offset: 0,
+                    timestamp: 0,
+                },
+            );
+            let position = it.commit.position.clone();
+            it.restart = Some(Restart {
+                position,
+                count: 3,
+                since_ms: NOW - ago_ms,
+                last_ms: NOW,
+            });
+        })
+    };
+    assert!(uncommitted(60_000).contains("would read the whole partition after a skip"));
+    assert!(!uncommitted(LOOP_MS).contains("have started"));
 }
 
 #[test]
