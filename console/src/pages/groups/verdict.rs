@@ -73,15 +73,17 @@ pub(super) struct Partition {
 
 /// Each cause that the facts show, or else how the group gets on. A loss by retention is added.
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let crash_loop = facts.crash_loop();
+    let dropouts = facts.dropouts().filter(|_| crash_loop.is_none());
     let causes = [
         facts.without_leader(),
         facts.behind_transaction(),
         facts.without_members(),
         facts.rebalancing(),
-        (facts.crash_loop())
-            .or_else(|| facts.dropouts())
+        crash_loop
             .or_else(|| facts.throttled())
             .or_else(|| facts.stuck()),
+        dropouts,
     ];
     let mut findings: Vec<Finding> = causes.into_iter().flatten().collect();
     let uncommitted = facts.uncommitted();
@@ -310,13 +312,16 @@ impl Facts<'_> {
 
     /// A member that drops out loses its work since the last commit. A slow one may never get to commit.
     fn dropouts(&self) -> Option<Finding> {
-        // Members also leave when they are redeployed, but then the group goes on.
-        let is_standing = self.rates.is_none_or(|it| it.consumed == 0.0)
-            && (0 < self.lag() || !self.partitions.iter().any(Partition::is_committed));
+        let last_commit_ms = self.partitions.iter().map(|it| it.commit.time_ms).max();
+        let has_work = 0 < self.lag() || !self.partitions.iter().any(Partition::is_committed);
         let is_dropout = |it: &&Rebalance| {
             // The reason that a client gives for joining may have its id.
             let is_timeout = it.cause.contains("time") && !it.cause.starts_with("a member joins");
-            is_timeout || is_standing && it.cause.starts_with("a member leaves")
+            // Members also leave when they are done or redeployed, but they have committed before.
+            let is_in_vain = it.cause.starts_with("a member leaves")
+                && has_work
+                && last_commit_ms < Some(it.first_ms);
+            (is_timeout || is_in_vain) && self.now - it.time_ms < LOOP_MS
         };
         let dropouts = self.rebalances.iter().filter(is_dropout);
         let last = dropouts

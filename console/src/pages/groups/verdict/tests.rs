@@ -261,13 +261,13 @@ fn the_rates_tell_the_time_to_catch_up_or_to_a_loss() {
 
 #[test]
 fn members_that_keep_dropping_out_are_named_and_a_redeployment_is_not() {
-    let is_named = |cause: &str, count, ago_ms: i64, consumed| {
+    let is_named = |cause: &str, count, ago_ms: i64, has_committed| {
         let text = verdict(|it| {
-            it.rates = rates(1.0, consumed);
+            it.commit.time_ms = if has_committed { NOW } else { 0 };
             it.rebalances.push(Rebalance {
                 time_ms: NOW - ago_ms,
                 count,
-                first_ms: 0,
+                first_ms: 1,
                 member: "app at host".to_owned(),
                 cause: cause.to_owned(),
             });
@@ -279,14 +279,14 @@ fn members_that_keep_dropping_out_are_named_and_a_redeployment_is_not() {
         "a member leaves",
     );
     assert!(
-        is_named(expired, 3, 0, 1.0) && is_named("a member's session has timed out", 3, 0, 1.0)
+        is_named(expired, 3, 0, true) && is_named("a member's session has timed out", 3, 0, true)
     );
-    assert!(!is_named(expired, 2, 0, 1.0) && !is_named(expired, 3, DROPOUTS_MS, 1.0));
+    assert!(!is_named(expired, 2, 0, true) && !is_named(expired, 3, DROPOUTS_MS, true));
     // librdkafka gives no reason.
     assert!(
-        is_named(closed, 3, 0, 0.0)
-            && !is_named(closed, 3, 0, 1.0)
-            && !is_named("a member joins: as realtime-1", 3, 0, 0.0)
+        is_named(closed, 3, 0, false)
+            && !is_named(closed, 3, 0, true)
+            && !is_named("a member joins: as realtime-1", 3, 0, false)
     );
 }
 
