@@ -3,7 +3,11 @@
 //! A match takes up to the pattern's size times the text's, and the library cannot be stopped. It is called where that product is small.
 //! Elsewhere its lazy DFA is stepped here: a known transition is free, and computing a new one costs the pattern's size.
 
-use std::{cell::Cell, fmt};
+use std::{
+    cell::Cell,
+    fmt,
+    panic::{RefUnwindSafe, UnwindSafe},
+};
 
 use regex::bytes::{Regex, RegexBuilder};
 use regex_automata::{
@@ -22,7 +26,7 @@ const STEPS_MAX: usize = 1 << 24;
 pub(super) struct Pattern {
     regex: Regex,
     dfa: DFA,
-    caches: Pool<Cache, Box<dyn Fn() -> Cache + Send + Sync>>,
+    caches: Pool<Cache, Box<dyn Fn() -> Cache + Send + Sync + UnwindSafe + RefUnwindSafe>>,
 }
 
 /// The steps that are left for one record.
