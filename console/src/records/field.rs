@@ -53,7 +53,14 @@ impl Test {
             return matches!(self, Self::IsNull);
         };
         match (content.decoded(), path) {
-            (None, []) => self.holds_for_scalar(content.bytes, Format::Utf8, budget),
+            (None, []) => match (self, <[u8; 8]>::try_from(content.bytes)) {
+                // A large `Long` begins like the id of a schema.
+                (Self::Compare(..), Ok(long @ [0, ..])) => {
+                    let number = i64::from_be_bytes(long).to_string();
+                    self.holds_for_scalar(number.as_bytes(), Format::Json, budget)
+                }
+                _ => self.holds_for_scalar(content.bytes, Format::Utf8, budget),
+            },
             (Some((format @ (Format::Json | Format::Utf8), text)), []) => {
                 self.holds_for_scalar(text.as_bytes(), format, budget)
             }

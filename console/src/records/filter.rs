@@ -65,6 +65,10 @@ impl Filter {
         parser::parse(text).map(|alternatives| Self { alternatives })
     }
 
+    pub(crate) fn has_or(&self) -> bool {
+        1 < self.alternatives.len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.alternatives.iter().all(Vec::is_empty)
     }

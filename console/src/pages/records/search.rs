@@ -56,6 +56,7 @@ pub(super) struct Search {
     pub(super) topic: String,
     pub(super) filter: String,
     pub(super) is_filtered: bool,
+    has_or: bool,
     pub(super) start: Start,
     pub(super) progress: Progress,
     /// The partitions that this request has given up, with the reasons. Their spans stay in the progress.
@@ -103,6 +104,7 @@ impl Search {
         let mut search = Self {
             filter: text.trim().to_owned(),
             is_filtered: !filter.is_empty(),
+            has_or: filter.has_or(),
             start: Start::parse(&cx.params)?,
             likely_partitions: filter.likely_partitions(partition_count),
             ..Self::new(cx, topic, detail)
@@ -263,6 +265,7 @@ impl Search {
             topic: topic.to_owned(),
             filter: String::new(),
             is_filtered: false,
+            has_or: false,
             start: Start::Oldest,
             progress: Progress::default(),
             failed: BTreeMap::new(),
@@ -343,7 +346,8 @@ impl Search {
             key: chosen("key_as"),
             value: chosen("value_as"),
         };
-        if decoders == Decoders::default() {
+        // An older leader would take `or` for text and find nothing. It refuses the newer query.
+        if decoders == Decoders::default() && !self.has_or {
             return self.query(queries).await;
         }
         let queries = queries
