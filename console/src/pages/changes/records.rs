@@ -1,6 +1,7 @@
 //! Writing a record: a new one, or one that is edited first.
 //!
-//! The form of an edit gives back the record's bytes unless the user changes it. Bytes that a text field would alter are in Base64.
+//! The form of an edit gives back the record's bytes unless the user changes it. Bytes that a text field would alter are in Base64. Only
+//! a value that has a schema is encoded anew.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -92,18 +93,42 @@ pub(super) async fn edit(cx: Cx) -> Result<Response, Failure> {
             (Some(bytes), Some(shown)) => editable(bytes, &shown, schema.is_some()),
             _ => ("null", String::new()),
         };
+        let fields = |format: &str, text, schema| {
+            let values = [
+                ("", text),
+                ("_format", format.to_owned()),
+                ("_schema", schema),
+            ];
+            Params(
+                values
+                    .map(|(name, value)| (format!("{part}{name}"), value))
+                    .into(),
+            )
+        };
+        let mut own = fields(
+            format,
+            text,
+            schema.filter(|_| format == "schema").unwrap_or_default(),
+        );
         if format == "schema" {
-            record
-                .headers
-                .retain(|(name, _)| name != part.header().as_bytes());
-            values
-                .0
-                .push((format!("{part}_schema"), schema.unwrap_or_default()));
+            own.0
+                .push(("topic".to_owned(), cx.params.get("topic").to_owned()));
+            let encoded = self::bytes(&cx, &own, part, &mut Vec::new())
+                .await
+                .ok()
+                .flatten();
+            // With other bytes, even other white space, it would be another key.
+            match bytes
+                .as_ref()
+                .filter(|_| part == Part::Key && encoded != *bytes)
+            {
+                Some(key) => own = fields("base64", BASE64.encode(key), String::new()),
+                None => record
+                    .headers
+                    .retain(|(name, _)| name != part.header().as_bytes()),
+            }
         }
-        values.0.extend([
-            (part.to_string(), text),
-            (format!("{part}_format"), format.to_owned()),
-        ]);
+        values.0.extend(own.0);
     }
     let headers: Option<String> = record.headers.iter().map(header_line).collect();
     let headers = headers.ok_or_else(|| {
