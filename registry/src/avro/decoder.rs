@@ -60,7 +60,12 @@ fn decode<O: Output>(model: &Model, payload: &[u8], style: Style, output: O) -> 
         output,
     };
     if model.is_bare() {
-        decoder.output.write(Latin1(payload))?;
+        let logical =
+            Logical::of(&model.root, &model.definitions).filter(|_| style == Style::Readable);
+        match logical.and_then(|it| it.of_bytes(payload)) {
+            Some(json) => decoder.output.write(json)?,
+            None => decoder.output.write(Latin1(payload))?,
+        }
         return Ok(decoder.output);
     }
     decoder.value(&model.root, 0)?;

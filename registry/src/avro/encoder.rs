@@ -43,8 +43,21 @@ pub(super) fn from_json(model: &Model, text: &str, style: Style) -> Result<Vec<u
         style,
     };
     let json = Json::parse(text)?;
-    if let Some(bytes) = json.as_str().filter(|_| model.is_bare()).and_then(latin1) {
-        return Ok(bytes);
+    if model.is_bare() {
+        let logical =
+            Logical::of(&model.root, &model.definitions).filter(|_| style == Style::Readable);
+        let underlying = logical
+            .map(|it| it.underlying(&json))
+            .transpose()?
+            .flatten();
+        if let Some(bytes) = underlying
+            .as_ref()
+            .unwrap_or(&json)
+            .as_str()
+            .and_then(latin1)
+        {
+            return Ok(bytes);
+        }
     }
     encoder.value(&json, &model.root, Origin::Input)?;
     Ok(encoder.payload)

@@ -304,6 +304,14 @@ mod tests {
     }
 
     #[test]
+    fn a_bare_decimal_has_no_length() {
+        let schema = r#"{"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}"#;
+        let schema = Schema::parse(schema, &[]).unwrap();
+        assert_eq!(schema.from_readable_json("12.50").unwrap(), [0x04, 0xe2]);
+        assert_eq!(schema.to_readable_json(&[0x04, 0xe2]).unwrap(), "12.50");
+    }
+
+    #[test]
     fn a_value_that_would_be_stored_as_another_is_refused() {
         for (ty, logical, json) in [
             ("\"bytes\"", "decimal", "[1.234]"),
