@@ -237,14 +237,11 @@ pub(super) fn refuse_internal(cx: &Cx, topic: &str) -> Result<(), Failure> {
 
 /// [`refuse_internal`], unless no value of the setting can lose a record.
 pub(super) fn check_setting(cx: &Cx, topic: &str, key: &str) -> Result<(), Failure> {
-    const HARMLESS: [&str; 9] = [
+    const HARMLESS: [&str; 6] = [
         "compression.type",
-        "flush.messages",
-        "flush.ms",
         "follower.replication.throttled.replicas",
         "leader.replication.throttled.replicas",
         "min.cleanable.dirty.ratio",
-        "min.insync.replicas",
         "segment.ms",
         "sordini.leader.racks",
     ];

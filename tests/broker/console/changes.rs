@@ -347,7 +347,7 @@ fn no_change_is_offered_that_loses_the_state_of_an_internal_topic() {
     }
     assert_eq!(
         submit(&format!(
-            "set-config?name={topic}&key=flush.messages&value=1"
+            "set-config?name={topic}&key=compression.type&value=lz4"
         ))
         .status,
         200
