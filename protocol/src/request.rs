@@ -568,6 +568,8 @@ mod tests {
             ListTransactions ListTransactionsRequest,
             DescribeConfigs DescribeConfigsRequest,
             AlterConfigs AlterConfigsRequest,
+            GetTelemetrySubscriptions GetTelemetrySubscriptionsRequest,
+            PushTelemetry PushTelemetryRequest,
             AlterReplicaLogDirs AlterReplicaLogDirsRequest,
             DescribeLogDirs DescribeLogDirsRequest,
             CreatePartitions CreatePartitionsRequest,
