@@ -69,6 +69,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         groups::of_topics(&cx),
         Coverage::query(&cx)
     );
+    let coverage = coverage.with_silent(&loads.missing);
     let (image, config, access) = (cx.image(), cx.config(), cx.access());
     let visible = image.topics().filter(|it| access.sees_topic(&it.name));
     let (internal, mut topics): (Vec<_>, Vec<_>) =

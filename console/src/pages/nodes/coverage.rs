@@ -149,6 +149,16 @@ mod tests {
     }
 
     #[test]
+    fn a_silent_broker_leaves_no_sum() {
+        let line = Line {
+            end_ms: STEP_MS,
+            values: vec![Some(1.0)],
+        };
+        let coverage = Coverage::default().with_silent(&[(2, Refusal::Failed(String::new()))]);
+        assert_eq!(coverage.sum([(1, Some(&line)), (2, None)]).values, [None]);
+    }
+
+    #[test]
     fn a_part_that_is_unknown_leaves_a_gap_and_one_that_is_nothing_does_not() {
         // It has restarted; it has missed a sample; the topic has become busy there.
         assert_eq!(

@@ -40,6 +40,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         cx.query_all(&usage),
         Coverage::query(&cx)
     );
+    let coverage = coverage.with_silent(&logs.missing);
     // Most users of a topic have no permission on the cluster, and need no reminder of that.
     usage
         .missing
