@@ -159,6 +159,12 @@ fn whatever_a_page_shows_is_found() {
             &["4712"],
         );
     }
+    let like_a_schema = 1_700_000_000_000_i64.to_be_bytes();
+    check(
+        Some(&like_a_schema),
+        &["value = 1700000000000"],
+        &["value = 1"],
+    );
     let logical = encoded(3, &[], r#"{"sum": "\u0004\u00e2", "at": 1000}"#);
     let matching = [
         "12.50",
