@@ -337,6 +337,7 @@ fn no_change_is_offered_that_loses_the_state_of_an_internal_topic() {
         format!("set-config?name={topic}&key=cleanup.policy&value=delete"),
         format!("set-config?name={topic}&key=cleanup.policy&operation=delete"),
         format!("set-config?name={topic}&key=unclean.leader.election.enable&value=true"),
+        format!("set-config?name={topic}&key=min.insync.replicas&value=1"),
         "create-topic?topic=__transaction_state".to_owned(),
     ] {
         let text = submit(&target).text();

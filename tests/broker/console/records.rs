@@ -447,7 +447,7 @@ fn a_record_is_written_for_its_schema_and_an_edit_keeps_what_is_not_changed() {
     let key = [&[0][..], &protobuf.to_be_bytes(), b"\x02\x02"].concat();
     assert_eq!(
         stored(&mut client, 0),
-        (Some(key), Some(order(id)), Vec::new())
+        (Some(key.clone()), Some(order(id)), Vec::new())
     );
     let misfit = console.call(
         "POST",
@@ -497,4 +497,15 @@ fn a_record_is_written_for_its_schema_and_an_edit_keeps_what_is_not_changed() {
         stored(&mut client, 14).1,
         Some([&order(id)[..5], b"\x02\x02"].concat())
     );
+
+    // The schema lacks this field, so the key's JSON does not have it.
+    let (mut builder, key) = (Builder::new(), [&key[..], b"\x78\x01"].concat());
+    builder.push(NOW, Some(&key), Some(b"v"), &[]);
+    client.produce(
+        "orders",
+        0,
+        builder.build().expect("a record").bytes().clone(),
+    );
+    edit(15, |sent| sent);
+    assert_eq!(stored(&mut client, 16).0, Some(key));
 }
