@@ -333,9 +333,9 @@ impl Facts<'_> {
             .map(|it| it.count)
             .sum();
         (DROPOUTS_MIN <= count).then(|| finding(Level::Warning, html! {
-            "Members keep dropping out of the group: " (count) " times"
-            @if !last.member.is_empty() { " " (last.member) }
-            ", last at " (fmt::time(last.time_ms)) " (" (last.cause) "). "
+            "Members keep dropping out of the group: "
+            @if last.member.is_empty() { "they have" } @else { (last.member) " has" }
+            " done so " (count) " times, last at " (fmt::time(last.time_ms)) " (" (last.cause) "). "
             span.muted { "A member drops out when it crashes, or takes longer than " code { "max.poll.interval.ms" } " between two polls." }
         }))
     }

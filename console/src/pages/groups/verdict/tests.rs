@@ -272,7 +272,7 @@ fn members_that_keep_dropping_out_are_named_and_a_redeployment_is_not() {
                 cause: cause.to_owned(),
             });
         });
-        text.contains("Members keep dropping out of the group: 3 times app at host")
+        text.contains("Members keep dropping out of the group: app at host has done so 3 times")
     };
     let (expired, closed) = (
         "a member leaves: consumer poll timeout has expired.",
