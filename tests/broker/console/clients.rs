@@ -414,7 +414,10 @@ fn a_fenced_producer_is_named_after_it_has_gone() {
 fn a_client_that_gets_no_further_than_metadata_is_told_from_one_that_writes() {
     let broker = TestBroker::start_with(&[CONSOLE]);
     let (console, mut client) = (broker.console(), broker.client());
-    client.call(12, &MetadataRequest::default());
+    // A response is counted after it is sent, and before the next.
+    for _ in 0..2 {
+        client.call(12, &MetadataRequest::default());
+    }
     let unreachable = format!(
         "cannot reach what the listener PLAINTEXT advertises: {}.",
         broker.address
