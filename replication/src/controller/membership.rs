@@ -182,8 +182,12 @@ impl Controller {
         self.change(Change::AddLearner(node.clone())).await?;
         loop {
             let has_caught_up = self.voters().progress(id).caught_up.is_some();
-            // The entries that promote it tell the other voters which journal it is.
-            if self.voters().enter_learner(id, directory).await? && has_caught_up {
+            // The node may have been started on another disk meanwhile. The entries that promote it tell the other voters which
+            // journal it is.
+            if has_caught_up
+                && self.has_journal_in(id, directory).await
+                && self.voters().enter_learner(id, directory).await?
+            {
                 break;
             }
             if !self.is_active() || deadline <= Instant::now() {
@@ -201,6 +205,13 @@ impl Controller {
             "node {id} is added to the voters"
         );
         Ok(())
+    }
+
+    /// Whether node `id` responds, runs on `directory`, and has a journal there.
+    async fn has_journal_in(&self, id: i32, directory: Uuid) -> bool {
+        let described = self.voters().describe(id, false).await;
+        described
+            .is_ok_and(|it| it.directory == directory && matches!(it.state, State::Member { .. }))
     }
 
     async fn remove(&self, id: i32, directory: Uuid) -> Result<(), Failure> {
@@ -278,14 +289,10 @@ impl Controller {
         let known = image
             .voter(id)
             .map_or(Uuid::nil(), |it| it.voter_directory_id);
-        let has_rejoined = async || {
-            let described = self.voters().describe(id, false).await;
-            described.is_ok_and(|it| {
-                it.directory == node.voter_directory_id && matches!(it.state, State::Member { .. })
-            })
-        };
         let is_voter = self.voters().roster().is_voter(id)
-            && (known.is_nil() || known == node.voter_directory_id || has_rejoined().await);
+            && (known.is_nil()
+                || known == node.voter_directory_id
+                || self.has_journal_in(id, node.voter_directory_id).await);
         if !is_voter {
             return refuse(
                 Reason::VoterNotFound,
