@@ -187,8 +187,8 @@ impl Identities {
     }
 }
 
-/// A generation above that of every journal that was made before the Raft term `term`. It serves where the tables may be gone: in a
-/// take-over and in a recovery. Other journals count up from there by one.
+/// A generation above that of every journal that was made before the Raft term `term`. It serves where the tables may be gone or
+/// incomplete: in a take-over, in a recovery and for a learner. Other journals count up from there by one.
 pub(crate) fn generation_in(term: u64) -> u64 {
     term.saturating_mul(1 << 32)
 }

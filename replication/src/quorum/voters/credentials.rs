@@ -71,13 +71,19 @@ impl Voters {
         own.get_or_insert(self.first_identity());
     }
 
-    /// Gives a new journal its identity. That of a voter takes the place of the earlier ones at once.
-    pub(crate) async fn renew_identity(&self, is_voter: bool) -> Result<(), Error> {
-        self.change_identities(move |voters, known| voters.renew(known, is_voter, 0))
+    /// Gives a voter's new journal its identity, which takes the place of the earlier ones at once.
+    pub(crate) async fn renew_identity(&self) -> Result<(), Error> {
+        self.change_identities(|voters, known| voters.renew(known, true, 0))
             .await
     }
 
-    /// The same for a voter's journal that was made from a log of Apache Kafka, on a node that had come to `term`.
+    /// Gives its identity to the new journal of a learner in `term`. An earlier leader may have entered another journal, and told nobody.
+    pub(crate) async fn renew_identity_as_learner(&self, term: u64) -> Result<(), Error> {
+        self.change_identities(move |voters, known| voters.renew(known, false, generation_in(term)))
+            .await
+    }
+
+    /// As [`Self::renew_identity`], for a journal that was made from a log of Apache Kafka, on a node that had come to `term`.
     pub(crate) async fn renew_identity_after(&self, term: u64) -> Result<(), Error> {
         let least = generation_in(term.saturating_add(1));
         self.change_identities(move |voters, known| voters.renew(known, true, least))

@@ -130,7 +130,7 @@ impl Voters {
                 tokio::time::sleep(PAUSE).await;
             }
             if own.is_none() || self.is_replaced() {
-                self.renew_identity(true).await?;
+                self.renew_identity().await?;
             }
         };
         let others: Vec<VoterStatus> = others.into_iter().map(|it| it.status).collect();
