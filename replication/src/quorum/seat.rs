@@ -81,8 +81,7 @@ async fn journal(
             takeover::run(&setup.voters, inherited, directories).await
         }
         Entrance::Observer(inherited) => {
-            let committed = setup.voters.invited().await;
-            let term = committed.leader_id.term;
+            let (term, committed) = setup.voters.invited().await;
             setup.voters.renew_identity_as_learner(term).await?;
             let (log, node_id) = (log.clone(), setup.node_id);
             let owner = owner(node_id, &setup.cluster_id);
@@ -92,7 +91,7 @@ async fn journal(
                     .ok_or(Error::Stopped),
                 None => {
                     // It refuses terms that are far from its own.
-                    let vote = Some(Vote::new(term, node_id));
+                    let vote = Some(Vote::new(committed.leader_id.term, node_id));
                     RaftLog::join(
                         log.shared_disk(),
                         log.dir(),

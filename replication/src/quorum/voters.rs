@@ -151,8 +151,8 @@ struct Shared {
     /// Raft does not bring the metadata here, so that it is to be fetched.
     observes: watch::Sender<bool>,
     observed: watch::Sender<Option<Observed>>,
-    /// A leader sends its log to this observer, and has committed this entry.
-    invited: watch::Sender<Option<LogId>>,
+    /// The leader of this term sends its log to this observer, and has committed this entry.
+    invited: watch::Sender<Option<(u64, LogId)>>,
     /// The first term in which this node wants votes. In those before it only votes for itself.
     bids_from: AtomicU64,
     /// This node leads in no term before this one.
@@ -511,12 +511,12 @@ impl Voters {
         self.observe(true);
     }
 
-    /// Returns when a leader is adding this observer, with an entry that the leader has committed.
-    pub(crate) async fn invited(&self) -> LogId {
+    /// Returns when a leader is adding this observer, with the leader's term and a committed entry, which may be of an earlier term.
+    pub(crate) async fn invited(&self) -> (u64, LogId) {
         let mut invited = self.shared.invited.subscribe();
         // The sender is in `self`.
-        let committed = invited.wait_for(Option::is_some).await.ok();
-        committed.and_then(|it| *it).unwrap_or_default()
+        let invitation = invited.wait_for(Option::is_some).await.ok();
+        invitation.and_then(|it| *it).unwrap_or_default()
     }
 
     fn observe(&self, observes: bool) {

@@ -121,7 +121,8 @@ impl Voters {
         self.roster().is_voter(self.node_id()) && !self.is_replaced()
     }
 
-    /// Enters the journal that has last responded for the learner `id`. Returns `false` if that is not in `directory`.
+    /// Enters the journal that has last responded for the learner `id`, if it is in `directory`. Returns whether the table has that
+    /// journal, or `true` if the learner's release knows no identities.
     pub(crate) async fn enter_learner(&self, id: NodeId, directory: Uuid) -> Result<bool, Error> {
         let Some(journal) = self.lane(id).ok().and_then(|lane| *lock(&lane.journal)) else {
             return Ok(true);

@@ -157,8 +157,10 @@ impl Voters {
             }
             (Place::Observer, Request::Append(request)) => {
                 // As a voter, this id has made promises on another disk.
-                if !letter.voters.contains(&self.node_id()) && request.leader_commit.is_some() {
-                    self.shared.invited.send_replace(request.leader_commit);
+                let is_voter = letter.voters.contains(&self.node_id());
+                if let Some(committed) = request.leader_commit.filter(|_| !is_voter) {
+                    let term = request.vote.leader_id.term;
+                    self.shared.invited.send_replace(Some((term, committed)));
                 }
                 refused("it has no log yet")
             }
