@@ -40,7 +40,7 @@ use std::{cell::RefCell, env, process::Command};
 use faulty::Random;
 
 /// Seeds that have found something once.
-const FOUND: &[u64] = &[44, 63, 3569, 3803, 9297, 10697];
+const FOUND: &[u64] = &[44, 63, 1653, 3569, 3803, 9297, 10697];
 
 /// Where the search for a lost topic begins when identities are ignored.
 const LOSES_A_TOPIC: u64 = 30;

@@ -511,6 +511,20 @@ impl Caller {
     async fn call(&self, request: Request, patience: Duration) -> Result<Answer, io::Error> {
         self.voters.call(self.target, request, patience).await
     }
+
+    /// A learner gets only committed entries. While the voters change, a candidate can need the vote of a node that takes itself for a
+    /// learner. With the longest log, that node would neither vote nor campaign, and nobody would be elected.
+    async fn wait_until_sendable(&self, member: &Member, last: Option<LogId>) -> io::Result<()> {
+        // The roster follows the journal a moment later.
+        let membership = member.log.membership();
+        if membership.voter_ids().any(|id| id == self.target) {
+            return Ok(());
+        }
+        let mut metrics = member.raft.metrics();
+        let applied = metrics.wait_for(|it| last <= it.last_applied);
+        let applied = tokio::time::timeout(self.voters.timeouts().fetch, applied).await?;
+        applied.map(drop).map_err(io::Error::other)
+    }
 }
 
 impl RaftNetwork<TypeConfig> for Caller {
@@ -526,6 +540,13 @@ impl RaftNetwork<TypeConfig> for Caller {
             return Ok(AppendEntriesResponse::HigherVote(vote));
         }
         let member = self.voters.member();
+        let prev = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+        let has_all = member.as_ref().is_some_and(|it| it.log.last() <= last);
+        if let Some(member) = member.as_ref().filter(|_| !request.entries.is_empty()) {
+            let sendable = self.wait_until_sendable(member, last).await;
+            sendable.map_err(|err| unreachable(Err(err)))?;
+        }
         // Raft's task for a voter outlives the lead, and may have read entries of the next leader.
         let is_deposed = |it| request.vote.leader_id.term < self.voters.term(it);
         if member
@@ -540,9 +561,6 @@ impl RaftNetwork<TypeConfig> for Caller {
         let lane = lane.map_err(|err| unreachable(Err(err)))?;
         let sent = Instant::now();
         let patience = self.voters.patience_for(&request);
-        let prev = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-        let has_all = member.is_some_and(|it| it.log.last() <= last);
         let answer = tokio::select! {
             answer = self.call(Request::Append(request), patience) => answer,
             () = self.voters.silence_of(self.target) => Err(io::ErrorKind::TimedOut.into()),
