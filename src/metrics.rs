@@ -139,10 +139,11 @@ impl Metrics {
 
     /// Everything, in Prometheus' text format.
     pub fn render(&self) -> String {
-        self.render_at(Instant::now())
+        self.render_parts(Instant::now()).concat()
     }
 
-    fn render_at(&self, now: Instant) -> String {
+    /// As [`Self::render`], in at least one part.
+    pub(crate) fn render_parts(&self, now: Instant) -> Vec<String> {
         let mut scraper = lock(&self.scraper);
         let turn = TURN <= now.saturating_duration_since(scraper.turned);
         if turn {
@@ -266,9 +267,12 @@ mod tests {
             assert!(text.contains(&line), "{text}");
         };
         for minutes in 1..=2 {
-            median(&metrics.render_at(start + TURN * minutes), "0.004");
+            median(
+                &metrics.render_parts(start + TURN * minutes).concat(),
+                "0.004",
+            );
         }
-        let text = metrics.render_at(start + TURN * 3);
+        let text = metrics.render_parts(start + TURN * 3).concat();
         median(&text, "NaN");
         assert!(
             text.contains("totaltimems_count{request=\"Metadata\"} 1\n"),

@@ -1,9 +1,10 @@
 //! The routes for monitoring: `/metrics` for Prometheus, and two probes, which need no credentials.
 
-use std::sync::Arc;
+use std::{convert::Infallible, sync::Arc, time::Instant};
 
 use axum::{
     Router,
+    body::Body,
     extract::{Request, State},
     http::{HeaderValue, Method, StatusCode, header},
     middleware::{Next, from_fn_with_state},
@@ -11,6 +12,7 @@ use axum::{
     routing::get,
 };
 use bytes::Bytes;
+use futures_util::stream;
 use network::task;
 use security::http::Allowed;
 use tokio::sync::Semaphore;
@@ -67,13 +69,18 @@ async fn authenticate(readers: State<Arc<Allowed>>, request: Request, next: Next
 
 async fn scrape(
     State((metrics, permits)): State<(Arc<Metrics>, Arc<Semaphore>)>,
-) -> Result<Bytes, StatusCode> {
+) -> Result<Response, StatusCode> {
     let failed = StatusCode::INTERNAL_SERVER_ERROR;
     let permit = permits.acquire_owned().await.or(Err(failed))?;
     // With ten thousand partitions this takes milliseconds that no other task should wait for. The thread keeps the permit,
     // because it goes on when the connection is closed.
-    let page = task::spawn_blocking(move || with_permit(metrics.render(), permit));
-    page.await.or(Err(failed))
+    let rendered = task::spawn_blocking(move || (metrics.render_parts(Instant::now()), permit));
+    let (mut parts, permit) = rendered.await.or(Err(failed))?;
+    let size: usize = parts.iter().map(String::len).sum();
+    let last = with_permit(parts.pop().unwrap_or_default(), permit);
+    let parts = parts.into_iter().map(Bytes::from).chain([last]);
+    let body = Body::from_stream(stream::iter(parts.map(Ok::<_, Infallible>)));
+    Ok(([(header::CONTENT_LENGTH, size)], body).into_response())
 }
 
 #[cfg(test)]
@@ -87,5 +94,20 @@ mod tests {
         assert_eq!(permits.available_permits(), 0);
         drop(body);
         assert_eq!(permits.available_permits(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_scrape_in_several_parts_has_all_series_and_its_length() {
+        let metrics = Arc::new(Metrics::default());
+        for index in 0..2000 {
+            metrics.count(&format!("topic-{index}"), |counts| counts.appended(1, 1));
+        }
+        assert!(1 < metrics.render_parts(Instant::now()).len());
+        let response = scrape(State((metrics, Arc::new(Semaphore::new(1))))).await;
+        let (head, body) = response.unwrap().into_parts();
+        let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
+        assert_eq!(head.headers[header::CONTENT_LENGTH], body.len().to_string());
+        let text = str::from_utf8(&body).unwrap();
+        assert_eq!(text.matches("_bytesin_total{topic=").count(), 2000);
     }
 }

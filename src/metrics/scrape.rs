@@ -36,6 +36,9 @@ const QUANTILES: [(f64, &str); 6] = [
 /// Begins the name of each metric that clients push, and no other.
 pub(super) const CLIENT_PREFIX: &str = "kafka_client_";
 
+/// Smaller parts of the text are joined, because each part can cost a system call.
+const PART_SIZE_MIN: usize = 64 << 10;
+
 /// By metric and labels. Only APIs have histograms, so their number is bounded.
 pub(super) type Windows = BTreeMap<(usize, String), Window>;
 
@@ -46,7 +49,7 @@ pub struct Scrape<'a> {
     lines: Vec<String>,
     /// The series that suit the recorder. They wait for the end of the scrape, because their metric may yet bypass it.
     pending: Vec<Series>,
-    /// The metrics that clients have pushed, by name, with their headings.
+    /// The metrics that clients have pushed, by the name after [`CLIENT_PREFIX`], with their headings.
     pushed: BTreeMap<String, String>,
     /// By subject.
     usage: [Usage; Subject::ALL.len()],
@@ -158,32 +161,36 @@ impl<'a> Scrape<'a> {
         self.gauge(metric, labels, value);
     }
 
-    /// Adds a series that a client has pushed. `name` has only letters, digits and underscores.
-    pub(crate) fn client_metric<'l>(
+    /// Adds series that one client has pushed, each as its name, its labels besides `own_labels`, and its value. A name has only
+    /// letters, digits and underscores.
+    pub(crate) fn client_metrics<'l, L: Iterator<Item = (&'l str, &'l str)>>(
         &mut self,
-        name: &str,
-        labels: impl Iterator<Item = (&'l str, &'l str)>,
-        value: f64,
+        own_labels: &[(&str, impl AsRef<str>)],
+        series: impl Iterator<Item = (&'l str, L, f64)>,
     ) {
         let usage = &mut self.usage[Subject::ClientMetrics as usize];
-        if Subject::ClientMetrics.bytes_max() <= usage.bytes {
-            usage.series_left_out += 1;
-            return;
-        }
-        let name = format!("{CLIENT_PREFIX}{name}");
-        let text = self.pushed.entry(name.clone()).or_default();
-        let size = text.len();
-        if text.is_empty() {
-            // The name decides, so that two clients cannot give one metric two types.
-            let kind = match name.ends_with("_total") {
-                true => Kind::Counter,
-                false => Kind::Gauge,
+        let mut own = String::new();
+        let own_labels = own_labels
+            .iter()
+            .map(|(name, value)| (*name, value.as_ref()));
+        push_labels(&mut own, own_labels);
+        for (name, labels, value) in series {
+            if Subject::ClientMetrics.bytes_max() <= usage.bytes {
+                usage.series_left_out += 1;
+                continue;
+            }
+            let text = match self.pushed.get_mut(name) {
+                Some(text) => text,
+                None => {
+                    let heading = client_heading(name);
+                    usage.bytes += heading.len();
+                    self.pushed.entry(name.to_owned()).or_insert(heading)
+                }
             };
-            write_help_line(text, &name, None, None, "A metric that clients push.");
-            write_type_line(text, &name, None, None, kind.name());
+            let size = text.len();
+            push_line(text, [CLIENT_PREFIX, name], &own, labels, value);
+            usage.bytes += text.len() - size;
         }
-        push_line(text, [&name, ""], &Vec::from_iter(labels), value);
-        usage.bytes += text.len() - size;
     }
 
     /// A histogram of microseconds, shown in milliseconds.
@@ -236,7 +243,13 @@ impl<'a> Scrape<'a> {
         if usage.series_left_out == 0 {
             let lines = &mut self.lines[metric.index];
             let before = lines.len();
-            push_line(lines, [metric.name, suffix], labels, value);
+            push_line(
+                lines,
+                [metric.name, suffix],
+                "",
+                labels.iter().copied(),
+                value,
+            );
             usage.bytes += lines.len() - before;
             if usage.bytes <= subject.bytes_max() {
                 if matches!(subject, Subject::Node) && recorder_holds(metric, value) {
@@ -250,7 +263,8 @@ impl<'a> Scrape<'a> {
         usage.series_left_out += 1;
     }
 
-    pub(super) fn finish(mut self) -> String {
+    /// Returns the text in parts. Joining them would double the memory of a large scrape.
+    pub(super) fn finish(mut self) -> Vec<String> {
         for (subject, usage) in Subject::ALL.into_iter().zip(self.usage) {
             // Outside of the limits: these series matter most when a limit is reached.
             self.usage = Default::default();
@@ -268,18 +282,20 @@ impl<'a> Scrape<'a> {
                 lines => lines.push_str(&series.line),
             }
         }
-        let mut text = sorted(&recorder.handle().render());
-        let parts = self.lines.iter().chain(self.pushed.values());
-        text.reserve(parts.map(|lines| lines.len() + 256).sum());
+        let mut parts = vec![sorted(&recorder.handle().render())];
         for (metric, lines) in list::ALL.iter().zip(self.lines) {
             if !lines.is_empty() {
-                write_help_line(&mut text, metric.name, None, None, &metric.help());
-                write_type_line(&mut text, metric.name, None, None, metric.kind.name());
-                text.push_str(&lines);
+                push_part(
+                    &mut parts,
+                    heading(metric.name, &metric.help(), metric.kind),
+                );
+                push_part(&mut parts, lines);
             }
         }
-        text.extend(self.pushed.into_values());
-        text
+        for lines in self.pushed.into_values() {
+            push_part(&mut parts, lines);
+        }
+        parts
     }
 }
 
@@ -335,20 +351,55 @@ fn recorder_holds(metric: &Metric, value: f64) -> bool {
     }
 }
 
+fn push_part(parts: &mut Vec<String>, part: String) {
+    match parts.last_mut() {
+        Some(last) if last.len().max(part.len()) < PART_SIZE_MIN => last.push_str(&part),
+        _ => parts.push(part),
+    }
+}
+
+fn heading(name: &str, help: &str, kind: Kind) -> String {
+    let mut text = String::new();
+    write_help_line(&mut text, name, None, None, help);
+    write_type_line(&mut text, name, None, None, kind.name());
+    text
+}
+
+fn client_heading(name: &str) -> String {
+    let name = format!("{CLIENT_PREFIX}{name}");
+    // The name decides, so that two clients cannot give one metric two types.
+    let kind = match name.ends_with("_total") {
+        true => Kind::Counter,
+        false => Kind::Gauge,
+    };
+    heading(&name, "A metric that clients push.", kind)
+}
+
 /// The exporter's `write_metric_line` copies each label several times, which makes a large scrape five times as slow.
-fn push_line(text: &mut String, name: [&str; 2], labels: &[(&str, &str)], value: f64) {
-    text.extend(name);
-    let mut separator = "{";
+///
+/// `first_labels` are as [`push_labels`] has written them.
+fn push_line<'l>(
+    text: &mut String,
+    name: [&str; 2],
+    first_labels: &str,
+    labels: impl Iterator<Item = (&'l str, &'l str)>,
+    value: f64,
+) {
+    text.extend([name[0], name[1], "{", first_labels]);
+    push_labels(text, labels);
+    // The last comma goes, or the brace if there are no labels.
+    let end = if text.pop() == Some(',') { "}" } else { "" };
+    // Writing to a string cannot fail.
+    let _ = writeln!(text, "{end} {value}");
+}
+
+/// Writes each label with a comma after it.
+fn push_labels<'l>(text: &mut String, labels: impl Iterator<Item = (&'l str, &'l str)>) {
     for (name, value) in labels {
         let is_plain = !value.contains(['\\', '"', '\n']);
         let escaped = (!is_plain).then(|| sanitize_label_value(&doubled(value)));
-        let value = escaped.as_deref().unwrap_or(value);
-        text.extend([separator, name, "=\"", value, "\""]);
-        separator = ",";
+        text.extend([name, "=\"", escaped.as_deref().unwrap_or(value), "\","]);
     }
-    let end = if labels.is_empty() { "" } else { "}" };
-    // Writing to a string cannot fail.
-    let _ = writeln!(text, "{end} {value}");
 }
 
 /// Doubles each backslash. The exporter takes a pair for one that is escaped already, and would write `a\b` and `a\\b` alike.

@@ -182,3 +182,15 @@ fn decode(codec: Compression, payload: &[u8], size_max: usize) -> Result<Points,
     })?;
     Points::decode(&metrics).or(Err(ErrorCode::InvalidRecord))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_written_as_java_writes_it() {
+        let written = |address: &str| as_in_java(address.parse().unwrap());
+        assert_eq!(written("2001:db8::1"), "2001:db8:0:0:0:0:0:1");
+        assert_eq!(written("::ffff:192.0.2.1"), "192.0.2.1");
+    }
+}

@@ -25,17 +25,13 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     }
 
     // The scrape leaves out what comes last.
-    for is_of_partition in [false, true] {
+    for are_of_partitions in [false, true] {
         for push in &pushes {
-            let own = labels(push);
-            for point in push
-                .points
-                .iter()
-                .filter(|it| it.is_of_partition() == is_of_partition)
-            {
-                let own = own.iter().map(|(name, value)| (*name, &**value));
-                to.client_metric(point.name(), own.chain(point.labels()), point.value);
-            }
+            let points = push.points.of_partitions(are_of_partitions);
+            to.client_metrics(
+                &labels(push),
+                points.map(|it| (it.name(), it.labels(), it.value)),
+            );
         }
     }
 }

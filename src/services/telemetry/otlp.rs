@@ -2,8 +2,6 @@
 //!
 //! The message is walked in place. Decoded into structs, an element of two bytes would take a hundred.
 
-use std::borrow::Cow;
-
 use registry::protobuf::wire::{self, Datum, Malformed, WireType};
 
 /// The path from `MetricsData` to a `Metric`: `resource_metrics`, `scope_metrics`, `metrics`.
@@ -44,18 +42,20 @@ pub(super) fn walk<'a>(
     visit: &mut dyn FnMut(Point<'a>) -> Result<(), Malformed>,
 ) -> Result<(), Malformed> {
     each(metrics_data, &TO_METRIC, &mut |metric| {
-        let name = last(metric, NAME)?.map_or(&[][..], |it| it.bytes);
-        let Some(data) = last(metric, GAUGE)?.or(last(metric, SUM)?) else {
+        let [name, gauge, sum] = last(metric, [NAME, GAUGE, SUM])?;
+        let name = name.map_or(&[][..], |it| it.bytes);
+        let Some(data) = gauge.or(sum) else {
             return Ok(());
         };
-        if last(data.bytes, AGGREGATION_TEMPORALITY)?.is_some_and(|it| it.bits == DELTA) {
+        let [temporality] = last(data.bytes, [AGGREGATION_TEMPORALITY])?;
+        if temporality.is_some_and(|it| it.bits == DELTA) {
             return Ok(());
         }
         each(data.bytes, &[DATA_POINTS], &mut |encoded| {
-            let value = match (last(encoded, AS_DOUBLE)?, last(encoded, AS_INT)?) {
-                (Some(double), _) => f64::from_bits(double.bits),
-                (None, Some(int)) => int.bits.cast_signed() as f64,
-                (None, None) => f64::NAN,
+            let value = match last(encoded, [AS_DOUBLE, AS_INT])? {
+                [Some(double), _] => f64::from_bits(double.bits),
+                [None, Some(int)] => int.bits.cast_signed() as f64,
+                [None, None] => f64::NAN,
             };
             visit(Point {
                 name,
@@ -66,21 +66,19 @@ pub(super) fn walk<'a>(
     })
 }
 
-impl<'a> Point<'a> {
+impl Point<'_> {
     /// Calls `visit` with the key and the value of each attribute that is a string or an integer.
-    pub(super) fn attributes(
-        &self,
-        mut visit: impl FnMut(&'a [u8], Cow<'a, [u8]>),
-    ) -> Result<(), Malformed> {
+    pub(super) fn attributes(&self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<(), Malformed> {
         each(self.encoded, &[ATTRIBUTES], &mut |attribute| {
-            let Some((key, value)) = last(attribute, KEY)?.zip(last(attribute, VALUE)?) else {
+            let [Some(key), Some(value)] = last(attribute, [KEY, VALUE])? else {
                 return Ok(());
             };
-            if let Some(string) = last(value.bytes, STRING_VALUE)? {
-                visit(key.bytes, string.bytes.into());
-            } else if let Some(int) = last(value.bytes, INT_VALUE)? {
-                let digits = int.bits.cast_signed().to_string();
-                visit(key.bytes, digits.into_bytes().into());
+            match last(value.bytes, [STRING_VALUE, INT_VALUE])? {
+                [Some(string), _] => visit(key.bytes, string.bytes),
+                [None, Some(int)] => {
+                    visit(key.bytes, int.bits.cast_signed().to_string().as_bytes());
+                }
+                [None, None] => (),
             }
             Ok(())
         })
@@ -105,13 +103,16 @@ fn each<'a>(
     Ok(())
 }
 
-/// Of a field that occurs several times, the last counts.
-fn last(mut message: &[u8], wanted: i32) -> Result<Option<Datum<'_>>, Malformed> {
-    let mut found = None;
+/// The fields with these numbers. Of one that occurs several times, the last counts.
+fn last<const N: usize>(
+    mut message: &[u8],
+    wanted: [i32; N],
+) -> Result<[Option<Datum<'_>>; N], Malformed> {
+    let mut found = [None; N];
     while !message.is_empty() {
         let (number, datum) = wire::field(&mut message)?;
-        if number == wanted {
-            found = Some(datum);
+        if let Some(at) = wanted.iter().position(|it| *it == number) {
+            found[at] = Some(datum);
         }
     }
     Ok(found)

@@ -2,7 +2,7 @@
 //!
 //! A client chooses all names. Each series of a push is distinct all the same, and has none of the labels that the broker adds.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::ops::Range;
 
 use registry::protobuf::wire::Malformed;
 
@@ -20,25 +20,27 @@ const LABELS_MAX: usize = 8;
 const NAME_MAX: usize = 256;
 
 /// The labels that the broker adds, and those that have a meaning to Prometheus.
-const RESERVED: [&str; 7] = [
-    "client_id",
-    "client_instance_id",
-    "user",
-    "job",
-    "instance",
-    "le",
-    "quantile",
+const RESERVED: [&[u8]; 7] = [
+    b"client_id",
+    b"client_instance_id",
+    b"user",
+    b"job",
+    b"instance",
+    b"le",
+    b"quantile",
 ];
 
-/// Between a point's name, and the names and values of its labels. It sorts before all else, so a metric's series stand together.
-const SEPARATOR: char = '\0';
+/// Between a point's name, and the names and values of its labels.
+const SEPARATOR: u8 = 0;
 
 #[derive(Debug, Default)]
 pub(crate) struct Points {
     /// The series of all points, one after the other.
     text: String,
-    /// Sorted by series.
+    /// Those of single partitions come last. Both parts are sorted by series.
     values: Vec<(Range<usize>, f64)>,
+    /// The index of the first point of a single partition.
+    partitions_from: usize,
     /// How many points a limit has dropped.
     pub(crate) dropped: usize,
 }
@@ -50,117 +52,183 @@ pub(crate) struct Point<'a> {
     pub(crate) value: f64,
 }
 
+/// Points in the order of their push, as many as the limits allow.
+#[derive(Default)]
+struct Collected {
+    text: Vec<u8>,
+    values: Vec<(Range<usize>, f64)>,
+    dropped: usize,
+}
+
+/// The series of the point that is being read. Its buffers serve all points of a push.
+#[derive(Default)]
+struct Series {
+    text: Vec<u8>,
+    /// The name and the value of each label, as ranges of `label_text`. They are sorted by name.
+    labels: Vec<[Range<usize>; 2]>,
+    label_text: Vec<u8>,
+}
+
 impl Points {
     /// `metrics_data` is OpenTelemetry's message. Points of single partitions get the room that the others leave.
     pub(super) fn decode(metrics_data: &[u8]) -> Result<Self, Malformed> {
-        let (mut points, mut of_partitions) = (Self::default(), Self::default());
-        let mut count = 0;
+        let (mut all, mut of_partitions) = (Collected::default(), Collected::default());
+        all.text.reserve(metrics_data.len().min(TEXT_MAX));
+        let (mut series, mut count) = (Series::default(), 0);
         otlp::walk(metrics_data, &mut |point| {
             // The Java client sends NaN for an average without samples.
             if !point.value.is_finite() {
                 return Ok(());
             }
             count += 1;
-            let series = (count <= READ_MAX).then(|| series(&point));
-            match series.transpose()?.flatten() {
-                None => points.dropped += 1,
-                Some((series, true)) => of_partitions.push(&series, point.value),
-                Some((series, false)) => points.push(&series, point.value),
+            if READ_MAX < count || !series.read(&point)? {
+                all.dropped += 1;
+            } else if series.find(b"partition").is_ok() {
+                of_partitions.push(&series.text, point.value);
+            } else {
+                all.push(&series.text, point.value);
             }
             Ok(())
         })?;
-        points.dropped += of_partitions.dropped;
-        of_partitions
-            .iter()
-            .for_each(|it| points.push(it.series, it.value));
-
-        let Self { text, values, .. } = &mut points;
-        values.sort_by_key(|(series, _)| &text[series.clone()]);
-        values.dedup_by_key(|(series, _)| &text[series.clone()]);
-        text.shrink_to_fit();
-        values.shrink_to_fit();
-        Ok(points)
+        all.remove_duplicates();
+        of_partitions.remove_duplicates();
+        let partitions_from = all.values.len();
+        for (series, value) in of_partitions.values {
+            all.push(&of_partitions.text[series], value);
+        }
+        all.text.shrink_to_fit();
+        all.values.shrink_to_fit();
+        Ok(Self {
+            text: String::from_utf8(all.text).or(Err("a series is not UTF-8"))?,
+            values: all.values,
+            partitions_from,
+            dropped: all.dropped + of_partitions.dropped,
+        })
     }
 
-    /// By name.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Point<'_>> {
-        self.values.iter().map(|(series, value)| Point {
+    /// The points that have the label `partition`, or those that lack it. Either are sorted by name.
+    pub(crate) fn of_partitions(&self, has_label: bool) -> impl Iterator<Item = Point<'_>> {
+        let (others, of_partitions) = self.values.split_at(self.partitions_from);
+        let values = if has_label { of_partitions } else { others };
+        values.iter().map(|(series, value)| Point {
             series: &self.text[series.clone()],
             value: *value,
         })
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Point<'_>> {
+        self.of_partitions(false).chain(self.of_partitions(true))
     }
 
     /// Its bytes on the heap.
     pub(super) fn size(&self) -> usize {
         self.text.len() + size_of_val(&self.values[..])
     }
-
-    fn push(&mut self, series: &str, value: f64) {
-        let place = self.text.len()..self.text.len() + series.len();
-        if POINTS_MAX <= self.values.len() || TEXT_MAX < place.end {
-            self.dropped += 1;
-            return;
-        }
-        self.text.push_str(series);
-        self.values.push((place, value));
-    }
 }
 
 impl<'a> Point<'a> {
     /// Without `org.apache.kafka.`, and with underscores: `producer_record_error_total`.
     pub(crate) fn name(&self) -> &'a str {
-        self.series.split(SEPARATOR).next().unwrap_or_default()
-    }
-
-    pub(crate) fn is_of_partition(&self) -> bool {
-        self.labels().any(|(name, _)| name == "partition")
+        self.parts().next().unwrap_or_default()
     }
 
     /// Names and values, by name.
     pub(crate) fn labels(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
-        let mut parts = self.series.split(SEPARATOR).skip(1);
+        let mut parts = self.parts().skip(1);
         std::iter::from_fn(move || parts.next().zip(parts.next()))
     }
+
+    fn parts(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.series.split(char::from(SEPARATOR))
+    }
 }
 
-/// The point's name and labels as one text, and whether it is of a single partition. `None` if it exceeds a limit.
-fn series(point: &otlp::Point<'_>) -> Result<Option<(String, bool)>, Malformed> {
-    let name = point.name.strip_prefix(b"org.apache.kafka.");
-    let name = name.unwrap_or(point.name);
-    let (mut labels, mut fits) = (BTreeMap::new(), (1..=NAME_MAX).contains(&name.len()));
-    point.attributes(|key, value| {
-        fits &= key.len().max(value.len()) <= NAME_MAX && labels.len() < LABELS_MAX;
-        if fits {
-            labels.extend(label(key, &value));
+impl Collected {
+    fn push(&mut self, series: &[u8], value: f64) {
+        let place = self.text.len()..self.text.len() + series.len();
+        if POINTS_MAX <= self.values.len() || TEXT_MAX < place.end {
+            self.dropped += 1;
+            return;
         }
-    })?;
-    if !fits {
-        return Ok(None);
+        self.text.extend_from_slice(series);
+        self.values.push((place, value));
     }
-    let mut series = identifier(name);
-    for part in labels.iter().flat_map(|(name, value)| [name, value]) {
-        series.push(SEPARATOR);
-        series.push_str(part);
+
+    /// The first point of a series stays. The points are sorted afterwards.
+    fn remove_duplicates(&mut self) {
+        let Self { text, values, .. } = self;
+        values.sort_by_key(|(series, _)| &text[series.clone()]);
+        values.dedup_by_key(|(series, _)| &text[series.clone()]);
     }
-    Ok(Some((series, labels.contains_key("partition"))))
 }
 
-/// `None` if the name is not the client's to use, or the value is empty: Prometheus takes that for no label.
-fn label(key: &[u8], value: &[u8]) -> Option<(String, String)> {
-    let name = identifier(key);
-    // librdkafka sends `1` where the Java client sends `node-1`.
-    let value = (value.strip_prefix(b"node-").filter(|_| name == "node_id")).unwrap_or(value);
-    let is_valid = name.starts_with(char::is_alphabetic) && !RESERVED.contains(&&*name);
-    let value = String::from_utf8_lossy(value).replace(char::is_control, "\u{fffd}");
-    (is_valid && !value.is_empty()).then_some((name, value))
+impl Series {
+    /// Takes the name and the labels of a point. Returns `false` if they exceed a limit.
+    fn read(&mut self, point: &otlp::Point<'_>) -> Result<bool, Malformed> {
+        self.text.clear();
+        self.labels.clear();
+        self.label_text.clear();
+        let name = point.name.strip_prefix(b"org.apache.kafka.");
+        let name = name.unwrap_or(point.name);
+        let (mut count, mut fits) = (0, (1..=NAME_MAX).contains(&name.len()));
+        point.attributes(|key, value| {
+            count += 1;
+            fits &= key.len().max(value.len()) <= NAME_MAX && count <= LABELS_MAX;
+            if fits {
+                self.add_label(key, value);
+            }
+        })?;
+        if fits {
+            push_identifier(&mut self.text, name);
+            for part in self.labels.as_flattened() {
+                self.text.push(SEPARATOR);
+                self.text.extend_from_slice(&self.label_text[part.clone()]);
+            }
+        }
+        Ok(fits)
+    }
+
+    /// Adds nothing if the name is not the client's to use, or the value is empty: Prometheus takes that for no label.
+    fn add_label(&mut self, key: &[u8], value: &[u8]) {
+        let name_start = self.label_text.len();
+        push_identifier(&mut self.label_text, key);
+        let (name, value_start) = (&self.label_text[name_start..], self.label_text.len());
+        // librdkafka sends `1` where the Java client sends `node-1`.
+        let value = (value.strip_prefix(b"node-").filter(|_| name == b"node_id")).unwrap_or(value);
+        let is_valid = name.first().is_some_and(u8::is_ascii_alphabetic);
+        if !is_valid || RESERVED.contains(&name) || value.is_empty() {
+            return;
+        }
+        let place = self.find(name);
+        push_printable(&mut self.label_text, value);
+        let label = [name_start..value_start, value_start..self.label_text.len()];
+        match place {
+            Ok(at) => self.labels[at] = label,
+            Err(at) => self.labels.insert(at, label),
+        }
+    }
+
+    /// The index of a label, or where it belongs.
+    fn find(&self, name: &[u8]) -> Result<usize, usize> {
+        let labels = &self.labels;
+        labels.binary_search_by_key(&name, |[name, _]| &self.label_text[name.clone()])
+    }
 }
 
-fn identifier(name: &[u8]) -> String {
-    let letters = name.iter().map(|byte| match byte.is_ascii_alphanumeric() {
-        true => char::from(*byte),
-        false => '_',
-    });
-    letters.collect()
+fn push_identifier(text: &mut Vec<u8>, name: &[u8]) {
+    text.extend(name.iter().map(|byte| match byte.is_ascii_alphanumeric() {
+        true => *byte,
+        false => b'_',
+    }));
+}
+
+/// Control characters, and bytes that are not UTF-8, become U+FFFD.
+fn push_printable(text: &mut Vec<u8>, value: &[u8]) {
+    if value.iter().all(u8::is_ascii_graphic) {
+        return text.extend_from_slice(value);
+    }
+    let printable = String::from_utf8_lossy(value).replace(char::is_control, "\u{fffd}");
+    text.extend_from_slice(printable.as_bytes());
 }
 
 #[cfg(test)]
@@ -270,6 +338,14 @@ mod tests {
             ("errors 1", POINTS_MAX, 7)
         );
 
+        let labelled = |count| gauge("a", 1.0, &vec![("x", "y"); count]);
+        let (lines, dropped) = decoded(&[labelled(LABELS_MAX), labelled(LABELS_MAX + 1)]);
+        assert_eq!((lines, dropped), (vec!["a x=y 1".to_owned()], 1));
+
+        let mut metrics = vec![of_partition(0); READ_MAX];
+        metrics.push(gauge("errors", 1.0, &[]));
+        assert_eq!(decoded(&metrics).0, ["lag partition=0 1"]);
+
         let long = |index: usize| gauge(&format!("{index:0NAME_MAX$}"), 1.0, &[]);
         let (lines, _) = decoded(&Vec::from_iter((0..POINTS_MAX).map(long)));
         assert_eq!(lines.len(), TEXT_MAX / NAME_MAX);
@@ -284,7 +360,8 @@ mod tests {
             bytes.reverse();
             for point in Points::decode(&bytes).iter().flat_map(Points::iter) {
                 for name in point.labels().map(|it| it.0).chain([point.name()]) {
-                    assert!(!name.is_empty() && name == identifier(name.as_bytes()));
+                    let is_valid = name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
+                    assert!(!name.is_empty() && is_valid);
                 }
             }
         }
