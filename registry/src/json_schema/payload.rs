@@ -1,6 +1,6 @@
 //! The check of JSON payloads, whose time, memory and stack are bounded for any schema and any payload.
 //!
-//! `rules` compiles the graph, and `evaluation` applies the rules to a tape. The `jsonschema` crate checks only formats, because it
+//! `rules` compiles the graph, and `evaluation` applies the rules to a tape. The `jsonschema` crate cannot do this, because it
 //! can be stopped neither within a pattern nor within a recursion. The tests compare the verdicts with its own.
 
 mod canonical;

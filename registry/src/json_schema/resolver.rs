@@ -2,13 +2,16 @@
 
 use std::{collections::HashMap, ptr};
 
-use jsonschema::{Uri, uri};
+use fluent_uri::{Uri, UriRef};
 use percent_encoding::percent_decode_str;
 
 use crate::{json::Json, source::Invalid};
 
 /// In bytes. Each `$ref` and `$id` is joined to a base, so a long base would cost quadratic time.
 const URI_SIZE_MAX: usize = 2048;
+
+/// The base of a document without an `$id`.
+const DEFAULT_BASE: &str = "json-schema:///";
 
 /// Stands in for the meta-schemas, which Confluent's registry resolves without a reference.
 static ANY: Json = Json::Bool(true);
@@ -74,7 +77,8 @@ impl<'a> Resolver<'a> {
             anchors: HashMap::new(),
             members: HashMap::new(),
         };
-        resolver.add_document(document, uri::from_str("").ok(), Draft::Seven);
+        let base = Uri::parse(DEFAULT_BASE.to_owned()).ok();
+        resolver.add_document(document, base, Draft::Seven);
         for (name, json) in references {
             let name = name.trim_start_matches("./").trim_end_matches('#');
             resolver.by_name.insert(name, resolver.resources.len());
@@ -227,11 +231,12 @@ impl<'a> Resolver<'a> {
     }
 
     fn join(&self, resource: usize, name: &str) -> Option<Uri<String>> {
-        let joined = match &self.resources[resource].base {
-            Some(base) => uri::resolve_against(&base.borrow(), name),
-            None => uri::from_str(name),
+        let base = match &self.resources[resource].base {
+            Some(base) => base.strip_fragment(),
+            None => Uri::parse(DEFAULT_BASE).ok()?,
         };
-        joined.ok().filter(|it| it.as_str().len() <= URI_SIZE_MAX)
+        let joined = UriRef::parse(name).ok()?.resolve_against(&base).ok()?;
+        Some(joined.normalize()).filter(|it| it.as_str().len() <= URI_SIZE_MAX)
     }
 
     fn fragment(&mut self, resource: usize, fragment: &str) -> Option<Location<'a>> {

@@ -1,4 +1,5 @@
 mod bounds;
+mod formats;
 mod payloads;
 mod properties;
 mod verdicts;
