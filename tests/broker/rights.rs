@@ -24,7 +24,7 @@ use kafka_protocol::messages::{
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
 };
 use protocol::{ApiKey, versions::SERVED};
-use regex::Regex;
+use regex::regex;
 use requests::{GROUP, Row, TOPIC, TRANSACTIONAL_ID};
 use security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
@@ -374,16 +374,14 @@ fn until(mut done: impl FnMut() -> bool) {
 
 /// Codes, names and operations: what depends on rights.
 fn essence(answer: &str) -> String {
-    let codes = Regex::new(r"error_code: (-?\d+)").expect("an expression");
-    let codes: Vec<&str> = codes
+    let codes: Vec<&str> = regex!(r"error_code: (-?\d+)")
         .captures_iter(answer)
         .filter_map(|found| found.get(1))
         .map(|code| code.as_str())
         .collect();
     let names = [TOPIC, GROUP, TRANSACTIONAL_ID].into_iter();
     let names = names.filter(|name| answer.contains(&format!("\"{name}\"")));
-    let operations = Regex::new(r"authorized_operations: (\d+)").expect("an expression");
-    let operations = operations
+    let operations = regex!(r"authorized_operations: (\d+)")
         .captures_iter(answer)
         .filter_map(|found| found.get(1));
     let operations: BTreeSet<&str> = operations.map(|bits| bits.as_str()).collect();

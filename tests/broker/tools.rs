@@ -36,7 +36,7 @@ use std::{
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, GroupId, consumer_group_heartbeat_request as heartbeat,
 };
-use regex::Regex;
+use regex::regex;
 
 use crate::common::{
     self, TestBroker,
@@ -818,14 +818,14 @@ impl Asked {
 
     /// Takes the last token out of what is printed, and all times, which nobody knows before.
     fn without_token(&self, text: String) -> String {
-        let row = Regex::new(r"([\w-]{22}) ([\w+/]{86}==)").expect("an expression");
+        let row = regex!(r"(?-u)([\w-]{22}) ([\w+/]{86}==)");
         if let Some(found) = row.captures(&text) {
             *self.token.borrow_mut() = Some([found[1].to_owned(), found[2].to_owned()]);
         }
         let Some([id, hmac]) = &*self.token.borrow() else {
             return text;
         };
-        let time = Regex::new(r"\d{4}(-\d\d){2}T\d\d:\d\d").expect("an expression");
+        let time = regex!(r"\d{4}(-\d\d){2}T\d\d:\d\d");
         let text = text.replace(hmac, "HMAC").replace(id, "ID");
         time.replace_all(&text, "TIME").into_owned()
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use regex::Regex;
+use regex::regex;
 use serde_json::{Value, json};
 
 use super::{TestBroker, nodes::PATIENCE};
@@ -129,16 +129,10 @@ impl Response {
 
     /// The text of a page as a reader sees it: without tags, and with single spaces. A link does not part a sentence.
     pub(crate) fn text(&self) -> String {
-        let without = |pattern: &str, text: &str, by: &str| {
-            let pattern = Regex::new(pattern).expect("it is valid");
-            pattern.replace_all(text, by).into_owned()
-        };
-        let text = without(
-            r"</?(a|code|em|mark|span|strong|time)\b[^>]*>",
-            &self.body,
-            "",
-        );
-        let text = without(r"(<[^>]*>|\s)+", &text, " ");
+        let inline = regex!(r"</?(a|code|em|mark|span|strong|time)\b[^>]*>");
+        let text = inline.replace_all(&self.body, "");
+        let text = regex!(r"(<[^>]*>|\s)+").replace_all(&text, " ");
+        let text = text.into_owned();
         let entities = [
             ("&lt;", "<"),
             ("&gt;", ">"),
