@@ -40,7 +40,8 @@ const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const FIRST: &str = "895e9f0";
 const SECOND: &str = "54c7dc0";
 const THIRD: &str = "2116a43";
-const RELEASES: [&str; 3] = [FIRST, SECOND, THIRD];
+const FOURTH: &str = "2d15cd5";
+const RELEASES: [&str; 4] = [FIRST, SECOND, THIRD, FOURTH];
 
 /// ACLs can be listed only with an authorizer.
 const AUTHORIZER: [(&str, &str); 2] = [
@@ -83,7 +84,7 @@ fn a_directory_whose_broker_was_killed_opens_whole() {
 /// Node 2 was stopped, and the others were killed.
 #[test]
 fn the_directories_of_a_cluster_open_whole() {
-    [SECOND, THIRD].into_iter().for_each(check_cluster);
+    [SECOND, THIRD, FOURTH].into_iter().for_each(check_cluster);
 }
 
 fn check_cluster(release: &str) {
@@ -107,8 +108,13 @@ fn check_cluster(release: &str) {
 #[test]
 #[cfg(feature = "tiered")]
 fn remote_segments_and_schemas_open_whole() {
+    [THIRD, FOURTH].into_iter().for_each(check_services);
+}
+
+#[cfg(feature = "tiered")]
+fn check_services(release: &str) {
     let mut nodes = Nodes::new();
-    unpack(THIRD, "services.tar.gz", nodes.home(1), &[]);
+    unpack(release, "services.tar.gz", nodes.home(1), &[]);
     let [clients, controllers] = nodes.addresses(1);
     let settings = [
         "process.roles=broker,controller".to_owned(),
@@ -140,6 +146,26 @@ fn remote_segments_and_schemas_open_whole() {
         .collect();
     for expected in ["Order", "message Note", "old-value", "FULL"] {
         assert!(schemas.contains(expected), "{expected}: {schemas}");
+    }
+}
+
+/// Most records of `synced` are only in the journal. `deleted` was deleted shortly before the power cut.
+#[test]
+fn the_journal_and_a_deleted_topic_open_whole_after_a_power_cut() {
+    let dir = tempfile::tempdir().expect("a directory");
+    unpack(FOURTH, "power-cut.tar.gz", dir.path(), &[]);
+    let for_ever = [
+        ("sordini.deleted.topic.retention.ms", "3153600000000"),
+        ("log.retention.ms", "-1"),
+    ];
+    let broker = TestBroker::start_in(dir, &for_ever);
+    let undelete = format!("topics -b {} --undelete --topic deleted", broker.address);
+    sordini(&undelete.split(' ').collect::<Vec<_>>());
+    for (topic, count) in [("synced", 200), ("deleted", 100)] {
+        let rows = rows(&alone(&broker), topic, 0).into_iter();
+        let values: Vec<String> = rows.filter_map(|row| row.value).collect();
+        let expected: Vec<String> = (1..=count).map(|it: i32| it.to_string()).collect();
+        assert_eq!(values, expected, "{topic}");
     }
 }
 
