@@ -40,7 +40,7 @@ s3: ## Install SeaweedFS and start it as an S3 server on 127.0.0.1:8333, with th
 
 test: ## Run the tests of the product, or some of them (ARGS="--test broker produce_fetch::")
 	@scripts/prerequisites tests
-	$(cargo) test $(TESTS) --no-fail-fast $(ARGS)
+	$(if $(ARGS),$(cargo) test,scripts/with-rocksdb scripts/test) $(TESTS) --no-fail-fast $(ARGS)
 
 kerberos: ## Test logins by Kerberos, with a key distribution center of the tests' own
 	@scripts/prerequisites gssapi
