@@ -10,13 +10,16 @@ CASES ?= 20000
 KILLS ?= 200
 
 # For `make semver` and `make upgrade`: the commit of the last release.
-RELEASED ?= 2116a43
+RELEASED ?= 2d15cd5
 
 # For `make run`: cargo features besides the default ones, `tiered` and `gssapi`.
 FEATURES =
 
 # For `make package` and `make bench`: the cargo profile. `release` builds sooner, and makes a larger binary.
 PROFILE = dist
+
+# For `make package`: the directory of the result.
+PACKAGES = packages
 
 # For `make s3`: the server's port. It takes the next seven too.
 S3_PORT ?= 8333
@@ -26,7 +29,7 @@ cargo = scripts/with-rocksdb cargo
 PRODUCT = --locked --features tiered
 TESTS = $(PRODUCT) --workspace --exclude sordini-bench
 
-.PHONY: help run s3 test lint fmt soak semver upgrade compat bench image package kerberos
+.PHONY: help run s3 test lint verify fmt soak semver upgrade compat bench image package kerberos
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -43,8 +46,8 @@ test: ## Run the tests of the product, or some of them (ARGS="--test broker prod
 	$(if $(ARGS),$(cargo) test,scripts/with-rocksdb scripts/test) $(TESTS) --no-fail-fast $(ARGS)
 
 kerberos: ## Test logins by Kerberos, with a key distribution center of the tests' own
-	@scripts/prerequisites gssapi
-	cargo test --locked -p sordini -p sordini-security --features gssapi --test gssapi
+	@scripts/prerequisites tests && scripts/prerequisites gssapi
+	$(cargo) test $(TESTS) --features gssapi --test gssapi
 
 lint: tiered-prerequisites ## Check formatting, clippy, go vet and licences
 	cargo fmt --all --check
@@ -59,6 +62,10 @@ lint: tiered-prerequisites ## Check formatting, clippy, go vet and licences
 	@if command -v cargo-deny >/dev/null; then cargo deny check; \
 	else echo "cargo-deny is not installed (cargo install cargo-deny). make test checks the licences too."; fi
 
+verify: ## Run the slow checks that a release needs, or some of them (ARGS="dist kerberos", ARGS=--list)
+	@scripts/prerequisites python
+	@scripts/verify $(ARGS)
+
 fmt: ## Format the code
 	cargo fmt --all
 	@if command -v gofmt >/dev/null; then gofmt -w bench/load; fi
@@ -70,7 +77,7 @@ soak: ## Run the tests for longer: CASES of each property (20000), KILLS of the 
 semver: tiered-prerequisites ## Check that the library crates break no Rust program that was written for the last release
 	scripts/semver $(RELEASED)
 
-upgrade: semver ## Run make semver, build the last release from git, and upgrade a cluster of it node by node under load
+upgrade: tiered-prerequisites ## Build the last release from git, and upgrade a cluster of it node by node under load
 	mkdir -p $(CARGO_TARGET_DIR)/$(RELEASED)
 	git archive $(RELEASED) | tar -x -C $(CARGO_TARGET_DIR)/$(RELEASED)
 	cd $(CARGO_TARGET_DIR)/$(RELEASED) && cargo build --release --locked --target-dir target --bin sordini
@@ -87,7 +94,7 @@ image: ## Build the container image `sordini`, which can replace apache/kafka; n
 	DOCKER_BUILDKIT=1 docker build -t sordini .
 
 package: packaged-binary ## Build a Debian package and a tarball in ./packages
-	packaging/build $(CARGO_TARGET_DIR)/$(PROFILE)/sordini packages
+	packaging/build $(CARGO_TARGET_DIR)/$(PROFILE)/sordini $(PACKAGES)
 
 .PHONY: binary packaged-binary tiered-prerequisites prerequisites
 binary: tiered-prerequisites
