@@ -151,7 +151,13 @@ impl SmallDisk {
     /// Mounts it again. No process may have a file of it open.
     pub(crate) fn restore_power(&self) {
         run(Command::new("umount").arg(&self.path)).expect("it is unused");
-        let image = self.home.path().join(IMAGE);
+        // Another mount namespace may still have the stopped file system. `mount` would then take it again, unless the file is new.
+        let (image, copy) = (self.home.path().join(IMAGE), self.home.path().join("copy"));
+        run(Command::new("cp")
+            .arg("--sparse=always")
+            .args([&image, &copy]))
+        .expect("a copy");
+        fs::rename(copy, &image).expect("it replaces the loop file");
         run(Command::new("mount")
             .args(["-t", "ext4", "-o", "loop"])
             .args([&image, &self.path]))

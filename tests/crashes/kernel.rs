@@ -217,14 +217,38 @@ mod tests {
     use std::{
         io::{ErrorKind, Read},
         net::TcpStream,
+        process::Stdio,
         time::Duration,
     };
 
     use super::*;
-    use crate::{PATIENCE, SETTINGS, network::Network, nodes::Nodes, wait};
+    use crate::{
+        PATIENCE, SETTINGS, common::small_disk::SmallDisk, network::Network, nodes::Nodes, wait,
+    };
 
     /// How long a test listens to be sure that nothing comes.
     const SILENCE: Duration = Duration::from_millis(300);
+
+    /// The namespaces of a test get a copy of each mount, also of the disks of other tests.
+    #[test]
+    fn a_disk_returns_from_a_power_cut_while_a_namespace_has_its_mount() {
+        let Some(disk) = SmallDisk::new(16 << 20) else {
+            return;
+        };
+        let mut holder = Command::new("unshare")
+            .args(["--mount", "sh", "-c", "echo && cat"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("it starts");
+        let mut output = holder.stdout.take().expect("a pipe");
+        output.read_exact(&mut [0]).expect("the namespace exists");
+
+        disk.cut_power();
+        disk.restore_power();
+        File::create(disk.path().join("new")).expect("the disk takes writes");
+        holder.wait().expect("it exits at the end of its input");
+    }
 
     #[test]
     fn a_cut_loses_the_packets_of_one_way() {
