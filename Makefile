@@ -108,4 +108,4 @@ tiered-prerequisites:
 
 prerequisites:
 	@scripts/prerequisites
-	@test -d $(CARGO_TARGET_DIR)/release || echo "The first build takes 10 to 13 minutes on two cores. Later starts take seconds."
+	@test -d $(CARGO_TARGET_DIR)/release || echo "The first build takes 10 to 12 minutes on two cores. Later starts take seconds."
