@@ -1,7 +1,7 @@
 //! What clients feel of their quotas, over the wire. The arithmetic has its own tests, in `security`.
 //!
-//! A limit allows in one go what it gives in ten seconds. Each test uses a little more than that: it is told to wait some
-//! hundred milliseconds.
+//! A limit allows in one go what it gives in ten seconds. A test that waits out its throttle time uses a little more than that.
+//! An excess that is spread over two requests is several seconds' worth, so that it remains however late the second one comes.
 
 use std::time::{Duration, Instant};
 
@@ -67,8 +67,9 @@ fn a_producer_above_its_limit_is_told_so_and_not_read_for_as_long() {
     wait_until_read(&mut client);
     assert!(told <= begin.elapsed());
 
-    // Another connection of the same client is read until it produces itself.
-    let answer = other.call(9, &produce_request("t", 0, batch(&["x"])));
+    // Another connection of the same client shares the quota: alone, this request is within the limit.
+    let request = produce_request("t", 0, batch(&[&"x".repeat(95_000)]));
+    let answer = other.call(9, &request);
     assert!(0 < answer.throttle_time_ms);
     let waited = broker.metric(
         "sordini_quota_throttle_seconds_total{resource=\"Produce\",user=\"\",clientId=\"test\"}",
@@ -116,7 +117,7 @@ fn a_full_fetch_above_the_limit_begins_no_session() {
     let broker = TestBroker::start();
     let mut client = broker.client();
     client.create_topic("t", 1);
-    client.produce("t", 0, batch(&[&"x".repeat(52_000)]));
+    client.produce("t", 0, batch(&[&"x".repeat(95_000)]));
     limit(
         &mut client,
         &[("user", "*")],
