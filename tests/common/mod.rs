@@ -12,6 +12,7 @@ pub(crate) mod small_disk;
 pub(crate) mod wait;
 
 use std::{
+    fmt::Display,
     io::{self, Read, Write},
     net::{IpAddr, SocketAddr, TcpStream},
     path::Path,
@@ -53,6 +54,12 @@ pub(crate) const CONTROLLER: [(&str, &str); 2] = [
     ),
     ("controller.listener.names", "CONTROLLER"),
 ];
+
+/// Reports that this machine cannot run a test. `make verify` looks for the word.
+pub(crate) fn skip(why: impl Display) {
+    // The test harness would hide what `eprintln!` prints.
+    writeln!(io::stderr(), "SKIPPED: {why}").expect("it is printed");
+}
 
 /// A broker on a port of the system's choice. Stops when dropped.
 pub(crate) struct TestBroker {

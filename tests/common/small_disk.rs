@@ -51,7 +51,7 @@ impl SmallDisk {
     pub(crate) fn new(size_bytes: u64) -> Option<Self> {
         let mounted = Self::mount(size_bytes);
         mounted
-            .inspect_err(|why| eprintln!("SKIPPED: no small file system: {why}"))
+            .inspect_err(|why| super::skip(format_args!("there is no small file system: {why}")))
             .ok()
     }
 

@@ -12,7 +12,6 @@
 use std::{
     env,
     fs::File,
-    io::{self, Write},
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
     process::{self, Command},
@@ -55,10 +54,8 @@ pub(crate) fn with_network(name: &str, test: impl FnOnce(Kernel)) {
         return test(Kernel::new(dir.into()));
     }
     if let Err(why) = try_script(unshared().arg("sh"), PROBE) {
-        // The test harness would hide what `eprintln!` prints.
         let needs = "user namespaces, util-linux and iproute2";
-        return writeln!(io::stderr(), "SKIPPED {name}: it needs {needs}: {why}")
-            .expect("it is printed");
+        return crate::common::skip(format_args!("{name} needs {needs}: {why}"));
     }
     let dir = tempfile::tempdir().expect("a directory");
     let ended = unshared()
@@ -215,7 +212,7 @@ fn try_script(shell: &mut Command, script: &str) -> Result<(), String> {
 
 mod tests {
     use std::{
-        io::{ErrorKind, Read},
+        io::{ErrorKind, Read, Write},
         net::TcpStream,
         process::Stdio,
         time::Duration,

@@ -117,9 +117,7 @@ fn a_listener_without_a_host_advertises_the_canonical_name() {
     ];
     for (hosts, name) in cases {
         let Some(shown) = endpoints_of_kafka_0(hosts) else {
-            let needs = "user namespaces, util-linux and iproute2";
-            // The test harness would hide what `eprintln!` prints.
-            return writeln!(io::stderr(), "SKIPPED canonical name: it needs {needs}").unwrap();
+            return crate::common::skip("the test needs user namespaces, util-linux and iproute2");
         };
         assert!(shown.split_whitespace().any(|it| it == name), "{shown}");
     }

@@ -1,11 +1,6 @@
 //! Public dashboards and our own find what they query.
 
-use std::{
-    collections::BTreeSet,
-    io::{self, Write},
-    net::SocketAddr,
-    time::Instant,
-};
+use std::{collections::BTreeSet, net::SocketAddr, time::Instant};
 
 use kafka_protocol::messages::ApiVersionsRequest;
 use serde_json::{Value, json};
@@ -41,9 +36,7 @@ fn every_metric_of_the_public_dashboards_is_known() {
 #[test]
 fn prometheus_answers_the_queries_of_dashboards_with_true_values() {
     if !Prometheus::is_installed() {
-        // The test harness would hide what `eprintln!` prints.
-        let skipped = "SKIPPED: there is no `prometheus` on the PATH";
-        return writeln!(io::stderr(), "{skipped}").expect("it is printed");
+        return crate::common::skip("there is no `prometheus` on the PATH");
     }
     let mut nodes = Nodes::new();
     let targets = nodes.ids().map(|id| free_port(nodes.addresses(id)[0]));
