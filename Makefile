@@ -80,8 +80,8 @@ semver: tiered-prerequisites ## Check that the library crates break no Rust prog
 upgrade: tiered-prerequisites ## Build the last release from git, and upgrade a cluster of it node by node under load
 	mkdir -p $(CARGO_TARGET_DIR)/$(RELEASED)
 	git archive $(RELEASED) | tar -x -C $(CARGO_TARGET_DIR)/$(RELEASED)
-	cd $(CARGO_TARGET_DIR)/$(RELEASED) && cargo build --release --locked --target-dir target --bin sordini
-	SORDINI_RELEASED=$(CARGO_TARGET_DIR)/$(RELEASED)/target/release/sordini $(cargo) test $(TESTS) --test released upgrade
+	cd $(CARGO_TARGET_DIR)/$(RELEASED) && CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --target-dir target --bin sordini
+	SORDINI_RELEASED=$(CARGO_TARGET_DIR)/$(RELEASED)/target/debug/sordini $(cargo) test $(TESTS) --test released upgrade
 
 compat: binary ## Test with real clients, see compat-tests/README.md (ARGS="--broker both")
 	SORDINI=$(CARGO_TARGET_DIR)/release/sordini compat-tests/run $(ARGS)
