@@ -620,16 +620,17 @@ func survives(how string) Scenario {
 	}
 }
 
-// A producer at its defaults, which are idempotent, goes on through twenty kills of the broker.
+// An idempotent producer goes on through twenty kills of the broker.
 func idempotentKills(topic string) string {
 	create(topic, 1)
 	var (
 		lock         sync.Mutex
 		acknowledged []uint32
 		failed       []error
-		producer     = client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
-		stop         = make(chan struct{})
-		stopped      = make(chan struct{})
+		// Without AlwaysRetryEOF the client fails its records if a kill comes before a new connection's first response.
+		producer = client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.AlwaysRetryEOF())
+		stop     = make(chan struct{})
+		stopped  = make(chan struct{})
 	)
 	go func() {
 		defer close(stopped)
