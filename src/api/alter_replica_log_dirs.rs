@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
     },
 };
 use network::clock;
+use replication::partitions::Missing;
 use security::acl::Operation;
 use storage::directory::Directory;
 use tracing::warn;
@@ -80,7 +81,11 @@ fn relocate(
     if to.is_offline() {
         return Err(Error::Offline);
     }
-    let partition = broker.partition(topic, index)?;
+    let partition = match broker.partition(topic, index) {
+        // A reassignment may be about to bring it. The tools retry after this error, and after no other.
+        Err(Missing::Elsewhere { .. }) => return Err(Error::ReplicaNotAvailable),
+        found => found?,
+    };
     if broker.image().has_cordoned(broker.node_id(), to.id()) {
         return Err(Error::CordonedLogDir);
     }

@@ -79,6 +79,8 @@ pub(crate) enum Error {
     UnknownResourceType,
     /// No log directory of this broker has this path.
     LogDirNotFound,
+    /// The partition has no replica on this broker, so there is none to move.
+    ReplicaNotAvailable,
     /// The log directory takes no new replicas.
     CordonedLogDir,
     /// The request's timeout expired before it could be done.
@@ -189,6 +191,7 @@ impl Error {
             Self::TopicDeletionDisabled => ErrorCode::TopicDeletionDisabled,
             Self::DeletionIsNotThePolicy => ErrorCode::PolicyViolation,
             Self::LogDirNotFound => ErrorCode::LogDirNotFound,
+            Self::ReplicaNotAvailable => ErrorCode::ReplicaNotAvailable,
             Self::CordonedLogDir => ErrorCode::InvalidReplicaAssignment,
             Self::TimedOut => ErrorCode::RequestTimedOut,
             Self::Throttled => ErrorCode::ThrottlingQuotaExceeded,
@@ -537,6 +540,7 @@ impl fmt::Display for Error {
                 f.write_str("resources of this type have no configuration")
             }
             Self::LogDirNotFound => f.write_str("there is no such log directory"),
+            Self::ReplicaNotAvailable => f.write_str("this broker has no replica of the partition"),
             Self::CordonedLogDir => f.write_str("the log directory is cordoned"),
             Self::TimedOut => f.write_str("the request timed out before it was done"),
             Self::Partition(_) if self.is_no_room() => f.write_str("the partition's disk is full"),

@@ -51,6 +51,21 @@ fn the_follower_has_the_same_log_and_leads_when_its_leader_stops() {
     assert_eq!(log(&second), log(&first));
 }
 
+/// The codes are those of Apache Kafka 4.4.0. `kafka-reassign-partitions` retries only REPLICA_NOT_AVAILABLE.
+#[test]
+fn a_move_to_a_directory_of_a_broker_without_the_replica_can_be_retried() {
+    let first = TestBroker::start_with_controller(&[]);
+    let second = first.join(&[]);
+    first.client().create_topic_replicated("t", &[1], &[]);
+    let mut client = second.client();
+    until(&mut client, (1, &[1]));
+    let dir = second.dir.path().join("data");
+    let mut move_replica = |topic, index| client.move_replica(topic, index, &dir);
+    assert_eq!(move_replica("t", 0), 9, "REPLICA_NOT_AVAILABLE");
+    assert_eq!(move_replica("t", 1), 3, "UNKNOWN_TOPIC_OR_PARTITION");
+    assert_eq!(move_replica("other", 0), 3, "UNKNOWN_TOPIC_OR_PARTITION");
+}
+
 #[test]
 fn a_follower_takes_old_records_out_of_the_page_cache() {
     const PROBED: usize = 1 << 20;
