@@ -1,10 +1,12 @@
 """kafka-python's scenarios with transactions. A scenario's transactional id has its topic's name."""
 
+import queue
+import threading
 import time
 
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.admin import OffsetSpec
-from kafka.errors import KafkaError, ProducerFencedError, TransactionalIdNotFoundError
+from kafka.errors import KafkaError, KafkaTimeoutError, ProducerFencedError, TransactionalIdNotFoundError
 from groups import stored
 from killed import whole_or_not_at_all, while_killed
 from scenarios import admin, create, numbers, produce, refused
@@ -18,6 +20,24 @@ def transactional(topic):
     producer = KafkaProducer(bootstrap_servers=BOOTSTRAP, transactional_id=topic)
     producer.init_transactions()
     return producer
+
+
+def with_timeout(call):
+    """kafka-python drops a transactional request if its connection to the coordinator is refused, and then waits for ever."""
+    outcome = queue.Queue()
+
+    def run():
+        try:
+            outcome.put(call())
+        except Exception as failure:
+            outcome.put(failure)
+
+    threading.Thread(target=run, daemon=True).start()
+    try:
+        if failure := outcome.get(timeout=30):
+            raise failure
+    except queue.Empty:
+        raise KafkaTimeoutError(call.__name__) from None
 
 
 def send(producer, topic, first, last):
@@ -165,12 +185,12 @@ def txn_kill_9(topic):
                 for partition in PARTITIONS:
                     producer.send(topic, b"%d" % number, partition=partition)
                 if number % 4:
-                    producer.commit_transaction()
+                    with_timeout(producer.commit_transaction)
                     outcomes[number] = "committed"
                 else:
                     outcomes[number] = "aborted"
                     producer.flush(60)
-                    producer.abort_transaction()
+                    with_timeout(producer.abort_transaction)
             except KafkaError as failure:
                 print(f"{number}: {failure!r}")
                 if producer:  # the next one of this id aborts what is open, or waits for its end
