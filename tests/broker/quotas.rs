@@ -1,7 +1,7 @@
 //! What clients feel of their quotas, over the wire. The arithmetic has its own tests, in `security`.
 //!
 //! A limit allows in one go what it gives in ten seconds. A test that waits out its throttle time uses a little more than that.
-//! An excess that is spread over two requests is several seconds' worth, so that it remains however late the second one comes.
+//! An excess that is spread over two requests is several seconds' worth, so that it outlasts a delay between them.
 
 use std::time::{Duration, Instant};
 
