@@ -69,6 +69,11 @@ pub trait Lock: Send + Sync + fmt::Debug {
 
 pub trait Disk: Send + Sync + fmt::Debug {
     fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn File>>;
+    /// Opens a file that exists, and that may be read-only, as Apache Kafka's metadata snapshots are.
+    #[doc(hidden)]
+    fn open_to_read(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.open(path, Mode::Open)
+    }
     /// Every entry, in no order. Names that are not UTF-8 are none of ours and left out.
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
     fn size(&self, path: &Path) -> io::Result<u64>;
@@ -189,6 +194,10 @@ impl Disk for RealDisk {
             .truncate(mode == Mode::Replace)
             .open(path)?;
         Ok(Box::new(RealFile(file)))
+    }
+
+    fn open_to_read(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        Ok(Box::new(RealFile(fs::File::open(path)?)))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {

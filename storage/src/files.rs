@@ -13,6 +13,8 @@ use std::{
         Arc, Mutex, PoisonError, RwLock, Weak,
         atomic::{AtomicBool, AtomicU8, Ordering},
     },
+    thread,
+    time::Duration,
 };
 
 use crate::{
@@ -20,6 +22,10 @@ use crate::{
     disk::{Disk, File, Mode},
     error::Error,
 };
+
+/// How often the rename of a log's folder is tried again, and the pause in between: ten seconds in all.
+const RENAME_RETRIES: u32 = 1000;
+const RENAME_PAUSE: Duration = Duration::from_millis(10);
 
 /// The open files of a directory, at most `limit` of them besides those in use at this moment.
 #[derive(Debug)]
@@ -84,6 +90,12 @@ impl Files {
         open.retain(|other| !Arc::ptr_eq(other, file));
     }
 
+    /// Closes the files of one log, each as soon as no call uses it.
+    fn close_all_of(&self, place: &Place) {
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        open.retain(|file| !Arc::ptr_eq(&file.abandoned, &place.abandoned));
+    }
+
     /// Closes the files of removed logs, so that they give their space back. A reader who has found a
     /// segment before does not keep its files open: it opens them for each call.
     pub(crate) fn close_abandoned(&self) {
@@ -138,9 +150,21 @@ impl Place {
     }
 
     /// Renames the directory; files opened from now on are looked for there.
+    ///
+    /// SMB and Windows refuse that while a file in it is open. The files are then closed, and the lock keeps them from being opened.
     pub(crate) fn rename(&self, to: PathBuf) -> Result<(), Error> {
         let mut dir = self.dir.write().unwrap_or_else(PoisonError::into_inner);
-        let renamed = self.disk().rename(&dir, &to);
+        let mut renamed = self.disk().rename(&dir, &to);
+        for retry in 0..RENAME_RETRIES {
+            if !renamed.as_ref().is_err_and(is_in_use) {
+                break;
+            }
+            if 0 < retry {
+                thread::sleep(RENAME_PAUSE);
+            }
+            self.volume.files.close_all_of(self);
+            renamed = self.disk().rename(&dir, &to);
+        }
         self.volume.done("rename", &dir, renamed)?;
         *dir = to;
         Ok(())
@@ -183,6 +207,13 @@ impl Place {
             removed => removed,
         })
     }
+}
+
+fn is_in_use(err: &io::Error) -> bool {
+    matches!(
+        err.kind(),
+        io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy
+    )
 }
 
 fn is_missing(err: &io::Error) -> bool {
@@ -414,7 +445,7 @@ pub(crate) const SWAP: &str = ".swap";
 
 /// Reads a small file whole; `None` when it does not exist.
 pub(crate) fn read_small(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let file = match disk.open(path, Mode::Open) {
+    let file = match disk.open_to_read(path) {
         Ok(file) => file,
         Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(err) => return Err(err),

@@ -286,7 +286,7 @@ impl Checkpoint {
         size_max: usize,
     ) -> Result<(Bytes, u64), Error> {
         let read = || {
-            let file = disk.open(&self.path, Mode::Open)?;
+            let file = disk.open_to_read(&self.path)?;
             let size = file.size()?;
             let left = usize::try_from(size.saturating_sub(position));
             let mut bytes = vec![0; left.map_err(std::io::Error::other)?.min(size_max)];

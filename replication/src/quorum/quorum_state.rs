@@ -8,7 +8,7 @@
 use std::{io, path::Path};
 
 use serde_json::{Map, Value, json};
-use storage::disk::{Disk, Mode};
+use storage::disk::Disk;
 
 use super::types::NodeId;
 use crate::error::Error;
@@ -131,7 +131,7 @@ fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Map<String, Value>>, Error
 /// All of a small file. `None` if there is none.
 pub(super) fn read_file(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, Error> {
     let read = || -> io::Result<Vec<u8>> {
-        let file = disk.open(path, Mode::Open)?;
+        let file = disk.open_to_read(path)?;
         let mut bytes = vec![0; usize::try_from(file.size()?).unwrap_or(0)];
         let read = file.read_at(&mut bytes, 0)?;
         bytes.truncate(read);

@@ -10,7 +10,7 @@ mod write_ahead_log;
 use std::{io, path::Path};
 
 use bytes::Buf;
-use storage::disk::{Disk, Mode};
+use storage::disk::Disk;
 
 use self::database::Database;
 use super::record::{ENTRY, OWNER, PURGE};
@@ -109,7 +109,7 @@ fn names(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {
 
 fn load(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, Error> {
     let file = disk
-        .open(path, Mode::Open)
+        .open_to_read(path)
         .map_err(|err| Error::io("open", path, err))?;
     let read = || {
         let size = usize::try_from(file.size()?).map_err(io::Error::other)?;

@@ -159,6 +159,10 @@ impl Disk for Spaces {
         }))
     }
 
+    fn open_to_read(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.disk.open_to_read(path)
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
         self.disk.list(dir)
     }
