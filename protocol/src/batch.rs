@@ -28,12 +28,15 @@
 mod builder;
 mod error;
 mod header;
+mod scanner;
 
 use std::io::{self, Write};
 
 use bytes::{Bytes, BytesMut};
 
 use self::header::{CODEC_MASK, LOG_APPEND_TIME, MAGIC, MESSAGE_LENGTH_MIN, PREFIX_SIZE};
+#[doc(hidden)]
+pub use self::scanner::{Scanned, Scanner};
 pub use self::{
     builder::Builder,
     error::BatchError,
@@ -219,29 +222,12 @@ impl Batch {
         max: usize,
     ) -> Result<Result<Batch, usize>, BatchError> {
         let from = self.header.compression();
-        let mut kept = Kept {
-            bytes: self.bytes[..HEADER_SIZE].to_vec(),
-            max,
-            size: HEADER_SIZE,
-        };
+        let mut kept = Kept::new(max);
         compression::transcode(from, &self.bytes[HEADER_SIZE..], codec, level, &mut kept)
-            .map_err(|_| BatchError::decompress(from, DecompressError::Malformed))?;
-        let Kept {
-            mut bytes, size, ..
-        } = kept;
-        if max < size || i32::try_from(size).is_err() {
-            return Ok(Err(size));
-        }
-        let mut header = Header {
+            .map_err(|err| BatchError::decompress(from, DecompressError::of(&err)))?;
+        Ok(kept.into_batch(Header {
             attributes: self.header.attributes & !CODEC_MASK | codec.id(),
-            size,
             ..self.header
-        };
-        bytes[..HEADER_SIZE].copy_from_slice(&header.encode());
-        seal(&mut header, &mut bytes);
-        Ok(Ok(Batch {
-            header,
-            bytes: bytes.into(),
         }))
     }
 
@@ -279,6 +265,36 @@ struct Kept {
     bytes: Vec<u8>,
     max: usize,
     size: usize,
+}
+
+impl Kept {
+    /// With room for a batch's header.
+    fn new(max: usize) -> Kept {
+        Kept {
+            bytes: vec![0; HEADER_SIZE],
+            max,
+            size: HEADER_SIZE,
+        }
+    }
+
+    /// The batch of the records that were written, or its size if that is too large.
+    fn into_batch(self, header: Header) -> Result<Batch, usize> {
+        let Kept {
+            mut bytes,
+            max,
+            size,
+        } = self;
+        if max < size || i32::try_from(size).is_err() {
+            return Err(size);
+        }
+        let mut header = Header { size, ..header };
+        bytes[..HEADER_SIZE].copy_from_slice(&header.encode());
+        seal(&mut header, &mut bytes);
+        Ok(Batch {
+            header,
+            bytes: bytes.into(),
+        })
+    }
 }
 
 impl Write for Kept {

@@ -8,7 +8,8 @@
 //! - zstd: any frame with a window of up to 128 MiB (what level 22 may ask for).
 //!
 //! A few bytes can decompress to gigabytes. [`decompress`] gives up at its limit, and [`Reader`]
-//! produces as much as is asked for, with a fixed amount of memory of its own (zstd: its window).
+//! produces as much as is asked for, with a fixed amount of memory of its own (zstd: its window; snappy: its block).
+//! Neither holds more than [`memory::decompression_max`].
 
 use std::{
     fmt,
@@ -17,6 +18,8 @@ use std::{
 
 use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
+
+use crate::memory;
 
 /// How a batch's records are compressed; the number is the codec's id in the batch's attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -72,20 +75,33 @@ pub enum DecompressError {
     Malformed,
 }
 
+impl DecompressError {
+    /// For an error of a [`Reader`].
+    pub(crate) fn of(err: &io::Error) -> Self {
+        match err.kind() {
+            io::ErrorKind::OutOfMemory => Self::TooLarge {
+                limit: memory::decompression_max(),
+            },
+            _ => Self::Malformed,
+        }
+    }
+}
+
 /// Everything `bytes` decompress to, if that is at most `limit` bytes.
 pub fn decompress(
     codec: Compression,
     bytes: &[u8],
     limit: usize,
 ) -> Result<Bytes, DecompressError> {
-    let mut reader = Reader::new(codec, bytes).map_err(|_| DecompressError::Malformed)?;
+    let limit = limit.min(memory::decompression_max());
+    let mut reader = Reader::new(codec, bytes).map_err(|err| DecompressError::of(&err))?;
     let mut out = Vec::with_capacity(bytes.len().saturating_mul(2).min(limit));
     let past_limit = (limit as u64).saturating_add(1);
     reader
         .by_ref()
         .take(past_limit)
         .read_to_end(&mut out)
-        .map_err(|_| DecompressError::Malformed)?;
+        .map_err(|err| DecompressError::of(&err))?;
     if out.len() > limit {
         return Err(DecompressError::TooLarge { limit });
     }
@@ -118,7 +134,7 @@ pub fn transcode(
     encode(to, level, &mut Reader::new(from, bytes)?, out)
 }
 
-fn encode(
+pub(crate) fn encode(
     codec: Compression,
     level: Option<i32>,
     bytes: &mut impl Read,
@@ -168,15 +184,21 @@ enum Codec<'a> {
     Gzip(MultiGzDecoder<&'a [u8]>),
     Snappy(snappy::Reader<'a>),
     Lz4(lz4::Decoder<&'a [u8]>),
-    Zstd(zstd::stream::read::Decoder<'static, &'a [u8]>),
+    /// With the bytes that may still come out.
+    Zstd(zstd::stream::read::Decoder<'static, &'a [u8]>, usize),
 }
 
 impl<'a> Reader<'a> {
     pub fn new(codec: Compression, bytes: &'a [u8]) -> io::Result<Reader<'a>> {
+        Self::within(memory::decompression_max(), codec, bytes)
+    }
+
+    /// A read fails with `OutOfMemory` where the codec would hold more than `memory_max` bytes.
+    fn within(memory_max: usize, codec: Compression, bytes: &'a [u8]) -> io::Result<Reader<'a>> {
         Ok(Reader(match codec {
             Compression::None => Codec::None(bytes),
             Compression::Gzip => Codec::Gzip(MultiGzDecoder::new(bytes)),
-            Compression::Snappy => Codec::Snappy(snappy::Reader::new(bytes)),
+            Compression::Snappy => Codec::Snappy(snappy::Reader::new(bytes, memory_max)),
             Compression::Lz4 => {
                 refuse_dependent_blocks(bytes)?;
                 Codec::Lz4(lz4::Decoder::new(bytes)?)
@@ -184,7 +206,10 @@ impl<'a> Reader<'a> {
             Compression::Zstd => {
                 let mut decoder = zstd::stream::read::Decoder::with_buffer(bytes)?;
                 decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
-                Codec::Zstd(decoder)
+                // A window takes memory only as it fills, and encoders at high levels ask for a large one for any input.
+                let fits = 1 << ZSTD_WINDOW_LOG_MAX <= memory_max
+                    || zstd_window(bytes) <= memory_max as u64;
+                Codec::Zstd(decoder, if fits { usize::MAX } else { memory_max })
             }
         }))
     }
@@ -200,9 +225,34 @@ impl Read for Reader<'_> {
             Codec::Gzip(decoder) => decoder.read(out),
             Codec::Snappy(decoder) => decoder.read(out),
             Codec::Lz4(decoder) => decoder.read(out),
-            Codec::Zstd(decoder) => decoder.read(out),
+            Codec::Zstd(decoder, left) => {
+                let count = decoder.read(out)?;
+                *left = left.checked_sub(count).ok_or(io::ErrorKind::OutOfMemory)?;
+                Ok(count)
+            }
         }
     }
+}
+
+/// The largest window that one of the frames asks for, in bytes (RFC 8878, 3.1.1.1).
+fn zstd_window(mut frames: &[u8]) -> u64 {
+    const SINGLE_SEGMENT: u8 = 0x20;
+    let mut largest = 0;
+    while !frames.is_empty() {
+        largest = largest.max(match *frames {
+            [0x28, 0xb5, 0x2f, 0xfd, flags, window, ..] if flags & SINGLE_SEGMENT == 0 => {
+                (8 + u64::from(window & 7)) << (7 + (window >> 3))
+            }
+            _ => zstd::zstd_safe::get_frame_content_size(frames)
+                .ok()
+                .flatten()
+                .unwrap_or(0),
+        });
+        // The decoder does not get beyond a damaged frame either.
+        let size = zstd::zstd_safe::find_frame_compressed_size(frames).ok();
+        frames = size.and_then(|size| frames.get(size..)).unwrap_or_default();
+    }
+    largest
 }
 
 /// Looks at the frame's flags: magic (4 bytes), then version (2 bits), block independence (1).
@@ -255,10 +305,11 @@ mod snappy {
         /// The current block, decompressed, and how much of it has been handed out.
         block: Vec<u8>,
         at: usize,
+        block_max: usize,
     }
 
     impl<'a> Reader<'a> {
-        pub(super) fn new(bytes: &'a [u8]) -> Reader<'a> {
+        pub(super) fn new(bytes: &'a [u8], block_max: usize) -> Reader<'a> {
             let framed = bytes.len() >= HEADER.len() && bytes[..MAGIC_SIZE] == HEADER[..MAGIC_SIZE];
             let rest = if framed {
                 &bytes[HEADER.len()..]
@@ -270,6 +321,7 @@ mod snappy {
                 framed,
                 block: Vec::new(),
                 at: 0,
+                block_max,
             }
         }
 
@@ -287,6 +339,9 @@ mod snappy {
             let size = snap::raw::decompress_len(compressed).map_err(|_| invalid())?;
             if size > compressed.len().saturating_mul(RATIO_MAX) {
                 return Err(invalid());
+            }
+            if self.block_max < size {
+                return Err(io::ErrorKind::OutOfMemory.into());
             }
             self.block.resize(size, 0);
             self.at = 0;
@@ -364,6 +419,48 @@ mod tests {
                     assert!(plain.starts_with(&got), "{codec} cut at {cut}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_window_or_a_block_beyond_the_memory_is_not_filled() {
+        const MEMORY: usize = 1 << 20;
+        let zstd = |window_log, size| {
+            let mut encoder = zstd::Encoder::new(Vec::new(), 1).unwrap();
+            encoder.window_log(window_log).unwrap();
+            encoder.write_all(&vec![0; size]).unwrap();
+            encoder.finish().unwrap()
+        };
+        let zeros = vec![0; 2 * MEMORY];
+        let bare_snappy = snap::raw::Encoder::new().compress_vec(&zeros).unwrap();
+        let single_segment = zstd::bulk::compress(&zeros, 3).unwrap();
+        for (codec, bytes, fits) in [
+            (Compression::Zstd, zstd(20, 4 * MEMORY), true),
+            (Compression::Zstd, zstd(27, MEMORY), true),
+            (Compression::Zstd, zstd(21, 2 * MEMORY), false),
+            (
+                Compression::Zstd,
+                [zstd(20, 1), zstd(27, MEMORY)].concat(),
+                false,
+            ),
+            (Compression::Zstd, single_segment, false),
+            (
+                Compression::Snappy,
+                compress(Compression::Snappy, None, &zeros),
+                true,
+            ),
+            (Compression::Snappy, bare_snappy, false),
+        ] {
+            let mut reader = Reader::within(MEMORY, codec, &bytes).unwrap();
+            let error = io::copy(&mut reader, &mut io::sink())
+                .err()
+                .map(|it| it.kind());
+            assert_eq!(
+                error,
+                (!fits).then_some(io::ErrorKind::OutOfMemory),
+                "{:?}",
+                &bytes[..8]
+            );
         }
     }
 

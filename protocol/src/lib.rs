@@ -14,6 +14,8 @@ pub mod frame;
 pub mod json;
 pub mod kraft;
 #[doc(hidden)]
+pub mod memory;
+#[doc(hidden)]
 pub mod message;
 pub mod messages;
 pub mod partitioner;

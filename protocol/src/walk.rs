@@ -8,7 +8,7 @@ use std::io::Read;
 
 use crate::{
     batch::{BatchError, Header, TimestampType},
-    compression::{Compression, Reader},
+    compression::{Compression, DecompressError, Reader},
     record::{Base, View},
     varint,
 };
@@ -22,13 +22,40 @@ pub(crate) struct Seen {
 
 /// `size_max`: the most bytes that a record may take, its size not counted.
 pub(crate) fn record(source: &mut impl Source, size_max: usize) -> Result<Seen, BatchError> {
-    let size = size(source, size_max)?;
-    let start = source.position();
-    source.byte()?;
-    let timestamp_delta = varint::signed_long(varint::unsigned_long(|| source.byte())?);
-    let offset_delta = varint::signed(source.unsigned()?);
+    let head = head(source, size_max)?;
     let has_key = field(source)?;
-    field(source)?;
+    tail(source, &head)?;
+    Ok(Seen {
+        timestamp_delta: head.timestamp_delta,
+        offset_delta: head.offset_delta,
+        has_key,
+    })
+}
+
+/// A record up to its key.
+pub(crate) struct Head {
+    pub(crate) timestamp_delta: i64,
+    pub(crate) offset_delta: i32,
+    /// The source's position behind the record, as its size says.
+    pub(crate) end: usize,
+}
+
+#[inline]
+pub(crate) fn head(source: &mut impl Source, size_max: usize) -> Result<Head, BatchError> {
+    let size = size(source, size_max)?;
+    let end = source.position().saturating_add(size);
+    source.byte()?;
+    Ok(Head {
+        timestamp_delta: varint::signed_long(varint::unsigned_long(|| source.byte())?),
+        offset_delta: varint::signed(source.unsigned()?),
+        end,
+    })
+}
+
+/// Skips what follows a record's key. Returns whether the record has a value.
+#[inline]
+pub(crate) fn tail(source: &mut impl Source, head: &Head) -> Result<bool, BatchError> {
+    let has_value = field(source)?;
     let headers = varint::signed(source.unsigned()?);
     if headers < 0 {
         return Err(BatchError::Record(
@@ -41,16 +68,10 @@ pub(crate) fn record(source: &mut impl Source, size_max: usize) -> Result<Seen, 
         }
         field(source)?;
     }
-    if source.position() - start != size {
-        return Err(BatchError::Record(
-            "a record's size is not that of its fields",
-        ));
+    if source.position() != head.end {
+        return Err(WRONG_SIZE);
     }
-    Ok(Seen {
-        timestamp_delta,
-        offset_delta,
-        has_key,
-    })
+    Ok(has_value)
 }
 
 /// As [`record`], and shows the record to `inspect`.
@@ -119,6 +140,8 @@ fn field(source: &mut impl Source) -> Result<bool, BatchError> {
     }
 }
 
+pub(crate) const WRONG_SIZE: BatchError =
+    BatchError::Record("a record's size is not that of its fields");
 const ENDS_EARLY: BatchError = BatchError::Record("the batch ends inside a record");
 
 /// Bytes in order, from memory or out of a decompressor.
@@ -224,7 +247,7 @@ impl<'a> Streamed<'a> {
         self.filled = self
             .reader
             .read(&mut self.window[..])
-            .map_err(|_| BatchError::Decompress(self.codec))?;
+            .map_err(|err| BatchError::decompress(self.codec, DecompressError::of(&err)))?;
         if self.passed + self.filled > self.limit {
             return Err(BatchError::DecompressedTooLarge { limit: self.limit });
         }

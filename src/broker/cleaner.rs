@@ -20,6 +20,7 @@ use std::{
 
 use config::Config;
 use network::{clock, task};
+use protocol::memory;
 use replication::partition::{Home, Partition};
 use storage::{
     compaction::{Compacted, Dirty, Flow, Settings},
@@ -35,8 +36,8 @@ use crate::process::lock;
 
 const LOG: &str = "sordini::cleaner";
 
-/// The most that a batch may decompress to. Every batch that was admitted must be cleanable, so this is no setting.
-const DECOMPRESSED_MAX: usize = 1 << 30;
+/// A batch that decompresses to more bytes is compacted as a stream, which decompresses it once more.
+const DECOMPRESSED_MAX: usize = 16 << 20;
 
 /// Waiting for the rate limit is cut into pieces, so that a broker that stops need not wait for it.
 const NAP: Duration = Duration::from_millis(50);
@@ -446,6 +447,6 @@ fn settings(config: &Config) -> Settings {
         map_load_factor: config.log_cleaner_io_buffer_load_factor,
         // One to read into and one to write from.
         buffer_bytes: config.log_cleaner_io_buffer_size / threads / 2,
-        decompressed_max: DECOMPRESSED_MAX,
+        decompressed_max: memory::scaled(DECOMPRESSED_MAX),
     }
 }

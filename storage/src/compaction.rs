@@ -38,7 +38,7 @@ pub struct Settings {
     pub map_load_factor: f64,
     /// For reading, and as much for writing. A batch that is larger takes what it needs.
     pub buffer_bytes: usize,
-    /// The most that the records of one batch may decompress to.
+    /// A batch whose records decompress to more bytes is not held in memory, but decompressed again for each reading.
     pub decompressed_max: usize,
 }
 

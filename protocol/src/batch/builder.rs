@@ -19,7 +19,7 @@ use crate::{
 /// Made for what a broker writes itself: its own logs, markers, recompressed and compacted batches.
 #[derive(Debug, Clone)]
 pub struct Builder {
-    header: Header,
+    pub(super) header: Header,
     level: Option<i32>,
     /// The delta is fixed by [`Builder::spanning`] rather than by the last record.
     spanning: bool,
@@ -169,14 +169,7 @@ impl Builder {
         value: Option<&[u8]>,
         headers: &[(&[u8], Option<&[u8]>)],
     ) {
-        let first = self.header.record_count == 0;
-        if first && !self.header.has_delete_horizon() {
-            self.header.base_timestamp = timestamp;
-        }
-        if self.header.timestamp_type() == TimestampType::CreateTime {
-            self.header.max_timestamp = self.header.max_timestamp.max(timestamp);
-        }
-        let timestamp_delta = timestamp.wrapping_sub(self.header.base_timestamp);
+        let timestamp_delta = self.count(offset_delta, timestamp);
         record::put(
             &mut self.bytes,
             offset_delta,
@@ -185,10 +178,22 @@ impl Builder {
             value,
             headers,
         );
+    }
+
+    /// Adds a record to the header. Returns the record's timestamp delta.
+    #[inline]
+    pub(super) fn count(&mut self, offset_delta: i32, timestamp: i64) -> i64 {
+        if self.is_empty() && !self.header.has_delete_horizon() {
+            self.header.base_timestamp = timestamp;
+        }
+        if self.header.timestamp_type() == TimestampType::CreateTime {
+            self.header.max_timestamp = self.header.max_timestamp.max(timestamp);
+        }
         self.header.record_count += 1;
         if !self.spanning {
             self.header.last_offset_delta = offset_delta;
         }
+        timestamp.wrapping_sub(self.header.base_timestamp)
     }
 
     /// The bytes that [`Builder::push`] would add for this record, before compression.

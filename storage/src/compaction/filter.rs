@@ -1,10 +1,9 @@
 //! What is left of a batch. Pure.
 
 use bytes::Bytes;
-use protocol::{
-    batch::{Batch, BatchError, Builder, Header},
-    record::View,
-};
+use protocol::batch::{Batch, BatchError, Builder, Header, Scanned, Scanner};
+
+use super::offsets::KeyHasher;
 
 /// What is known of a batch before its records are looked at.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +26,13 @@ pub(crate) enum Recency {
     Undecided,
 }
 
+/// What the first pass has found out about keys.
+pub(crate) trait Keys {
+    /// `None` if the [`Self::recency`] of the record at this offset does not depend on its key.
+    fn hasher(&self, offset: i64) -> Option<KeyHasher>;
+    fn recency(&self, record: &Scanned<KeyHasher>) -> Recency;
+}
+
 /// When compaction takes place.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Time {
@@ -42,6 +48,8 @@ pub(crate) enum Left {
     All,
     /// With fewer records, or with a delete horizon.
     Part(Bytes),
+    /// Compressed anew, the part would not fit into memory.
+    TooLarge,
 }
 
 /// Counts records.
@@ -58,8 +66,8 @@ pub(crate) fn filter(
     batch: &Batch,
     verdict: Verdict,
     time: Time,
-    decompressed_max: usize,
-    recency: impl Fn(&View<'_>) -> Recency,
+    in_memory_max: usize,
+    keys: &impl Keys,
     counts: &mut Counts,
 ) -> Result<Left, BatchError> {
     let header = batch.header();
@@ -76,31 +84,33 @@ pub(crate) fn filter(
             Left::Nothing
         });
     }
-    let mut kept = Vec::new();
-    let mut tombstones = false;
-    let records = batch.records(decompressed_max)?;
-    for record in records.views() {
-        let record = record?;
-        counts.read += 1;
-        if !header.is_control() {
-            let goes = match recency(&record) {
+    // A bit for each record.
+    let mut kept: Vec<u64> = Vec::new();
+    let (mut read_count, mut kept_count, mut tombstones) = (0_usize, 0, false);
+    let scanner = Scanner::new(batch, in_memory_max)?;
+    let hasher = |offset| keys.hasher(offset);
+    scanner.scan(hasher, |record| {
+        let goes = !header.is_control()
+            && match keys.recency(&record) {
                 Recency::Undecided => false,
-                _ if record.key.is_none() => {
+                _ if !record.has_key => {
                     counts.keyless += 1;
                     true
                 }
                 Recency::Outdated => true,
-                Recency::Newest => record.value.is_none() && past_horizon,
+                Recency::Newest => !record.has_value && past_horizon,
             };
-            if goes {
-                continue;
-            }
+        if !goes {
+            kept.resize(read_count / 64 + 1, 0);
+            kept[read_count / 64] |= 1 << (read_count % 64);
+            kept_count += 1;
+            tombstones |= !record.has_value;
         }
-        tombstones |= record.value.is_none();
-        kept.push(record);
-    }
-    counts.kept += kept.len() as u64;
-    if kept.is_empty() {
+        read_count += 1;
+    })?;
+    counts.read += read_count as u64;
+    counts.kept += kept_count as u64;
+    if kept_count == 0 {
         return Ok(if verdict.header_stays {
             emptied(header)
         } else {
@@ -109,28 +119,23 @@ pub(crate) fn filter(
     }
     let expires = tombstones || (header.is_control() && verdict.obsolete);
     let new_horizon = expires && !header.has_delete_horizon();
-    if kept.len() as u64 == u64::from(header.record_count.unsigned_abs()) && !new_horizon {
+    if kept_count == read_count && !new_horizon {
         return Ok(Left::All);
     }
     let mut builder = Builder::like(header);
     if new_horizon {
         builder = builder.delete_horizon(time.now.saturating_add(time.delete_retention_ms));
     }
-    for record in &kept {
-        push(&mut builder, record);
-    }
-    Ok(rebuilt(builder, Left::All))
-}
-
-fn push(builder: &mut Builder, record: &View<'_>) {
-    let headers: Vec<(&[u8], Option<&[u8]>)> = record.headers().collect();
-    builder.push_at(
-        record.offset_delta,
-        record.timestamp,
-        record.key,
-        record.value,
-        &headers,
-    );
+    let is_kept = |at: usize| {
+        kept.get(at / 64)
+            .is_some_and(|word| word >> (at % 64) & 1 == 1)
+    };
+    // The producer may have compressed better, and a horizon lengthens each record's timestamp.
+    let size_max = in_memory_max.saturating_add(2 * header.size);
+    Ok(match scanner.retain(builder, &is_kept, size_max)? {
+        Some(part) => Left::Part(part.bytes().clone()),
+        None => Left::TooLarge,
+    })
 }
 
 /// Its header alone, as Kafka writes it: no codec, no horizon, no base timestamp.
@@ -144,15 +149,9 @@ fn emptied(header: &Header) -> Left {
         ..*header
     };
     let builder = Builder::like(&bare).max_timestamp(header.max_timestamp);
-    rebuilt(builder, Left::All)
+    builder
+        .build()
+        .map_or(Left::All, |batch| Left::Part(batch.bytes().clone()))
 }
 
 const DELETE_HORIZON: i16 = 0x40;
-
-fn rebuilt(builder: Builder, otherwise: Left) -> Left {
-    match builder.build() {
-        Some(batch) => Left::Part(batch.bytes().clone()),
-        // Larger than a batch may be, which recompressing could make it.
-        None => otherwise,
-    }
-}

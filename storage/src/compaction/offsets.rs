@@ -8,7 +8,7 @@
 //! How many keys there are is known only when all records have been seen, and a table that has room for
 //! as many as there are records would be out of reach of the processor's caches.
 
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, DefaultHasher, Hasher, RandomState};
 
 const ENTRY_SIZE: u64 = 16;
 const OFFSET_BITS: u32 = 40;
@@ -25,12 +25,33 @@ pub(crate) struct OffsetMap {
     slots_max: usize,
     load_factor: f64,
     base_offset: i64,
-    hashers: (RandomState, RandomState),
+    hasher: KeyHasher,
 }
 
 /// The bits that name a key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Tag(u128);
+
+/// Computes the [`Tag`] of a key that comes in pieces.
+#[derive(Clone)]
+pub(crate) struct KeyHasher([DefaultHasher; 2]);
+
+impl KeyHasher {
+    pub(crate) fn tag(&self) -> Tag {
+        let (high, low) = (u128::from(self.finish()), u128::from(self.0[1].finish()));
+        Tag((high << 64 | low) & !((1 << OFFSET_BITS) - 1))
+    }
+}
+
+impl Hasher for KeyHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0.iter_mut().for_each(|it| it.write(bytes));
+    }
+
+    fn finish(&self) -> u64 {
+        self.0[0].finish()
+    }
+}
 
 /// The table takes no more keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +79,7 @@ impl OffsetMap {
             slots_max,
             load_factor,
             base_offset,
-            hashers: (RandomState::new(), RandomState::new()),
+            hasher: KeyHasher([(); 2].map(|()| RandomState::new().build_hasher())),
         };
         map.resize(slots_max.min(SLOTS_FIRST));
         map
@@ -104,10 +125,8 @@ impl OffsetMap {
         (entry != 0).then(|| self.base_offset + relative)
     }
 
-    pub(crate) fn tag(&self, key: &[u8]) -> Tag {
-        let high = u128::from(self.hashers.0.hash_one(key));
-        let low = u128::from(self.hashers.1.hash_one(key));
-        Tag((high << 64 | low) & !((1 << OFFSET_BITS) - 1))
+    pub(crate) fn hasher(&self) -> KeyHasher {
+        self.hasher.clone()
     }
 
     /// Which offsets below `end` are the newest of their keys: to be asked in the order of offsets, which takes a
@@ -184,6 +203,12 @@ mod tests {
     use super::*;
 
     impl OffsetMap {
+        fn tag(&self, key: &[u8]) -> Tag {
+            let mut hasher = self.hasher();
+            hasher.write(key);
+            hasher.tag()
+        }
+
         fn put_key(&mut self, key: &[u8], offset: i64) -> Result<(), Full> {
             self.put(self.tag(key), offset)
         }

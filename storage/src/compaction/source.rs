@@ -1,15 +1,18 @@
 //! A segment's batches, read in chunks.
 
-use std::{ops::Range, sync::Arc};
+use std::ops::Range;
 
 use bytes::Bytes;
-use protocol::batch::{Batch, HEADER_SIZE, Header};
+use protocol::batch::{Batch, BatchError, HEADER_SIZE, Header};
 
-use crate::{error::Error, files::Open, segment::Segment};
+use crate::{error::Error, segment::Segment};
+
+pub(crate) const TOO_LARGE: Error = Error::InvalidRecord {
+    reason: "one batch needs more memory than this process has for a compaction",
+};
 
 pub(crate) struct Source<'a> {
     segment: &'a Segment,
-    file: Arc<Open>,
     chunk: usize,
     /// Batches that begin at these offsets have been read, and found right, a moment ago.
     checked: Range<i64>,
@@ -27,9 +30,8 @@ pub(crate) struct Source<'a> {
 
 impl<'a> Source<'a> {
     /// From the position on, which must be a batch's.
-    pub(crate) fn new(segment: &'a Segment, from: u64, chunk: usize) -> Result<Source<'a>, Error> {
-        Ok(Source {
-            file: segment.log.get(&segment.place)?,
+    pub(crate) fn new(segment: &'a Segment, from: u64, chunk: usize) -> Source<'a> {
+        Source {
             segment,
             chunk: chunk.max(HEADER_SIZE),
             checked: 0..0,
@@ -39,7 +41,7 @@ impl<'a> Source<'a> {
             position: from,
             end: segment.size(),
             read: 0,
-        })
+        }
     }
 
     /// Does not compute the CRC of batches that begin at these offsets again.
@@ -78,6 +80,14 @@ impl<'a> Source<'a> {
         std::mem::take(&mut self.read)
     }
 
+    /// For a batch whose records cannot be read.
+    pub(crate) fn unreadable(&self, err: BatchError) -> Error {
+        match err {
+            BatchError::DecompressedTooLarge { .. } => TOO_LARGE,
+            _ => self.corrupt("the batch's records cannot be read"),
+        }
+    }
+
     /// For one whose batch cannot be used.
     pub(crate) fn corrupt(&self, reason: &'static str) -> Error {
         Error::Corrupt {
@@ -99,10 +109,10 @@ impl<'a> Source<'a> {
         if memory.len() < want {
             memory.resize(want, 0);
         }
-        let done = self
-            .file
-            .read_at(&mut memory[have..want], self.position + have as u64);
         let place = &self.segment.place;
+        // Only for this call: on some file systems an open file keeps the log from being renamed.
+        let file = self.segment.log.get(place)?;
+        let done = file.read_at(&mut memory[have..want], self.position + have as u64);
         let count = self.segment.log.done(place, "read", done)?;
         self.read += count;
         self.filled = have + count;

@@ -10,16 +10,16 @@ use std::{
     sync::{Arc, MutexGuard, PoisonError, TryLockError},
 };
 
-use protocol::{batch::Header, record::View};
+use protocol::batch::{Batch, BatchError, Header, Scanned, Scanner};
 
 use super::Log;
 use crate::{
     compaction::{
         Compacted, Dirty, Flow, Pace, Settings,
-        filter::{self, Counts, Left, Recency, Time, Verdict},
-        offsets::{Newest, OffsetMap, Tag},
+        filter::{self, Counts, Keys, Left, Recency, Time, Verdict},
+        offsets::{Full, KeyHasher, Newest, OffsetMap, Tag},
         plan::{self, Bounds, Facts, Portion, Room},
-        source::Source,
+        source::{Source, TOO_LARGE},
         transactions::{ControlBatch, Transactions},
     },
     config::Config,
@@ -318,8 +318,7 @@ impl Run<'_> {
     fn note_keys(&mut self, segments: &[Arc<Segment>]) -> Result<Result<(), Stopped>, Error> {
         let first_dirty = self.dirty.first_dirty;
         let mut transactions = Transactions::default();
-        // Of one batch. The processor looks up several keys at a time when it need not hash in between.
-        let mut tags: Vec<(Tag, i64)> = Vec::new();
+        let mut tags = Vec::new();
         for (at, segment) in segments.iter().enumerate() {
             let end = segments
                 .get(at + 1)
@@ -333,7 +332,7 @@ impl Run<'_> {
                 self.keys_end = end;
                 continue;
             };
-            let mut source = Source::new(segment, first.position, self.settings.buffer_bytes)?;
+            let mut source = Source::new(segment, first.position, self.settings.buffer_bytes);
             while let Some(batch) = source.next()? {
                 let read = source.take_read();
                 if read > 0 {
@@ -346,22 +345,9 @@ impl Run<'_> {
                 if header.is_control() {
                     transactions.control(header, control(&batch)?);
                 } else if !transactions.records(header) {
-                    let unreadable = |_| source.corrupt("the batch's records cannot be read");
-                    let records = batch.records(self.settings.decompressed_max);
-                    let records = records.map_err(unreadable)?;
-                    tags.clear();
-                    for record in records.views() {
-                        let record = record.map_err(unreadable)?;
-                        if let Some(key) = record.key
-                            && record.offset >= first_dirty
-                        {
-                            tags.push((self.keys.tag(key), record.offset));
-                        }
-                    }
-                    for (tag, offset) in &tags {
-                        if self.keys.put(*tag, *offset).is_err() {
-                            return self.no_more_keys();
-                        }
+                    let noted = self.note_batch(&batch, &mut tags);
+                    if noted.map_err(|err| source.unreadable(err))?.is_err() {
+                        return self.no_more_keys();
                     }
                 }
                 self.keys_end = header.next_offset().max(self.keys_end);
@@ -369,6 +355,32 @@ impl Run<'_> {
             self.keys_end = end;
         }
         Ok(Ok(()))
+    }
+
+    /// `tags` is empty, and only lends its memory.
+    fn note_batch(
+        &mut self,
+        batch: &Batch,
+        tags: &mut Vec<(Tag, i64)>,
+    ) -> Result<Result<(), Full>, BatchError> {
+        // The CPU looks up several keys at a time when it need not hash in between.
+        const TAGS_MAX: usize = 1024;
+        let (hasher, first_dirty) = (self.keys.hasher(), self.dirty.first_dirty);
+        let mut noted = Ok(());
+        let mut put = |tags: &mut Vec<(Tag, i64)>| {
+            let mut tags = tags.drain(..);
+            noted =
+                noted.and_then(|()| tags.try_for_each(|(tag, offset)| self.keys.put(tag, offset)));
+        };
+        let hasher = |offset| (first_dirty <= offset).then(|| hasher.clone());
+        Scanner::new(batch, self.settings.decompressed_max)?.scan(hasher, |record| {
+            tags.extend(record.key.map(|key| (key.tag(), record.offset)));
+            if tags.len() == TAGS_MAX {
+                put(tags);
+            }
+        })?;
+        put(tags);
+        Ok(noted)
     }
 
     fn no_more_keys(&self) -> Result<Result<(), Stopped>, Error> {
@@ -436,7 +448,7 @@ impl Run<'_> {
             transactions.announce(self.log.aborted(from, segment_end, self.time.now)?);
             // The first pass has been there.
             let checked = self.dirty.first_dirty..self.keys_end;
-            let mut source = Source::new(segment, 0, self.settings.buffer_bytes)?.trusting(checked);
+            let mut source = Source::new(segment, 0, self.settings.buffer_bytes).trusting(checked);
             while let Some(batch) = source.next()? {
                 let read = source.take_read();
                 if read > 0 {
@@ -464,22 +476,22 @@ impl Run<'_> {
                         || header.next_offset() == self.dirty.end,
                 };
                 let mut counts = Counts::default();
-                let recency = |record: &View<'_>| self.recency(record);
                 let left = filter::filter(
                     &batch,
                     verdict,
                     self.time,
                     self.settings.decompressed_max,
-                    recency,
+                    self,
                     &mut counts,
                 );
-                let left =
-                    left.map_err(|_| source.corrupt("the batch's records cannot be read"))?;
+                let left = left.map_err(|err| source.unreadable(err))?;
                 self.done.records_read += counts.read;
                 self.done.records_written += counts.kept;
                 self.done.records_without_key += counts.keyless;
                 match left {
                     Left::Nothing => (),
+                    // With outdated records left in, a deleted key would come back when its tombstone goes.
+                    Left::TooLarge => return Err(TOO_LARGE),
                     Left::All => out.push(*header, batch.bytes()),
                     Left::Part(bytes) => {
                         let header = Header::parse(&bytes)
@@ -502,27 +514,6 @@ impl Run<'_> {
         Ok(Ok(()))
     }
 
-    fn recency(&self, record: &View<'_>) -> Recency {
-        if record.offset >= self.keys_end {
-            return Recency::Undecided;
-        }
-        let is_outdated = match (record.key, &self.newest) {
-            (None, _) => false,
-            (Some(_), Some(newest)) if self.dirty.first_dirty <= record.offset => {
-                !newest.contains(record.offset)
-            }
-            (Some(key), _) => {
-                let newest = self.keys.get(self.keys.tag(key));
-                newest.is_some_and(|newest| record.offset < newest)
-            }
-        };
-        if is_outdated {
-            Recency::Outdated
-        } else {
-            Recency::Newest
-        }
-    }
-
     fn write(&mut self, out: &mut Out, copy: &mut Active) -> Result<Result<(), Stopped>, Error> {
         let size = out.bytes.len();
         let parts = &mut [IoSlice::new(&out.bytes)];
@@ -534,6 +525,32 @@ impl Run<'_> {
             copy.segment.start_writeback();
         }
         Ok(self.paced(size))
+    }
+}
+
+impl Keys for Run<'_> {
+    fn hasher(&self, offset: i64) -> Option<KeyHasher> {
+        let has_bit = self.newest.is_some() && self.dirty.first_dirty <= offset;
+        (offset < self.keys_end && !has_bit).then(|| self.keys.hasher())
+    }
+
+    fn recency(&self, record: &Scanned<KeyHasher>) -> Recency {
+        if record.offset >= self.keys_end {
+            return Recency::Undecided;
+        }
+        let is_outdated = match (&record.key, &self.newest) {
+            (Some(key), _) => self
+                .keys
+                .get(key.tag())
+                .is_some_and(|newest| record.offset < newest),
+            (None, Some(newest)) => record.has_key && !newest.contains(record.offset),
+            (None, None) => false,
+        };
+        if is_outdated {
+            Recency::Outdated
+        } else {
+            Recency::Newest
+        }
     }
 }
 
@@ -553,7 +570,7 @@ impl Out {
 }
 
 /// What a control batch holds; `None` if it is not of a transaction.
-fn control(batch: &protocol::batch::Batch) -> Result<Option<ControlBatch>, Error> {
+fn control(batch: &Batch) -> Result<Option<ControlBatch>, Error> {
     if batch.header().record_count == 0 {
         return Ok(Some(ControlBatch::Empty));
     }
