@@ -1,7 +1,9 @@
-//! Large requests are not kept in memory when the broker has no more use for them.
+//! The memory of a broker. Large requests are not kept when the broker has no more use for them.
 //!
 //! The broker runs in this process, so the tests take turns.
 
+#[path = "memory/background.rs"]
+mod background;
 mod common;
 #[path = "memory/elements.rs"]
 mod elements;

@@ -18,18 +18,32 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_sordini");
 pub(super) struct Broker {
     process: Child,
     address: SocketAddr,
-    _dir: TempDir,
+    /// `None` once another process has it.
+    dir: Option<TempDir>,
 }
 
 impl Broker {
     pub(super) fn start() -> Broker {
-        Broker::spawn(Command::new(PROGRAM))
+        Broker::with(&[])
+    }
+
+    /// Each setting is `key=value`.
+    pub(super) fn with(settings: &[&str]) -> Broker {
+        let mut command = Command::new(PROGRAM);
+        command.args(settings.iter().flat_map(|it| ["--override", it]));
+        Broker::spawn(command)
     }
 
     pub(super) fn with_budget(bytes: u64) -> Broker {
-        let mut command = Command::new(PROGRAM);
-        command.args(["--override", &format!("queued.max.request.bytes={bytes}")]);
-        Broker::spawn(command)
+        Broker::with(&[&format!("queued.max.request.bytes={bytes}")])
+    }
+
+    /// Kills the broker and starts another, which does not trust the page cache: the lock file no longer names this boot.
+    pub(super) fn after_power_cut(mut self) -> Broker {
+        let dir = self.dir.take().expect("its directory");
+        drop(self);
+        std::fs::write(dir.path().join(".lock"), "").expect("the file is emptied");
+        Broker::spawn_in(Command::new(PROGRAM), dir)
     }
 
     /// With the default budget, in a process that aborts if its address space exceeds `bytes`.
@@ -40,8 +54,11 @@ impl Broker {
         Broker::spawn(command)
     }
 
-    fn spawn(mut command: Command) -> Broker {
-        let dir = tempfile::tempdir().expect("a directory");
+    fn spawn(command: Command) -> Broker {
+        Broker::spawn_in(command, tempfile::tempdir().expect("a directory"))
+    }
+
+    fn spawn_in(mut command: Command, dir: TempDir) -> Broker {
         let mut process = command
             .args(["--override", &format!("log.dirs={}", dir.path().display())])
             .args(["--override", "listeners=PLAINTEXT://127.0.0.1:0"])
@@ -59,7 +76,7 @@ impl Broker {
         Broker {
             process,
             address: address.expect("it serves"),
-            _dir: dir,
+            dir: Some(dir),
         }
     }
 

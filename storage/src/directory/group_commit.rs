@@ -36,9 +36,9 @@ use crate::{
 /// More new bytes of one log are not written twice: the sync of their own file costs little beside them.
 pub(crate) const ENTRY_MAX: u64 = 256 << 10;
 
-/// A file takes at most this part of the file system, within [`FILE_SIZES`].
+/// A file takes at most this part of the file system, within [`FILE_SIZES`]. A frame may be as large, and is in memory whole.
 const FILE_SYSTEM_PARTS: u64 = 256;
-const FILE_SIZES: (u64, u64) = (32 << 10, 64 << 20);
+const FILE_SIZES: (u64, usize) = (32 << 10, 64 << 20);
 
 /// A file grows in so many steps.
 const STEPS: u64 = 64;
@@ -173,7 +173,8 @@ impl Volume {
             let total = self
                 .done("stat", &self.root, self.disk.space(&self.root))?
                 .total;
-            files.size_max = (total / FILE_SYSTEM_PARTS).clamp(FILE_SIZES.0, FILE_SIZES.1);
+            let largest = protocol::memory::scaled(FILE_SIZES.1) as u64;
+            files.size_max = (total / FILE_SYSTEM_PARTS).clamp(FILE_SIZES.0, largest);
             files.begin_generation();
         }
         let is_full = 0 < files.end && self.room(files) < files.size_max / LAST_PART;

@@ -40,14 +40,6 @@ pub(super) struct Entry<'a> {
     pub(super) bytes: &'a [u8],
 }
 
-/// The valid frames of a file.
-#[derive(Debug, Default)]
-pub(super) struct Content<'a> {
-    pub(super) entries: Vec<Entry<'a>>,
-    /// A frame is invalid although a later one is valid. It had been synced, so no crash explains that.
-    pub(super) is_damaged: bool,
-}
-
 impl Frame {
     pub(super) fn clear(&mut self) {
         self.0.clear();
@@ -119,27 +111,41 @@ pub(super) fn generation(file: &[u8]) -> u64 {
         .unwrap_or(0)
 }
 
-pub(super) fn parse(file: &[u8]) -> Content<'_> {
-    let mut content = Content::default();
-    // The first frame need not be valid: the later ones then show that it is damaged.
-    let Some(salt) = file.get(SALT).filter(|it| **it != [0; 8]) else {
-        return content;
-    };
-    let (mut at, mut has_skipped) = (0, false);
-    while let Some(rest) = file.get(at..).filter(|it| FRAME_HEADER <= it.len()) {
-        let is_ours = rest[SALT] == *salt;
-        let Some(frame) = is_ours.then(|| checked(rest)).flatten() else {
-            (at, has_skipped) = (at + BLOCK, true);
+/// Shows the entries of a file's valid frames to `visit`, with one frame in memory at a time. `read` fills a buffer from a position.
+///
+/// Returns whether a frame is invalid although a later one is valid. It had been synced, so no crash explains that.
+pub(super) fn scan<E>(
+    file_size: u64,
+    read: impl Fn(&mut [u8], u64) -> Result<(), E>,
+    mut visit: impl FnMut(&Entry<'_>) -> Result<(), E>,
+) -> Result<bool, E> {
+    let (mut header, mut frame) = ([0; FRAME_HEADER], Vec::new());
+    let (mut at, mut salt, mut has_skipped, mut is_damaged) = (0, [0; 8], false, false);
+    while at + FRAME_HEADER as u64 <= file_size {
+        read(&mut header, at)?;
+        // The first frame need not be valid: the later ones then show that it is damaged.
+        if at == 0 {
+            salt.copy_from_slice(&header[SALT]);
+        }
+        if salt == [0; 8] {
+            break;
+        }
+        let size = CHECKED_FROM + (&header[size_of::<u32>()..]).get_u32() as usize;
+        frame.clear();
+        if header[SALT] == salt && at + size as u64 <= file_size {
+            frame.resize(size, 0);
+            read(&mut frame, at)?;
+        }
+        let Some(frame) = checked(&frame) else {
+            (at, has_skipped) = (at + BLOCK as u64, true);
             continue;
         };
-        content.is_damaged |= has_skipped;
+        is_damaged |= has_skipped;
         let mut entries = &frame[FRAME_HEADER..];
-        content
-            .entries
-            .extend(std::iter::from_fn(|| entry(&mut entries)));
-        at += frame.len().next_multiple_of(BLOCK);
+        std::iter::from_fn(|| entry(&mut entries)).try_for_each(|entry| visit(&entry))?;
+        at += frame.len().next_multiple_of(BLOCK) as u64;
     }
-    content
+    Ok(is_damaged)
 }
 
 /// The frame at the start of `bytes`, if it is whole.
@@ -188,12 +194,22 @@ mod tests {
         frame.seal(1, salt).to_vec()
     }
 
+    /// Returns whether the file is damaged.
+    fn each(file: &[u8], mut visit: impl FnMut(&Entry<'_>)) -> bool {
+        let read = |buffer: &mut [u8], at: u64| {
+            std::io::Read::read_exact(&mut &file[usize::try_from(at).unwrap()..], buffer)
+        };
+        let visit = |entry: &Entry<'_>| {
+            visit(entry);
+            Ok(())
+        };
+        scan(file.len() as u64, read, visit).unwrap()
+    }
+
     fn positions(file: &[u8]) -> (Vec<u64>, bool) {
-        let content = parse(file);
-        (
-            content.entries.iter().map(|it| it.position).collect(),
-            content.is_damaged,
-        )
+        let mut positions = Vec::new();
+        let is_damaged = each(file, |it| positions.push(it.position));
+        (positions, is_damaged)
     }
 
     #[test]
@@ -206,7 +222,8 @@ mod tests {
             overlap: &[0, 1],
             bytes: &[2, 3],
         };
-        assert_eq!((parse(&file).entries, generation(&file)), (vec![entry], 1));
+        each(&file, |found| assert_eq!(*found, entry));
+        assert_eq!((positions(&file).0, generation(&file)), (vec![2], 1));
     }
 
     #[test]

@@ -1,6 +1,11 @@
 //! Recovery from the journal that the last process has left.
 
-use std::{collections::HashMap, io, io::IoSlice};
+use std::{
+    collections::{BTreeMap, HashMap},
+    io,
+    io::IoSlice,
+    path::PathBuf,
+};
 
 use protocol::batch::{Batch, HEADER_SIZE, Header};
 
@@ -9,7 +14,7 @@ use crate::{
     directory::{Volume, names::found},
     disk::{File, Lock, Mode, write_all},
     error::Error,
-    files::{Kind, file_name, read_small},
+    files::{Kind, file_name},
     log::Shutdown,
 };
 
@@ -66,69 +71,94 @@ fn generation(volume: &Volume, at: usize) -> Result<Option<u64>, Error> {
     }
 }
 
+/// Reads the journal twice, because a later entry may revoke an earlier one.
 fn replay(volume: &Volume, lock: &dyn Lock, order: [usize; 2]) -> Result<(), Error> {
-    let paths = order.map(|at| volume.root.join(FILES[at]));
-    let read = |at: usize| volume.done("read", &paths[at], read_small(&*volume.disk, &paths[at]));
-    let files = [read(0)?.unwrap_or_default(), read(1)?.unwrap_or_default()];
-    let mut logs: HashMap<&str, Vec<Entry<'_>>> = HashMap::new();
-    let mut is_complete = true;
-    for (file, path) in files.iter().zip(&paths) {
-        let content = format::parse(file);
-        if content.is_damaged {
-            tracing::error!(path = %path.display(), "the journal is damaged, so synced records may be lost unless other replicas have them");
-            is_complete = false;
+    // By log, the number of its last revocation.
+    let mut revoked: HashMap<String, u64> = HashMap::new();
+    let damaged = each_entry(volume, order, |number, entry| {
+        if entry.is_revocation() {
+            revoked.insert(entry.log.to_owned(), number);
         }
-        for entry in content.entries {
-            match entry.is_revocation() {
-                true => drop(logs.remove(entry.log)),
-                false => logs.entry(entry.log).or_default().push(entry),
-            }
-        }
+        Ok(())
+    })?;
+    for path in &damaged {
+        tracing::error!(path = %path.display(), "the journal is damaged, so synced records may be lost unless other replicas have them");
     }
-    let mut logs = Vec::from_iter(logs);
-    logs.retain(|(name, _)| !name.contains('/') && found((*name).to_owned()).is_some());
-    logs.sort_by_key(|(name, _)| *name);
-    for (name, entries) in &logs {
-        for entries in entries.chunk_by(|a, b| a.base_offset == b.base_offset) {
-            let path = volume
-                .root
-                .join(name)
-                .join(file_name(entries[0].base_offset, Kind::Log.suffix()));
-            let file = match volume.open(&path, Mode::Open) {
-                // Retention has deleted it. The controller learns of a log that is lost in other ways.
-                Err(err) if err.kind() == io::ErrorKind::NotFound => continue,
-                opened => volume.done("open", &path, opened)?,
-            };
-            if let Some(position) = volume.done("write", &path, restore(&*file, entries))? {
-                tracing::warn!(
-                    path = %path.display(),
-                    position,
-                    "a segment has changed since the power cut, so the journal's records are not written to it"
-                );
-                is_complete = false;
-            }
-            if !lock.reports_failed_writes() {
-                volume.done("fsync", &path, file.sync())?;
-            }
+
+    // For each segment, whether all its entries so far have continued it.
+    let mut segments: BTreeMap<PathBuf, bool> = BTreeMap::new();
+    each_entry(volume, order, |number, entry| {
+        let is_log = !entry.log.contains('/') && found(entry.log.to_owned()).is_some();
+        let path = volume
+            .root
+            .join(entry.log)
+            .join(file_name(entry.base_offset, Kind::Log.suffix()));
+        let is_revoked = revoked.get(entry.log).is_some_and(|last| number <= *last);
+        if !is_log || is_revoked || segments.get(&path) == Some(&false) {
+            return Ok(());
         }
+        let file = match volume.open(&path, Mode::Open) {
+            // Retention has deleted it. The controller learns of a log that is lost in other ways.
+            Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(()),
+            opened => volume.done("open", &path, opened)?,
+        };
+        let is_restored = volume.done("write", &path, restore(&*file, entry))?;
+        if !is_restored {
+            tracing::warn!(
+                path = %path.display(),
+                position = entry.position,
+                "a segment has changed since the power cut, so the journal's records are not written to it"
+            );
+        }
+        segments.insert(path, is_restored);
+        Ok(())
+    })?;
+    for path in segments.keys().filter(|_| !lock.reports_failed_writes()) {
+        let file = volume.done("open", path, volume.open(path, Mode::Open))?;
+        volume.done("fsync", path, file.sync())?;
     }
-    tracing::info!(dir = %volume.root.display(), logs = logs.len(), "replayed the journal");
-    match is_complete {
+    tracing::info!(dir = %volume.root.display(), segments = segments.len(), "replayed the journal");
+    match damaged.is_empty() && segments.values().all(|is_restored| *is_restored) {
         true => Ok(()),
         false => volume.forget_registration(),
     }
 }
 
-/// Writes the entries of one segment. Returns the position of the first that does not continue it.
-fn restore(file: &dyn File, entries: &[Entry<'_>]) -> io::Result<Option<u64>> {
-    for entry in entries {
-        if !continues(file, entry)? {
-            return Ok(Some(entry.position));
-        }
-        // Also if the bytes are there: after a failed sync they may be in the page cache alone.
-        write_all(file, &mut [IoSlice::new(entry.bytes)], entry.position)?;
+/// Shows the entries of both files to `visit`, each with its number. Returns the files that are damaged.
+fn each_entry(
+    volume: &Volume,
+    order: [usize; 2],
+    mut visit: impl FnMut(u64, &Entry<'_>) -> Result<(), Error>,
+) -> Result<Vec<PathBuf>, Error> {
+    let (mut number, mut damaged) = (0, Vec::new());
+    for path in order.map(|at| volume.root.join(FILES[at])) {
+        let file = match volume.disk.open_to_read(&path) {
+            Err(err) if err.kind() == io::ErrorKind::NotFound => continue,
+            opened => volume.done("read", &path, opened)?,
+        };
+        let size = volume.done("read", &path, file.size())?;
+        let read = |buffer: &mut [u8], at| {
+            volume
+                .done("read", &path, file.read_at(buffer, at))
+                .map(drop)
+        };
+        let is_damaged = format::scan(size, read, |entry| {
+            number += 1;
+            visit(number, entry)
+        })?;
+        damaged.extend(is_damaged.then_some(path));
     }
-    Ok(None)
+    Ok(damaged)
+}
+
+/// Writes an entry into its segment. False if it does not continue the segment.
+fn restore(file: &dyn File, entry: &Entry<'_>) -> io::Result<bool> {
+    if !continues(file, entry)? {
+        return Ok(false);
+    }
+    // Also if the bytes are there: after a failed sync they may be in the page cache alone.
+    write_all(file, &mut [IoSlice::new(entry.bytes)], entry.position)?;
+    Ok(true)
 }
 
 /// False if Apache Kafka, an older release or an operator has put other records there, knowing nothing of the journal.
