@@ -19,12 +19,16 @@ use std::{
 
 pub(crate) use self::bitnami::FirstAccount;
 pub use self::topics::FirstTopic;
+use crate::{jaas_file::JAAS_FILE, java_options};
 
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
+/// The `CLUSTER_ID` of Apache Kafka's image and of ours, unless the user sets another.
+const IMAGE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+
 /// Variables that belong to start scripts: those of `kafka.docker.Constants` of 4.4.0, then those of the other images.
-const NOT_PROPERTIES: [&str; 31] = [
+const NOT_PROPERTIES: [&str; 32] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
     "KAFKA_LOG4J_OPTS",
@@ -44,6 +48,7 @@ const NOT_PROPERTIES: [&str; 31] = [
     "KAFKA_CLIENT_PASSWORDS",
     "KAFKA_CLIENT_SASL_MECHANISM",
     "KAFKA_CLIENT_USERS",
+    "KAFKA_CLUSTER_ID",
     "KAFKA_CONTROLLER_PASSWORD",
     "KAFKA_CONTROLLER_USER",
     "KAFKA_CREATE_TOPICS",
@@ -75,10 +80,12 @@ pub(super) struct Environment {
     pub(super) derived: BTreeSet<String>,
     /// The cluster that a new directory is for.
     pub(super) cluster_id: Option<String>,
+    /// `CLUSTER_ID` is the image's default, so a volume of another cluster is no mistake.
+    pub(super) has_cluster_id_of_image: bool,
     /// The topics and accounts that are created at the first start.
     pub(super) topics: Vec<FirstTopic>,
     pub(super) accounts: Vec<FirstAccount>,
-    /// A JAAS file that counts because of where it is mounted.
+    /// The JAAS file that `KAFKA_OPTS` names, or one that counts because of where it is mounted.
     pub(super) jaas_file: Option<String>,
     pub(super) warnings: Vec<String>,
 }
@@ -110,9 +117,14 @@ impl Environment {
                 all.set(&key, &unescaped(value), variable);
             }
         }
+        all.jaas_file = java_options::read(variables).remove(JAAS_FILE);
         let variables = variables.iter();
         let variables = Variables(variables.map(|(name, value)| (&**name, &**value)).collect());
-        let cluster_id = variables.first(&["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"]);
+        all.has_cluster_id_of_image = variables.get("CLUSTER_ID") == Some(IMAGE_CLUSTER_ID);
+        let mut names = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"];
+        // The image's default comes last.
+        names.rotate_left(all.has_cluster_id_of_image.into());
+        let cluster_id = variables.first(&names);
         all.cluster_id = cluster_id.map(|(_, id)| id.to_owned());
         wurstmeister::read(&mut all, &variables);
         secrets::read(&mut all, &variables, read_file);

@@ -33,6 +33,7 @@ mod java_options;
 mod key;
 mod listener_limits;
 mod listeners;
+mod memory;
 mod oauthbearer;
 mod open_listeners;
 pub mod properties;
@@ -234,6 +235,8 @@ pub struct Config {
     deleted_topic_retention_ms: Option<i64>,
     keeps_abandoned_remote_segments: bool,
     telemetry: client_metrics::Telemetry,
+    has_cluster_id_of_image: bool,
+    advertises_localhost: bool,
 }
 
 /// The name under which the address of metrics has its `ssl.*`.
@@ -304,6 +307,18 @@ impl Config {
     #[doc(hidden)]
     pub fn keeps_abandoned_remote_segments(&self) -> bool {
         self.keeps_abandoned_remote_segments
+    }
+
+    /// Is `CLUSTER_ID` the container image's default? [`Self::cluster_id`] is then only for directories that have none.
+    #[doc(hidden)]
+    pub fn has_cluster_id_of_image(&self) -> bool {
+        self.has_cluster_id_of_image
+    }
+
+    /// `sordini.advertise.localhost` is on, and no key sets the listeners.
+    #[doc(hidden)]
+    pub fn advertises_localhost(&self) -> bool {
+        self.advertises_localhost
     }
 
     /// Does the configuration name no other controller than this node? A single bootstrap server may be its own address. Voters may
@@ -497,6 +512,8 @@ impl Config {
             deleted_topic_retention_ms: read.optional_long("sordini.deleted.topic.retention.ms"),
             telemetry: client_metrics::Telemetry::read(&mut read),
             keeps_abandoned_remote_segments: read.boolean("sordini.remote.log.keep.abandoned"),
+            has_cluster_id_of_image: false,
+            advertises_localhost: network.advertises_localhost,
         };
         unsupported::refuse(&mut read, &config);
         cluster::refuse(&mut read, &config);
@@ -511,6 +528,7 @@ impl Config {
         warnings.extend(oauthbearer::warnings(&config));
         warnings.extend(tls::warnings(&settings, &config));
         warnings.extend(cluster::warning_of_login(&settings, &config));
+        warnings.extend(cluster::warning_of_zookeeper(&settings, &config));
         warnings.extend(config.registry.warning());
         let idle = settings.idle_dynamic(&used);
         Ok(Config {

@@ -196,6 +196,7 @@ pub(super) struct Network {
     pub(super) controller_listeners: Vec<Listener>,
     pub(super) advertised_controller_listeners: Vec<Listener>,
     pub(super) inter_broker_listener_name: String,
+    pub(super) advertises_localhost: bool,
     /// The listener by which controllers are reached.
     first_controller_listener: Option<String>,
     /// `listener.security.protocol.map`
@@ -273,6 +274,17 @@ impl Network {
         if advertised_listeners.is_empty() {
             advertised_listeners = listeners.clone();
         }
+        // A broker that joins a cluster must tell the others its name.
+        let is_default = ["listeners", "advertised.listeners"]
+            .iter()
+            .all(|key| !settings.fixed.contains_key(*key));
+        let advertises_localhost =
+            read.boolean("sordini.advertise.localhost") && is_default && crate::is_alone(read);
+        if advertises_localhost {
+            advertised_listeners
+                .iter_mut()
+                .for_each(|it| "localhost".clone_into(&mut it.host));
+        }
         for listener in advertised_listeners
             .iter_mut()
             .chain(&mut advertised_controller_listeners)
@@ -292,6 +304,7 @@ impl Network {
             controller_listeners,
             advertised_controller_listeners,
             inter_broker_listener_name,
+            advertises_localhost,
             first_controller_listener: controllers.into_iter().next(),
             protocols,
         }

@@ -14,8 +14,8 @@ use crate::{
     Config, Error, Problem,
     environment::{self, Environment},
     initial_controllers,
-    jaas_file::{JAAS_FILE, JaasFile},
-    java_options, properties, providers,
+    jaas_file::JaasFile,
+    java_options, memory, properties, providers,
     settings::{ALLOWED_URLS, Origin, Setting, Settings},
     table,
     tiering::{self, Build},
@@ -121,6 +121,7 @@ impl Config {
         providers::resolve(&mut fixed, environment)?;
         complete(&mut fixed);
         initial_controllers::complete(&mut fixed);
+        memory::shrink_defaults(&mut fixed, protocol::memory::scaled);
         if !fixed.contains_key("listeners")
             && let Some(advertised) = fixed.get("advertised.listeners")
             && let Origin::Environment(_) = advertised.origin
@@ -132,14 +133,14 @@ impl Config {
         let mut settings = Settings::new(fixed);
         settings.build = build;
         let mut java = java_options::read(environment);
-        settings.jaas_file = java
-            .remove(JAAS_FILE)
-            .or(told.jaas_file)
+        settings.jaas_file = told
+            .jaas_file
             .map(|path| Arc::new(JaasFile::read(&path, |name| java.get(name).cloned())));
         settings.allowed_urls = java.remove(ALLOWED_URLS);
         settings.default_trust = security::tls::DefaultTrust::read(|name| java.get(name).cloned());
         let mut config = Config::build(settings)?;
         config.cluster_id = told.cluster_id;
+        config.has_cluster_id_of_image = told.has_cluster_id_of_image;
         config.first_accounts = told.accounts;
         config.first_topics = told.topics;
         config.warnings.extend(told.warnings);

@@ -813,6 +813,8 @@ pub(super) static INTERNAL: &[Key] = keys! {
 
 /// Our own keys. DescribeConfigs shows only Kafka's: a tool that knows those must not trip over these.
 pub(super) static SORDINI: &[Key] = keys! {
+    "sordini.advertise.localhost": Boolean = "false", Any, ReadOnly;
+        "Whether a single node without listeners and advertised.listeners advertises localhost, and its address to its own subnet.";
     "sordini.balancer.broker.failure.ms": Long = "1800000", AtLeast(-1), ClusterWide;
         "How long a broker is offline before the balancer replaces its replicas; -1 is never.";
     "sordini.balancer.disk.max.percent": Int = "80", Between(1, 100), ClusterWide;

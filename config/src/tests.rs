@@ -321,6 +321,7 @@ fn unknown_and_idle_keys_are_warned_of() {
         [
             "ZooKeeper is not needed any more, and these have no effect: zookeeper.connect",
             "configuration keys that have no effect here: num.io.threads",
+            crate::cluster::ALONE,
         ]
     );
 }

@@ -45,8 +45,27 @@ pub(super) fn read(
     variables: &Variables<'_>,
     read_file: &dyn Fn(&str) -> io::Result<String>,
 ) {
-    all.jaas_file = mounted("kafka_jaas.conf", read_file);
-    logins(all, variables);
+    // That image generates the JAAS file, so `KAFKA_OPTS` may name one that nobody mounts.
+    let named = all.jaas_file.take();
+    let existing = named
+        .clone()
+        .filter(|path| exists(path.trim_start_matches("file:"), read_file));
+    all.jaas_file = existing.or_else(|| mounted("kafka_jaas.conf", read_file));
+    let is_replaced = logins(all, variables) || all.jaas_file.is_some();
+    match named {
+        Some(named) if is_replaced && all.jaas_file.as_ref() != Some(&named) => {
+            let used = all
+                .jaas_file
+                .as_deref()
+                .unwrap_or("the variables for users and passwords");
+            all.warnings.push(format!(
+                "the JAAS file {named} does not exist. The accounts are those of {used}"
+            ));
+        }
+        // A listener that needs the file is refused, with the file's name.
+        Some(named) => all.jaas_file = Some(named),
+        None => (),
+    }
     certificates(all, variables, read_file);
     initial_controllers(all, variables);
 }
@@ -74,14 +93,19 @@ fn initial_controllers(all: &mut Environment, variables: &Variables<'_>) {
 /// The path of a file that is in one of the image's directories, be it a text or not.
 fn mounted(file: &str, read_file: &dyn Fn(&str) -> io::Result<String>) -> Option<String> {
     let mut paths = DIRECTORIES.iter().map(|dir| format!("{dir}/{file}"));
-    paths.find(|path| !read_file(path).is_err_and(|err| err.kind() == io::ErrorKind::NotFound))
+    paths.find(|path| exists(path, read_file))
+}
+
+fn exists(path: &str, read_file: &dyn Fn(&str) -> io::Result<String>) -> bool {
+    !read_file(path).is_err_and(|err| err.kind() == io::ErrorKind::NotFound)
 }
 
 /// A user with a password.
 type Account<'a> = (&'a str, &'a str);
 
 /// Writes `sasl.jaas.config` for each listener and mechanism, as that image's start script does. A JAAS file goes before it.
-fn logins(all: &mut Environment, variables: &Variables<'_>) {
+/// Returns whether a listener has accounts from either.
+fn logins(all: &mut Environment, variables: &Variables<'_>) -> bool {
     let account = |users: [&'static str; 2], passwords: [&'static str; 2]| {
         let (_, user) = variables.first(&users)?;
         Some((user, variables.first(&passwords)?.1))
@@ -118,11 +142,10 @@ fn logins(all: &mut Environment, variables: &Variables<'_>) {
     let listeners = sasl_listeners(all);
     let has_accounts = !clients.is_empty() || of_brokers.or(of_controllers).is_some();
     if listeners.is_empty() || !has_accounts && all.jaas_file.is_none() {
-        return;
+        return false;
     }
     all.derive("sasl.enabled.mechanisms", MECHANISMS, USERS);
-    let options = variables.get("KAFKA_OPTS").unwrap_or_default();
-    let has_file = all.jaas_file.is_some() || options.contains("login.config");
+    let has_file = all.jaas_file.is_some();
     let text = |all: &Environment, key: &str| all.get(key).unwrap_or_default().to_owned();
     let controllers = text(all, "controller.listener.names").to_lowercase();
     for listener in listeners {
@@ -152,6 +175,7 @@ fn logins(all: &mut Environment, variables: &Variables<'_>) {
             }
         }
     }
+    true
 }
 
 /// Makes the accounts for each SCRAM mechanism that `mechanisms` lists.

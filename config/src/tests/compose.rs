@@ -24,8 +24,57 @@ fn a_file_for_the_confluent_image_needs_no_zookeeper() {
     assert!(config.is_broker && config.is_controller);
     assert_eq!(
         config.warnings(),
-        ["ZooKeeper is not needed any more, and these have no effect: zookeeper.connect"]
+        [
+            "ZooKeeper is not needed any more, and these have no effect: zookeeper.connect",
+            crate::cluster::ALONE,
+        ]
     );
+}
+
+#[test]
+fn several_brokers_that_would_meet_in_zookeeper_are_refused() {
+    const ZOOKEEPER: &str = "KAFKA_CFG_ZOOKEEPER_CONNECT=zookeeper:2181";
+    for several in [
+        "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3",
+        "KAFKA_DEFAULT_REPLICATION_FACTOR=2",
+        "KAFKA_MIN_INSYNC_REPLICAS=2",
+    ] {
+        let refusal = load("", &[ZOOKEEPER, several], &[]).expect_err(several);
+        let refusal = refusal.to_string();
+        assert!(
+            refusal.contains("KAFKA_CONTROLLER_QUORUM_VOTERS"),
+            "{refusal}"
+        );
+
+        let quorum = "controller.quorum.voters=1@a:1,2@b:1\ncontroller.listener.names=C\nlisteners=PLAINTEXT://:2,C://:1";
+        let config = load(quorum, &[ZOOKEEPER, several], &[]).expect(several);
+        assert_eq!(config.warnings().len(), 1);
+    }
+}
+
+#[test]
+fn a_jaas_file_that_is_missing_is_replaced_by_bitnamis_accounts_and_by_nothing_else() {
+    let load_with = |file: &str, accounts: &[&str]| {
+        let options = format!("KAFKA_OPTS=-Djava.security.auth.login.config={file}");
+        let listener = [
+            "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:9092",
+            "KAFKA_CFG_SASL_ENABLED_MECHANISMS=PLAIN",
+        ];
+        load("", &[&listener, &[&*options][..], accounts].concat(), &[])
+    };
+    let accounts = ["KAFKA_CLIENT_USERS=app", "KAFKA_CLIENT_PASSWORDS=secret"];
+    let config = load_with("/nowhere/kafka_jaas.conf", &accounts).expect("a configuration");
+    let mut offers = config.sasl["SASL_PLAINTEXT"].mechanisms.values();
+    let Some(Users::Listed(listed)) = offers.next().map(|it| &it.users) else {
+        panic!("PLAIN is offered");
+    };
+    assert!(listed.check(b"\0app\0secret").is_ok() && listed.check(b"\0app\0other").is_err());
+    let warnings = config.warnings().concat();
+    assert!(warnings.contains("/nowhere/kafka_jaas.conf"), "{warnings}");
+
+    assert!(load_with("/nowhere/kafka_jaas.conf", &[]).is_err());
+    // This one exists, and cannot be read.
+    assert!(load_with("/", &accounts).is_err());
 }
 
 #[test]
@@ -74,6 +123,43 @@ fn a_file_for_the_wurstmeister_image_has_one_listener_and_its_topics() {
             topic("Topic2", 1, Some("compact"))
         ]
     );
+}
+
+#[test]
+fn the_images_default_cluster_id_gives_way() {
+    let (image, bitnami) = (
+        "CLUSTER_ID=5L6g3nShT-eMCtK--X86sw",
+        "KAFKA_KRAFT_CLUSTER_ID=b",
+    );
+    for (variables, id, is_of_image) in [
+        (&[image][..], "5L6g3nShT-eMCtK--X86sw", true),
+        (&[image, bitnami], "b", true),
+        (&["CLUSTER_ID=a", bitnami], "a", false),
+    ] {
+        let config = load("", variables, &[]).expect("a configuration");
+        assert_eq!(
+            (
+                config.cluster_id.as_deref(),
+                config.has_cluster_id_of_image()
+            ),
+            (Some(id), is_of_image)
+        );
+    }
+}
+
+#[test]
+fn localhost_is_advertised_only_by_a_single_node_without_listeners() {
+    let joins = "process.roles=broker\ncontroller.quorum.voters=2@a:1";
+    for (file, is_localhost) in [
+        ("log.dirs=/data", true),
+        ("listeners=PLAINTEXT://:9092", false),
+        ("advertised.listeners=PLAINTEXT://a:9092", false),
+        (joins, false),
+    ] {
+        let config = load(file, &[], &["sordini.advertise.localhost=true"]).expect(file);
+        assert_eq!(config.advertises_localhost(), is_localhost, "{file}");
+        assert!(!is_localhost || config.advertised_listeners[0].host == "localhost");
+    }
 }
 
 #[test]
