@@ -103,7 +103,7 @@ impl Broker {
             budget: Budget::of(&config),
             fetch_sessions: Mutex::new(FetchSessions::new(
                 config.max_incremental_fetch_session_cache_slots,
-                SESSION_PARTITIONS_MAX,
+                protocol::memory::scaled(SESSION_PARTITIONS_MAX),
             )),
             isr_updates: IsrUpdates::default(),
             leader_throttle: Mutex::new(config.fetching.throttle()),

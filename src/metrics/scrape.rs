@@ -16,6 +16,7 @@ use metrics_exporter_prometheus::{
     PrometheusBuilder,
     formatting::{sanitize_label_value, write_help_line, write_type_line},
 };
+use protocol::memory::scaled;
 
 use super::{
     Metric,
@@ -119,10 +120,11 @@ impl Subject {
 
     fn bytes_max(self) -> usize {
         match self {
-            Self::Groups | Self::ClientMetrics => 32 << 20,
-            Self::ShareGroups => 8 << 20,
-            Self::Topics => 48 << 20,
-            Self::Clients | Self::Node => 4 << 20,
+            Self::Groups | Self::ClientMetrics => scaled(32 << 20),
+            Self::ShareGroups => scaled(8 << 20),
+            Self::Topics => scaled(48 << 20),
+            Self::Clients => scaled(4 << 20),
+            Self::Node => 4 << 20,
         }
     }
 }

@@ -133,7 +133,10 @@ impl Shares {
         Self {
             host: Arc::clone(host),
             tiering,
-            sessions: Mutex::new(Sessions::new(sessions_max, SESSION_PARTITIONS_MAX)),
+            sessions: Mutex::new(Sessions::new(
+                sessions_max,
+                protocol::memory::scaled(SESSION_PARTITIONS_MAX),
+            )),
             open: Mutex::default(),
             locks: Mutex::default(),
             earlier_deadline: Notify::new(),

@@ -6,6 +6,7 @@
 use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use protocol::memory;
 
 use super::{State, Stored, map::Map};
 use crate::{schema::Schema, source::Invalid};
@@ -68,7 +69,7 @@ impl Cache {
         self.0.rcu(|queue| {
             let mut queue = Queue::clone(queue);
             evicted.clear();
-            while BUDGET < queue.size + size
+            while memory::scaled(BUDGET) < queue.size + size
                 && let Some((oldest, size)) = queue.schemas.remove(&queue.oldest)
             {
                 queue.oldest += 1;

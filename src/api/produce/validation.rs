@@ -13,7 +13,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use protocol::{error::ErrorCode, record::View, schema_validation::Validation, validate::Inspect};
+use protocol::{
+    error::ErrorCode, memory, record::View, schema_validation::Validation, validate::Inspect,
+};
 use registry::validation::{Effort, Fault, Validator};
 use replication::{
     admission::{self, Admitted, Quick, Refusal},
@@ -255,7 +257,8 @@ impl Inspection<'_> {
 
 fn half_of_the_cpus() -> Semaphore {
     let cpus = thread::available_parallelism().map_or(1, NonZero::get);
-    Semaphore::new(cpus.div_ceil(2))
+    // Each may fill a decompressor's window, and a small container may see many CPUs.
+    Semaphore::new(memory::scaled(cpus.div_ceil(2)))
 }
 
 fn admission_error(refusal: Refusal) -> Error {

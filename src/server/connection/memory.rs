@@ -24,6 +24,7 @@ use std::{
 use protocol::{
     ApiKey,
     frame::Inbox,
+    memory,
     request::{self, Body, Checked, Request},
     versions,
 };
@@ -260,6 +261,13 @@ impl Connection {
         let size = request.elements() * ELEMENT_SIZE + if is_copied { frame_size } else { 0 };
         if size <= FREE_DECODED_MAX {
             return Ok(None);
+        }
+        // A request that exceeds the budget is served alone, so it must fit into the process.
+        let elements_max = memory::scaled(request::ELEMENTS_MAX);
+        if elements_max < request::ELEMENTS_MAX && elements_max < request.elements() {
+            return Err(Close::Protocol(format!(
+                "the request has more than {elements_max} elements, for which this process has too little memory"
+            )));
         }
         let client_id = header.client_id.as_deref().unwrap_or_default();
         let sender = self.sender(header.api_key, client_id.as_bytes());

@@ -46,7 +46,7 @@ pub(crate) struct Queued {
 
 /// A bounded copy of all groups and their offsets.
 pub(crate) fn view(groups: &Runtime<GroupCoordinator>) -> (View, States) {
-    let (mut view, mut room) = (View::default(), ROWS_MAX);
+    let (mut view, mut room) = (View::default(), protocol::memory::scaled(ROWS_MAX));
     let states = groups.each(|coordinator| coordinator.show(&mut view, &mut room));
     (view, states)
 }

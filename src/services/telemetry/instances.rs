@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, memory};
 use uuid::Uuid;
 
 use super::points::Points;
@@ -92,7 +92,7 @@ impl Instances {
         let is_known = self.remove(&push.principal, push.instance_id);
         let (size, mut dropped) = (push.size(), 0);
         let own_size = size + self.owners.get(&push.principal).map_or(0, |it| it.size);
-        while SIZE_MAX < self.size + size {
+        while memory::scaled(SIZE_MAX) < self.size + size {
             dropped += 1;
             let largest = self.owners.values().max_by_key(|it| it.size);
             // Made-up ids of the same principal would otherwise take the place of each client whose push grows.

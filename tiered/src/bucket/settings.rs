@@ -195,14 +195,15 @@ impl Settings {
         KEYS.iter().any(|(known, _)| *known == key)
     }
 
-    /// The bound of the cache: 128 MiB by default, and at least 8 MiB.
+    /// The bound of the cache: 128 MiB by default, less in a process with less than 1 GiB, and at least 8 MiB.
     ///
     /// The plug-in's "no bound" and the size of its cache on disk are no amounts of memory, so they give the default.
     pub fn cache_bytes(&self) -> u64 {
         let on_disk = self.text(CACHE_CLASS);
         let on_disk = on_disk.is_some_and(|class| class.ends_with(".DiskChunkCache"));
         let size = self.number(CACHE_SIZE).filter(|_| !on_disk);
-        size.unwrap_or(128 << 20).max(8 << 20)
+        size.unwrap_or(protocol::memory::scaled(128 << 20) as u64)
+            .max(8 << 20)
     }
 
     /// How long the cache keeps what is not read. `None`: until the room is needed.

@@ -13,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use protocol::memory::scaled;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, Env, IteratorMode,
     LogLevel, Options, PrefixRange, ReadOptions, WriteBatch,
@@ -44,7 +45,7 @@ const FREE_BYTES_MIN: u64 = 2 * WRITE_BUFFER_BYTES as u64;
 const TRIAL_BYTES: usize = 64 << 10;
 
 /// A store in memory refuses writes when its compressed tables have this size.
-const MEMORY_BYTES_MAX: u64 = 256 << 20;
+const MEMORY_BYTES_MAX: usize = 256 << 20;
 
 struct Rocks {
     db: DB,
@@ -131,7 +132,7 @@ pub(super) fn is_in_use(err: &Error) -> bool {
 
 fn options() -> Options {
     let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&Cache::new_lru_cache(BLOCK_CACHE_BYTES));
+    table.set_block_cache(&Cache::new_lru_cache(scaled(BLOCK_CACHE_BYTES)));
     table.set_cache_index_and_filter_blocks(true);
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_pin_top_level_index_and_filter(true);
@@ -143,7 +144,7 @@ fn options() -> Options {
     options.create_if_missing(true);
     options.set_block_based_table_factory(&table);
     options.set_compression_type(DBCompressionType::Lz4);
-    options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+    options.set_write_buffer_size(scaled(WRITE_BUFFER_BYTES));
     options.set_max_write_buffer_number(2);
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_max_bytes_for_level_base(4 * WRITE_BUFFER_BYTES as u64);
@@ -177,7 +178,9 @@ impl Store for Rocks {
             return Ok(());
         }
         match self.is_in_memory {
-            true if MEMORY_BYTES_MAX <= self.size_bytes() => return Err(super::memory_is_full()),
+            true if scaled(MEMORY_BYTES_MAX) as u64 <= self.size_bytes() => {
+                return Err(super::memory_is_full());
+            }
             true => {}
             false => check_space(self.db.path(), 0)?,
         }
