@@ -29,7 +29,7 @@ use replication::{
         brokers::{Registration, SupportedFeature},
         check_logs_belong_to, recovery,
         scram::credential_record,
-        topics::Defaults,
+        topics::{self, Defaults},
         voters::Voters,
         witnesses,
     },
@@ -284,6 +284,10 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     // Apache Kafka's words: the Testcontainers modules of Rust and of Java wait for these two lines.
     info!(target: LOG, "Kafka Server started");
     info!(target: LOG, "Transitioning from RECOVERY to RUNNING");
+    if broker.fixed_config().is_set("zookeeper.connect") {
+        // That of Python waits for the line of a broker with ZooKeeper.
+        info!(target: LOG, "[KafkaServer id={}] started", broker.node_id());
+    }
     Ok(Running {
         broker,
         metrics_address,
@@ -341,6 +345,9 @@ fn registration(
     let mut features = features::tolerated();
     features.insert(recovery::FEATURE.to_owned(), (0, 1));
     features.insert(balancer::load::FEATURE.to_owned(), (0, 1));
+    if directories.iter().any(|it| it.ignores_case()) {
+        features.insert(topics::IGNORES_CASE.to_owned(), (0, 1));
+    }
     // A node that is the whole quorum sends no heartbeats, and no other could fence it.
     if config.uses_witnesses && !link.is_alone() {
         features.insert(witnesses::FEATURE.to_owned(), (0, 1));
@@ -388,11 +395,11 @@ fn check_keys(config: &Config) -> Result<(), StartError> {
     Ok(())
 }
 
-/// The id of this node's cluster: the configured one, else the one in its directories. Without either, the other nodes supply it, and
-/// a quorum that knows none begins a new cluster. A directory of another cluster is refused when it is opened.
+/// The id of this node's cluster: the configured one, else the one in its directories, else the image's default. Without any, the other
+/// nodes supply it, and a quorum that knows none begins a new cluster. A directory of another cluster is refused when it is opened.
 fn known_cluster_id(disk: &dyn Disk, config: &Config) -> Result<Option<String>, StartError> {
-    if let Some(id) = &config.cluster_id {
-        return Ok(Some(id.clone()));
+    if config.cluster_id.is_some() && !config.has_cluster_id_of_image() {
+        return Ok(config.cluster_id.clone());
     }
     for path in config.all_dirs() {
         match directory::cluster_id(disk, path) {
@@ -403,7 +410,7 @@ fn known_cluster_id(disk: &dyn Disk, config: &Config) -> Result<Option<String>, 
             Err(err) => return Err(err.into()),
         }
     }
-    Ok(None)
+    Ok(config.cluster_id.clone())
 }
 
 /// Another process on the same directories has their addresses as well, and is the better explanation for one that is taken.

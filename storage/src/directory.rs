@@ -93,6 +93,7 @@ pub struct Directory {
     volume: Arc<Volume>,
     id: Uuid,
     may_be_replacement: bool,
+    ignores_case: bool,
     shutdown: Shutdown,
     /// No log is left that an unclean stop may have damaged and nobody has looked at since.
     is_sound: AtomicBool,
@@ -170,6 +171,7 @@ impl Directory {
         let directory = Directory {
             id,
             may_be_replacement: given.is_some(),
+            ignores_case: volume.disk.size(&path.join(META.to_uppercase())).is_ok(),
             shutdown,
             is_sound: AtomicBool::new(shutdown == Shutdown::Clean),
             boot_id,
@@ -226,6 +228,12 @@ impl Directory {
     /// when it was opened. Logs that the cluster expects here are then lost, although no checkpoint [remembers](Self::remembers) them.
     pub fn may_be_replacement(&self) -> bool {
         self.may_be_replacement
+    }
+
+    /// Does the file system take names that differ only in case for the same, as those of macOS and Windows do?
+    #[doc(hidden)]
+    pub fn ignores_case(&self) -> bool {
+        self.ignores_case
     }
 
     /// The broker serves, so the cluster knows which logs this directory lacks.
@@ -358,6 +366,20 @@ impl Directory {
         Ok(Some(id))
     }
 
+    /// As [`Self::topic_id`], and fails with [`Error::NotOurs`] if the folder has another id than `own`.
+    #[doc(hidden)]
+    pub fn own_topic_id(&self, name: &str, own: Uuid) -> Result<Option<Uuid>, Error> {
+        match self.topic_id(name)? {
+            Some(found) if found != own => Err(Error::NotOurs {
+                path: self.path().join(name).join(PARTITION_METADATA),
+                key: "topic_id",
+                expected: properties::encode_uuid(own),
+                found: properties::encode_uuid(found),
+            }),
+            known => Ok(known),
+        }
+    }
+
     pub fn set_topic_id(&self, name: &str, topic_id: Uuid) -> Result<(), Error> {
         let path = self.volume.root.join(name).join(PARTITION_METADATA);
         let content = properties::partition_metadata(topic_id);
@@ -418,6 +440,10 @@ impl Directory {
         self.volume.check()?;
         self.volume.release(name)?;
         self.volume.forget(name);
+        // The name may lead to the folder of another topic.
+        if self.ignores_case && self.logs()?.iter().all(|it| it.name != name) {
+            return Ok(None);
+        }
         let (dir, stray) = (self.path().join(name), State::Stray.name_of(name));
         match self.volume.disk.rename(&dir, &self.path().join(&stray)) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),

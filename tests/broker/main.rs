@@ -63,6 +63,7 @@ mod tools;
 mod topics;
 mod transactions;
 mod undelete;
+mod volumes;
 
 use std::sync::Mutex;
 

@@ -26,6 +26,10 @@ pub use cluster::NewTopic;
 /// The longest name a directory `NAME-PARTITION` leaves room for.
 const NAME_MAX: usize = 249;
 
+/// A broker registers with this feature if one of its log directories is on a file system that ignores case.
+#[doc(hidden)]
+pub const IGNORES_CASE: &str = "sordini.ignores.case";
+
 /// How many partitions one request may create, as in Apache Kafka.
 pub const PARTITIONS_MAX: i64 = 10_000;
 
@@ -534,6 +538,10 @@ impl<'a> Names<'a> {
                 format!("Topic '{name}' already exists."),
             ));
         }
+        let earlier = self.taken.iter().map(String::as_str);
+        if let Some(why) = why_shares_folders(self.image, earlier, name) {
+            return Err(invalid(why));
+        }
         match self.image.colliding_topic(name) {
             Some(existing) => Err(invalid(format!(
                 "Topic '{name}' collides with existing topic: {existing}"
@@ -541,6 +549,23 @@ impl<'a> Names<'a> {
             None => Ok(()),
         }
     }
+}
+
+/// Why a broker could not keep the folders of this topic apart from those of an existing one, or of one of `others`.
+pub(super) fn why_shares_folders<'a>(
+    image: &'a ClusterImage,
+    others: impl IntoIterator<Item = &'a str>,
+    name: &str,
+) -> Option<String> {
+    let mut brokers = image.brokers.values();
+    let broker = brokers
+        .find(|it| it.features.contains_key(IGNORES_CASE))?
+        .id;
+    let mut names = image.topics().map(|it| &*it.name).chain(others);
+    let other = names.find(|it| *it != name && it.eq_ignore_ascii_case(name))?;
+    Some(format!(
+        "Topic '{name}' collides with topic {other}, because the file system of broker {broker} ignores case."
+    ))
 }
 
 /// Why a topic cannot have this name; `None` if it can.

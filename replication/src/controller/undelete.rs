@@ -47,6 +47,9 @@ pub fn check(image: &ClusterImage, deletion: &Deletion) -> Result<(), Refusal> {
         );
         return Err(Refusal::new(Reason::TopicAlreadyExists, why));
     }
+    if let Some(why) = topics::why_shares_folders(image, [], name) {
+        return Err(Refusal::new(Reason::TopicAlreadyExists, why));
+    }
     if image.colliding_topic(name).is_some() {
         let why = "The name is taken: it differs from that of another topic only by '.' and '_'.";
         return Err(Refusal::new(Reason::TopicAlreadyExists, why));

@@ -430,7 +430,11 @@ impl Partitions {
             lock(&with_new_logs).insert(directory.id());
             directory.set_topic_id_unsynced(name, id)
         };
-        let threads = (self.openers * self.directories.len()).clamp(1, todo.len());
+        let threads = match self.directories.iter().any(|it| it.ignores_case()) {
+            // Two names may lead to one folder, and the second log must find the topic id of the first in it.
+            true => 1,
+            false => (self.openers * self.directories.len()).clamp(1, todo.len()),
+        };
         let todo = Mutex::new(todo);
         let next = || lock(&todo).pop();
         let work = || -> Vec<Opened> {

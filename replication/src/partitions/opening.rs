@@ -75,6 +75,15 @@ impl Opening {
                 warn!(partition = %name, "the new replica is offline until its disk has room for a log");
                 Slot::Lost
             }
+            Err(err @ Error::NotOurs { .. }) => {
+                error!(
+                    partition = %name,
+                    %err,
+                    "the partition is offline: its folder belongs to another topic. If the file system ignores case, topics whose names \
+                     differ only in case cannot share it"
+                );
+                Slot::Offline
+            }
             Err(err) => {
                 error!(partition = %name, %err, "cannot open the partition's log; the partition is offline");
                 Slot::Offline
@@ -100,7 +109,10 @@ impl Opening {
         let mut own = own.into_iter();
         let (directory, known) = match (own.next(), &self.directory) {
             (Some(own), _) => own,
-            (None, Some(directory)) => (directory, directory.topic_id(&name)?),
+            (None, Some(directory)) => (
+                directory,
+                directory.own_topic_id(&name, self.name.topic_id)?,
+            ),
             (None, None) => return Ok(None),
         };
         let log = directory.open_log(&name, self.config.log.clone(), now)?;

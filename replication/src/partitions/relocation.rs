@@ -259,6 +259,7 @@ impl Partitions {
                 log.assign_epoch(leader_epoch)?;
             }
             to.flush(log, log.end_offset())?;
+            to.own_topic_id(name, partition.name().topic_id)?;
             to.rename(log, name, State::Live)?;
             // The copy has replaced the original: from here on nothing makes the move fail.
             let cleaned = home.directory.cleaned_offset(name);
