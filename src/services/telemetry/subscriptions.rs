@@ -13,7 +13,7 @@ pub(crate) struct Subscribed {
     /// Sorted, and none begins with another: librdkafka repeats a metric that two prefixes match. Empty means nothing.
     pub(crate) prefixes: Vec<String>,
     pub(crate) interval_ms: i32,
-    /// Equal at all brokers.
+    /// Equal at all brokers, and 0 without prefixes. With any other id, librdkafka logs that it has got an instance id.
     pub(crate) id: i32,
 }
 
@@ -31,7 +31,11 @@ impl Subscribed {
             prefixes = vec![ALL.to_owned()];
         }
         if prefixes.is_empty() {
-            interval_ms = UNSUBSCRIBED_INTERVAL_MS;
+            return Self {
+                prefixes,
+                interval_ms: UNSUBSCRIBED_INTERVAL_MS,
+                id: 0,
+            };
         }
         let text = format!(
             "{} {interval_ms} {}",
@@ -85,6 +89,13 @@ mod tests {
         let all = subscribed(&[a, ["*", "900000", ""]], &client);
         assert_eq!(all.prefixes, [ALL]);
         assert_ne!(all.id, subscribed(&[a], &client).id);
+    }
+
+    #[test]
+    fn only_a_client_without_a_subscription_has_the_id_0() {
+        let client = Client::default();
+        assert_eq!(subscribed(&[], &client).id, 0);
+        assert_ne!(subscribed(&[["*", "100", ""]], &client).id, 0);
     }
 
     #[test]
