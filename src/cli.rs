@@ -1,13 +1,15 @@
 //! The command line: what to do, with which configuration, and what the process answers.
 
+mod spelling;
+
 use std::{
     io::{self, Write},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::ExitCode,
 };
 
 use clap::{
-    Args, CommandFactory, Parser, Subcommand,
+    Args, CommandFactory, FromArgMatches, Parser, Subcommand,
     error::{ContextKind, ErrorKind},
 };
 use clap_complete::Shell;
@@ -100,7 +102,7 @@ struct Node {
 
 /// Does what the command line says. `start` runs a node until it is stopped.
 pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
-    let arguments = match Arguments::try_parse() {
+    let arguments = match parse() {
         Ok(arguments) => arguments,
         Err(err) => return tell(&err),
     };
@@ -117,6 +119,9 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
     if node.has_override_for_file() {
         return tell(&Arguments::command().error(ErrorKind::InvalidValue, MALFORMED_OVERRIDE));
     }
+    if let Some(limit) = crate::process::memory::limit() {
+        protocol::memory::set_limit(limit);
+    }
     let exit = match node.load() {
         Err(err) => {
             report(&err);
@@ -126,6 +131,54 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
         Ok(config) => show(&config),
     };
     ExitCode::from(exit as u8)
+}
+
+fn parse() -> Result<Arguments, clap::Error> {
+    let mut program = Arguments::command();
+    let line = spelling::respell(&program, std::env::args_os().collect());
+    let first = line.words.get(1).and_then(|it| it.to_str());
+    if let Some(meant) = first.and_then(|word| suggestion(&program, word)) {
+        let text = format!("there is no such command or file. Did you mean `sordini {meant}`?");
+        return Err(program.error(ErrorKind::InvalidSubcommand, text));
+    }
+    // The word is not shown, because it may be a part of a password.
+    for position in line.ignored {
+        let text = format!("argument {position} is ignored, because it belongs to no option");
+        let _ = io::stderr().write_all(prefixed("warning", &text).as_bytes());
+    }
+    Arguments::from_arg_matches(&program.try_get_matches_from(line.words)?)
+}
+
+/// The subcommand that a first word resembles, if the word is neither a subcommand nor a file.
+fn suggestion(program: &clap::Command, word: &str) -> Option<String> {
+    const SIMILARITY_MIN: f64 = 0.85;
+    let name = word.trim_start_matches("kafka-").trim_end_matches(".sh");
+    let is_name =
+        !name.starts_with('-') && name.bytes().all(|it| it.is_ascii_lowercase() || it == b'-');
+    if !is_name || program.find_subcommand(word).is_some() || Path::new(word).is_file() {
+        return None;
+    }
+    let names = program.get_subcommands().flat_map(|tool| {
+        let names = [Some(tool.get_name().to_owned()), kafka_name(tool)];
+        names
+            .into_iter()
+            .flatten()
+            .map(move |it| (strsim::jaro(name, &it), tool.get_name()))
+    });
+    let (similarity, best) = names.max_by(|a, b| a.0.total_cmp(&b.0))?;
+    (SIMILARITY_MIN <= similarity).then(|| best.to_owned())
+}
+
+/// The name of Apache Kafka's script for a tool, without `kafka-` and `.sh`. The tool's help has it.
+fn kafka_name(tool: &clap::Command) -> Option<String> {
+    let about = tool.get_about()?.to_string();
+    Some(
+        about
+            .split_once("(kafka-")?
+            .1
+            .strip_suffix(".sh)")?
+            .to_owned(),
+    )
 }
 
 /// Says what is wrong with the command line, or what was asked of it. Kafka's tools end with 1 where others end with 2.
@@ -142,6 +195,13 @@ fn tell(err: &clap::Error) -> ExitCode {
             .print(),
         false => err.print(),
     };
+    let word = err.get(ContextKind::InvalidArg).map(ToString::to_string);
+    if let Some(old @ ("--zookeeper" | "--broker-list")) = word.as_deref().filter(|_| is_tool) {
+        let _ = writeln!(
+            io::stderr(),
+            "As in Apache Kafka 4, --bootstrap-server with a broker's address replaces {old}."
+        );
+    }
     let code = match err.exit_code() {
         0 => 0,
         _ if is_tool => tools::failure_code(&first.to_string_lossy()),

@@ -98,13 +98,8 @@ impl Client {
         settings: Settings,
         mut waiting: impl FnMut(&Error),
     ) -> Result<Client, Error> {
-        let servers: Vec<String> = servers
-            .split(',')
-            .map(|server| server.trim().to_owned())
-            .collect();
-        for server in &servers {
-            check_address(server)?;
-        }
+        let servers = servers.split(',').map(|it| server_address(it.trim()));
+        let servers = servers.collect::<Result<_, _>>()?;
         let caller = settings.security()?.caller(&settings.client_id);
         let mut client = Client::new(servers, caller, None, settings);
         let mut told = false;
@@ -416,12 +411,19 @@ fn address(host: &str, port: i32) -> String {
     }
 }
 
-fn check_address(address: &str) -> Result<(), Error> {
-    let wrong = || Error::Address(address.to_owned());
-    let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
-    let port: u16 = port.parse().map_err(|_| wrong())?;
-    if host.is_empty() || port == 0 {
-        return Err(wrong());
-    }
-    Ok(())
+/// A bootstrap server as `host:port`. As in Kafka's clients, a leading `NAME://` means nothing, and an empty host is `localhost`.
+fn server_address(server: &str) -> Result<String, Error> {
+    let wrong = || Error::Address(server.to_owned());
+    let rest = server.split_once("://").map_or(server, |(_, rest)| rest);
+    let (host, port) = rest.rsplit_once(':').ok_or_else(wrong)?;
+    let port = port
+        .parse::<u16>()
+        .ok()
+        .filter(|it| *it != 0)
+        .ok_or_else(wrong)?;
+    let host = match host.trim_matches(['[', ']']) {
+        "" => "localhost",
+        host => host,
+    };
+    Ok(address(host, port.into()))
 }

@@ -20,6 +20,7 @@
 mod input;
 mod names;
 mod perf;
+mod spellings;
 pub(crate) mod transactions;
 
 use std::{

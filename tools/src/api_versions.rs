@@ -20,11 +20,20 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let metadata = client.metadata(Some(&[])).await?;
     for broker in metadata.brokers {
         let rack = broker.rack.as_deref().unwrap_or("null");
-        console.line(&format!(
-            "{}:{} (id: {} rack: {rack} isFenced: false) -> (",
-            &*broker.host, broker.port, broker.node_id.0
-        ))?;
-        let versions = client.peer(broker.node_id.0).await?.versions();
+        let id = broker.node_id.0;
+        let node = format!(
+            "{}:{} (id: {id} rack: {rack} isFenced: false)",
+            &*broker.host, broker.port
+        );
+        // As Kafka's tool. Health checks rely on the exit code 0 where brokers advertise addresses for other networks.
+        let versions = match client.peer(id).await {
+            Ok(peer) => peer.versions(),
+            Err(err) => {
+                console.line(&format!("{node} -> ERROR: {err}"))?;
+                continue;
+            }
+        };
+        console.line(&format!("{node} -> ("))?;
         for line in lines(versions) {
             console.tabbed(&line)?;
         }

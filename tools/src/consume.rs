@@ -8,14 +8,7 @@ mod decoder;
 mod deserializer;
 mod printer;
 
-use std::{
-    path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{path::PathBuf, sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
 use clap::Args;
@@ -29,6 +22,7 @@ use protocol::{batch::TimestampType, record::Headers};
 use crate::{
     Connection, Failure,
     console::Console,
+    signals::stop_on_signal,
     topic_filter::TopicFilter,
     tuning::{self, Properties},
 };
@@ -364,27 +358,6 @@ impl Session<'_> {
         self.consumer.consumed(&chunk.partition, chunk.end);
         Ok(())
     }
-}
-
-/// Becomes true when the process is told to stop.
-pub(super) fn stop_on_signal() -> Arc<AtomicBool> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let stopping = Arc::new(AtomicBool::new(false));
-    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
-        // A signal whose handler cannot be installed kills the process by default.
-        let Ok(mut signal) = signal(kind) else {
-            continue;
-        };
-        let stopping = Arc::clone(&stopping);
-        tokio::spawn(async move {
-            signal.recv().await;
-            stopping.store(true, Ordering::Relaxed);
-            // A second signal exits at once, without waiting for a response.
-            signal.recv().await;
-            std::process::exit(130);
-        });
-    }
-    stopping
 }
 
 #[cfg(test)]

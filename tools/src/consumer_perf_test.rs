@@ -19,10 +19,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    Connection, Failure,
-    console::Console,
-    consume::{matching, stop_on_signal},
-    not_together, perf_test,
+    Connection, Failure, console::Console, consume::matching, not_together, perf_test,
+    signals::stop_on_signal,
 };
 
 #[derive(Debug, Args)]

@@ -39,6 +39,7 @@ mod references;
 mod schemas;
 mod share_consume;
 mod share_groups;
+mod signals;
 mod storage;
 mod streams_groups;
 mod table;
@@ -317,13 +318,14 @@ fn run_on(
     tool: impl AsyncFnOnce(&mut Console) -> Result<(), Failure>,
 ) -> ExitCode {
     let mut console = Console::new();
-    let runtime = match runtime.enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(err) => {
-            console.error(&format!("cannot start: {err}"));
-            return ExitCode::from(failure_code(name));
-        }
-    };
+    let runtime =
+        match signals::exit_on_signal_as_process_1().and_then(|()| runtime.enable_all().build()) {
+            Ok(runtime) => runtime,
+            Err(err) => {
+                console.error(&format!("cannot start: {err}"));
+                return ExitCode::from(failure_code(name));
+            }
+        };
     let result = runtime.block_on(tool(&mut console));
     // A thread that waits for standard input or for a name server must not hold up the end.
     runtime.shutdown_background();
@@ -334,9 +336,12 @@ fn run_on(
 /// Runs `sordini metadata` to its end.
 #[doc(hidden)]
 pub fn run_metadata(options: MetadataOptions) -> ExitCode {
-    let mut console = Console::new();
-    let result = metadata::run(options, &mut console).and_then(|()| console.flush());
-    conclude(result, &PLAIN, "metadata", &mut console)
+    run_on(
+        Builder::new_current_thread(),
+        &PLAIN,
+        "metadata",
+        async |console| metadata::run(options, console),
+    )
 }
 
 async fn dispatch(tool: Tool, console: &mut Console) -> Result<(), Failure> {

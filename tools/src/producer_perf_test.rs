@@ -27,7 +27,7 @@ use throttle::Throttle;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::{Connection, Failure, console::Console, consume::stop_on_signal, perf_test};
+use crate::{Connection, Failure, console::Console, perf_test, signals::stop_on_signal};
 
 /// The bytes of records between two turns of the connections. These records share one reading of the clock.
 const TURN_SIZE: usize = 64 << 10;

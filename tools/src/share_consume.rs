@@ -26,8 +26,9 @@ use uuid::Uuid;
 use crate::{
     Connection, Failure,
     console::Console,
-    consume::{Fetched, Formatting, Printer, records_of, stop_on_signal},
+    consume::{Fetched, Formatting, Printer, records_of},
     required,
+    signals::stop_on_signal,
 };
 
 /// How long a fetch waits for records: also how soon an interrupt is noticed.

@@ -1,0 +1,107 @@
+//! Rewrites a tool's command line from the spellings that Apache Kafka's parser allows into those that clap takes (pure).
+//!
+//! | written | meant |
+//! |---|---|
+//! | `-topic a`, `-topic=a` | `--topic a` |
+//! | `--topic -a` | a value with a dash |
+//! | `--list --list`, `--list=true` | `--list` |
+//! | a word that belongs to no option | nothing |
+//!
+//! Two spellings stay errors, because Kafka's meaning is the opposite of what a reader expects: `false` after a flag, which sets the flag
+//! there, and an option in the place of a value.
+
+use std::ffi::OsString;
+
+use clap::{Arg, Command};
+
+#[derive(Debug, Default)]
+pub(super) struct Respelled {
+    pub(super) words: Vec<OsString>,
+    /// The positions of the words that are left out, counted from the tool's name.
+    pub(super) ignored: Vec<usize>,
+}
+
+/// `words` begins with the program's name. A command line without a subcommand stays as it is.
+pub(super) fn respell(program: &Command, words: Vec<OsString>) -> Respelled {
+    let Some(tool) = words.get(1).and_then(|name| program.find_subcommand(name)) else {
+        return Respelled {
+            words,
+            ignored: Vec::new(),
+        };
+    };
+    // Kafka's tools with subcommands have a stricter parser.
+    let ignores_words = super::kafka_name(tool).is_some()
+        && !tool.has_subcommands()
+        && tool.get_positionals().next().is_none();
+    let mut words = words.into_iter();
+    let mut all = Respelled {
+        words: words.by_ref().take(2).collect(),
+        ignored: Vec::new(),
+    };
+    let mut words = (1..).zip(words).peekable();
+    let (mut commands, mut flags, mut may_be_value) = (vec![tool], Vec::new(), false);
+    while let Some((position, word)) = words.next() {
+        let text = word.to_str().unwrap_or_default();
+        let Some((option, long, value)) = find_option(&commands, text) else {
+            commands.extend(commands.last().and_then(|it| it.find_subcommand(text)));
+            may_be_value |= word.as_encoded_bytes().starts_with(b"-");
+            match ignores_words && !may_be_value && text != "false" {
+                true => all.ignored.push(position),
+                false => all.words.push(word),
+            }
+            continue;
+        };
+        let mut respelled = OsString::from(format!("--{long}"));
+        let takes_values = option.get_action().takes_values();
+        let takes_one = takes_values && option.get_num_args().is_none_or(|it| it == 1.into());
+        may_be_value = takes_values && !takes_one;
+        let value = match value {
+            None | Some("true") if !takes_values && flags.contains(&long) => continue,
+            None | Some("true") if !takes_values => {
+                flags.push(long);
+                None
+            }
+            None if takes_one => words
+                .next_if(|(_, next)| !is_option(&commands, next))
+                .map(|it| it.1),
+            value => value.map(OsString::from),
+        };
+        if let Some(value) = value {
+            respelled.push("=");
+            respelled.push(value);
+        }
+        all.words.push(respelled);
+    }
+    all
+}
+
+/// The option that a word names in full, with one dash or two. Also returns its name, and what follows a `=`.
+fn find_option<'a, 'w>(
+    commands: &[&'a Command],
+    word: &'w str,
+) -> Option<(&'a Arg, &'a str, Option<&'w str>)> {
+    let word = word.strip_prefix("--").or_else(|| word.strip_prefix('-'))?;
+    let (name, value) = word
+        .split_once('=')
+        .map_or((word, None), |(name, value)| (name, Some(value)));
+    let mut options = commands.iter().rev().flat_map(|it| it.get_arguments());
+    options.find_map(|option| {
+        let mut names = option
+            .get_long()
+            .into_iter()
+            .chain(option.get_all_aliases().unwrap_or_default());
+        Some((option, names.find(|it| *it == name)?, value))
+    })
+}
+
+fn is_option(commands: &[&Command], word: &OsString) -> bool {
+    let word = word.to_str().unwrap_or_default();
+    let mut shorts = commands
+        .iter()
+        .flat_map(|it| it.get_arguments())
+        .filter_map(Arg::get_short)
+        .chain(['h']);
+    word.starts_with("--")
+        || find_option(commands, word).is_some()
+        || shorts.any(|it| word == format!("-{it}"))
+}

@@ -1,0 +1,62 @@
+//! How SIGINT and SIGTERM end a tool.
+
+use std::{
+    io, process,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+};
+
+use tokio::{
+    runtime::Builder,
+    signal::unix::{SignalKind, signal},
+};
+
+const KINDS: [SignalKind; 2] = [SignalKind::interrupt(), SignalKind::terminate()];
+
+/// The tool has called [`stop_on_signal`].
+static STOPS_BY_ITSELF: AtomicBool = AtomicBool::new(false);
+
+/// Becomes true when the process is told to stop.
+pub(crate) fn stop_on_signal() -> Arc<AtomicBool> {
+    let stopping = Arc::new(AtomicBool::new(false));
+    for kind in KINDS {
+        // A signal whose handler cannot be installed kills the process by default.
+        let Ok(mut signal) = signal(kind) else {
+            continue;
+        };
+        let stopping = Arc::clone(&stopping);
+        tokio::spawn(async move {
+            signal.recv().await;
+            stopping.store(true, Ordering::Relaxed);
+            // A second signal exits at once, without waiting for a response.
+            signal.recv().await;
+            process::exit(130);
+        });
+    }
+    STOPS_BY_ITSELF.store(true, Ordering::Relaxed);
+    stopping
+}
+
+/// Lets the signals end process 1 of a container, to which the kernel delivers only those that have a handler.
+///
+/// It takes a thread, because a tool may block its own.
+pub(crate) fn exit_on_signal_as_process_1() -> io::Result<()> {
+    if process::id() != 1 {
+        return Ok(());
+    }
+    let runtime = Builder::new_current_thread().enable_io().build()?;
+    for kind in KINDS {
+        let mut signal = runtime.block_on(async { signal(kind) })?;
+        runtime.spawn(async move {
+            signal.recv().await;
+            if !STOPS_BY_ITSELF.load(Ordering::Relaxed) {
+                process::exit(128 + kind.as_raw_value());
+            }
+        });
+    }
+    thread::Builder::new().spawn(move || runtime.block_on(std::future::pending::<()>()))?;
+    Ok(())
+}
