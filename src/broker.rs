@@ -15,6 +15,7 @@ mod load;
 pub(crate) mod membership;
 mod parts;
 mod refusals;
+mod subnet;
 
 use std::{
     collections::BTreeMap,

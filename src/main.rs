@@ -1,6 +1,8 @@
 //! The `sordini` binary: reads the command line and runs a broker until it is told to stop.
 
-use std::{process::ExitCode, time::Duration};
+use std::{
+    io::ErrorKind, os::unix::fs::MetadataExt, path::Path, process::ExitCode, time::Duration,
+};
 
 use replication::error::Error;
 use sordini::{
@@ -104,6 +106,9 @@ async fn run(mut config: Config) -> Exit {
         Err(err) => {
             let cause = std::error::Error::source(&err).map(|cause| format!(": {cause}"));
             error!("cannot start: {err}{}", cause.unwrap_or_default());
+            if let Some(advice) = advice_on_owner(&err) {
+                error!("{advice}");
+            }
             return match err {
                 StartError::Directory(_) => Exit::Directory,
                 StartError::Listen { .. }
@@ -134,6 +139,24 @@ async fn run(mut config: Config) -> Exit {
     }
     running.stop().await;
     Exit::Done
+}
+
+/// A volume often belongs to root, or to the user of another image.
+fn advice_on_owner(err: &StartError) -> Option<String> {
+    let StartError::Directory(storage::error::Error::Io { path, source, .. }) = err else {
+        return None;
+    };
+    let (path, found) = path
+        .ancestors()
+        .find_map(|it| Some((it, it.metadata().ok()?)))?;
+    let (owner, user) = (found.uid(), Path::new("/proc/self").metadata().ok()?.uid());
+    (source.kind() == ErrorKind::PermissionDenied && owner != user).then(|| {
+        format!(
+            "{} belongs to user {owner}, and this process runs as user {user}. Give the directory to user {user} (chown -R), or run as \
+             user {owner}: in a container with --user {owner}",
+            path.display()
+        )
+    })
 }
 
 fn exit_after(failure: &Failure) -> Exit {

@@ -72,7 +72,7 @@ pub(crate) fn handle(
     }
     let image = broker.image();
     let (brokers, controller) = match (ctx.role, broker.link().own()) {
-        (Role::Broker, _) => (brokers(&image, ctx, &req), broker.node_id()),
+        (Role::Broker, _) => (brokers(broker, &image, ctx, &req), broker.node_id()),
         (Role::Controller, Some(own)) => (controllers(own, ctx), own.decisions().quorum().leader),
         (Role::Controller, None) => (Vec::new(), -1),
     };
@@ -88,6 +88,7 @@ pub(crate) fn handle(
 }
 
 fn brokers(
+    broker: &Broker,
     image: &ClusterImage,
     ctx: &Context,
     req: &DescribeClusterRequest,
@@ -101,7 +102,7 @@ fn brokers(
             Some(
                 DescribeClusterBroker::default()
                     .with_broker_id(BrokerId(known.id))
-                    .with_host(endpoint.host.clone().into())
+                    .with_host(broker.advertised_host(ctx, endpoint).into())
                     .with_port(endpoint.port.into())
                     .with_rack(known.rack.clone().map(StrBytes::from))
                     .with_is_fenced(known.fenced),

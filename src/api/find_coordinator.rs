@@ -141,7 +141,11 @@ fn leader(
     let partition = image.partition(topic_of(key_type)?, index?)?;
     let leader = image.brokers.get(&partition.leader)?;
     let endpoint = leader.endpoint(&ctx.listener)?;
-    Some((leader.id, endpoint.host.clone(), endpoint.port))
+    Some((
+        leader.id,
+        broker.advertised_host(ctx, endpoint),
+        endpoint.port,
+    ))
 }
 
 /// Share groups' state is kept by `group:topic id:partition`, the id in Kafka's form of 22 characters.

@@ -13,7 +13,8 @@ pub(super) fn endpoints<T>(
     endpoint: impl Fn(&cluster::Broker, &Endpoint) -> T,
 ) -> Vec<T> {
     let mut leaders: Vec<i32> = leaders.filter(|leader| 0 <= *leader).collect();
-    if leaders.is_empty() {
+    // The right host depends on the client then, which gets it with its next Metadata request.
+    if leaders.is_empty() || broker.fixed_config().advertises_localhost() {
         return Vec::new();
     }
     leaders.sort_unstable();

@@ -106,7 +106,7 @@ pub(crate) async fn handle(
         false => operations::NOT_ASKED,
     };
     MetadataResponse::default()
-        .with_brokers(brokers(broker, &image, &ctx.listener))
+        .with_brokers(brokers(broker, &image, ctx))
         .with_cluster_id(Some(image.cluster_id.to_string().into()))
         .with_controller_id(broker.node_id().into())
         .with_topics(topics)
@@ -184,15 +184,15 @@ fn find<'a>(
     }
 }
 
-fn brokers(asked: &Broker, image: &ClusterImage, listener: &str) -> Vec<MetadataResponseBroker> {
+fn brokers(asked: &Broker, image: &ClusterImage, ctx: &Context) -> Vec<MetadataResponseBroker> {
     let listed = image.brokers.values().filter(|it| asked.is_listed(it));
     // A broker that does not have this listener cannot be reached by this client.
     listed
         .filter_map(|broker| {
-            let endpoint = broker.endpoint(listener)?;
+            let endpoint = broker.endpoint(&ctx.listener)?;
             let response = MetadataResponseBroker::default()
                 .with_node_id(broker.id.into())
-                .with_host(endpoint.host.clone().into())
+                .with_host(asked.advertised_host(ctx, endpoint).into())
                 .with_port(endpoint.port.into())
                 .with_rack(broker.rack.clone().map(Into::into));
             Some(response)

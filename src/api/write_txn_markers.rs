@@ -208,6 +208,7 @@ mod tests {
             listener: Arc::from("PLAINTEXT"),
             usage: None,
             role: crate::request::Role::Broker,
+            is_relayed: false,
         };
         let topic = WritableTxnMarkerTopic {
             name: "nope".into(),

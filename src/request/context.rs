@@ -41,6 +41,8 @@ pub(crate) struct Context {
     pub(crate) usage: Option<Arc<QuotaUsage>>,
     /// The node's role on that listener.
     pub(crate) role: Role,
+    /// The console has sent the request, and knows brokers by the addresses with which they are registered.
+    pub(crate) is_relayed: bool,
 }
 
 /// The client's library, as far as responses depend on it. Clients name it in ApiVersions.

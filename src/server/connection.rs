@@ -474,6 +474,7 @@ impl Connection {
             listener: Arc::clone(&self.listener),
             usage: None,
             role: self.role,
+            is_relayed: false,
         }
     }
 

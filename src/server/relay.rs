@@ -193,5 +193,6 @@ fn context(broker: &Broker, user: &User, listener: &str, api_key: ApiKey) -> Con
         listener: listener.into(),
         usage: None,
         role: Role::Broker,
+        is_relayed: true,
     }
 }
