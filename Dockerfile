@@ -15,32 +15,50 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 
 FROM debian:bookworm-slim
 
-# Some health checks use nc to see whether the port is open. The apache/kafka image has it. The public authorities vouch for
+# Health checks use nc, and the BusyBox commands of the apache/kafka image, such as ps and wget. The public authorities vouch for
 # identity providers that publish their keys by HTTPS, and for object stores.
 RUN apt-get update \
- && apt-get install --yes --no-install-recommends ca-certificates netcat-openbsd libgssapi-krb5-2 libstdc++6 \
- && rm -rf /var/lib/apt/lists/*
+ && apt-get install --yes --no-install-recommends busybox ca-certificates netcat-openbsd libgssapi-krb5-2 libstdc++6 \
+ && rm -rf /var/lib/apt/lists/* \
+ && mkdir /opt/busybox \
+ && busybox --install -s /opt/busybox
 
-# The user has the id 1000 as in the apache/kafka image, so each image can read the other's volumes. /bitnami and /kafka are
-# where other images have their data: a new volume belongs to root unless the image has its directory.
+# The user has the id 1000 as in the apache/kafka image, so each image can read the other's volumes. The directories are those of
+# several images: commands write into them, and a new volume belongs to root unless the image has its directory.
 RUN groupadd --gid 1000 appuser \
  && useradd --uid 1000 --gid 1000 --create-home --shell /bin/bash appuser \
  && install -d -o appuser -g root -m 775 \
-        /etc/kafka/docker /etc/kafka/secrets /mnt/shared/config /opt/kafka /var/lib/kafka /var/lib/kafka/data \
-        /bitnami /bitnami/kafka /bitnami/kafka/data /kafka
+        /etc/kafka /etc/kafka/docker /etc/kafka/kraft /etc/kafka/secrets /etc/confluent/docker /mnt/shared/config \
+        /opt/kafka /opt/kafka/config /opt/kafka/config/kraft /opt/kafka/logs \
+        /opt/bitnami/kafka /opt/bitnami/kafka/config /opt/bitnami/kafka/config/certs /opt/bitnami/kafka/logs \
+        /var/lib/kafka /var/lib/kafka/data /var/log/kafka /tmp/kafka-logs /tmp/kraft-combined-logs \
+        /bitnami /bitnami/kafka /bitnami/kafka/config /bitnami/kafka/data /kafka
 
-COPY docker/run /etc/kafka/docker/run
-# Health checks and scripts look for Kafka's tools here.
+COPY --chown=appuser:root docker/start /etc/kafka/docker
+COPY --chown=appuser:root docker/start /etc/confluent/docker
+COPY --chown=appuser:root docker/server.properties /opt/kafka/config/server.properties
 COPY docker/bin /opt/kafka/bin
-ENV PATH=$PATH:/opt/kafka/bin
-# Confluent's image has them without their ending, and Bitnami's in a directory of its own.
+COPY docker/bitnami /opt/bitnami/scripts/kafka
+COPY docker/cacert-entrypoint.sh /__cacert_entrypoint.sh
+ENV PATH=$PATH:/opt/kafka/bin:/opt/busybox
+# The same files under the names of Confluent's, Bitnami's and wurstmeister's images, and of Apache Kafka 3.
 RUN for tool in /opt/kafka/bin/*.sh; do ln -s "$tool" "/usr/bin/$(basename "$tool" .sh)"; done \
- && mkdir -p /opt/bitnami/kafka \
- && ln -s /opt/kafka/bin /opt/bitnami/kafka/bin
+ && for name in cub dub ub; do ln -s /opt/kafka/bin/cub /usr/bin/$name; done \
+ && ln -s /opt/kafka/bin /opt/bitnami/kafka/bin \
+ && ln -s /opt/bitnami/scripts/kafka/entrypoint.sh /opt/bitnami/scripts/kafka/run.sh / \
+ && ln -s /etc/kafka/docker/run /usr/bin/start-kafka.sh \
+ && put="install -o appuser -g root -m 664" \
+ && $put /opt/kafka/config/server.properties /etc/kafka \
+ && for directory in /opt/kafka/config /etc/kafka; do \
+        sed 's/bootstrap.servers=/voters=1@/' $directory/server.properties | $put /dev/stdin $directory/kraft/server.properties; \
+    done \
+ && $put /dev/null /etc/kafka/kafka.properties \
+ && $put /dev/null /opt/bitnami/kafka/config/server.properties
 COPY --from=build /usr/local/bin/sordini /usr/local/bin/sordini
 # Fail now if the binary cannot run on this image.
 RUN sordini --version
 
+# The default of apache/kafka. A volume of another cluster keeps its own id.
 ENV CLUSTER_ID=5L6g3nShT-eMCtK--X86sw
 
 USER appuser

@@ -1,4 +1,4 @@
-"""Hosts for the tests `pages`, `image` and `kubernetes`, made of Linux namespaces.
+"""Hosts for the tests `pages` and `kubernetes`, made of Linux namespaces.
 
 Each test runs in a network of its own, which has no way out. It can therefore use fixed ports and names. A host sees the machine's
 programs read-only and writes only to temporary directories. All processes of a test end with the test.
@@ -122,8 +122,8 @@ class Host:
         for path in OWNED:
             (root / path[1:]).mkdir(parents=True, exist_ok=True)
         for line in instructions("COPY"):
-            *stage, source, path = line.split()
-            self.mount(SORDINI if stage else ROOT / source, path)
+            *options, source, path = line.split()
+            self.mount(SORDINI if "--from=build" in options else ROOT / source, path)
         for line in instructions("ENV"):
             name, value = line.split("=", 1)
             self.environment[name] = value.replace("$PATH", self.environment["PATH"])

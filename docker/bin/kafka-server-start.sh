@@ -1,4 +1,19 @@
-#!/bin/sh
-# Takes the configuration file first, as Kafka's own script does. -daemon is ignored, because a container runs in the foreground.
-[ "$1" = "-daemon" ] && shift
-exec sordini "$@"
+#!/usr/bin/env bash
+# Takes the arguments of Kafka's own script: [-daemon] server.properties [--override key=value]...
+set -euo pipefail
+
+if [ "${1:-}" = -daemon ]; then
+    shift
+    # The container would end with process 1.
+    if [ $$ != 1 ]; then
+        "$0" "$@" &
+        exit
+    fi
+fi
+
+defaults=()
+directory=$("$(dirname "$(readlink -f "$0")")/default-log-dir" "$@")
+[ -z "$directory" ] || defaults+=(--override "log.dirs=$directory")
+# In Kubernetes no client arrives by a published port, and other pods may be in any subnet.
+[ -n "${KUBERNETES_SERVICE_HOST:-}${KAFKA_SORDINI_ADVERTISE_LOCALHOST:-}" ] || defaults+=(--override sordini.advertise.localhost=true)
+exec sordini "${defaults[@]}" "$@"
