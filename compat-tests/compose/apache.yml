@@ -25,6 +25,7 @@ services:
       - data:/var/lib/kafka/data
     healthcheck:
       test: ["CMD-SHELL", "/opt/kafka/bin/kafka-broker-api-versions.sh --bootstrap-server kafka:19092"]
+      interval: 1s
 
 volumes:
   data:

@@ -16,6 +16,7 @@ services:
       - kafka_data:/bitnami
     healthcheck:
       test: ["CMD-SHELL", "kafka-topics.sh --bootstrap-server localhost:9092 --list"]
+      interval: 1s
 
 volumes:
   kafka_data:

@@ -41,6 +41,7 @@ services:
       - data:/var/lib/kafka/data
     healthcheck:
       test: ["CMD-SHELL", "nc -z localhost 9092"]
+      interval: 1s
 
 volumes:
   data:

@@ -1,0 +1,127 @@
+"""Compose files in which only the image is changed."""
+
+import json
+import os
+import pathlib
+import shutil
+from functools import partial
+from typing import Any
+
+from hosts import ROOT, Failure, attempt, holds, run, same
+
+from .engine import IMAGE, docker, kcat, log_of, wait_for
+
+FILES = ROOT / "compat-tests/compose"
+REPLACED = (IMAGE, "apache/kafka", "confluentinc/cp-kafka", "bitnami/kafka", "wurstmeister/kafka")
+
+
+def cluster(file: pathlib.Path) -> None:
+    """A topic with three replicas is read and written after its leader is killed."""
+    services = up(file)
+    names, servers = list(services), addresses(services)
+    wait_for(lambda: holds(kcat("-L", servers=servers), "3 brokers"))
+    compose("exec", "-T", names[0], "kafka-topics.sh", "--bootstrap-server", f"{names[0]}:19092",
+            "--create", "--topic", "orders", "--replication-factor", "3")
+    kcat("-t", "orders", "-P", input="before\n", servers=servers)
+    for name in names:
+        wait_for(partial(stores, name, "/var/lib/kafka/data", "before"))
+    leader = json.loads(kcat("-t", "orders", "-L", "-J", servers=servers))["topics"][0]["partitions"][0]["leader"]
+    compose("kill", names[leader - 1])
+    del services[names[leader - 1]]
+    kcat("-t", "orders", "-P", input="after\n", servers=addresses(services))
+    same(kcat("-t", "orders", "-C", "-c", "2", servers=addresses(services)), "before\nafter\n")
+
+
+def single(file: pathlib.Path, directory: str, *settings: str) -> str:
+    """A record lands in `directory`, and a new container finds it in the volume. Returns the broker's address."""
+    services = up(file)
+    (name,) = services
+    client = partial(kcat, *(f"-X{setting}" for setting in settings), "-t", "orders", servers=addresses(services))
+    wait_for(lambda: client("-L"))
+    client("-P", input="hello\n")
+    stores(name, directory, "hello")
+    compose("stop")
+    same(docker("inspect", "-f", "{{.State.ExitCode}}", compose("ps", "-aq").strip()), "0\n")
+    compose("down")
+    compose("up", "--wait")
+    same(wait_for(lambda: client("-C", "-c", "1")), "hello\n")
+    return addresses(services)
+
+
+def secured(file: pathlib.Path, directory: str, protocol: str, mechanism: str) -> None:
+    """As `single`, for alice with her password. Another password is refused."""
+    make_secrets()
+    settings = [f"security.protocol={protocol}", "ssl.ca.location=secrets/ca.pem", f"sasl.mechanism={mechanism}", "sasl.username=alice"]
+    servers = single(file, directory, *settings, "sasl.password=alice-secret")
+    options = [f"-X{setting}" for setting in (*settings, "sasl.password=wrong", "broker.address.family=v4")]
+    holds(attempt("kcat", "-b", servers, *options, "-t", "orders", "-P", input="refused\n").stderr, "Authentication failed")
+
+
+def missing_jaas_file() -> None:
+    """Bitnami's variables give the accounts, although KAFKA_OPTS names a file that only that image generates."""
+    secured(FILES / "bitnami-jaas.yml", "/bitnami/kafka/data", "SASL_PLAINTEXT", "PLAIN")
+    holds(compose("logs"), "kafka_jaas.conf does not exist")
+
+
+def zookeeper_cluster() -> None:
+    """Brokers that would meet in ZooKeeper refuse to be three clusters, and say what to set."""
+    services = load(FILES / "zookeeper-cluster.yml")
+    compose("up", "--detach")
+    for name in services:
+        container = compose("ps", "-aq", name).strip()
+        same(docker("wait", container), "3\n")
+        holds(log_of(container), "KAFKA_CONTROLLER_QUORUM_VOTERS")
+
+
+def console(file: pathlib.Path) -> None:
+    """Each broker's console is published, and only for this machine."""
+    for service in up(file).values():
+        (port,) = (port for port in service["ports"] if port["target"] == 9480)
+        same(port.get("host_ip"), "127.0.0.1")
+        holds(wait_for(partial(run, "curl", "-4sSf", f"http://localhost:{port['published']}/topics")), "Topics")
+
+
+def up(file: pathlib.Path) -> dict[str, Any]:
+    services = load(file)
+    compose("up", "--wait")
+    return services
+
+
+def load(file: pathlib.Path) -> dict[str, Any]:
+    """Writes ./compose.yaml with those services of the file that have a broker's image, and with ours in its place."""
+    project = json.loads(compose("-f", str(file), "--project-directory", ".", "config", "--format", "json"))
+    services = {name: service for name, service in project["services"].items() if service["image"].split(":")[0] in REPLACED}
+    if not services:
+        raise Failure(f"{file} has no broker")
+    for service in services.values():
+        service["image"] = IMAGE
+        service["depends_on"] = {name: how for name, how in service.get("depends_on", {}).items() if name in services}
+    pathlib.Path("compose.yaml").write_text(json.dumps(project | {"services": services}))
+    return services
+
+
+def compose(*arguments: str) -> str:
+    return run("docker-compose", "--ansi", "never", "-p", "test", *arguments)
+
+
+def addresses(services: dict[str, Any]) -> str:
+    return ",".join(f"localhost:{service['ports'][0]['published']}" for service in services.values())
+
+
+def stores(service: str, directory: str, value: str) -> None:
+    compose("exec", "-T", service, "sh", "-c", f"grep -q {value} {directory}/orders-*/*.log")
+
+
+def make_secrets() -> None:
+    """The directory that the compose files mount. Its stores are PKCS12 named .jks, as keytool writes them since Java 9."""
+    os.mkdir("secrets")
+    shutil.copy(FILES / "kafka_server_jaas.conf", "secrets")
+    run("sh", "-ec", """
+        cd secrets
+        echo store-secret >credentials
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=kafka -addext subjectAltName=DNS:localhost,DNS:kafka \\
+            -keyout kafka.key -out ca.pem
+        openssl pkcs12 -export -in ca.pem -inkey kafka.key -passout file:credentials -out kafka.keystore.jks
+        openssl pkcs12 -export -in ca.pem -nokeys -passout file:credentials -out kafka.truststore.jks
+        chmod -R a+rX .
+    """)

@@ -1,0 +1,85 @@
+"""Volumes that other images have written, or that are not of a Linux file system."""
+
+import os
+import pathlib
+import subprocess
+
+from hosts import ROOT, attempt, holds, run, same
+
+from .engine import IMAGE, Container, docker, kcat, read, wait_for, write
+
+PUBLISHED = ("-p", "9092:9092")
+TOPICS = "kafka-topics.sh --bootstrap-server localhost:9092"
+
+
+def of_apache_kafka() -> None:
+    """A volume that Apache Kafka has written opens for user 1000 without any variable, and `migrate revert` reads it."""
+    volume = pathlib.Path("volume").resolve()
+    sample = (ROOT / "docker/server.properties").read_text()
+    pathlib.Path("kafka.properties").write_text(sample.replace("/tmp/kraft-combined-logs", str(volume)))
+    with open("kafka.log", "w") as log:
+        kafka = subprocess.Popen([ROOT / "compat-tests/kafka/broker", "kafka.properties"], stdout=log, stderr=log,
+                                 env=os.environ | {"KAFKA_FORMAT": "--standalone"})
+    try:
+        wait_for(lambda: kcat("-L"))
+        write("orders", "old")
+    finally:
+        kafka.terminate()
+        kafka.wait()
+    same({oct(file.stat().st_mode & 0o777) for file in volume.glob("__cluster_metadata-0/*.checkpoint")}, {"0o400"})
+    run("chown", "-R", "1000:1000", str(volume))
+
+    mount = ("-v", f"{volume}:/tmp/kraft-combined-logs")
+    broker = Container(*PUBLISHED, *mount).serving()
+    write("orders", "new")
+    same(read("orders"), ["old", "new"])
+    same(broker.stop(), 0)
+    docker("run", *mount, IMAGE, "sordini", "migrate", "revert", "/opt/kafka/config/server.properties")
+
+
+def in_tmp() -> None:
+    """A volume at one of Apache Kafka's default directories outlives the container, with and without other variables."""
+    for name, variables in (("kafka-logs", ("-e", "KAFKA_NODE_ID=1")), ("kraft-combined-logs", ())):
+        for values in (["first"], ["first", "second"]):
+            broker = Container(*PUBLISHED, *variables, "-v", f"{name}:/tmp/{name}").serving()
+            write("orders", values[-1])
+            same(read("orders"), values)
+            docker("rm", "-fv", broker.id)
+
+
+def with_data_goes_first() -> None:
+    """A further, empty volume does not hide the records."""
+    broker = Container(*PUBLISHED, "-v", "data:/var/lib/kafka/data").serving()
+    write("orders", "first")
+    broker.stop()
+    broker = Container(*PUBLISHED, "-v", "data:/var/lib/kafka/data", "-v", "empty:/tmp/kafka-logs").serving()
+    same(read("orders"), ["first"])
+    holds(broker.log(), "/var/lib/kafka/data is used, and not /tmp/kafka-logs")
+
+
+def of_another_user() -> None:
+    """wurstmeister/kafka has left two directories that belong to root. The log says which one is used, and what to do."""
+    for container in ("1a", "2b"):
+        os.makedirs(f"volume/kafka-logs-{container}")
+    mount = ("-v", f"{os.getcwd()}/volume:/kafka")
+    broker = Container(*mount)
+    same(broker.exit_code(), 4)
+    holds(broker.log(), "/kafka/kafka-logs-2b is used, and not /kafka/kafka-logs-1a")
+    holds(broker.log(), "--user 0")
+    Container(*mount, "--user", "0").serving()
+
+
+def ignoring_case() -> None:
+    """On exFAT, a topic whose name differs from another one's only in case is refused."""
+    run("sh", "-ec", "truncate -s 1G exfat; mkfs.exfat exfat; mkdir volume; mount -t exfat-fuse -o loop,uid=1000 exfat volume")
+    try:
+        broker = Container(*PUBLISHED, "-v", f"{os.getcwd()}/volume:/var/lib/kafka/data").serving()
+        write("INVOICES", "first")
+        refused = attempt("docker", "exec", broker.id, *f"{TOPICS} --create --topic invoices".split())
+        holds(refused.stdout, "collides with topic INVOICES")
+        write("orders", "second")
+        broker.exec(f"{TOPICS} --delete --topic orders")
+        same(read("INVOICES"), ["first"])
+        same(broker.stop(), 0)
+    finally:
+        run("umount", "--lazy", "volume")
