@@ -15,13 +15,14 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 
 FROM debian:bookworm-slim
 
-# Health checks use nc, and the BusyBox commands of the apache/kafka image, such as ps and wget. The public authorities vouch for
-# identity providers that publish their keys by HTTPS, and for object stores.
+# Health checks use nc, the BusyBox commands of the apache/kafka image, and a /bin/sh that is bash as in Confluent's. The public
+# authorities vouch for identity providers that publish their keys by HTTPS, and for object stores.
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends busybox ca-certificates netcat-openbsd libgssapi-krb5-2 libstdc++6 \
  && rm -rf /var/lib/apt/lists/* \
  && mkdir /opt/busybox \
- && busybox --install -s /opt/busybox
+ && busybox --install -s /opt/busybox \
+ && ln -sf bash /bin/sh
 
 # The user has the id 1000 as in the apache/kafka image, so each image can read the other's volumes. The directories are those of
 # several images: commands write into them, and a new volume belongs to root unless the image has its directory.

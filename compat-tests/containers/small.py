@@ -42,7 +42,8 @@ def large_record() -> None:
     command = (f"head -c 150000000 /dev/zero | tr '\\0' a | sed s/^/key:/ | sordini produce {TOOL} --topic zeros --compression-codec zstd "
                "--reader-property parse.key=true --reader-property key.separator=: "
                + " ".join(f"--command-property {setting}" for setting in settings))
-    holds(attempt("docker", "run", "--network", f"container:{broker.id}", IMAGE, "sh", "-c", command).stderr, "decompress to more than")
+    holds(attempt("docker", "run", "--network", f"container:{broker.id}", IMAGE, "sh", "-c", command).stderr, "InvalidRecordException")
+    holds(broker.log(), "decompress to more than 8388608 bytes")
     print(f"peak: {broker.peak_mib()} MiB")
 
 

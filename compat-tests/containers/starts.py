@@ -77,6 +77,7 @@ def init_container() -> None:
     same(init.exit_code(), 0)
     same(broker.exec("./opt/kafka/bin/kafka-topics.sh --bootstrap-server :9092 --list"), "orders\n")
     holds(broker.exec("kafka-broker-api-versions --bootstrap-server localhost:9092"), "-> ERROR")
+    docker("exec", broker.id, "sh", "-c", "echo >/dev/tcp/localhost/9092 && ps | grep -q sordini")
     holds(broker.exec("cub kafka-ready -b :9092 2 1 2>&1; echo $?"), "not ready after 1 seconds\n1\n")
 
 

@@ -49,10 +49,11 @@ fn refuse_quorum(read: &mut Reader<'_>, config: &Config) {
 
 /// Brokers that expect to meet in ZooKeeper would each be a cluster, and clients would take those for one.
 fn refuse_zookeeper(read: &mut Reader<'_>, config: &Config) {
+    const OFFSETS: &str = "offsets.topic.replication.factor";
     const REPLICAS: [&str; 5] = [
         "default.replication.factor",
         "min.insync.replicas",
-        "offsets.topic.replication.factor",
+        OFFSETS,
         "transaction.state.log.min.isr",
         "transaction.state.log.replication.factor",
     ];
@@ -64,11 +65,14 @@ fn refuse_zookeeper(read: &mut Reader<'_>, config: &Config) {
             .and_then(|it| it.value.trim().parse().ok());
         value.is_some_and(|count: i32| 1 < count)
     };
-    if let Some(key) = REPLICAS
+    // Brokers are usually numbered from 0 or 1, and a single one must lower Kafka's default of three replicas.
+    let is_later_broker =
+        (2..10).contains(&config.node_id) && !settings.fixed.contains_key(OFFSETS);
+    let key = REPLICAS
         .into_iter()
         .find(is_several)
-        .filter(|_| relies_on_zookeeper(settings, config))
-    {
+        .or(is_later_broker.then_some(OFFSETS));
+    if let Some(key) = key.filter(|_| relies_on_zookeeper(settings, config)) {
         read.refuse(
             key,
             "it needs several brokers, and they do not find each other by zookeeper.connect. In its place, give each broker \

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use protocol::{
     batch::{Batch, BatchError, TimestampType},
     compression::Compression,
+    memory,
     schema_validation::Validation,
     validate::{self, Inspect},
 };
@@ -176,7 +177,7 @@ fn admit_within(
     );
     let append_time = rules.timestamp_type == TimestampType::LogAppendTime;
     let record_max = match inspect {
-        Some(_) => INSPECTED_RECORD_MAX.max(rules.max_message_bytes),
+        Some(_) => memory::scaled(INSPECTED_RECORD_MAX).max(rules.max_message_bytes),
         None => usize::MAX,
     };
     let summary = validate::inspected_batch(

@@ -151,23 +151,25 @@ impl Place {
 
     /// Renames the directory; files opened from now on are looked for there.
     ///
-    /// SMB and Windows refuse that while a file in it is open. The files are then closed, and the lock keeps them from being opened.
+    /// SMB and Windows refuse that while a file in it is open. The files are then closed, and calls that use one get time to end.
     pub(crate) fn rename(&self, to: PathBuf) -> Result<(), Error> {
-        let mut dir = self.dir.write().unwrap_or_else(PoisonError::into_inner);
-        let mut renamed = self.disk().rename(&dir, &to);
-        for retry in 0..RENAME_RETRIES {
-            if !renamed.as_ref().is_err_and(is_in_use) {
-                break;
+        let mut retries = 0..RENAME_RETRIES;
+        loop {
+            let mut dir = self.dir.write().unwrap_or_else(PoisonError::into_inner);
+            let mut renamed = self.disk().rename(&dir, &to);
+            if renamed.as_ref().is_err_and(is_in_use) {
+                self.volume.files.close_all_of(self);
+                renamed = self.disk().rename(&dir, &to);
             }
-            if 0 < retry {
-                thread::sleep(RENAME_PAUSE);
+            if !renamed.as_ref().is_err_and(is_in_use) || retries.next().is_none() {
+                self.volume.done("rename", &dir, renamed)?;
+                *dir = to;
+                return Ok(());
             }
-            self.volume.files.close_all_of(self);
-            renamed = self.disk().rename(&dir, &to);
+            // A call that has one file open may need the lock for another.
+            drop(dir);
+            thread::sleep(RENAME_PAUSE);
         }
-        self.volume.done("rename", &dir, renamed)?;
-        *dir = to;
-        Ok(())
     }
 
     pub(crate) fn sync_dir(&self) -> Result<(), Error> {

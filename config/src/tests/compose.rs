@@ -38,6 +38,7 @@ fn several_brokers_that_would_meet_in_zookeeper_are_refused() {
         "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3",
         "KAFKA_DEFAULT_REPLICATION_FACTOR=2",
         "KAFKA_MIN_INSYNC_REPLICAS=2",
+        "KAFKA_BROKER_ID=2",
     ] {
         let refusal = load("", &[ZOOKEEPER, several], &[]).expect_err(several);
         let refusal = refusal.to_string();
@@ -49,6 +50,14 @@ fn several_brokers_that_would_meet_in_zookeeper_are_refused() {
         let quorum = "controller.quorum.voters=1@a:1,2@b:1\ncontroller.listener.names=C\nlisteners=PLAINTEXT://:2,C://:1";
         let config = load(quorum, &[ZOOKEEPER, several], &[]).expect(several);
         assert_eq!(config.warnings().len(), 1);
+    }
+    for (id, factor) in [
+        (1, ""),
+        (1001, ""),
+        (2, "offsets.topic.replication.factor=1"),
+    ] {
+        let alone = load(factor, &[ZOOKEEPER, &format!("KAFKA_BROKER_ID={id}")], &[]);
+        assert_eq!(alone.expect("one broker").warnings().len(), 2);
     }
 }
 

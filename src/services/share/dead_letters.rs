@@ -220,7 +220,9 @@ async fn read(shares: &Arc<Shares>, share: &Share, offset: i64) -> Option<Origin
             Content::InFile(slice) => slice.read().ok()?,
         };
         let batch = Batch::whole(bytes).ok()?.into_iter().next()?;
-        let records = batch.records(DECOMPRESSED_MAX).ok()?;
+        let records = batch
+            .records(protocol::memory::scaled(DECOMPRESSED_MAX))
+            .ok()?;
         Some(Originals {
             records: records.collect::<Result<_, _>>().ok()?,
             last: batch.header().last_offset(),
