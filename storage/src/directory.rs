@@ -39,6 +39,7 @@ mod positions;
 mod registration;
 #[doc(hidden)]
 pub mod space;
+mod unopened;
 mod volume;
 
 use std::{
@@ -61,6 +62,7 @@ pub use self::{
     flusher::Flushed,
     names::{Found, State},
     registration::Registration,
+    unopened::{cluster_id, create, format, id, is_in_use},
 };
 use self::{
     flusher::Request,
@@ -638,72 +640,4 @@ impl Drop for Directory {
     fn drop(&mut self) {
         self.stop_threads();
     }
-}
-
-/// Makes a log directory that is not there yet, with the directories above it.
-pub fn create(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
-    match disk.size(path) {
-        Err(err) if err.kind() == io::ErrorKind::NotFound => (),
-        _ => return Ok(()),
-    }
-    if let Some(parent) = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty())
-    {
-        create(disk, parent)?;
-    }
-    disk.create_dir(path).map_err(|source| Error::Io {
-        op: "create",
-        path: path.to_owned(),
-        source,
-    })
-}
-
-/// Has another process locked the log directory at `path`?
-pub fn is_in_use(disk: &dyn Disk, path: &Path) -> bool {
-    let path = path.join(LOCK);
-    // To lock one that is not there would make it.
-    disk.size(&path).is_ok()
-        && disk
-            .lock(&path)
-            .is_err_and(|err| err.kind() == io::ErrorKind::WouldBlock)
-}
-
-/// Formats the log directory at `path` with this `directory.id`. It must exist, and must not be formatted yet.
-pub fn format(
-    disk: &dyn Disk,
-    path: &Path,
-    identity: &Identity,
-    id: Uuid,
-    now: i64,
-) -> Result<(), Error> {
-    let meta = properties::meta(identity, id, now);
-    for (name, content) in [(GIVEN_ID, ""), (META, &meta)] {
-        let path = path.join(name);
-        checkpoint::replace(disk, &path, content.as_bytes()).map_err(|source| Error::Io {
-            op: "write",
-            path,
-            source,
-        })?;
-    }
-    Ok(())
-}
-
-/// The cluster that the log directory at `path` belongs to, if it is there and belongs to one.
-pub fn cluster_id(disk: &dyn Disk, path: &Path) -> Result<Option<String>, Error> {
-    Ok(read_meta(disk, path)?.and_then(|it| properties::cluster_id(&it)))
-}
-
-/// The `directory.id` of the log directory at `path`, if it is formatted and has a valid one. Takes no lock.
-pub fn id(disk: &dyn Disk, path: &Path) -> Result<Option<Uuid>, Error> {
-    Ok(read_meta(disk, path)?.and_then(|it| properties::directory_id(&it)))
-}
-
-fn read_meta(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, Error> {
-    let path = path.join(META);
-    read_small(disk, &path).map_err(|source| Error::Io {
-        op: "read",
-        path,
-        source,
-    })
 }
