@@ -119,9 +119,6 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
     if node.has_override_for_file() {
         return tell(&Arguments::command().error(ErrorKind::InvalidValue, MALFORMED_OVERRIDE));
     }
-    if let Some(limit) = crate::process::memory::limit() {
-        protocol::memory::set_limit(limit);
-    }
     let exit = match node.load() {
         Err(err) => {
             report(&err);

@@ -55,7 +55,7 @@ pub use self::{
     config::Config,
     host::Failure,
     node::{Running, StartError, start, start_on},
-    process::{descriptors, logging, resident, workers},
+    process::{descriptors, logging, memory, resident, workers},
 };
 
 /// The configuration of a node. [`Config::single_node`] and [`Config::load`] make one.

@@ -8,7 +8,7 @@ use replication::error::Error;
 use sordini::{
     Config, Failure, StartError,
     cli::{self, Exit},
-    descriptors, logging, resident, workers,
+    descriptors, logging, memory, resident, workers,
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
@@ -19,6 +19,7 @@ const LEFT_OVER_MAX: Duration = Duration::from_secs(1);
 fn main() -> ExitCode {
     #[cfg(feature = "gssapi")]
     name_kerberos_settings();
+    memory::follow_limit();
     cli::run(start)
 }
 

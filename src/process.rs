@@ -5,7 +5,7 @@
 pub mod descriptors;
 pub(crate) mod log_throttle;
 pub mod logging;
-pub(crate) mod memory;
+pub mod memory;
 pub(crate) mod peak;
 pub mod resident;
 pub mod workers;

@@ -4,6 +4,13 @@ use std::{fs, path::Path};
 
 use nix::sys::resource::{Resource, getrlimit};
 
+/// Sizes the caches, tables and buffers of all crates by the memory limit. Call it before the configuration is loaded.
+pub fn follow_limit() {
+    if let Some(limit) = limit() {
+        protocol::memory::set_limit(limit);
+    }
+}
+
 /// The least of the machine's memory, the limits of the process's control groups, `RLIMIT_AS` and `RLIMIT_DATA`, in bytes.
 pub(crate) fn limit() -> Option<usize> {
     let read = |path: &Path| fs::read_to_string(path).ok();
