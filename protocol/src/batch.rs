@@ -44,7 +44,8 @@ pub use self::{
 };
 use crate::{
     compression::{self, Compression, DecompressError},
-    record::Records,
+    memory,
+    record::{Base, Records, View},
     walk::{self, InMemory, Streamed},
 };
 
@@ -243,8 +244,33 @@ impl Batch {
         Ok(Records::new(&self.header, records))
     }
 
+    /// Shows the [`Self::records`] to `each`, with only one of them in memory at a time. Stops at the first error.
+    #[doc(hidden)]
+    pub fn for_each_record(
+        &self,
+        limit: usize,
+        mut each: impl FnMut(&View<'_>),
+    ) -> Result<(), BatchError> {
+        let (base, records) = (Base::of(&self.header), &self.bytes[HEADER_SIZE..]);
+        let (mut source, record_max) = match self.header.compression() {
+            Compression::None => (
+                Streamed::new(Compression::None, records, usize::MAX)?,
+                usize::MAX,
+            ),
+            codec => (
+                Streamed::new(codec, records, limit)?,
+                memory::decompression_max(),
+            ),
+        };
+        for _ in 0..self.header.record_count {
+            walk::inspected_record(&mut source, record_max, &base, &mut each)?;
+        }
+        Ok(())
+    }
+
     /// Offset and time (ms) of the first record whose offset and time are `wanted`. However much the records decompress
-    /// to, only a part of them is in memory at a time.
+    /// to, only a part of them is in memory at a time. If the codec needs more than the process has, all records count as having the
+    /// batch's max timestamp, so that a consumer misses none.
     pub fn find_record(
         &self,
         wanted: impl Fn(i64, i64) -> bool,
@@ -254,7 +280,15 @@ impl Batch {
             Compression::None => walk::find(&self.header, InMemory::new(records), wanted),
             codec => {
                 let records = Streamed::new(codec, records, usize::MAX)?;
-                walk::find(&self.header, records, wanted)
+                match walk::find(&self.header, records, &wanted) {
+                    Err(BatchError::DecompressedTooLarge { .. }) => {
+                        let offsets = self.header.base_offset..=self.header.last_offset();
+                        Ok(offsets
+                            .map(|it| (it, self.header.max_timestamp))
+                            .find(|it| wanted(it.0, it.1)))
+                    }
+                    found => found,
+                }
             }
         }
     }

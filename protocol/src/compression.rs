@@ -9,7 +9,7 @@
 //!
 //! A few bytes can decompress to gigabytes. [`decompress`] gives up at its limit, and [`Reader`]
 //! produces as much as is asked for, with a fixed amount of memory of its own (zstd: its window; snappy: its block).
-//! Neither holds more than [`memory::decompression_max`].
+//! That amount is at most [`memory::decompression_max`].
 
 use std::{
     fmt,
@@ -93,7 +93,6 @@ pub fn decompress(
     bytes: &[u8],
     limit: usize,
 ) -> Result<Bytes, DecompressError> {
-    let limit = limit.min(memory::decompression_max());
     let mut reader = Reader::new(codec, bytes).map_err(|err| DecompressError::of(&err))?;
     let mut out = Vec::with_capacity(bytes.len().saturating_mul(2).min(limit));
     let past_limit = (limit as u64).saturating_add(1);

@@ -102,7 +102,7 @@ impl Scanner<'_> {
         let may_match =
             header.compression() != Compression::None || self.filter.may_match_within(&bytes);
         let searched = Batch::parse(bytes).and_then(|batch| {
-            let records = batch.records(DECOMPRESSED_MAX)?;
+            let records = batch.records(protocol::memory::scaled(DECOMPRESSED_MAX))?;
             let blocks = blocks(records.views(), |it| {
                 may_match || self.schemas.may_decode(it)
             })?;

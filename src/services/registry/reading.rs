@@ -229,19 +229,15 @@ impl Snapshot {
         if header.is_control() {
             return;
         }
-        let records = match batch.records(DECOMPRESSED_MAX) {
-            Ok(records) => records,
-            Err(err) => return skipped.push((header.base_offset, err.to_string())),
-        };
-        for record in records.views() {
-            match record {
-                Ok(it) if it.offset < next => (),
-                Ok(it) => match self.state.replay(it.offset, it.timestamp, it.key, it.value) {
-                    Replayed::Applied => (),
-                    Replayed::Skipped(why) => skipped.push((it.offset, why.to_string())),
-                },
-                Err(err) => skipped.push((header.base_offset, err.to_string())),
+        // Clients can write to this topic, so a batch may decompress to more than this process has.
+        let read = batch.for_each_record(DECOMPRESSED_MAX, |it| {
+            if next <= it.offset
+                && let Replayed::Skipped(why) =
+                    self.state.replay(it.offset, it.timestamp, it.key, it.value)
+            {
+                skipped.push((it.offset, why.to_string()));
             }
-        }
+        });
+        skipped.extend(read.err().map(|err| (header.base_offset, err.to_string())));
     }
 }

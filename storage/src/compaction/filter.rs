@@ -1,7 +1,10 @@
 //! What is left of a batch. Pure.
 
 use bytes::Bytes;
-use protocol::batch::{Batch, BatchError, Builder, Header, Scanned, Scanner};
+use protocol::{
+    batch::{Batch, BatchError, Builder, Header, Scanned, Scanner},
+    memory,
+};
 
 use super::offsets::KeyHasher;
 
@@ -131,7 +134,7 @@ pub(crate) fn filter(
             .is_some_and(|word| word >> (at % 64) & 1 == 1)
     };
     // The producer may have compressed better, and a horizon lengthens each record's timestamp.
-    let size_max = in_memory_max.saturating_add(2 * header.size);
+    let size_max = memory::decompression_max() + 2 * header.size;
     Ok(match scanner.retain(builder, &is_kept, size_max)? {
         Some(part) => Left::Part(part.bytes().clone()),
         None => Left::TooLarge,
