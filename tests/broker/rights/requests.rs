@@ -494,7 +494,9 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
         ConsumerGroupDescribeRequest::default().with_group_ids(vec![group()]),
     );
     rows.add("", 0, GetTelemetrySubscriptionsRequest::default());
-    let push = PushTelemetryRequest::default().with_client_instance_id(Uuid::from_u128(7));
+    let push = PushTelemetryRequest::default()
+        .with_client_instance_id(Uuid::from_u128(7))
+        .with_subscription_id(7);
     rows.add("", 0, push);
     rows.add("", 1, ListConfigResourcesRequest::default());
     let page = |topics| {
