@@ -45,7 +45,7 @@ pub(super) fn respell(program: &Command, words: Vec<OsString>) -> Respelled {
         let Some((option, long, value)) = find_option(&commands, text) else {
             commands.extend(commands.last().and_then(|it| it.find_subcommand(text)));
             may_be_value |= word.as_encoded_bytes().starts_with(b"-");
-            match ignores_words && !may_be_value && text != "false" {
+            match ignores_words && !may_be_value && !is_negation(text) {
                 true => all.ignored.push(position),
                 false => all.words.push(word),
             }
@@ -92,6 +92,12 @@ fn find_option<'a, 'w>(
             .chain(option.get_all_aliases().unwrap_or_default());
         Some((option, names.find(|it| *it == name)?, value))
     })
+}
+
+fn is_negation(word: &str) -> bool {
+    ["false", "no", "off", "0"]
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(word))
 }
 
 fn is_option(commands: &[&Command], word: &OsString) -> bool {

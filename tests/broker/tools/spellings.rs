@@ -44,8 +44,12 @@ fn options_are_spelled_in_all_ways_of_kafkas_parser() {
     }
     let (code, printed) = topics("--create --topic f --if-not-exists true");
     assert!(code == 0 && printed.contains("ignored"), "{printed}");
-    // Kafka's parser would take the first for `--delete`, and the second for a topic called `--wait`.
-    for line in ["--delete=false --topic a", "--create --topic --wait"] {
+    // Kafka's parser would delete the topic for the first two, and create one called `--wait` for the last.
+    for line in [
+        "--delete=false --topic a",
+        "--delete False --topic a",
+        "--create --topic --wait",
+    ] {
         assert_eq!(topics(line).0, 1, "{line}");
     }
     assert_eq!(topics("-list"), (0, "-x\na\nb\nd\ne\nf\n".into()));
