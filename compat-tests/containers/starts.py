@@ -20,14 +20,15 @@ COMMANDS = {
     "sample-3.x": f"cd /opt/kafka && {FORMAT} -c config/kraft/server.properties && "
                   "bin/kafka-server-start.sh -daemon config/kraft/server.properties --override num.partitions=3 && sleep infinity",
     "entry-point": "/__cacert_entrypoint.sh /etc/kafka/docker/run KAFKA_NUM_PARTITIONS=3",
-    "steps": "echo num.partitions=3 >/mnt/shared/config/server.properties && "
+    "steps": "echo num.partitions=3 >/tmp/server.properties && "
              "cd /etc/kafka/docker && . ./configureDefaults && ./configure && "
-             f"kafka-run-class.sh kafka.docker.KafkaDockerWrapper setup && kafka-server-start.sh {SAMPLE}",
+             f"kafka-run-class.sh kafka.docker.KafkaDockerWrapper setup --mounted-configs-dir /tmp && kafka-server-start.sh {SAMPLE}",
     "confluent": "sed -i /KAFKA_ZOOKEEPER_CONNECT/d /etc/confluent/docker/configure && "
                  f"echo '{FORMAT} -g -c /etc/kafka/kafka.properties' >>/etc/confluent/docker/ensure && "
                  "echo num.partitions=3 >>/etc/kafka/kafka.properties && /etc/confluent/docker/run",
     "bitnami": f"echo num.partitions=3 >>/opt/bitnami/kafka/config/server.properties && {BITNAMI}/entrypoint.sh {BITNAMI}/run.sh",
     "bitnami-2.x": "/entrypoint.sh /run.sh --override num.partitions=3",
+    "pipe": "kafka-server-start.sh <(echo num.partitions=3)",
     "wurstmeister": "KAFKA_NUM_PARTITIONS=3 start-kafka.sh",
 }
 

@@ -48,13 +48,13 @@ def in_tmp() -> None:
 
 
 def with_data_goes_first() -> None:
-    """A further, empty volume does not hide the records."""
+    """Further, empty volumes do not hide the records."""
     broker = Container(*PUBLISHED, "-v", "data:/var/lib/kafka/data").serving()
     write("orders", "first")
     broker.stop()
-    broker = Container(*PUBLISHED, "-v", "data:/var/lib/kafka/data", "-v", "empty:/tmp/kafka-logs").serving()
+    broker = Container(*PUBLISHED, "-v", "data:/var/lib/kafka/data", "-v", "empty:/tmp/kafka-logs", "-v", "other:/kafka").serving()
     same(read("orders"), ["first"])
-    holds(broker.log(), "/var/lib/kafka/data is used, and not /tmp/kafka-logs")
+    holds(broker.log(), "/var/lib/kafka/data is used, and not /kafka/kafka-logs /tmp/kafka-logs")
 
 
 def of_another_user() -> None:

@@ -5,6 +5,7 @@
 //! - `KAFKA_X_Y` is the property `x.y`. The prefix goes, the rest becomes lower case, `_` a dot; then three dots a dash and two
 //!   an underscore. So `KAFKA_LISTENER_NAME_TC___0_X` is `listener.name.tc-0.x`.
 //! - `KAFKA_CFG_X_Y` is the same, as Bitnami has it.
+//! - `SORDINI_DEFAULT_X_Y` holds only if nothing else sets `x.y`. The image's scripts use it.
 //! - A few names are meant for Java or for a start script. Those with a meaning act, see the modules below.
 
 mod bitnami;
@@ -23,6 +24,7 @@ use crate::{jaas_file::JAAS_FILE, java_options};
 
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
+const DEFAULT_PREFIX: &str = "SORDINI_DEFAULT_";
 
 /// The `CLUSTER_ID` of Apache Kafka's image and of ours, unless the user sets another.
 const IMAGE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
@@ -78,6 +80,8 @@ pub(super) struct Environment {
     pub(super) properties: BTreeMap<String, (String, String)>,
     /// The keys that are only derived from variables. A value in a file takes precedence over them.
     pub(super) derived: BTreeSet<String>,
+    /// As `properties`, for keys that no other source sets.
+    pub(super) defaults: BTreeMap<String, (String, String)>,
     /// The cluster that a new directory is for.
     pub(super) cluster_id: Option<String>,
     /// `CLUSTER_ID` is the image's default, so a volume of another cluster is no mistake.
@@ -115,6 +119,9 @@ impl Environment {
         for (variable, value) in variables {
             if let Some(key) = property(variable) {
                 all.set(&key, &unescaped(value), variable);
+            } else if let Some(name) = variable.strip_prefix(DEFAULT_PREFIX) {
+                all.defaults
+                    .insert(dotted(name), (value.clone(), variable.clone()));
             }
         }
         all.jaas_file = java_options::read(variables).remove(JAAS_FILE);

@@ -118,6 +118,16 @@ impl Config {
         for (key, value) in overrides {
             fixed.insert(key.clone(), Setting::new(value, Origin::Override));
         }
+        for (key, (value, variable)) in told.defaults {
+            let is_set = |key: &str| {
+                fixed
+                    .get(key)
+                    .is_some_and(|it| it.origin != Origin::BuiltIn)
+            };
+            if !(is_set(&key) || key == "log.dirs" && is_set("log.dir")) {
+                fixed.insert(key, Setting::new(&value, Origin::Environment(variable)));
+            }
+        }
         providers::resolve(&mut fixed, environment)?;
         complete(&mut fixed);
         initial_controllers::complete(&mut fixed);

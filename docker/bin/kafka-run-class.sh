@@ -14,10 +14,22 @@ declare -A scripts=(
 class=${1:---help}
 name=${class##*.}
 if [ "$name" = KafkaDockerWrapper ] && [ "${2:-}" = setup ]; then
-    # The file that it would write also has the KAFKA_* variables, which sordini reads itself.
-    mounted=/mnt/shared/config/server.properties
-    [ -f $mounted ] || mounted=/dev/null
-    cat $mounted >/opt/kafka/config/server.properties
+    mounted=/mnt/shared/config final=/opt/kafka/config
+    shift 2
+    while [ $# != 0 ]; do
+        case $1 in
+        --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}" && continue ;;
+        -M | --mounted-configs-dir) mounted=$2 ;;
+        -F | --final-configs-dir) final=$2 ;;
+        -D | --default-configs-dir) defaults=$2 ;;
+        *) echo "KafkaDockerWrapper setup has no option $1" >&2 && exit 1 ;;
+        esac
+        shift 2
+    done
+    # Kafka's class also writes the KAFKA_* variables into the file. sordini reads those itself.
+    for file in "$mounted/server.properties" "${defaults:-/etc/kafka/docker}/server.properties" /dev/null; do
+        [ ! -e "$file" ] || exec cp "$file" "$final/server.properties"
+    done
 elif [ -n "${scripts[${name:-none}]:-}" ]; then
     exec "$here/kafka-${scripts[$name]}.sh" "${@:2}"
 else

@@ -11,9 +11,6 @@ if [ "${1:-}" = -daemon ]; then
     fi
 fi
 
-defaults=()
-directory=$("$(dirname "$(readlink -f "$0")")/default-log-dir" "$@")
-[ -z "$directory" ] || defaults+=(--override "log.dirs=$directory")
 # In Kubernetes no client arrives by a published port, and other pods may be in any subnet.
-[ -n "${KUBERNETES_SERVICE_HOST:-}${KAFKA_SORDINI_ADVERTISE_LOCALHOST:-}" ] || defaults+=(--override sordini.advertise.localhost=true)
-exec sordini "${defaults[@]}" "$@"
+[ -n "${KUBERNETES_SERVICE_HOST:-}" ] || export SORDINI_DEFAULT_SORDINI_ADVERTISE_LOCALHOST=true
+SORDINI_DEFAULT_LOG_DIRS=$("$(dirname "$(readlink -f "$0")")/default-log-dir") exec sordini "$@"

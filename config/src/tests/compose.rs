@@ -135,6 +135,31 @@ fn a_file_for_the_wurstmeister_image_has_one_listener_and_its_topics() {
 }
 
 #[test]
+fn the_images_default_directory_gives_way_to_every_source() {
+    let directory = |file, variable, overrides: &[&str]| {
+        let config = load(
+            file,
+            &["SORDINI_DEFAULT_LOG_DIRS=/volume", variable],
+            overrides,
+        );
+        config.expect("a configuration").metadata_log_dir
+    };
+    for found in [
+        directory("", "", &[]),
+        directory("num.partitions=2", "", &[]),
+    ] {
+        assert_eq!(found.as_os_str(), "/volume");
+    }
+    for found in [
+        directory("log.dirs /own", "", &[]),
+        directory("", "KAFKA_LOG_DIR=/own", &[]),
+        directory("", "", &["log.dirs=/own"]),
+    ] {
+        assert_eq!(found.as_os_str(), "/own");
+    }
+}
+
+#[test]
 fn the_images_default_cluster_id_gives_way() {
     let (image, bitnami) = (
         "CLUSTER_ID=5L6g3nShT-eMCtK--X86sw",
