@@ -282,6 +282,23 @@ impl RaftLog {
         conflict.map(|id| id.index)
     }
 
+    /// Has the journal other records under the id of one of these entries? Blocks.
+    pub(crate) fn has_other_records(&self, entries: &[Entry]) -> Result<bool, Error> {
+        let state = self.state();
+        for entry in entries {
+            if let Some(own) = state
+                .entry(entry.log_id.index)?
+                .filter(|it| it.log_id == entry.log_id)
+                && let (EntryPayload::Normal(own), EntryPayload::Normal(theirs)) =
+                    (&own.payload, &entry.payload)
+                && own != theirs
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// The membership in force: that of the newest entry with one, committed or not.
     pub(crate) fn membership(&self) -> Membership {
         self.state().content.membership()

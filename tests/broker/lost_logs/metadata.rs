@@ -92,10 +92,12 @@ fn three_nodes_begin_no_cluster_while_one_of_them_has_logs() {
         assert!(!path.join("raft.journal").exists());
     }
 
-    // The metadata of one controller is enough.
-    // A node that was killed early has not made the folder yet.
-    let _ = fs::remove_dir_all(&metadata[0]);
-    fs::rename(away(&metadata[0]), &metadata[0]).expect("renamed");
+    // The metadata of a majority is enough.
+    for path in &metadata[..2] {
+        // A node that was killed early has not made the folder yet.
+        let _ = fs::remove_dir_all(path);
+        fs::rename(away(path), path).expect("renamed");
+    }
     start(&mut nodes, &[1, 2, 3]);
     nodes.until("the topic is back", 3, |client| {
         leader(client, "t") == Some(3) && are_in_sync(client)

@@ -115,6 +115,19 @@ impl Voters {
             .is_majority(|id| id == self.node_id() || self.has_answered(id))
     }
 
+    /// Can nothing be decided that this node does not know? That holds for one of two voters, unless it has accepted an entry of the other
+    /// whose commit it has not heard of.
+    #[doc(hidden)]
+    pub fn knows_all_decisions(&self) -> bool {
+        let own = self.node_id();
+        let is_needed = self.has_vote() && !self.roster().is_majority(|id| id != own);
+        let member = self.member().filter(|_| is_needed && !self.is_disk_hung());
+        member.is_some_and(|it| {
+            let applied = it.raft.metrics().borrow().last_applied;
+            self.has_been_elected(&it) || it.log.last() <= applied
+        })
+    }
+
     /// "Lately" is longer than a voter waits for a silent leader.
     fn has_answered(&self, id: NodeId) -> bool {
         let answered = self.progress(id).answered;

@@ -12,6 +12,7 @@ use super::{
     Place, Voters,
     message::{Answer, Request, State, VoterStatus},
     rules::{self, Beginning},
+    waiting::{ADVICE, lost_majority},
 };
 use crate::{
     error::Error,
@@ -44,6 +45,7 @@ struct Changed {
 
 /// What another voter has responded.
 struct Response {
+    id: NodeId,
     cluster_id: String,
     status: VoterStatus,
     /// `None` if its release knows none.
@@ -115,6 +117,7 @@ impl Voters {
     /// What the first journal of one of several voters begins with. `None` if the voters are not those of the configuration any more.
     pub(crate) async fn join(&self) -> Result<Option<(Option<Vote>, Start)>, Error> {
         *self.place() = Place::Empty;
+        let mut next_log = Instant::now();
         // Until a voter knows the new identity, an earlier journal of this node can still add to its log.
         let others = loop {
             let own = self.identities().own;
@@ -122,6 +125,14 @@ impl Voters {
             let Ok(others) = others.inspect_err(Changed::log) else {
                 return Ok(None);
             };
+            if let Some(lost) = self.lost_majority(&others).filter(|_| own.is_none()) {
+                if next_log <= Instant::now() {
+                    error!(target: LOG, "{}. {ADVICE}", lost_majority(&lost));
+                    next_log = Instant::now() + NEWS;
+                }
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
             let mut tables = others.iter().filter_map(|it| it.identities.as_ref());
             if own.is_some() {
                 if tables.all(|it| it.table.get(&self.node_id()) == own.as_ref()) {
@@ -147,6 +158,27 @@ impl Voters {
             "other voters have metadata: this one gets it from their leader"
         );
         Ok(Some((vote, Start::Return(lost, membership_of(self.ids())))))
+    }
+
+    /// The voters that have had a journal and have none now, this one included, if they are a majority.
+    fn lost_majority(&self, others: &[Response]) -> Option<Vec<NodeId>> {
+        let statuses: Vec<VoterStatus> = others.iter().map(|it| it.status.clone()).collect();
+        rules::beginning(&statuses).lost?;
+        let had_journal = |id: &NodeId| {
+            let tables = others.iter().filter_map(|it| it.identities.as_ref());
+            // A recovery enters former voters without a directory.
+            tables
+                .filter_map(|it| it.table.get(id))
+                .any(|it| !it.directory.is_nil())
+        };
+        let without_log = others.iter().filter(|it| rules::has_no_log(&it.status));
+        let lost: BTreeSet<NodeId> = without_log
+            .map(|it| it.id)
+            .chain([self.node_id()])
+            .filter(had_journal)
+            .collect();
+        let is_majority = self.roster().is_majority(|id| lost.contains(&id));
+        is_majority.then(|| Vec::from_iter(lost))
     }
 
     /// This node was the only controller, and others are to vote as well. Waits until all of them are there, with nothing that
@@ -222,6 +254,10 @@ impl Voters {
                 }
                 Ok(Some(Err(panicked))) => std::panic::resume_unwind(panicked.into_panic()),
                 Ok(None) => return Ok(answers),
+                Err(_) if answers.iter().any(|it| it.status.last.is_some()) => warn!(
+                    target: LOG,
+                    "waiting for the voters {missing:?}: a controller without metadata begins when all others have answered. {ADVICE}"
+                ),
                 Err(_) => info!(
                     target: LOG,
                     "waiting for the voters {missing:?}: a controller without metadata begins when all others have answered"
@@ -247,6 +283,7 @@ impl Voters {
                 }
                 if self.is_known_to(id, &reply.cluster_id, &status) {
                     return Ok(Response {
+                        id,
                         cluster_id: reply.cluster_id,
                         status,
                         identities: reply.identities,
@@ -260,6 +297,7 @@ impl Voters {
             // The voter refuses this identity for good, so the round must end for another one to be chosen.
             if self.is_replaced() {
                 return Ok(Response {
+                    id,
                     cluster_id: self.cluster_id(),
                     status: VoterStatus::default(),
                     identities: Some(self.identities()),

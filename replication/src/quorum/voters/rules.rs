@@ -13,6 +13,9 @@
 //!    was agreed on with its help is on another voter too, and so not behind that end. Whoever has that end, or a newer one,
 //!    has the entry, as whenever Raft compares the ends of two logs. It wants no votes itself before its log is there.
 //!
+//! The second rule needs one log of every majority. So if a majority has lost its logs, they all wait, and leave no trace with the others:
+//! their disks may only be unmounted.
+//!
 //! If no other voter has an entry behind the first one, nothing was ever agreed on, and the cluster begins: every voter
 //! writes the same first entry. The price is that one voter that does not answer keeps such a node waiting.
 
@@ -81,6 +84,11 @@ pub(super) struct Beginning {
 /// Can this voter join one that was alone? It has no metadata, or waits for just that.
 pub(super) fn can_join(other: &VoterStatus, alone: &VoterStatus) -> bool {
     other.last.is_none_or(|last| last.index == 0) && other.missing <= alone.last
+}
+
+/// Has this voter found no log, and not joined the others yet?
+pub(super) fn has_no_log(status: &VoterStatus) -> bool {
+    status.knows_log && status.last.is_none() && status.missing.is_none()
 }
 
 /// What follows from the answers of all other voters.

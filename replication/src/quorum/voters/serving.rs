@@ -18,8 +18,6 @@ use crate::{
     quorum::types::{NodeId, TypeConfig, Vote},
 };
 
-const CONTRADICTS: &str = "it has committed other entries";
-
 impl Voters {
     /// Answers a frame that came under one of [`KEYS`]. Whoever sends what is malformed is no voter: its connection is to be
     /// closed.
@@ -233,7 +231,7 @@ impl Voters {
                         if applied
                             .is_some_and(|it| piece.last.index <= it.index && it < piece.last) =>
                     {
-                        Answer::Refused(CONTRADICTS.to_owned())
+                        self.contradicted(&member, sender)
                     }
                     false => member.reception.take(&member.raft, piece).await,
                 }
@@ -321,7 +319,18 @@ impl Voters {
             && let Ok(Some(committed)) = member.raft.with_raft_state(|it| it.committed).await
             && index <= committed.index
         {
-            return Answer::Refused(CONTRADICTS.to_owned());
+            return self.contradicted(member, sender);
+        }
+        // Raft takes entries with one id for equal. They are not if restored voters have elected a leader in a term that has had one.
+        if request
+            .entries
+            .first()
+            .is_some_and(|it| Some(it.log_id) <= member.log.last())
+        {
+            let (log, entries) = (member.log.clone(), request.entries.clone());
+            if let Ok(true) = blocking(move || log.has_other_records(&entries)).await {
+                return self.contradicted(member, sender);
+            }
         }
         match member.raft.append_entries(request).await {
             Ok(response) => {
@@ -333,6 +342,16 @@ impl Voters {
             }
             Err(_) => Answer::Refused("it has stopped".to_owned()),
         }
+    }
+
+    /// Stops this node, which can never follow `leader`.
+    fn contradicted(&self, member: &Member, leader: NodeId) -> Answer {
+        member.log.fail(format!(
+            "the cluster's metadata has gone backwards: the active controller {leader} lacks changes that this node has, as after a \
+             restore from older backups. This node stops, and has deleted nothing. Stop all controllers, keep their metadata folders, and \
+             run `sordini metadata recover`: see docs/recovery.md"
+        ));
+        Answer::Refused("it has committed other entries".to_owned())
     }
 
     /// Somebody says that it leads. Of two that say so in the same term Raft would panic.

@@ -8,6 +8,7 @@ use tracing::warn;
 use super::{
     Member, Voters,
     message::{Answer, Request, VoterStatus},
+    rules,
 };
 use crate::quorum::types::NodeId;
 
@@ -15,6 +16,8 @@ const LOG: &str = "sordini_replication::controller::voters::waiting";
 
 /// How long there may be none before the log says so, and how often it does.
 const NEWS: Duration = Duration::from_secs(10);
+
+pub(super) const ADVICE: &str = "If the metadata of a majority is lost for good, see `sordini metadata recover` in docs/recovery.md";
 
 /// Runs for as long as Raft does.
 pub(super) async fn run(voters: Voters, member: Member) {
@@ -35,7 +38,7 @@ pub(super) async fn run(voters: Voters, member: Member) {
                 let others = voters.ask_those_who_answer().await;
                 let own = voters.stand(&member, None).await;
                 if let Some(why) = reason(voters.node_id(), own, others) {
-                    warn!(target: LOG, "there is no active controller: {why}. If the metadata of a majority is lost for good, see `sordini metadata recover` in docs/recovery.md");
+                    warn!(target: LOG, "there is no active controller: {why}. {ADVICE}");
                 }
             }
         }
@@ -61,6 +64,12 @@ impl Voters {
     }
 }
 
+pub(super) fn lost_majority(ids: &[NodeId]) -> String {
+    format!(
+        "the controllers {ids:?} have no metadata, and the others may lack what these have committed. Start them on their own volumes"
+    )
+}
+
 /// Why none of the voters can be elected. `None` if one can: it only has to happen.
 pub(super) fn reason(
     id: NodeId,
@@ -80,6 +89,16 @@ pub(super) fn reason(
         return Some(format!(
             "the controllers {silent:?} do not answer, and it takes {majority} of {count} to elect one"
         ));
+    }
+    let without_log = present.iter().filter(|(_, it)| rules::has_no_log(it));
+    let without_log: Vec<NodeId> = without_log.map(|(id, _)| *id).collect();
+    if present.len() - without_log.len() < majority {
+        return Some(match &silent[..] {
+            [] => lost_majority(&without_log),
+            _ => format!(
+                "the controllers {without_log:?} have no metadata, and wait for {silent:?}, which do not respond"
+            ),
+        });
     }
     let candidates = present.iter().filter(|(_, it)| it.missing.is_none());
     let newest = candidates.filter_map(|(_, it)| it.last).max();
