@@ -5,7 +5,7 @@
 //! - A log that cannot be compacted (a damaged batch, say) is left alone until the next start and shown in
 //!   `uncleanable-partitions-count`; the others go on.
 //! - A log that is deleted or moved to another directory meanwhile is let go of at once.
-//! - A compaction starts only if the disk has room for the copy of a segment, and ends if that room goes.
+//! - The size of a copy is not known in advance, so a compaction tries, and ends if the room runs out. The next try waits for more room.
 //! - Before each buffer, a compaction waits for the rate limit. It ends there if the broker stops.
 
 use std::{
@@ -74,7 +74,9 @@ pub(crate) struct Cleaner {
 struct State {
     in_progress: BTreeSet<Place>,
     uncleanable: BTreeMap<Place, u64>,
-    /// The logs that were due at the last look, and whose copies did not fit.
+    /// The logs whose last compaction ran out of room, with the free bytes for which the next one waits.
+    room_needed: BTreeMap<Place, u64>,
+    /// The logs that were due at the last look, and had to wait for room.
     without_room: BTreeSet<Place>,
     looked: Instant,
     stopped: bool,
@@ -132,6 +134,7 @@ impl Default for Cleaner {
             state: Mutex::new(State {
                 in_progress: BTreeSet::new(),
                 uncleanable: BTreeMap::new(),
+                room_needed: BTreeMap::new(),
                 without_room: BTreeSet::new(),
                 looked: now,
                 stopped: false,
@@ -256,8 +259,12 @@ impl Cleaner {
                 continue;
             }
             // One segment is copied at a time, and a disk that is low removes the replaced ones at once.
-            let copy_bytes =
-                (dirty.clean_bytes + dirty.dirty_bytes).min(config.segment_bytes.into());
+            let copy_max = (dirty.clean_bytes + dirty.dirty_bytes).min(config.segment_bytes.into());
+            let copy_bytes = self
+                .state()
+                .room_needed
+                .get(&place)
+                .map_or(0, |it| copy_max.min(*it));
             if !has_room(&home, copy_bytes) {
                 if !self.state().without_room.contains(&place) {
                     warn!(target: LOG, log = place.name, copy_bytes, "compaction waits until the disk has room for its copy");
@@ -274,6 +281,7 @@ impl Cleaner {
         }
         let mut state = self.state();
         state.uncleanable.retain(|place, _| known.contains(place));
+        state.room_needed.retain(|place, _| known.contains(place));
         state.without_room = without_room;
         state.looked = Instant::now();
         state.seen.max_dirty_ratio = seen.max_dirty_ratio;
@@ -292,7 +300,16 @@ impl Cleaner {
     fn clean(&self, broker: &Broker, job: &Job) -> Turn {
         let settings = settings(&broker.config());
         let started = Instant::now();
-        let mut pace = |bytes| self.pace(broker, job, bytes);
+        let free_bytes = job.home.directory.known_space().map_or(0, |it| it.usable);
+        let mut has_run_out = false;
+        let mut pace = |bytes| {
+            has_run_out = !has_room(&job.home, 0);
+            if has_run_out {
+                Flow::Stop
+            } else {
+                self.pace(broker, job, bytes)
+            }
+        };
         let mut compact = || {
             let log = &job.home.log;
             log.compact(&job.dirty, &settings, clock::now(), &mut pace)
@@ -301,7 +318,10 @@ impl Cleaner {
         let done = panic::catch_unwind(AssertUnwindSafe(&mut compact));
         let turn = match done {
             Ok(Ok(done)) => self.finished(job, &done, started.elapsed()),
-            Ok(Err(err)) if err.is_no_room() => Turn::InVain,
+            Ok(Err(err)) if err.is_no_room() => {
+                has_run_out = true;
+                Turn::InVain
+            }
             Ok(Err(err)) => {
                 self.failed(job.place.clone(), &err, job.dirty.dirty_bytes);
                 Turn::Done
@@ -312,7 +332,12 @@ impl Cleaner {
                 Turn::Done
             }
         };
-        self.state().in_progress.remove(&job.place);
+        let mut state = self.state();
+        state.in_progress.remove(&job.place);
+        match has_run_out {
+            true => state.room_needed.insert(job.place.clone(), free_bytes),
+            false => state.room_needed.remove(&job.place),
+        };
         turn
     }
 
@@ -377,7 +402,7 @@ impl Cleaner {
     fn pace(&self, broker: &Broker, job: &Job, bytes: usize) -> Flow {
         let mut bytes = bytes as f64;
         loop {
-            if broker.is_stopping() || job.is_off(broker) || !has_room(&job.home, 0) {
+            if broker.is_stopping() || job.is_off(broker) {
                 return Flow::Stop;
             }
             let rate = broker.config().log_cleaner_io_max_bytes_per_second.max(1.0);
