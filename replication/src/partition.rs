@@ -205,6 +205,10 @@ pub struct Partition {
     flush_messages: AtomicI64,
     /// As the leader, this process may have acknowledged records below this offset before they were replicated (`acks=1`).
     acknowledged_end: AtomicI64,
+    /// The leader is [provisional](crate::controller::recovery).
+    has_provisional_leader: AtomicBool,
+    /// When such a leader has first told this follower to truncate (ms), or 0.
+    disputed_at: AtomicI64,
     /// See [`resuming`].
     is_held: AtomicBool,
     /// See [`suspending`].
@@ -231,6 +235,8 @@ impl Partition {
             durable_start: AtomicI64::new(home.log.start_offset()),
             flush_messages: AtomicI64::new(home.log.config().flush_messages),
             acknowledged_end: AtomicI64::new(0),
+            has_provisional_leader: AtomicBool::new(false),
+            disputed_at: AtomicI64::new(0),
             is_held: AtomicBool::new(false),
             is_suspended: AtomicBool::new(false),
             suspension: Notify::new(),

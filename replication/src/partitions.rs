@@ -88,6 +88,7 @@ pub struct Partitions {
     leaderless: watch::Sender<BTreeSet<Uuid>>,
     /// Taken after `told`.
     noted: Mutex<Noted>,
+    synced_after: BTreeSet<(i32, i64)>,
     fetchers: Fetchers,
 }
 
@@ -157,6 +158,8 @@ impl Partitions {
         Ok(Self {
             node_id,
             checkpointed: directories.iter().map(|_| Mutex::default()).collect(),
+            noted: Mutex::default(),
+            synced_after: recovery::synced_after(&directories),
             directories,
             unusable,
             attention,
@@ -171,7 +174,6 @@ impl Partitions {
             relocations: Relocations::default(),
             unplaced: Mutex::default(),
             leaderless: watch::Sender::default(),
-            noted: Mutex::default(),
             fetchers,
         })
     }

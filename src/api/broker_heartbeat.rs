@@ -11,7 +11,8 @@ use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use protocol::messages::cordoned_log_dirs;
 use replication::{
     controller::{
-        disks, recovery,
+        disks,
+        recovery::BrokerReport,
         sessions::Heartbeat,
         witnesses::{self, Report},
     },
@@ -80,9 +81,9 @@ async fn answer(
     let field = req.unknown_tagged_fields.get(&disks::TAG);
     let report = field.map(|it| disks::Report::decode(it));
     (controller.take_disk_report(id, epoch, report.unwrap_or_default())).await?;
-    if let Some(field) = req.unknown_tagged_fields.get(&recovery::TAG) {
-        let reports = recovery::Report::decode(field);
-        decisions.report_logs(id, epoch, reports).await?;
+    let is_starting = req.current_metadata_offset < epoch;
+    if let Some(report) = BrokerReport::decode(&req.unknown_tagged_fields, is_starting) {
+        decisions.report_logs(id, epoch, report).await?;
     }
     Ok(status)
 }

@@ -3,8 +3,11 @@
 //! - The preferred replica (type 0), or any that is alive, at the price of records (type 1, unclean).
 //! - For named partitions every outcome is answered, ELECTION_NOT_NEEDED included. When all partitions are
 //!   meant (null), those that had nothing to elect are not mentioned.
+//! - Two election types of sordini's own [describe](description) the partitions that wait, and elect a named replica.
 //!
 //! Versions: v0 only the preferred replica, v1 election types and a code for the whole request.
+
+use std::collections::HashSet;
 
 use kafka_protocol::{
     messages::{
@@ -14,7 +17,14 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use replication::{
-    controller::leaders::{Elected, Election},
+    cluster::{ClusterImage, Topic},
+    controller::{
+        leaders::{Elected, Election},
+        recovery::{
+            Reports,
+            description::{self, Description},
+        },
+    },
     error::Refusal,
 };
 use security::acl::Operation;
@@ -32,22 +42,60 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
-    match elect(broker, ctx, &req).await {
-        Ok(elected) => ElectLeadersResponse::default()
-            .with_replica_election_results(elected.into_iter().map(result).collect()),
+    let results = match req.election_type {
+        description::DRY_RUN => describe(broker, ctx, &req),
+        _ => elect(broker, ctx, &req).await,
+    };
+    match results {
+        Ok(results) => ElectLeadersResponse::default().with_replica_election_results(results),
         Err(err) => refused(ctx, &req, &err),
     }
+}
+
+/// Mentions only the partitions that wait, of the topics that the client may see. Named partitions stand for their topics.
+fn describe(
+    broker: &Broker,
+    ctx: &Context,
+    req: &ElectLeadersRequest,
+) -> Result<Vec<ReplicaElectionResult>, Error> {
+    ctx.access.cluster(Operation::DESCRIBE)?;
+    let named: Option<HashSet<&str>> = (req.topic_partitions.as_ref())
+        .map(|topics| topics.iter().map(|it| it.topic.as_str()).collect());
+    let is_wanted = |name: &str| {
+        named.as_ref().is_none_or(|it| it.contains(name)) && ctx.access.sees_topic(name)
+    };
+    Ok(broker.controller()?.with_reports(|image, reports| {
+        let results = image.topics().map(|topic| described(image, reports, topic));
+        results
+            .filter(|it| !it.partition_result.is_empty() && is_wanted(&it.topic))
+            .collect()
+    })?)
+}
+
+fn described(image: &ClusterImage, reports: &Reports, topic: &Topic) -> ReplicaElectionResult {
+    let partitions = topic.partitions.keys().filter_map(|index| {
+        let field = Description::of(image, reports, topic, *index)?.encode();
+        Some(partition(*index, None).with_unknown_tagged_field(description::TAG, field))
+    });
+    ReplicaElectionResult::default()
+        .with_topic(TopicName(StrBytes::from(topic.name.to_string())))
+        .with_partition_result(partitions.collect())
 }
 
 async fn elect(
     broker: &Broker,
     ctx: &Context,
     req: &ElectLeadersRequest,
-) -> Result<Vec<Elected>, Error> {
+) -> Result<Vec<ReplicaElectionResult>, Error> {
     ctx.access.cluster(Operation::ALTER)?;
-    let election = match req.election_type {
-        0 => Election::Preferred,
-        1 => Election::Unclean,
+    let named = req.unknown_tagged_fields.get(&description::TAG);
+    let named = named
+        .and_then(|it| it.first_chunk())
+        .map(|it| i32::from_be_bytes(*it));
+    let (election, replica) = match req.election_type {
+        0 => (Election::Preferred, None),
+        1 => (Election::Unclean, None),
+        description::OF_REPLICA if named.is_some() => (Election::Unclean, named),
         other => {
             let why = format!("Unknown election type {other}");
             return Err(Refusal::invalid_request(why).into());
@@ -59,8 +107,14 @@ async fn elect(
             .map(|topic| (topic.topic.to_string(), topic.partitions.clone()))
             .collect()
     });
-    let elected = async { broker.controller()?.elect_leaders(election, targets).await };
-    Ok(ctx.within(req.timeout_ms, elected).await??)
+    let elected = async {
+        broker
+            .controller()?
+            .elect_replica(election, targets, replica)
+            .await
+    };
+    let elected = ctx.within(req.timeout_ms, elected).await??;
+    Ok(elected.into_iter().map(result).collect())
 }
 
 fn result(elected: Elected) -> ReplicaElectionResult {

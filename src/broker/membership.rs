@@ -51,6 +51,9 @@ const LOG: &str = "sordini::broker::lifecycle";
 /// The heartbeat interval of a broker that is catching up or shutting down.
 const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The longest interval between two reports of logs. An election may wait for the time to pass.
+const REPORT_INTERVAL: Duration = Duration::from_millis(800);
+
 /// A heartbeat is sent early if the lease ends within this time (ms).
 const LEASE_MARGIN_MS: i64 = 200;
 
@@ -358,7 +361,8 @@ impl Broker {
             let has_applied = self.partitions().applied_image().is_some();
             let pause = match has_applied && !served {
                 true => FAST_HEARTBEAT_INTERVAL.min(interval),
-                false => interval,
+                false if leaderless.borrow().is_empty() => interval,
+                false => REPORT_INTERVAL.min(interval),
             };
             tokio::select! {
                 () = tokio::time::sleep(pause) => (),
@@ -418,8 +422,8 @@ impl Broker {
         }
     }
 
-    /// Extends the lease while a majority of the controllers is down, because no other leader can be elected then. Only a node that is a
-    /// controller knows the addresses of all controllers.
+    /// Extends the lease while no other leader can be elected without this node's knowing: it is part of every majority of the
+    /// controllers, or a majority is down. Only a node that is a controller can tell.
     async fn extend_lease_without_controllers(&self) -> Infallible {
         let Some(controller) = self.link().own() else {
             return std::future::pending().await;
@@ -429,22 +433,37 @@ impl Broker {
             let sent = clock::steady_now();
             if self.may_be_replaced() {
                 tokio::time::sleep(LEASE_CHECK_MAX).await;
-            } else if controller.has_lost_majority().await {
+            } else if controller.decisions().voters().knows_all_decisions()
+                || controller.has_lost_majority().await
+            {
                 self.contact()
                     .with_lease(|lease| lease.extend(sent, clock::steady_now()));
             }
         }
     }
 
-    /// A node that is the whole quorum sends no heartbeats, which would carry its reports.
+    /// A node that is the whole quorum sends no heartbeats, which would carry its reports. Runs for as long as it is polled.
     pub(crate) async fn report_logs_to_own_controller(&self) {
-        if let Some(controller) = self.link().own().filter(|_| self.link().is_alone()) {
-            let (id, reports) = (self.node_id(), self.partitions().reports());
-            // A failed controller stops the node, so the error needs no handling here.
-            let _ = controller
-                .decisions()
-                .report_logs(id, self.epoch(), reports)
-                .await;
+        let mut leaderless = self.partitions().watch_leaderless();
+        loop {
+            let has_reports = !leaderless.borrow_and_update().is_empty();
+            if let Some(controller) = self
+                .link()
+                .own()
+                .filter(|_| has_reports && self.link().is_alone())
+            {
+                let (id, reports) = (self.node_id(), self.partitions().reports());
+                // A failed controller stops the node, so the error needs no handling here.
+                let _ = controller
+                    .decisions()
+                    .report_logs(id, self.epoch(), reports)
+                    .await;
+            }
+            tokio::select! {
+                // The sender is in `self`.
+                _ = leaderless.changed() => (),
+                () = tokio::time::sleep(REPORT_INTERVAL), if has_reports => (),
+            }
         }
     }
 
@@ -524,10 +543,7 @@ impl Broker {
         }
         let fields = &mut request.unknown_tagged_fields;
         fields.insert(lease::TAG, Bytes::new());
-        fields.insert(
-            recovery::TAG,
-            recovery::Report::encode(&self.partitions().reports()),
-        );
+        fields.extend(self.partitions().reports().encode());
         if self.fixed_config().uses_witnesses {
             fields.insert(witnesses::TAG, self.membership.witness.reports());
         }

@@ -3,7 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use config::Config;
-use replication::{controller::balance, error::Error};
+use replication::{controller::recovery::description, error::Error};
 use tracing::warn;
 
 use super::ActiveController;
@@ -12,7 +12,9 @@ use super::ActiveController;
 /// (`unclean.leader.election.interval.ms` of Apache Kafka).
 const UNCLEAN_INTERVAL: Duration = Duration::from_secs(300);
 
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// A partition is warned of when two checks in a row find it without a leader, and then at every twelfth.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECKS_PER_WARNING: u64 = 12;
 
 impl ActiveController {
     /// Elects leaders that are due, for as long as it is polled.
@@ -33,16 +35,24 @@ impl ActiveController {
 
     /// Says again and again which partitions no election can help.
     async fn warn_of_offline(&self) {
+        let (mut count, mut checked_offset) = (0, -1);
         loop {
-            tokio::time::sleep(WARNING_INTERVAL).await;
-            if self.decisions().active().borrow().is_some()
-                && let Some(offline) = balance::offline(&self.image())
-            {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let offset = self.image().offset;
+            if std::mem::replace(&mut checked_offset, offset) == offset && count == 0 {
+                continue;
+            }
+            let Ok(Some(offline)) = self.decisions().with_reports(description::summary) else {
+                count = 0;
+                continue;
+            };
+            if count % CHECKS_PER_WARNING == 1 {
                 warn!(
-                    "{offline}. If these brokers or their disks will not come back, `sordini leader-election --election-type unclean` \
-                     elects a replica that may lack records"
+                    "{offline}. If these brokers or their disks will not come back, `sordini leader-election --dry-run` shows what the \
+                     election of each replica would give up"
                 );
             }
+            count += 1;
         }
     }
 }

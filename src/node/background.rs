@@ -67,6 +67,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         task::spawn(cleaner::run(Arc::clone(broker))),
         task::spawn(watch_directories(Arc::clone(broker), to_tell)),
         every(broker, TICK, finish_pending),
+        task::spawn(sync_after_fencings(Arc::clone(broker))),
         every(broker, connection::SAMPLE_INTERVAL, look_after_clients),
         every(broker, MINUTE, Broker::count_refusals),
         every(broker, config.log_retention_check_interval, retain),
@@ -134,7 +135,6 @@ async fn tell(broker: Arc<Broker>, to_tell: Arc<Notify>) {
             tokio::time::sleep(TICK).await;
         }
         broker.report_cordoned().await;
-        broker.report_logs_to_own_controller().await;
     }
 }
 
@@ -151,6 +151,7 @@ async fn call_controller(broker: Arc<Broker>) {
     tokio::select! {
         () = isr::keep(&broker) => (),
         () = broker.supply_producer_ids() => (),
+        () = broker.report_logs_to_own_controller() => (),
     }
 }
 
@@ -178,6 +179,28 @@ async fn watch_directories(broker: Arc<Broker>, to_tell: Arc<Notify>) {
         blocking(&broker, |broker| broker.partitions().take_offline()).await;
         broker.report_failed_directories().await;
         to_tell.notify_one();
+    }
+}
+
+/// Waits a moment after a fencing, so that the sync does not delay the new leaders.
+async fn sync_after_fencings(broker: Arc<Broker>) {
+    let mut images = broker.router().watch_image();
+    loop {
+        let is_due = async {
+            images
+                .wait_for(|it| it.brokers.values().any(|it| it.fenced))
+                .await
+                .ok()?;
+            tokio::time::sleep(TICK / 2).await;
+            Some(())
+        };
+        let Some(Some(())) = broker.until_stop(is_due).await else {
+            return;
+        };
+        tokio::select! {
+            () = blocking(&broker, |it| it.partitions().sync_after_fencings()) => (),
+            () = broker.hangs.next() => (),
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 mod metadata;
 mod tiered;
 
-use std::{collections::BTreeMap, fs, path::PathBuf, process::Command, time::Instant};
+use std::{collections::BTreeMap, fs, path::PathBuf, time::Instant};
 
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, DeleteRecordsRequest, DeleteTopicsRequest,
@@ -252,7 +252,7 @@ fn the_last_leader_goes_on_empty_when_all_other_replicas_are_unregistered() {
 }
 
 #[test]
-fn a_follower_keeps_the_committed_records_that_its_leader_lacks() {
+fn a_log_that_is_lost_without_a_trace_does_not_outrank_another() {
     // Without its checkpoint the follower does not know that the record was committed.
     for forgotten in [&[][..], &[HIGH_WATERMARKS]] {
         let mut cluster = Cluster::stopped("2");
@@ -261,17 +261,7 @@ fn a_follower_keeps_the_committed_records_that_its_leader_lacks() {
         cluster.remove(3, forgotten);
         cluster.start(2);
         cluster.start(3);
-        assert_eq!(cluster.records_when_in_sync(), [""; 0]);
-        let files = fs::read_dir(cluster.path(3, LOG)).expect("a log");
-        let mut files = files.map(|file| file.expect("a file").path());
-        let kept = files.find(|path| path.extension().is_some_and(|it| it == "cut"));
-        let dumped = Command::new(env!("CARGO_BIN_EXE_sordini"))
-            .args(["dump-log", "--print-data-log", "--files"])
-            .arg(kept.expect("the records are kept"))
-            .output()
-            .expect("the program runs");
-        let printed = String::from_utf8_lossy(&dumped.stdout);
-        assert!(printed.contains("payload: a"), "{dumped:?}");
+        assert_eq!(cluster.records_when_in_sync(), ["a"]);
     }
 }
 

@@ -1,5 +1,7 @@
 //! `sordini leader-election`: the equivalent of `kafka-leader-election.sh`.
 
+mod dry_run;
+
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -7,6 +9,7 @@ use client::{Refusal, by_topic, refused};
 use kafka_protocol::messages::{ElectLeadersRequest, elect_leaders_request::TopicPartitions};
 use network::text_file;
 use protocol::error::ErrorCode;
+use replication::controller::recovery::description;
 use serde_json::Value;
 
 use crate::{Connection, Failure, console::Console, json_file};
@@ -30,6 +33,12 @@ pub struct Options {
     /// Elect the leaders of all partitions
     #[arg(long)]
     all_topic_partitions: bool,
+    /// Elect nothing. Show what each partition without a leader waits for, and what the election of each replica would give up
+    #[arg(long, conflicts_with = "replica")]
+    dry_run: bool,
+    /// The broker whose replica an unclean election takes, instead of the best one
+    #[arg(long, value_name = "broker id")]
+    replica: Option<i32>,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
@@ -41,8 +50,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         .map(str::to_ascii_lowercase)
         .as_deref()
     {
+        None | Some("unclean") if options.dry_run => description::DRY_RUN,
         None => return refuse("Missing required option(s): election-type"),
+        Some("preferred") if options.dry_run || options.replica.is_some() => {
+            return refuse("--dry-run and --replica are for unclean elections");
+        }
         Some("preferred") => 0,
+        Some("unclean") if options.replica.is_some() => description::OF_REPLICA,
         Some("unclean") => 1,
         Some(other) => {
             return Err(Failure::Refused(format!(
@@ -55,12 +69,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         options.path_to_json_file.is_some(),
         options.all_topic_partitions,
     ];
-    if scopes.iter().filter(|&&given| given).count() != 1 {
+    let scope_count = scopes.iter().filter(|&&given| given).count();
+    if 1 < scope_count || scope_count == 0 && !options.dry_run {
         return refuse(
             "One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file",
         );
     }
-    if options.topic.is_some() && options.partition.is_none() {
+    if options.topic.is_some() && options.partition.is_none() && !options.dry_run {
         return refuse("Missing required option(s): partition");
     }
     let partitions = match (&options.topic, &options.path_to_json_file) {
@@ -72,12 +87,25 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         .connection
         .open("sordini-leader-election", console)
         .await?;
-    let request = ElectLeadersRequest::default()
+    let mut request = ElectLeadersRequest::default()
         .with_election_type(kind)
-        .with_topic_partitions(partitions.map(grouped))
+        .with_topic_partitions(partitions.as_deref().map(grouped))
         .with_timeout_ms(client.timeout_ms());
+    if let Some(replica) = options.replica {
+        let field = replica.to_be_bytes().to_vec().into();
+        request = request.with_unknown_tagged_field(description::TAG, field);
+    }
     let response = client.any(2, &request).await?;
+    if 1 < kind && response.error_code == ErrorCode::InvalidRequest.code() {
+        return refuse(
+            "The active controller is too old for --dry-run and --replica, or is Apache Kafka's. Nothing has been elected.",
+        );
+    }
     refused(response.error_code, None)?;
+    if options.dry_run {
+        let is_whole_topic = options.topic.is_some() && options.partition.is_none();
+        return dry_run::print(&response, partitions.filter(|_| !is_whole_topic), console);
+    }
 
     let (mut elected, mut unneeded, mut failed) = (Vec::new(), Vec::new(), Vec::new());
     for topic in response.replica_election_results {
@@ -89,6 +117,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
                 Err(refusal) => failed.push((name, refusal)),
             }
         }
+    }
+    if kind != 0
+        && elected
+            .iter()
+            .any(|it| it.starts_with(tiered::metadata::TOPIC))
+    {
+        console.error("Run `sordini tiered rebuild` now. It writes the lost metadata of remote segments again from the bucket.");
     }
     let kind = if kind == 0 { "PREFERRED" } else { "UNCLEAN" };
     tell(kind, elected, unneeded, &failed, console)
@@ -129,7 +164,7 @@ fn tell(
     }
 }
 
-fn grouped(partitions: Vec<(String, i32)>) -> Vec<TopicPartitions> {
+fn grouped(partitions: &[(String, i32)]) -> Vec<TopicPartitions> {
     let partitions = partitions.iter().map(|(topic, index)| (topic, *index));
     by_topic(partitions, |name, indexes| {
         TopicPartitions::default()

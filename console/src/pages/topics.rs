@@ -3,6 +3,7 @@
 pub(super) mod deleted;
 pub(super) mod health;
 
+mod offline;
 mod overview;
 mod partitions;
 mod producers;
@@ -35,6 +36,7 @@ pub(super) fn routes() -> Router {
     Router::new()
         .route("/topics", get(list))
         .route("/topics/deleted", get(deleted::page))
+        .route("/topics/offline", get(offline::page))
         .route("/topic", get(overview::page))
         .route("/topic/partitions", get(partitions::page))
         .route("/topic/producers", get(producers::page))
@@ -114,6 +116,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
     Ok(Page::new(&cx, Section::Topics, "Topics")
         .subtitle(subtitle)
         .actions(html! {
+            a.button href="/topics/offline" { "Without a leader" }
             a.button href="/topics/deleted" { "Deleted topics" }
             (ui::action(&cx, "Create topic", "create-topic", &[]))
         })

@@ -10,9 +10,9 @@ use super::{
     change::Change,
     disks::{Reports, State, state_of},
     leaders::Election,
-    recovery,
+    recovery::{self, description},
 };
-use crate::cluster::{ClusterImage, may_be_online};
+use crate::cluster::ClusterImage;
 
 /// The most elections of one decision, so that other decisions need not wait long.
 const ELECTIONS_MAX: usize = 1000;
@@ -46,44 +46,7 @@ pub fn find_leaders(scene: &Scene<'_>) -> Decision<bool> {
 
 /// A sentence on the partitions without a leader, and on the brokers for which the first of them wait. `None` if there are none.
 pub fn offline(image: &ClusterImage) -> Option<String> {
-    const NAMED_MAX: usize = 5;
-    let topics = image.topics();
-    let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
-    let mut offline = partitions.filter(|(_, (_, it))| !it.has_leader());
-    let named = offline
-        .by_ref()
-        .take(NAMED_MAX)
-        .map(|(topic, (index, it))| {
-            let trusted = [&it.isr, &it.eligible_leader_replicas]
-                .into_iter()
-                .find(|ids| !ids.is_empty());
-            let last_known = &it.last_known_eligible_leader_replicas;
-            let awaited = trusted.unwrap_or(if last_known.is_empty() {
-                &it.replicas
-            } else {
-                last_known
-            });
-            let may_have_log = |id: &i32| {
-                let noted = image.brokers.get(id).zip(it.directory_of(*id));
-                noted.is_none_or(|(broker, noted)| may_be_online(noted, &broker.log_dirs))
-            };
-            let (with, without): (Vec<i32>, Vec<i32>) =
-                awaited.iter().copied().partition(may_have_log);
-            let what = match !without.is_empty() && (with.is_empty() || trusted.is_none()) {
-                true => format!("its log, which is missing or unusable on the brokers {without:?}"),
-                false if recovery::is_recovering(image, it) => {
-                    format!(
-                        "the logs of all of the brokers {:?}, which must not diverge",
-                        it.replicas
-                    )
-                }
-                false => format!("a broker of {with:?}"),
-            };
-            format!("{}-{index} waits for {what}", topic.name)
-        });
-    let named: Vec<String> = named.collect();
-    let count = named.len() + offline.count();
-    (0 < count).then(|| format!("partitions without a leader: {count}. {}", named.join(", ")))
+    description::summary(image, &recovery::Reports::default())
 }
 
 fn elect(
@@ -118,7 +81,7 @@ mod tests {
              fence 1
              offline => none
              fence 2
-             offline => partitions without a leader: 1. orders-0 waits for a broker of [2]",
+             offline => partitions without a leader: 1. orders-0 waits for a broker of [2], because no other is known to have every committed record",
         );
     }
 

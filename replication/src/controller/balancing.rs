@@ -60,7 +60,7 @@ fn start(
             && !planned
                 .after
                 .iter()
-                .all(|id| partition.isr.contains(id) && change.is_alive(*id)) =>
+                .all(|id| partition.isr.contains(id) && change.may_lead(*id)) =>
         {
             return None;
         }

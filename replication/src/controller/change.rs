@@ -8,6 +8,8 @@
 //! without it. It leaves the ISR when another member is unfenced and elected, so that the new leader does not wait for it. It stays
 //! beside any other new leader, which may have stopped unnoticed while no controller ran.
 //!
+//! A replica that only [claims](super::recovery) to have lost nothing keeps its place, but leads only if it is `chosen`.
+//!
 //! A reassignment ends with any change that finds the new replicas in sync.
 
 use protocol::records::metadata::PartitionChangeRecord;
@@ -15,7 +17,7 @@ use uuid::Uuid;
 
 use super::{
     Scene, config, directories,
-    recovery::{Loss, compares_logs},
+    recovery::{Loss, compares_logs, has_provisional_leader},
 };
 use crate::cluster::{
     ClusterImage, LEADER_UNCHANGED, NO_LEADER, PartitionInfo, RECOVERED, RECOVERING, Topic,
@@ -47,8 +49,14 @@ pub(super) struct Change<'a> {
     pub(super) lost: Option<(i32, Loss)>,
     /// With an empty ISR and ELR the partition waits for [unclean recovery](super::recovery), and not for its last known leader.
     pub(super) compares_logs: bool,
-    /// The replica that an unclean election takes, if the logs are known.
-    pub(super) best: Option<i32>,
+    /// Leads, because the logs or an operator say so.
+    pub(super) chosen: Option<i32>,
+    /// Have less than the chosen replica, and so are not eligible.
+    pub(super) behind: Vec<i32>,
+    /// The last known ELR to start from, without the leader.
+    pub(super) last_known: Vec<i32>,
+    /// The leader, or its successor, is [provisional](super::recovery).
+    pub(super) is_provisional: bool,
     /// Leads if the leader cannot, before replicas that come earlier.
     pub(super) successor: Option<i32>,
     /// The leader has made its log whole after an unclean election.
@@ -82,7 +90,14 @@ impl<'a> Change<'a> {
             leaving: None,
             lost: None,
             compares_logs: compares_logs(scene.image, partition, None),
-            best: None,
+            chosen: None,
+            behind: Vec::new(),
+            last_known: difference(
+                &partition.last_known_eligible_leader_replicas,
+                &[partition.leader],
+            )
+            .collect(),
+            is_provisional: has_provisional_leader(partition),
             successor: None,
             recovered: false,
             isr: partition.isr.clone(),
@@ -111,7 +126,7 @@ impl<'a> Change<'a> {
     pub(super) fn record(mut self) -> Option<PartitionChangeRecord> {
         self.end_reassignment();
         let partition = self.partition;
-        let member_arrives = |id| self.isr.contains(&id) && self.is_alive(id);
+        let member_arrives = |id| self.isr.contains(&id) && self.may_lead(id);
         if !self.may_lead(partition.leader) && self.arriving.is_some_and(member_arrives) {
             self.isr = self
                 .isr
@@ -172,10 +187,8 @@ impl<'a> Change<'a> {
             record.isr = Some(self.isr.clone());
         }
         if self.compares_logs {
-            let last_known = match commits_go_on || !tracks_eligible {
-                true => Vec::new(),
-                false => self.last_known(&record),
-            };
+            self.is_provisional &= !unclean;
+            let last_known = self.last_known(&record, leader, tracks_eligible && !commits_go_on);
             if last_known != partition.last_known_eligible_leader_replicas {
                 record.last_known_elr = Some(last_known);
             }
@@ -207,7 +220,8 @@ impl<'a> Change<'a> {
             true => &replicas,
             false => &self.adding,
         };
-        if !isr.is_empty() && difference(awaited, &isr).next().is_none() {
+        let proven = Vec::from_iter(isr.iter().copied().filter(|id| !self.is_claim(*id)));
+        if !proven.is_empty() && difference(awaited, &proven).next().is_none() {
             self.isr = isr;
             self.replicas = replicas;
             self.adding.clear();
@@ -218,6 +232,9 @@ impl<'a> Change<'a> {
     /// The new leader, and whether it may lack what was committed.
     fn elected(&self, tracks_eligible: bool) -> (i32, bool) {
         let partition = self.partition;
+        if let Some(chosen) = self.chosen {
+            return (chosen, self.election == Election::Unclean);
+        }
         let preferred = self.replicas.first().copied().unwrap_or(NO_LEADER);
         if self.election == Election::Preferred && self.may_lead(preferred) {
             return (preferred, false);
@@ -239,21 +256,32 @@ impl<'a> Change<'a> {
         {
             return (last, true);
         }
+        // A member that is alive is about to be compared with the others. A replica that is being added has only a part of the log.
+        let is_member = |id| self.isr.contains(&id) || self.eligible.contains(&id);
         if self.election == Election::Unclean
-            && let Some(leader) = self
-                .best
-                .into_iter()
-                .chain(replicas())
-                .find(|id| self.is_alive(*id))
+            && !replicas().any(|id| is_member(id) && self.is_claim(id) && self.is_alive(id))
+            && let Some(leader) =
+                difference(&self.replicas, &self.adding).find(|id| self.is_alive(*id))
         {
             return (leader, true);
         }
         (NO_LEADER, false)
     }
 
-    fn may_lead(&self, id: i32) -> bool {
+    pub(super) fn may_lead(&self, id: i32) -> bool {
         let in_sync = self.isr.contains(&id);
-        (in_sync || self.isr.is_empty() && self.eligible.contains(&id)) && self.is_alive(id)
+        (in_sync || self.isr.is_empty() && self.eligible.contains(&id))
+            && self.is_alive(id)
+            && !self.is_claim(id)
+    }
+
+    /// Must the log of this member of the ISR or the ELR be compared before it leads?
+    fn is_claim(&self, id: i32) -> bool {
+        let has_caught_up = self.isr.contains(&id) && !self.partition.isr.contains(&id);
+        self.compares_logs
+            && self.last_known.contains(&id)
+            && !has_caught_up
+            && self.chosen != Some(id)
     }
 
     pub(super) fn is_alive(&self, id: i32) -> bool {
@@ -310,33 +338,50 @@ impl<'a> Change<'a> {
             }
         }
         eligible.retain(|id| {
-            let has_lost = self.lost.is_some_and(|(lost, _)| lost == *id);
+            let has_lost =
+                self.lost.is_some_and(|(lost, _)| lost == *id) || self.behind.contains(id);
             self.replicas.contains(id) && !self.isr.contains(id) && !has_lost
         });
         eligible
     }
 
-    /// The replicas outside the ISR that had all committed records, and have lost at most a tail since. The last leader is among
-    /// them, as Apache Kafka shows it.
-    fn last_known(&self, record: &PartitionChangeRecord) -> Vec<i32> {
-        let mut known = self.partition.last_known_eligible_leader_replicas.clone();
+    /// The [last known ELR](super::recovery). The last leader is in it, as Apache Kafka shows it. Replicas outside the ISR stay only
+    /// while the high watermark `is_frozen`.
+    fn last_known(&self, record: &PartitionChangeRecord, leader: i32, is_frozen: bool) -> Vec<i32> {
+        let before = self.partition;
+        let isr = record.isr.as_ref().unwrap_or(&before.isr);
         let last_leader = self.last_known_leader(record).unwrap_or_default();
-        let (isr, eligible) = (
-            &self.partition.isr,
-            &self.partition.eligible_leader_replicas,
-        );
         let lost = self.lost.map(|(id, _)| id);
-        let lost = lost.filter(|id| isr.contains(id) || eligible.contains(id));
-        for id in last_leader.into_iter().chain(lost) {
-            if !known.contains(&id) {
+        let lost = lost
+            .filter(|id| before.isr.contains(id) || before.eligible_leader_replicas.contains(id));
+        let provisional = (self.is_provisional && leader == NO_LEADER).then_some(before.leader);
+        let mut known = Vec::new();
+        for id in self
+            .last_known
+            .iter()
+            .copied()
+            .chain(last_leader)
+            .chain(lost)
+            .chain(provisional)
+        {
+            // A replica that joins the ISR has caught up.
+            let stays = if isr.contains(&id) {
+                before.isr.contains(&id)
+            } else {
+                is_frozen
+            };
+            if stays
+                && id != leader
+                && self.replicas.contains(&id)
+                && self.lost != Some((id, Loss::Disk))
+                && !known.contains(&id)
+            {
                 known.push(id);
             }
         }
-        known.retain(|id| {
-            self.replicas.contains(id)
-                && !self.isr.contains(id)
-                && self.lost != Some((*id, Loss::Disk))
-        });
+        if self.is_provisional && leader != NO_LEADER && isr.len() < self.replicas.len() {
+            known.push(leader);
+        }
         known
     }
 

@@ -3,7 +3,7 @@
 //! A broker reports the state of its directories in each heartbeat, unless all are healthy. Nothing is recorded: such a directory has
 //! lost nothing, and its replicas return to the ISR as any follower does.
 //!
-//! - A replica in a hung directory leaves the ISR. So does a leader in a full one, if enough members stay.
+//! - A replica in a hung directory leaves the ISR. So does one in a full directory, if enough members stay.
 //! - It does so only for a member of the ISR that is clearly better off. Nothing moves if all disks hang, are slow or fill up.
 //! - A directory counts as slow for a while after a hang. Leadership therefore does not go round among disks that keep stalling.
 //! - No election here is unclean, and no partition loses its leader.
@@ -128,6 +128,12 @@ pub(super) fn state_of(reports: &Reports, partition: &PartitionInfo, id: i32) ->
     report.map_or(State::Healthy, |it| it.state_of(partition.directory_of(id)))
 }
 
+/// Would follower `id` hold up writes that its leader accepts, because its disk is full?
+pub(super) fn holds_up(reports: &Reports, partition: &PartitionInfo, id: i32) -> bool {
+    let state_of = |id| state_of(reports, partition, id);
+    state_of(id) == State::Full && state_of(partition.leader) < State::Full
+}
+
 fn change(
     scene: &Scene<'_>,
     (topic, index, partition): (&Topic, i32, &PartitionInfo),
@@ -143,10 +149,15 @@ fn change(
         // A full disk still serves reads.
         (State::Hung, _) | (State::CannotLead, true) => State::Full,
         (State::Full, true) if change.min_isr() < partition.isr.len() => State::Healthy,
+        (State::Full, false)
+            if holds_up(reports, partition, broker) && change.min_isr() < partition.isr.len() =>
+        {
+            State::Low
+        }
         _ => return None,
     };
     let members = partition.replicas.iter().copied();
-    let members = members.filter(|id| partition.isr.contains(id) && change.is_alive(*id));
+    let members = members.filter(|id| change.may_lead(*id));
     let successor = members.min_by_key(|id| state_of(*id));
     change.successor = Some(successor.filter(|id| state_of(*id) <= worst_successor)?);
     change.isr.retain(|id| *id != broker);
@@ -220,16 +231,31 @@ pub(super) mod tests {
             "{CLUSTER}
              disks 2 220=low => 0
              disks 3 230=low => 0
-             disks 1 210=full 211=healthy => 0
+             disks 1 210=full 211=healthy => 1
+             show t-1 => leader 2 epoch 0 isr [2, 3] in [220, 210, 230]
              disks 3 => 0
              set topic:t min.insync.replicas=3
              disks 1 210=full 211=healthy => 0
              set topic:t min.insync.replicas=2
              disks 1 210=full 211=healthy => 1
              leader t-0 => 3
+             disks 3 230=full => 1
              isr 3 t-0 1,2,3 => leader 3 epoch 1 isr [1, 2, 3] in [210, 220, 230]
              balance
              leader t-0 => 3"
+        ));
+    }
+
+    #[test]
+    fn a_full_follower_is_in_the_isr_only_while_the_minimum_needs_it() {
+        check(&format!(
+            "{CLUSTER}
+             set topic:t min.insync.replicas=2
+             disks 3 230=full => 3
+             isr 2 t-1 1,2,3 => IneligibleReplica
+             isr 2 t-1 2 => leader 2 epoch 0 isr [2] eligible [1] in [220, 210, 230]
+             isr 2 t-1 2,3 => leader 2 epoch 0 isr [2, 3] in [220, 210, 230]
+             disks 3 230=full => 0"
         ));
     }
 

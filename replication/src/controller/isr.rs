@@ -8,7 +8,8 @@ use uuid::Uuid;
 
 use super::{
     Decision, Scene, brokers,
-    disks::{Reports, State, state_of},
+    change::Change,
+    disks::{Reports, State, holds_up, state_of},
     leaders,
 };
 use crate::{
@@ -57,7 +58,8 @@ pub fn alter(
     alter_beside(scene, broker_id, broker_epoch, wishes, &Reports::new())
 }
 
-/// The same, where no replica joins whose directory hangs by `reports`. Its last fetch may have been waiting at the leader.
+/// The same, where no replica joins that would have to leave again by the `reports` of its disk. The last fetch of a hung one may have
+/// been waiting at the leader.
 pub(super) fn alter_beside(
     scene: &Scene<'_>,
     broker_id: i32,
@@ -76,7 +78,12 @@ pub(super) fn alter_beside(
             .iter()
             .map(|it| it.broker_id)
             .filter(|id| !partition.isr.contains(id));
-        if joining.any(|id| state_of(reports, partition, id) == State::Hung) {
+        let has_enough =
+            || Change::of(scene, topic, wish.index, partition).min_isr() < wish.isr.len();
+        if joining.any(|id| {
+            state_of(reports, partition, id) == State::Hung
+                || holds_up(reports, partition, id) && has_enough()
+        }) {
             return Err(Refusal::bare(Reason::IneligibleReplica));
         }
         let isr = wish.isr.iter().map(|member| member.broker_id).collect();

@@ -4,8 +4,8 @@
 //! the reason.
 //!
 //! - A fenced broker never leads. A broker that registers again gives up its leaderships.
-//! - A replica that may have lost records is not eligible: after a power cut, on another disk, or on a new broker with an old id. A
-//!   killed process loses nothing, and neither does a power cut with `flush.messages=1`.
+//! - A replica that may have lost records is not eligible: after a power cut, on another disk, or on a new broker with an old id. One
+//!   that claims to have lost nothing, after a kill or with `flush.messages=1`, keeps its place until its log is compared.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -37,20 +37,21 @@ pub struct Elected {
 ///
 /// Asked for every partition, those that need no election are left out of the answer.
 pub fn elect(scene: &Scene<'_>, election: Election, targets: &Targets) -> Decision<Vec<Elected>> {
-    elect_by(scene, election, targets, &Reports::default())
+    elect_by(scene, election, targets, None, &Reports::default())
 }
 
-/// The same, where an unclean election takes the best of the logs in `reports`.
+/// The same, where an unclean election takes the `replica` that the operator has named, or else the best of the logs in `reports`.
 #[doc(hidden)]
 pub fn elect_by(
     scene: &Scene<'_>,
     election: Election,
     targets: &Targets,
+    replica: Option<i32>,
     reports: &Reports,
 ) -> Decision<Vec<Elected>> {
     let mut records = Vec::new();
     let mut elect = |topic: &str, index: i32| {
-        let change = elect_one(scene, election, targets, reports, topic, index)?;
+        let change = elect_one(scene, election, targets, replica, reports, (topic, index))?;
         records.push(MetadataRecord::PartitionChange(change));
         Ok(())
     };
@@ -85,9 +86,9 @@ fn elect_one(
     scene: &Scene<'_>,
     election: Election,
     targets: &Targets,
+    replica: Option<i32>,
     reports: &Reports,
-    name: &str,
-    index: i32,
+    (name, index): (&str, i32),
 ) -> Result<PartitionChangeRecord, Refusal> {
     let unknown = |message| Refusal::new(Reason::UnknownTopicOrPartition, message);
     let topic = scene
@@ -98,34 +99,68 @@ fn elect_one(
         .partitions
         .get(&index)
         .ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
+    let logs = || reports.compare(scene.image, (topic.id, index), partition);
     let needless = match election {
         Election::Preferred => partition.leader == partition.preferred_leader(),
-        Election::Unclean | Election::Online => partition.has_leader(),
+        Election::Unclean | Election::Online => {
+            partition.has_leader() && !(replica.is_some() && logs().is_disputed())
+        }
     };
     if needless {
         return Err(Refusal::bare(Reason::ElectionNotNeeded));
     }
-    if election == Election::Unclean
-        && let Some(why) = why_not_unclean(scene, targets, name, partition)
-    {
-        return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
-    }
-    let change = Change::of(scene, topic, index, partition);
-    let alive = partition.replicas.iter().copied();
-    let alive = alive.filter(|id| change.is_alive(*id));
-    Change {
+    let change = Change {
         election,
-        best: reports
-            .best_of(scene.image, (topic.id, index), partition, alive)
-            .map(|it| it.id),
-        ..change
+        ..Change::of(scene, topic, index, partition)
+    };
+    if let Some(replica) = replica {
+        return elect_named(change, replica);
     }
-    .record()
-    .ok_or_else(|| {
+    let mut chosen = None;
+    if election == Election::Unclean {
+        if let Some(why) = why_not_unclean(scene, targets, name, partition) {
+            return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
+        }
+        let best = logs().best(|id| change.is_alive(id)).map(|(id, _)| id);
+        chosen = best.or_else(|| {
+            partition
+                .replicas
+                .iter()
+                .copied()
+                .find(|id| change.is_alive(*id))
+        });
+    }
+    Change { chosen, ..change }.record().ok_or_else(|| {
         Refusal::bare(match election {
             Election::Preferred => Reason::PreferredLeaderNotAvailable,
             Election::Unclean | Election::Online => Reason::EligibleLeadersNotAvailable,
         })
+    })
+}
+
+/// The operator has seen what this choice gives up, so no topic forbids it.
+fn elect_named(change: Change<'_>, replica: i32) -> Result<PartitionChangeRecord, Refusal> {
+    let partition = change.partition;
+    if !change.is_alive(replica) {
+        let why = format!("Broker {replica} does not run, or has no log of this partition.");
+        return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
+    }
+    let unchanged = unchanged(change.topic.id, change.index);
+    let follows_leader = partition.has_leader() && partition.isr.contains(&replica);
+    let change = Change {
+        election: if follows_leader {
+            Election::Online
+        } else {
+            Election::Unclean
+        },
+        chosen: Some(replica),
+        is_provisional: false,
+        ..change
+    };
+    // A follower that has refused to truncate tries again in the next leader epoch, also under the same leader.
+    Ok(PartitionChangeRecord {
+        leader: replica,
+        ..change.record().unwrap_or(unchanged)
     })
 }
 
@@ -141,7 +176,7 @@ fn why_not_unclean(
     }
     if !scene.rules.is_rebuilt_from_bucket(name) {
         return Some(format!(
-            "{name} must not lose records, so it has no unclean elections."
+            "{name} must not lose records, so it has no unclean elections. To give records up nevertheless, name a replica: see `sordini leader-election --dry-run`."
         ));
     }
     let image = scene.image;
@@ -221,9 +256,9 @@ pub(super) struct Restart<'a> {
     pub(super) stays_fenced: bool,
 }
 
-/// A replica that has lost nothing keeps its place in the ISR or the ELR. Any other must catch up with those that have one. If there
-/// are none, the replicas' logs decide. Where they cannot be compared, the last member stays in the ISR, and leads in a new leader
-/// epoch, by which consumers see what was lost.
+/// A replica that has lost nothing, or claims so, keeps its place in the ISR or the ELR. Any other must catch up with those that have
+/// one. If there are none, the replicas' logs decide. Where they cannot be compared, the last member stays in the ISR, and leads in a new
+/// leader epoch, by which consumers see what was lost.
 ///
 /// A broker that stays fenced gives up its leaderships. It still has them if no controller saw its previous process end.
 pub(super) fn after_restart(scene: &Scene<'_>, restart: Restart<'_>) -> Vec<MetadataRecord> {
@@ -249,6 +284,17 @@ pub(super) fn after_restart(scene: &Scene<'_>, restart: Restart<'_>) -> Vec<Meta
                 broker,
                 loss,
             );
+        }
+        let is_member =
+            partition.isr.contains(&broker) || partition.eligible_leader_replicas.contains(&broker);
+        if restart.was_killed && compares_logs && is_member {
+            let mut change = Change {
+                compares_logs,
+                leaving: Some(broker),
+                ..change()
+            };
+            change.last_known.push(broker);
+            return change.record();
         }
         if partition.leader != broker {
             return None;

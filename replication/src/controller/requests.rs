@@ -22,13 +22,13 @@ use super::{
     producer_ids::{self, Block},
     quotas,
     reassignments::{self, Reassignment},
-    recovery::{self, Intact, Report},
+    recovery::{self, BrokerReport, Intact, Outcome, Reports},
     scram,
     topics::{self, Created, Deleted, MorePartitions, NewTopic, TopicRef},
     undelete,
 };
 use crate::{
-    cluster::Resource,
+    cluster::{ClusterImage, Resource},
     error::{Error, Reason, Refusal},
     mutex::lock,
     undelete::Plan,
@@ -185,27 +185,32 @@ impl Controller {
 
     /// Takes a broker's reports in the place of its earlier ones, and elects the leaders that have waited for them.
     #[doc(hidden)]
-    pub async fn report_logs(&self, id: i32, epoch: i64, news: Vec<Report>) -> Result<(), Error> {
+    pub async fn report_logs(&self, id: i32, epoch: i64, news: BrokerReport) -> Result<(), Error> {
         let (image, reports) = (self.image(), Arc::clone(&self.shared.reports));
-        let known = lock(&reports).diverged(&image);
-        lock(&reports).note(&image, id, epoch, news);
-        for (topic, index) in lock(&reports).diverged(&image).difference(&known) {
-            tracing::error!(
-                partition = %format_args!("{topic}-{index}"),
-                "no leader is elected: the logs of two replicas diverge, and either may have acknowledged records. See docs/durability.md"
-            );
-        }
+        lock(&reports).note(&image, id, epoch, news, clock::steady_now());
         if !lock(&reports).are_decisive(&image) {
             return Ok(());
         }
         let elected = self.propose(move |scene| recovery::elect(scene, &lock(&reports)));
-        for (partition, leader) in elected.await? {
-            tracing::warn!(
-                partition,
-                leader,
-                "no replica was known to have all committed records: the one with the best log leads. Records that no replica had \
-                 synced may be lost"
-            );
+        for (partition, outcome) in elected.await? {
+            match outcome {
+                Outcome::Claimed(leader) => tracing::info!(
+                    partition,
+                    leader,
+                    "the replicas' logs were compared, and the best one leads"
+                ),
+                Outcome::Best(leader) => tracing::warn!(
+                    partition,
+                    leader,
+                    "no replica was known to have all committed records: the one with the best log leads. Records that no replica had \
+                     synced may be lost"
+                ),
+                Outcome::Outranked(replica) => tracing::warn!(
+                    partition,
+                    replica,
+                    "a replica has returned with records that the leader lacks, so the logs are compared again"
+                ),
+            }
         }
         Ok(())
     }
@@ -386,8 +391,33 @@ impl Controller {
         election: Election,
         targets: Targets,
     ) -> Result<Vec<Elected>, Error> {
+        self.elect_replica(election, targets, None).await
+    }
+
+    /// The same, where an unclean election takes the `replica` that the operator has named.
+    #[doc(hidden)]
+    pub async fn elect_replica(
+        &self,
+        election: Election,
+        targets: Targets,
+        replica: Option<i32>,
+    ) -> Result<Vec<Elected>, Error> {
         let reports = Arc::clone(&self.shared.reports);
-        self.propose(move |scene| leaders::elect_by(scene, election, &targets, &lock(&reports)))
-            .await
+        self.propose(move |scene| {
+            leaders::elect_by(scene, election, &targets, replica, &lock(&reports))
+        })
+        .await
+    }
+
+    /// Shows the metadata and the reported logs to `read`. Only the active controller has reports.
+    #[doc(hidden)]
+    pub fn with_reports<T>(
+        &self,
+        read: impl FnOnce(&ClusterImage, &Reports) -> T,
+    ) -> Result<T, Error> {
+        if self.active().borrow().is_none() {
+            return Err(Error::NotController { leader: None });
+        }
+        Ok(read(&self.image(), &lock(&self.shared.reports)))
     }
 }

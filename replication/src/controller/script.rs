@@ -8,6 +8,9 @@
 //! brokers-report                           brokers that register from now on take part in unclean recovery
 //! report BROKER NAME-INDEX END|none [EPOCH:FIRST ...]
 //!                                          a broker says where its log ends
+//! starting BROKER | synced BROKER FENCED   it is opening its logs; it has synced them after the fencing of another broker
+//! later                                    two seconds pass, and all brokers repeat their reports
+//! describe NAME-INDEX                      each replica's state, its end, and what its election would give up
 //! claim 1                                  a process registers that has found the id free
 //! place BROKER NAME-INDEX DIR              a broker says where its replica is
 //! online BROKER ID,ID                      the directories a broker has left
@@ -18,7 +21,7 @@
 //! fence|unfence|stop|kill|unregister ID
 //! disks ID DIR=STATE ...                   a broker reports: healthy, low, full, slow, cannot-lead or hung
 //! witness ID                               its witnesses find a broker silent
-//! elect preferred|unclean NAME-INDEX
+//! elect preferred|unclean|BROKER NAME-INDEX
 //! balance                                  what the controller elects without being asked
 //! offline                                  what it logs of partitions without a leader
 //! isr LEADER NAME-INDEX 1,2 [leader=N] [partition=N] [recovering]
@@ -51,7 +54,10 @@ use super::{
     leaders::{self, Election},
     producer_ids,
     reassignments::{self, Reassignment},
-    recovery::{self, Intact, LogEnd, Report, Reports},
+    recovery::{
+        self, BrokerReport, Intact, LogEnd, Report, Reports,
+        description::{self, Description},
+    },
     topics::{self, Defaults, MorePartitions, NewTopic, TopicRef},
 };
 use crate::{
@@ -93,7 +99,8 @@ struct Cluster {
     incarnations: u128,
     /// `None` while brokers are of a release that does not report.
     reports: Option<Reports>,
-    logs: BTreeMap<i32, Report>,
+    logs: BTreeMap<i32, BrokerReport>,
+    now: i64,
     disks: disks::Reports,
 }
 
@@ -119,6 +126,7 @@ impl Cluster {
             incarnations: 0,
             reports: None,
             logs: BTreeMap::new(),
+            now: 0,
             disks: disks::Reports::new(),
         }
     }
@@ -174,6 +182,24 @@ impl Cluster {
             ["report", id, target, end, ref epochs @ ..] => {
                 self.report(number(id), target, end, epochs)
             }
+            ["starting", id] => {
+                self.logs.entry(number(id)).or_default().is_starting = true;
+                self.repeat_reports()
+            }
+            ["synced", id, fenced] => {
+                let fenced = (number(fenced), self.image.brokers[&number(fenced)].epoch);
+                self.logs
+                    .entry(number(id))
+                    .or_default()
+                    .synced_after
+                    .insert(fenced);
+                self.repeat_reports()
+            }
+            ["later"] => {
+                self.now += 2000;
+                self.repeat_reports()
+            }
+            ["describe", target] => self.describe(target),
             ["leader", target] => {
                 let (topic, index) = partition(target);
                 self.image
@@ -192,7 +218,10 @@ impl Cluster {
                     )
                 })
             }
-            ["offline"] => balance::offline(&self.image).unwrap_or_else(|| "none".to_owned()),
+            ["offline"] => {
+                description::summary(&self.image, &self.reports.clone().unwrap_or_default())
+                    .unwrap_or_else(|| "none".to_owned())
+            }
             ["crash", id] => {
                 // Back before anyone noticed.
                 let registration = self.registration(number(id), -1, None);
@@ -301,7 +330,8 @@ impl Cluster {
                 let targets = Some(vec![(topic, vec![index])]);
                 let reports = self.reports.clone().unwrap_or_default();
                 self.decide(|scene| {
-                    let decided = leaders::elect_by(scene, election, &targets, &reports);
+                    let decided =
+                        leaders::elect_by(scene, election, &targets, kind.parse().ok(), &reports);
                     let elected = decided.answer[0].partitions[0].1.clone();
                     (decided.records, elected.map_or_else(refused, |()| ok()))
                 })
@@ -426,22 +456,48 @@ impl Cluster {
             leader_epoch: 0,
             log: (end != "none").then(|| LogEnd::new(number(end), epochs.collect())),
         };
-        self.logs.insert(id, report);
-        // Each broker repeats its report, in the current leader epoch.
-        let leader_epoch = self.image.partition(&topic, index).unwrap().leader_epoch;
+        let reported = self.logs.entry(id).or_default();
+        (reported.logs, reported.is_starting) = (vec![report], false);
+        self.repeat_reports()
+    }
+
+    /// Each broker repeats its report, in the current leader epoch.
+    fn repeat_reports(&mut self) -> String {
         let reports = self.reports.as_mut().unwrap();
-        for (id, report) in self.logs.clone() {
-            let (epoch, report) = (
+        for (id, mut reported) in self.logs.clone() {
+            for log in &mut reported.logs {
+                let topic = self.image.topic_by_id(log.topic_id).unwrap();
+                log.leader_epoch = topic.partitions[&log.index].leader_epoch;
+            }
+            reports.note(
+                &self.image,
+                id,
                 self.image.brokers[&id].epoch,
-                Report {
-                    leader_epoch,
-                    ..report
-                },
+                reported,
+                self.now,
             );
-            reports.note(&self.image, id, epoch, vec![report]);
         }
         let reports = reports.clone();
         self.decide(|scene| (recovery::elect(scene, &reports).records, ok()))
+    }
+
+    fn describe(&self, target: &str) -> String {
+        let (topic, index) = partition(target);
+        let (topic, reports) = (
+            self.image.topic(&topic).unwrap(),
+            self.reports.as_ref().unwrap(),
+        );
+        let replicas = Description::of(&self.image, reports, topic, index)
+            .unwrap()
+            .replicas;
+        let shown = replicas.iter().map(|it| {
+            let log = it.log.unwrap();
+            format!(
+                "{} {} {} -{}",
+                it.broker_id, it.state, log.end_offset, log.given_up
+            )
+        });
+        Vec::from_iter(shown).join(", ")
     }
 
     fn alter_isr(&mut self, broker: i32, target: &str, ids: &[i32], more: &[&str]) -> String {

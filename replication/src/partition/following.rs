@@ -14,10 +14,13 @@ use tracing::{error, info, warn};
 
 use super::{Error, Partition, readers::Event};
 use crate::{
-    cluster::NO_LEADER,
-    controller::recovery::{LogEnd, Report},
+    cluster::PartitionInfo,
+    controller::recovery::{LogEnd, Report, has_provisional_leader},
     replica::follower::{self, EpochEnd, Position, Wanted},
 };
+
+/// How long a follower keeps records that a provisional leader lacks, so that the controller can compare the two logs (ms).
+const DISPUTE_MS: u64 = 5000;
 
 /// What the leader has said of its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,20 +47,48 @@ impl Partition {
         }
     }
 
-    /// Where the log ends, if the partition has no leader. No response of an earlier leader changes it any more.
-    pub(crate) fn report(&self) -> Option<Report> {
+    /// Where the log ends. If the partition has no leader, no response of an earlier one changes that any more.
+    pub(crate) fn report(&self) -> Report {
         let (leadership, log) = (self.leadership(), self.log());
-        let report = Report {
+        Report {
             topic_id: self.name.topic_id,
             index: self.name.index,
             leader_epoch: leadership.leader_epoch,
             log: Some(LogEnd::new(log.end_offset(), log.epochs())),
-        };
-        (leadership.leader == NO_LEADER).then_some(report)
+        }
     }
 
-    /// Records below it may have been acknowledged, and are kept in files if they are cut off.
+    /// Notes whether the leader is provisional. Must precede the leadership of the same `info`.
+    pub(crate) fn note_provisional(&self, info: &PartitionInfo) {
+        let is_provisional = has_provisional_leader(info);
+        self.has_provisional_leader
+            .store(is_provisional, Ordering::Relaxed);
+        if !is_provisional {
+            self.disputed_at.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Is it too early to truncate at `to`, because the controller may still elect this replica for the records above?
+    pub(crate) fn awaits_comparison(&self, to: i64, now: i64) -> bool {
+        if self.log().end_offset() <= to || !self.may_outrank_leader() {
+            return false;
+        }
+        let first = self
+            .disputed_at
+            .compare_exchange(0, now, Ordering::Relaxed, Ordering::Relaxed);
+        now.abs_diff(first.err().unwrap_or(now)) < DISPUTE_MS
+    }
+
+    fn may_outrank_leader(&self) -> bool {
+        self.has_provisional_leader.load(Ordering::Relaxed) && !self.is_in_isr()
+    }
+
+    /// Records below it may have been acknowledged, and are kept in files if they are cut off. A replica outside the ISR cannot tell
+    /// which were: its high watermark lags, and the election may have been unclean.
     fn kept_end(&self) -> i64 {
+        if !self.is_in_isr() {
+            return self.log().end_offset();
+        }
         let acknowledged = self.acknowledged_end.load(Ordering::Relaxed);
         self.high_watermark().max(acknowledged)
     }
@@ -159,24 +190,36 @@ impl Partition {
         leader: EpochEnd,
         now: i64,
     ) -> Result<Position, Error> {
+        self.truncate_to(asked, self.truncation_offset(leader), now)
+    }
+
+    pub(crate) fn truncation_offset(&self, leader: EpochEnd) -> i64 {
         let (epoch, end_offset) = self.log().end_offset_for_epoch(leader.epoch);
-        let to = follower::truncation_offset(leader, EpochEnd { epoch, end_offset });
-        self.truncate_to(asked, to, now)
+        follower::truncation_offset(leader, EpochEnd { epoch, end_offset })
     }
 
     /// Truncates the log at the end of the leader's.
     pub fn truncate_to(&self, asked: &Wanted, to: i64, now: i64) -> Result<Position, Error> {
         let (high_watermark, leadership) = (self.high_watermark(), self.leadership());
         let is_in_isr = leadership.isr.contains(&self.node_id);
-        // Only an unclean election may take committed records, and it leaves no follower in the ISR.
-        if to < high_watermark && is_in_isr && leadership.leader_epoch == asked.leader_epoch {
+        // Only an unclean election may take committed records. It leaves no follower in the ISR, and no provisional leader.
+        if to < high_watermark
+            && (is_in_isr || self.may_outrank_leader())
+            && leadership.leader_epoch == asked.leader_epoch
+        {
+            let advice = match is_in_isr {
+                true => {
+                    "Stop the leader before this replica leaves the ISR, or elect this one uncleanly"
+                }
+                false => "Choose one of the logs: see `sordini leader-election --dry-run`",
+            };
             error!(
                 partition = %self.name,
                 leader = leadership.leader,
                 to,
                 high_watermark,
                 "the leader lacks committed records, although no election allowed that: its disk may be an old copy. This replica keeps \
-                 them, and stops following. Stop the leader before this replica leaves the ISR, or elect this one uncleanly"
+                 them, and stops following. {advice}"
             );
             let reason = "the leader lacks committed records";
             let (path, position) = (self.home().directory.path().join(self.name.to_string()), 0);
@@ -252,7 +295,10 @@ impl Partition {
         now: i64,
     ) -> Result<(), Error> {
         let (end, high_watermark) = (log.end_offset(), self.high_watermark());
-        let kept_end = self.kept_end();
+        let (kept_end, acknowledged_end) = (
+            self.kept_end(),
+            self.acknowledged_end.load(Ordering::Relaxed),
+        );
         if to < high_watermark {
             // Until it is known where the log ends, no checkpoint may call committed what will be cut off.
             self.high_watermark.reset(log.start_offset());
@@ -273,8 +319,10 @@ impl Partition {
                 ?files,
                 "the new leader does not have some committed records: they are cut off here too. What could be kept is in these files"
             );
-        } else if cut < kept_end.min(end) {
+        } else if cut < acknowledged_end.min(end) {
             warn!(partition = %self.name, end, cut, ?files, "the new leader does not have records that this broker has taken with acks=1: they are cut off, and kept in these files");
+        } else if !files.is_empty() && log.start_offset() < cut {
+            warn!(partition = %self.name, end, cut, ?files, "the new leader does not have records that may have been acknowledged: they are cut off, and kept in these files");
         } else if !files.is_empty() {
             warn!(partition = %self.name, end, cut, ?files, "the new leader has none of this log's records: they are cut off, and kept in these files");
         } else if cut < end {

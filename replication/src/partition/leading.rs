@@ -92,6 +92,15 @@ impl Partition {
         self.high_watermark.wake();
     }
 
+    /// See [`Leader::doubt`](crate::replica::leader::Leader::doubt).
+    pub(crate) fn doubt(&self, broker_ids: &[i32]) {
+        if let Ok(mut role) = self.lock()
+            && let Role::Leader(leader) = &mut *role
+        {
+            leader.doubt(broker_ids);
+        }
+    }
+
     /// Waits until all live replicas have deleted the records before `start`, as the leader already has. Returns the low watermark. The
     /// other replicas delete the records when they return.
     pub async fn deleted(

@@ -113,6 +113,12 @@ impl Partitions {
                 let known = restored.get(&partition.name().to_string());
                 known.inspect(|offset| partition.restore_high_watermark_to(**offset));
             }
+            for partition in &new {
+                let name = partition.name();
+                if let Some(info) = image.partition(&name.topic, name.index) {
+                    partition.note_provisional(info);
+                }
+            }
             self.fetchers.follow(&new);
             let mut opened_of: HashMap<Uuid, Vec<(i32, Slot)>> = HashMap::new();
             for Opened { name, slot, doomed } in opened {
@@ -404,6 +410,9 @@ impl Partitions {
                     None => self.choose(image, info, &mut counts),
                 };
                 self.prepare_note(topic.id, &config);
+                if found.is_empty() && !info.isr.contains(&self.node_id) {
+                    self.forget_fencings(|_| true);
+                }
                 let leadership = leadership(info, &config);
                 todo.push(Opening {
                     name,
@@ -484,7 +493,11 @@ impl Partitions {
                 let Some(partition) = known.slots.get(at).and_then(Slot::partition) else {
                     continue;
                 };
+                partition.note_provisional(info);
                 partition.lead(leadership(info, &config), now);
+                if !info.last_known_eligible_leader_replicas.is_empty() {
+                    partition.doubt(&info.last_known_eligible_leader_replicas);
+                }
                 if old.is_none() {
                     self.prepare_note(topic.id, &config);
                     partition.configure(&config);

@@ -1,11 +1,11 @@
 //! A broker's part in [unclean recovery](crate::controller::recovery): the note of what a power cut leaves intact, and the reports.
 //!
-//! The note is in the log directories and names a broker epoch. It counts only for that epoch, so an old copy of the directories claims
+//! The note is in the log directories and names a broker epoch. It counts only for that epoch, so a copy from an earlier process claims
 //! nothing.
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use storage::directory::Registration;
+use storage::directory::{Directory, Registration};
 use tokio::sync::watch;
 use tracing::error;
 use uuid::Uuid;
@@ -15,8 +15,8 @@ use super::{
     index::{Slot, TopicPartitions},
 };
 use crate::{
-    cluster::{ClusterImage, PartitionInfo, Topic},
-    controller::recovery::Report,
+    cluster::{Broker, ClusterImage, Topic},
+    controller::recovery::{BrokerReport, Report, wants_reports},
     mutex::lock,
     partition::Config,
 };
@@ -28,15 +28,93 @@ pub(super) struct Noted {
     note: Option<Registration>,
     /// More topics may be synced than the note says.
     is_stale: bool,
+    /// The brokers of [`Registration::synced_after`]. An image has another `Arc` for one that has been unfenced meanwhile.
+    fenced: Vec<Arc<Broker>>,
+}
+
+/// What the previous process has noted as [`Registration::synced_after`] in all its directories.
+pub(super) fn synced_after(directories: &[Arc<Directory>]) -> BTreeSet<(i32, i64)> {
+    let notes = directories
+        .iter()
+        .map(|it| it.registration().unwrap_or_default().synced_after);
+    notes.reduce(|one, other| &one & &other).unwrap_or_default()
 }
 
 impl Partitions {
-    /// Where the logs of the partitions without a leader end.
+    /// Where the logs end that the controller may want to compare.
     #[doc(hidden)]
-    pub fn reports(&self) -> Vec<Report> {
+    pub fn reports(&self) -> BrokerReport {
         let (index, ids) = (self.index.load(), self.leaderless.borrow().clone());
         let topics = ids.iter().filter_map(|id| index.by_id.get(id));
-        topics.flat_map(|topic| self.reports_of(topic)).collect()
+        BrokerReport {
+            logs: topics.flat_map(|topic| self.reports_of(topic)).collect(),
+            synced_after: self.synced_after.clone(),
+            is_starting: self.applied_image().is_none(),
+        }
+    }
+
+    /// Syncs the log directories after the fencing of another broker, and notes that. After a power cut, no election then waits for that
+    /// broker. Blocks.
+    #[doc(hidden)]
+    pub fn sync_after_fencings(&self) {
+        let due = self.unsynced_fencings();
+        if due.is_empty() || self.directories.iter().any(|it| it.is_hung()) {
+            return;
+        }
+        for directory in self.directories.iter().filter(|it| !it.is_offline()) {
+            // A failure takes the directory offline, which is logged. Its note then stays as it is.
+            let _ = directory.sync();
+        }
+        let _applying = self.lock();
+        let mut synced = self.unsynced_fencings();
+        synced.retain(|broker| due.iter().any(|it| Arc::ptr_eq(it, broker)));
+        let mut noted = lock(&self.noted);
+        if let Some(mut note) = noted.note.clone() {
+            noted
+                .fenced
+                .retain(|known| synced.iter().all(|it| it.id != known.id));
+            noted.fenced.extend(synced);
+            note.synced_after = noted.fenced.iter().map(|it| (it.id, it.epoch)).collect();
+            self.write_note(&mut noted, note);
+        }
+    }
+
+    /// The fenced brokers that the note does not name, and with which this one shares only partitions whose committed records it has.
+    fn unsynced_fencings(&self) -> Vec<Arc<Broker>> {
+        let Some(image) = self.applied_image() else {
+            return Vec::new();
+        };
+        let (own, noted) = (&self.node_id, lock(&self.noted));
+        let is_new = |broker: &&Arc<Broker>| {
+            broker.fenced
+                && broker.id != *own
+                && !noted.fenced.iter().any(|it| Arc::ptr_eq(it, broker))
+        };
+        let mut fenced = Vec::from_iter(image.brokers.values().filter(is_new).cloned());
+        drop(noted);
+        if fenced.is_empty() {
+            return fenced;
+        }
+        let infos = image.topics().flat_map(|topic| topic.partitions.values());
+        for info in infos.filter(|it| it.replicas.contains(own)) {
+            let is_member = info.isr.contains(own) || info.eligible_leader_replicas.contains(own);
+            let is_claim =
+                info.leader != *own && info.last_known_eligible_leader_replicas.contains(own);
+            if !is_member || is_claim {
+                fenced.retain(|it| !info.replicas.contains(&it.id));
+            }
+        }
+        fenced
+    }
+
+    /// Takes brokers out of [`Registration::synced_after`]: one that serves again, or all before this broker copies a log from another.
+    pub(super) fn forget_fencings(&self, is_void: impl Fn(&Arc<Broker>) -> bool) {
+        let mut noted = lock(&self.noted);
+        let void = Vec::from_iter(noted.fenced.extract_if(.., |it| is_void(it)));
+        if let Some(mut note) = noted.note.clone().filter(|_| !void.is_empty()) {
+            note.synced_after = noted.fenced.iter().map(|it| (it.id, it.epoch)).collect();
+            self.write_note(&mut noted, note);
+        }
     }
 
     /// Changes whenever [`Self::reports`] may have more.
@@ -48,9 +126,9 @@ impl Partitions {
     fn reports_of(&self, topic: &TopicPartitions) -> impl Iterator<Item = Report> {
         topic.slots.iter().filter_map(move |(&index, slot)| {
             let info = topic.topic.partitions.get(&index);
-            let info = info.filter(|it| awaits_leader(it))?;
+            let info = info.filter(|it| wants_reports(it))?;
             match slot {
-                Slot::Here(partition) => partition.report(),
+                Slot::Here(partition) => Some(partition.report()),
                 Slot::Lost if !self.may_be_out_of_reach(info) => Some(Report {
                     topic_id: topic.id(),
                     index,
@@ -64,7 +142,7 @@ impl Partitions {
 
     /// `changed` topics of `image` have been applied.
     pub(super) fn note_leaderless(&self, image: &ClusterImage, changed: &[&Arc<Topic>]) {
-        let has_leaderless = |topic: &Topic| topic.partitions.values().any(|it| awaits_leader(it));
+        let has_leaderless = |topic: &Topic| topic.partitions.values().any(|it| wants_reports(it));
         self.leaderless.send_if_modified(|ids| {
             ids.retain(|id| image.topic_by_id(*id).is_some_and(|it| has_leaderless(it)));
             let mut news = changed.iter().filter(|it| has_leaderless(it)).peekable();
@@ -77,12 +155,18 @@ impl Partitions {
     /// Notes this process's broker epoch, unless the cluster has no other broker. The caller applies `image`, which has the
     /// registration, and has opened no log yet if it is the first.
     pub(super) fn note_registration(&self, image: &ClusterImage) {
+        self.forget_fencings(|known| {
+            image
+                .brokers
+                .get(&known.id)
+                .is_some_and(|it| it.epoch == known.epoch && !Arc::ptr_eq(it, known))
+        });
         let mut noted = lock(&self.noted);
         let own = image.brokers.get(&self.node_id);
         if let Some(own) = own.filter(|_| noted.note.is_none() && 1 < image.brokers.len()) {
             let note = Registration {
                 broker_epoch: own.epoch,
-                synced_topics: BTreeSet::new(),
+                ..Registration::default()
             };
             self.write_note(&mut noted, note);
             noted.is_stale = true;
@@ -93,19 +177,17 @@ impl Partitions {
     pub(super) fn prepare_note(&self, topic_id: Uuid, config: &Config) {
         let mut noted = lock(&self.noted);
         let Some(note) = &noted.note else { return };
-        let (broker_epoch, is_named) = (note.broker_epoch, note.synced_topics.contains(&topic_id));
+        let is_named = note.synced_topics.contains(&topic_id);
         if is_named == (config.log.flush_messages == 1) {
             return;
         }
-        noted.is_stale = true;
         if is_named {
             // All go, so that a change of the broker's default costs two writes and not one for each topic.
-            let note = Registration {
-                broker_epoch,
-                synced_topics: BTreeSet::new(),
-            };
+            let mut note = note.clone();
+            note.synced_topics.clear();
             self.write_note(&mut noted, note);
         }
+        noted.is_stale = true;
     }
 
     /// Names the topics with `flush.messages=1`. Their logs were flushed when they got that config.
@@ -129,6 +211,7 @@ impl Partitions {
         let index = self.index.load();
         let note = Registration {
             broker_epoch: known.broker_epoch,
+            synced_after: known.synced_after.clone(),
             synced_topics: index
                 .by_id
                 .values()
@@ -150,8 +233,4 @@ impl Partitions {
         }
         noted.note = Some(note);
     }
-}
-
-fn awaits_leader(info: &PartitionInfo) -> bool {
-    !info.has_leader() && 1 < info.replicas.len()
 }

@@ -138,9 +138,11 @@ impl Answer {
                 }
                 partition.append_fetched(asked, &batches, leader, now)
             }
-            Self::Diverged(leader) => partition.truncate_diverged(asked, leader, now),
+            Self::Diverged(leader) => {
+                return truncate(partition, asked, partition.truncation_offset(leader), now);
+            }
             Self::Bounds(leader) => match follower::recover(asked.position.offset, leader) {
-                Recovery::Truncate(to) => partition.truncate_to(asked, to, now),
+                Recovery::Truncate(to) => return truncate(partition, asked, to, now),
                 Recovery::StartOver(start) => partition.start_over(asked, start, now),
                 // The leader may refuse the offset again, so the partition waits.
                 Recovery::Retry => return Err(Trouble::OutOfRange),
@@ -148,6 +150,14 @@ impl Answer {
         };
         Ok(position?)
     }
+}
+
+fn truncate(partition: &Partition, asked: &Wanted, to: i64, now: i64) -> Result<Position, Trouble> {
+    if partition.awaits_comparison(to, now) {
+        let why = "it lacks records of this replica, and the controller compares the logs";
+        return Err(Trouble::Later(why.to_owned()));
+    }
+    Ok(partition.truncate_to(asked, to, now)?)
 }
 
 /// Only a member of the ISR may write clients' records into the reserve.

@@ -73,6 +73,8 @@ struct Follower {
     caught_up_at: Option<i64>,
     /// The time of the last fetch, and the leader's log end offset at that time.
     fetched: Option<(i64, i64)>,
+    /// It is in the ISR only by a claim, and must leave it to prove its log.
+    is_doubted: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -126,6 +128,7 @@ impl Leader {
                 (false, IsrState::Close) => IsrState::Close,
                 (false, _) => IsrState::Out,
             };
+            follower.is_doubted &= follower.state == IsrState::InSync;
             if follower.state == IsrState::InSync && !was_in_sync {
                 follower.caught_up_at = Some(now);
             }
@@ -202,7 +205,7 @@ impl Leader {
                     .caught_up_at
                     .is_none_or(|at| lag_max_ms < now.saturating_sub(at));
             match follower.state {
-                IsrState::InSync if lags && !is_proposing => {
+                IsrState::InSync if (lags || follower.is_doubted) && !is_proposing => {
                     follower.state = IsrState::Leaving;
                     found = true;
                 }
@@ -226,6 +229,14 @@ impl Leader {
                 }
                 IsrState::Leaving | IsrState::Out | IsrState::Joining => (),
             }
+        }
+    }
+
+    /// These members of the ISR have restarted uncleanly. They leave it at the next check for laggards, and join again as any follower.
+    pub(crate) fn doubt(&mut self, broker_ids: &[i32]) {
+        for follower in &mut self.followers {
+            follower.is_doubted =
+                follower.state == IsrState::InSync && broker_ids.contains(&follower.id);
         }
     }
 
@@ -325,6 +336,7 @@ impl Follower {
             start_offset: -1,
             caught_up_at: None,
             fetched: None,
+            is_doubted: false,
         }
     }
 }

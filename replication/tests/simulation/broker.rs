@@ -276,6 +276,11 @@ impl Machine {
         batches(&log, log.start_offset(), log.end_offset())
     }
 
+    pub(crate) fn replace_disk(&mut self) {
+        self.disk = FaultyDisk::new(self.seed + self.processes, Path::new(ROOT));
+        self.has_lost = true;
+    }
+
     /// The process ends, and writes nothing more.
     pub(crate) fn kill(&mut self) {
         self.disk.kill();
@@ -477,7 +482,10 @@ impl Broker {
         let heartbeat = Heartbeat {
             broker_id: own,
             offset: self.applied.map_or(-1, |at| images[at].offset),
-            wants_fence: false,
+            wants_fence: !self.serves
+                && self
+                    .applied
+                    .is_some_and(|at| self.partitions.has_untold_loss(&images[at])),
             wants_shutdown: self.is_leaving,
         };
         let places = self
@@ -997,6 +1005,7 @@ impl Broker {
         match random.below(12) {
             0..4 => {
                 self.partitions.write_high_watermarks();
+                self.partitions.sync_after_fencings();
                 "writes high watermarks"
             }
             4..6 => {

@@ -17,7 +17,7 @@ use sordini_replication::{
         isr::{self, Granted, Wish},
         leaders::{self, Election},
         reassignments::{self, Reassignment},
-        recovery::{self, Intact, Reports},
+        recovery::{self, Intact, Reports, description::Description},
         sessions::{Heartbeat, Sessions, Step, Succession},
         topics::{self, Defaults, NewTopic},
         witnesses::Evidence,
@@ -277,7 +277,8 @@ impl Controller {
             }
         }
         let image = Arc::clone(self.image());
-        self.reports.note(&image, id, epoch, attached.logs);
+        self.reports
+            .note(&image, id, epoch, attached.logs, witness_time(now));
         if self.reports.are_decisive(&image) {
             let reports = self.reports.clone();
             self.decide(|scene| recovery::elect(scene, &reports));
@@ -363,7 +364,26 @@ impl Controller {
     pub(crate) fn elect_unclean(&mut self, index: i32) {
         let targets = Some(vec![(TOPIC.to_owned(), vec![index])]);
         let reports = self.reports.clone();
-        self.decide(|scene| leaders::elect_by(scene, Election::Unclean, &targets, &reports));
+        self.decide(|scene| leaders::elect_by(scene, Election::Unclean, &targets, None, &reports));
+    }
+
+    /// Has a provisional leader lead on, if a replica has records that it lacks.
+    pub(crate) fn confirm_leader(&mut self, index: i32) {
+        let (image, reports) = (Arc::clone(self.image()), self.reports.clone());
+        let topic = image.topic(TOPIC).expect("it exists");
+        let leader = topic.partitions[&index].leader;
+        let waiting = Description::of(&image, &reports, topic, index);
+        if 0 <= leader && waiting.is_some_and(|it| it.waits_for.starts_with("an operator")) {
+            let targets = Some(vec![(TOPIC.to_owned(), vec![index])]);
+            self.decide(|scene| {
+                leaders::elect_by(scene, Election::Unclean, &targets, Some(leader), &reports)
+            });
+        }
+    }
+
+    pub(crate) fn unregister(&mut self, id: i32) {
+        self.decide(|scene| brokers::unregister(scene, id))
+            .expect("it is registered");
     }
 
     /// Moves replicas to these brokers, or takes back the move that is under way. May be refused.

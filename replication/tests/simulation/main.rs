@@ -1,6 +1,6 @@
 //! A cluster in one thread: several brokers, lost, late and repeated messages, crashes that lose what was not synced, full
 //! disks and clocks that jump, all chosen by one seed. A second test adds the steps of an operator, and nodes whose files differ. A
-//! third adds the balancer.
+//! third adds the balancer, and a fourth empty disks and a broker that never returns.
 //!
 //! Partitions, logs, leaders, followers, leases, the witnesses' evidence and the controller's decisions are the product's. Modelled are the network, the disks,
 //! the clocks, and the controllers' agreement: their decisions are one sequential log, of which brokers hear late.
@@ -54,6 +54,7 @@ const FOUND_WITH_OPERATOR: &[u64] = &[177, 2725, 74700, 96552, 97217];
 struct Scenario {
     has_operator: bool,
     has_balancer: bool,
+    has_losses: bool,
     lie: Option<Lie>,
     mistake: Option<Mistake>,
 }
@@ -61,6 +62,7 @@ struct Scenario {
 const WITH_OPERATOR: Scenario = Scenario {
     has_operator: true,
     has_balancer: false,
+    has_losses: false,
     lie: None,
     mistake: None,
 };
@@ -80,6 +82,15 @@ fn what_is_committed_stays_whatever_the_balancer_moves() {
     let scenario = Scenario {
         has_balancer: true,
         ..WITH_OPERATOR
+    };
+    check(scenario, &[175]);
+}
+
+#[test]
+fn what_a_disk_still_has_stays_when_others_are_lost() {
+    let scenario = Scenario {
+        has_losses: true,
+        ..Scenario::default()
     };
     check(scenario, &[]);
 }

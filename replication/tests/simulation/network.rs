@@ -59,7 +59,7 @@ pub(crate) enum Request {
 pub(crate) struct Attachments {
     /// The replicas whose directories the controller does not know. The product has a request of its own for them.
     pub(crate) places: Vec<Place>,
-    pub(crate) logs: Vec<recovery::Report>,
+    pub(crate) logs: recovery::BrokerReport,
     pub(crate) silent: Vec<witnesses::Report>,
 }
 

@@ -8,7 +8,8 @@
 //! - an acknowledged record is committed.
 //!
 //! **An acknowledged record is lost only if the disk of every replica has lost it, or if the topic allows unclean elections, or if an
-//! operator has forced one.** A leader that was not known to have everything is checked against the other disks when it begins to serve.
+//! operator has forced one.** A fenced broker's disk counts only for the records that were committed before its fencing.
+//! A leader that was not known to have everything is checked against the other disks when it begins to serve.
 //! The truth is then what it has.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

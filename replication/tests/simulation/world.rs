@@ -2,6 +2,7 @@
 //! looks at it.
 
 mod balancing;
+mod losses;
 mod operator;
 mod witnesses;
 
@@ -11,10 +12,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use protocol::batch::Batch;
+use protocol::batch::{Batch, Header};
 use sordini_replication::{cluster::PartitionInfo, partition::Partition};
 
-use self::{balancing::Balancing, operator::Operator};
+use self::{balancing::Balancing, losses::Losses, operator::Operator};
 use crate::{
     Scenario, TOPIC,
     broker::{Machine, below},
@@ -30,6 +31,9 @@ const SHOWN: usize = 120;
 
 /// Steps after which a cluster without faults must have recovered.
 const RECOVERY_MAX: usize = 60_000;
+
+/// After the last fault, the operator looks at the cluster once in so many steps.
+const OPERATOR_STEPS: usize = 8000;
 
 /// Records that each producer writes after the last fault.
 const LAST_RECORDS: u32 = 3;
@@ -51,12 +55,16 @@ pub(crate) struct World {
     checked: usize,
     operator: Option<Operator>,
     balancing: Option<Balancing>,
+    losses: Option<Losses>,
     has_faults: bool,
     allows_unclean: bool,
     has_witnesses: bool,
     probed_at: i64,
     /// The replicas that each partition had when its leader was last in doubt. A replica that an operator has removed owes it nothing.
-    holders: BTreeMap<i32, Vec<i32>>,
+    /// Each has the offset below which its disk counts.
+    holders: BTreeMap<i32, BTreeMap<i32, i64>>,
+    /// How far each partition was committed when a broker was last fenced, by broker and partition.
+    fenced_at: BTreeMap<(i32, i32), i64>,
     /// The brokers that have got an old copy of their disk, and have not registered since. The copy is still only a backup.
     restored: BTreeSet<i32>,
     /// The partitions and leader epochs whose leaders were fenced for their silence.
@@ -100,6 +108,8 @@ impl World {
             checked: 0,
             operator,
             balancing: None,
+            losses: scenario.has_losses.then(Losses::default),
+            fenced_at: BTreeMap::new(),
             has_faults: false,
             allows_unclean: random.chance(20),
             has_witnesses: random.chance(70),
@@ -165,6 +175,7 @@ impl World {
         self.has_faults = false;
         self.cuts.clear();
         self.note(format_args!("no more faults"));
+        self.lose_broker();
         self.producers
             .iter_mut()
             .for_each(|it| it.end_after(LAST_RECORDS));
@@ -172,6 +183,13 @@ impl World {
             self.step()?;
             if at % 50 == 0 {
                 self.elect_among_diverged();
+            }
+            // By then the controller has done all that it does by itself.
+            if at % OPERATOR_STEPS == OPERATOR_STEPS - 1 {
+                for index in self.controller.partitions().into_keys() {
+                    self.decide(|it| it.confirm_leader(index));
+                }
+                self.repair_losses()?;
             }
             if at % 50 == 0 && self.has_recovered() {
                 return self.check_all();
@@ -454,8 +472,24 @@ impl World {
         doubt: Option<Doubt>,
         decide: impl FnOnce(&mut Controller) -> T,
     ) -> T {
-        let before = self.controller.partitions();
+        let (before, brokers) = (
+            self.controller.partitions(),
+            self.controller.image().brokers.clone(),
+        );
         let answer = decide(&mut self.controller);
+        for (id, broker) in &self.controller.image().brokers {
+            if broker.fenced
+                && brokers
+                    .get(id)
+                    .is_none_or(|it| !it.fenced || it.epoch != broker.epoch)
+            {
+                self.fenced_at.extend(
+                    self.truths
+                        .iter()
+                        .map(|(index, it)| ((*id, *index), it.end)),
+                );
+            }
+        }
         for (index, now) in self.controller.partitions() {
             let Some(before) = before.get(&index) else {
                 continue;
@@ -485,7 +519,20 @@ impl World {
         ));
         let mut replicas = self.controller.partitions()[&index].replicas.clone();
         replicas.retain(|id| !self.restored.contains(id));
-        self.holders.insert(index, replicas);
+        let brokers = &self.controller.image().brokers;
+        let limit = |id: i32| match brokers.get(&id).is_some_and(|it| it.fenced) {
+            true => (id, self.fenced_at[&(id, index)]),
+            false => (id, i64::MAX),
+        };
+        let is_registered = |id: &i32| brokers.contains_key(id);
+        self.holders.insert(
+            index,
+            replicas
+                .into_iter()
+                .filter(is_registered)
+                .map(limit)
+                .collect(),
+        );
         if let Some(truth) = self.truths.get_mut(&index) {
             truth.doubt(leader_epoch, doubt);
         }
@@ -573,10 +620,11 @@ impl World {
         let at = below(&mut self.random, self.machines.len());
         let id = self.machines[at].id;
         if self.machines[at].broker.is_none() {
-            if !self.has_faults || self.random.chance(20) {
+            if !self.is_gone(id) && (!self.has_faults || self.random.chance(20)) {
                 let now = self.now;
                 if self.has_faults {
                     self.copy_or_restore(at);
+                    self.lose_disk(at);
                 }
                 self.machines[at].start(now);
                 self.note(format_args!("broker {id} starts"));
@@ -759,10 +807,13 @@ impl World {
             };
             let wrong = |what| format!("partition {index}: {what}");
             let search = |batch: &Bytes| {
-                let mut replicas = self
-                    .machines
-                    .iter()
-                    .filter(|it| self.holders[index].contains(&it.id));
+                let offset = Header::parse(batch).expect("a batch").base_offset;
+                let counts = |it: &&Machine| {
+                    self.holders[index]
+                        .get(&it.id)
+                        .is_some_and(|limit| offset < *limit)
+                };
+                let mut replicas = self.machines.iter().filter(counts);
                 match replicas.find(|it| it.stored(*index).iter().any(|it| it.bytes() == batch)) {
                     Some(machine) => Some(format!("broker {} still has it", machine.id)),
                     None => self.is_synced.then(|| "it was to be synced".to_owned()),

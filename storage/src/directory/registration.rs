@@ -1,9 +1,9 @@
 //! The note of the broker's registration, by which the next start tells the controller what an unclean stop can have lost.
 //!
 //! ```text
-//! 0                          the version of this file
+//! 1                          the version of this file
 //! 4711                       the broker epoch
-//! 1767225600123456789        when `.lock` was created (ns), or 0: a copy of the directory has another time
+//! 3:815 4:4242               fenced brokers, with their epochs, after whose fencing the logs were synced (in version 0 a time)
 //! Zk3mB0pWQ8eX1vYd2nTf5g     a line for each topic whose records are synced before they count
 //! ```
 //!
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
-use super::{Directory, LOCK, Volume};
+use super::{Directory, Volume};
 use crate::{
     error::Error,
     files::read_small,
@@ -21,7 +21,6 @@ use crate::{
 };
 
 const NAME: &str = ".sordini_registration";
-const VERSION: &str = "0";
 
 /// What a broker has noted while it was registered.
 #[doc(hidden)]
@@ -30,22 +29,30 @@ pub struct Registration {
     pub broker_epoch: i64,
     /// A power cut takes no record of these topics that the broker has acknowledged or reported to a leader.
     pub synced_topics: BTreeSet<Uuid>,
+    /// The ids and epochs of fenced brokers. A power cut takes no record that was committed before their fencing.
+    pub synced_after: BTreeSet<(i32, i64)>,
 }
 
 impl Directory {
-    /// The last note; `None` if there is none that can be read. In a copy of the directory its broker epoch is -1.
+    /// The last note; `None` if there is none that can be read.
     #[doc(hidden)]
     pub fn registration(&self) -> Option<Registration> {
         let bytes = read_small(&*self.volume.disk, &self.path().join(NAME)).ok()??;
         let mut lines = str::from_utf8(&bytes).ok()?.lines();
-        let (version, broker_epoch, created) = (lines.next()?, lines.next()?, lines.next()?);
-        if version != VERSION {
-            return None;
-        }
+        let (version, broker_epoch, brokers) = (lines.next()?, lines.next()?, lines.next()?);
+        let broker = |text: &str| {
+            let (id, epoch) = text.split_once(':')?;
+            Some((id.parse().ok()?, epoch.parse().ok()?))
+        };
         Some(Registration {
-            broker_epoch: match created == self.created().to_string() {
-                true => broker_epoch.parse().ok()?,
-                false => -1,
+            broker_epoch: broker_epoch.parse().ok()?,
+            synced_after: match version {
+                "0" => BTreeSet::new(),
+                "1" => brokers
+                    .split_whitespace()
+                    .map(broker)
+                    .collect::<Option<_>>()?,
+                _ => return None,
             },
             synced_topics: lines.map(decode_uuid).collect::<Option<_>>()?,
         })
@@ -54,15 +61,18 @@ impl Directory {
     /// Replaces the note, durably. A failure takes the directory offline.
     #[doc(hidden)]
     pub fn note_registration(&self, note: &Registration) -> Result<(), Error> {
-        let mut text = format!("{VERSION}\n{}\n{}\n", note.broker_epoch, self.created());
+        let brokers = note
+            .synced_after
+            .iter()
+            .map(|(id, epoch)| format!("{id}:{epoch}"));
+        let mut text = format!(
+            "1\n{}\n{}\n",
+            note.broker_epoch,
+            Vec::from_iter(brokers).join(" ")
+        );
         text.extend(note.synced_topics.iter().map(|id| encode_uuid(*id) + "\n"));
         self.volume
             .replace(&self.path().join(NAME), text.as_bytes())
-    }
-
-    fn created(&self) -> u128 {
-        let created = self.volume.disk.created(&self.path().join(LOCK));
-        created.unwrap_or(0)
     }
 }
 

@@ -64,6 +64,25 @@ fn the_overview_names_a_node_that_is_away_with_its_effect() {
 }
 
 #[test]
+fn a_partition_without_a_leader_is_shown_with_its_logs() {
+    let first = TestBroker::start_with_controller(&[CONSOLE]);
+    let [mut second, mut third] = ["2", "3"].map(|id| first.join(&[("node.id", id)]));
+    let console = first.console();
+    until_shown(&console, "/topics/offline", "No partition waits");
+    first
+        .client()
+        .create_topic_replicated("orders", &[2, 3], &[]);
+    third.stop();
+    until_shown(&console, "/topics", "under-replicated");
+    second.client().produce("orders", 0, batch(&["a", "b"]));
+    second.stop();
+    let _third = first.rejoin(third, 3);
+    until_shown(&console, "/", "See what they wait for");
+    until_shown(&console, "/topics/offline", "3 (out of sync): ends at 0");
+    until_shown(&console, "/topics/offline", "2 (eligible, away)");
+}
+
+#[test]
 fn a_nodes_page_says_why_retention_frees_nothing() {
     let broker = TestBroker::start_with(&[CONSOLE]);
     let mut client = broker.client();

@@ -55,6 +55,7 @@ const ROUTES: &[(&str, &[Acl], &[&str])] = &[
     ("/node/settings?id=1&q=idle", &[CLUSTER_CONFIGS], &[cluster::BROKER_SETTING]),
     ("/topics", &[], &["the-topic"]),
     ("/topics/deleted", &[], &[]),
+    ("/topics/offline", &[CLUSTER], &[]),
     ("/topic?name=the-topic", &[TOPIC], &[]),
     ("/topic/acls?name=the-topic", &[TOPIC], &["the-principal"]),
     ("/topic/groups?name=the-topic", &[TOPIC], &["the-group"]),

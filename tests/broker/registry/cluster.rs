@@ -231,6 +231,9 @@ fn a_replica_that_lacks_schemas_is_elected_neither_by_a_default_nor_by_a_request
     client.create_topic_replicated(TOPIC, &[2, 3], &[("cleanup.policy", "compact")]);
     third.stop();
     until("the ISR shrinks", || partition(&mut client) == (2, 1));
+    until("a schema is registered", || {
+        post(&first.registry(), "a", "A").status == 200
+    });
     second.stop();
     let _third = first.rejoin(third, 3);
 

@@ -69,7 +69,8 @@ fn an_election_that_loses_metadata_needs_the_operator_to_give_up_the_brokers_tha
     until_equal(|| brokers(&mut cluster.client()), vec![1, 2, 3, 4]);
     move_metadata(&cluster, &[BROKER, 3]);
     cluster.stop(3);
-    cluster.nodes.stop(BROKER);
+    // During a clean stop it would report that its log is no longer than the other.
+    cluster.nodes.kill(BROKER);
     cluster.start(3);
     until_equal(|| brokers(&mut cluster.client()), vec![1, 2, 3]);
     let leader = || {

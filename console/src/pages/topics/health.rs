@@ -150,7 +150,13 @@ impl Health {
                 State::Healthy => "",
             };
             let clause = state.clause(affected.count);
-            finding(state.level(), html! { (clause) (naming(affected)) (why) })
+            finding(
+                state.level(),
+                html! {
+                    (clause) (naming(affected)) (why)
+                    @if *state == State::Offline { " " a href="/topics/offline" { "See what they wait for." } }
+                },
+            )
         };
         self.troubled.iter().rev().map(sentence).collect()
     }

@@ -1,0 +1,104 @@
+//! The end of a replica's log, by its leader epochs (pure).
+
+use std::{collections::BTreeMap, ops::Range};
+
+use bytes::{Buf, BufMut};
+
+/// A report has so many of a log's last epochs. Logs that differ further back are compared by their last epochs alone.
+const EPOCHS_MAX: usize = 32;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogEnd {
+    pub(super) offset: i64,
+    /// The last leader epochs that have records, with their first offsets.
+    epochs: Vec<(i32, i64)>,
+}
+
+impl LogEnd {
+    /// `epochs` are those of the log with their first offsets, in ascending order.
+    pub fn new(offset: i64, mut epochs: Vec<(i32, i64)>) -> LogEnd {
+        epochs.retain(|(_, first)| *first < offset);
+        epochs.drain(..epochs.len().saturating_sub(EPOCHS_MAX));
+        LogEnd { offset, epochs }
+    }
+
+    /// The epoch of the last record before `offset`, if it is known.
+    pub(super) fn epoch_before(&self, offset: i64) -> Option<i32> {
+        let entry = self.epochs.iter().rfind(|(_, first)| *first < offset);
+        entry.map(|(epoch, _)| *epoch)
+    }
+
+    /// Two logs with the same epoch at an offset are equal up to there.
+    pub(super) fn is_prefix_of(&self, other: &LogEnd) -> bool {
+        let epochs = [self, other].map(|log| log.epoch_before(self.offset));
+        self.offset <= other.offset && (epochs[0] == epochs[1] || epochs.contains(&None))
+    }
+
+    pub(super) fn beats(&self, other: &LogEnd) -> bool {
+        !self.is_prefix_of(other)
+            && (other.is_prefix_of(self) || other.last_epoch() < self.last_epoch())
+    }
+
+    pub(super) fn last_epoch(&self) -> Option<i32> {
+        self.epoch_before(self.offset)
+    }
+
+    /// How many offsets of the epochs before `epoch` are in one of the `others`, and not in this log.
+    pub(super) fn lacks<'a>(&self, others: impl Iterator<Item = &'a LogEnd>, epoch: i32) -> i64 {
+        let mut all: BTreeMap<i32, Range<i64>> = BTreeMap::new();
+        for (epoch, range) in others
+            .flat_map(LogEnd::ranges)
+            .filter(|(it, _)| *it < epoch)
+        {
+            let known = all.entry(epoch).or_insert(range.clone());
+            *known = known.start.min(range.start)..known.end.max(range.end);
+        }
+        // What lies before the first epoch was deleted by retention, or is too old to be reported.
+        let (first_epoch, start) = self
+            .epochs
+            .first()
+            .copied()
+            .unwrap_or((i32::MAX, self.offset));
+        let lacking = all.into_iter().map(|(epoch, range)| {
+            let own = self
+                .ranges()
+                .find(|(it, _)| *it == epoch)
+                .map(|(_, it)| it.end);
+            let end = own.or((epoch < first_epoch).then_some(start)).unwrap_or(0);
+            range.end.saturating_sub(range.start.max(end)).max(0)
+        });
+        lacking.fold(0, i64::saturating_add)
+    }
+
+    fn ranges(&self) -> impl Iterator<Item = (i32, Range<i64>)> {
+        let ends = self
+            .epochs
+            .iter()
+            .skip(1)
+            .map(|(_, first)| *first)
+            .chain([self.offset]);
+        self.epochs
+            .iter()
+            .zip(ends)
+            .map(|((epoch, first), end)| (*epoch, *first..end))
+    }
+
+    /// The end offset (-1 without a log), a byte with the number of epochs, and each epoch with its first offset.
+    pub(super) fn encode(log: Option<&LogEnd>, field: &mut Vec<u8>) {
+        field.put_i64(log.map_or(-1, |it| it.offset));
+        let epochs = log.map_or(&[][..], |it| &it.epochs);
+        field.put_u8(u8::try_from(epochs.len()).expect("EPOCHS_MAX at most"));
+        for (epoch, first) in epochs {
+            field.put_i32(*epoch);
+            field.put_i64(*first);
+        }
+    }
+
+    /// `None` if the field is too short.
+    pub(super) fn decode(field: &mut &[u8]) -> Option<Option<LogEnd>> {
+        let (offset, count) = (field.try_get_i64().ok()?, field.try_get_u8().ok()?);
+        let epoch = |_| Some((field.try_get_i32().ok()?, field.try_get_i64().ok()?));
+        let epochs = (0..count).map(epoch).collect::<Option<_>>()?;
+        Some((0 <= offset).then(|| LogEnd::new(offset, epochs)))
+    }
+}
