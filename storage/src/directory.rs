@@ -1,14 +1,15 @@
 //! A log directory: one entry of `log.dirs`, with the logs in it.
 //!
 //! ```text
-//! .lock                                 held while we run; says under which boot of the machine, if the
-//!                                       page cache can be believed until the next
+//! .lock                                 held while we run; names the boot of the machine and the mount whose
+//!                                       page cache has all that was written
 //! meta.properties                       whose it is
 //! .sordini_given_id                     the directory's id was given, not drawn, and no broker has served from it yet
 //! .kafka_cleanshutdown                  there from a clean stop to the next start
 //! .sordini_starting                     the same file, from then until all logs are open
-//! .sordini_registration                 the broker's epoch, and the topics that it syncs at every append
+//! .sordini_registration                 the broker's epoch, and what a power cut cannot take from it
 //! .sordini_journal_0, _1                the newest records of synced logs, from the first group commit to a clean stop
+//! .sordini_journal_0.kept-TIME          a journal that could not be replayed whole, for the operator
 //! .sordini_ballast                      holds space for the time when another program has filled the disk
 //! recovery-point-offset-checkpoint      below, a log is on the disk
 //! log-start-offset-checkpoint           below, records were deleted by request
@@ -23,7 +24,7 @@
 //! A failed write or sync takes the whole directory offline until a restart: nobody can tell any
 //! more what is on the disk. A sync is never tried again, because the kernel reports a page it could
 //! not write only once. For the same reason the next start does not believe what it finds in the page
-//! cache, as it otherwise does if the machine has not been restarted: the note in `.lock` is gone. It
+//! cache, as it otherwise does under the same boot and mount: the note in `.lock` is gone. It
 //! comes back when all logs have been looked at. A file that was deleted on purpose is not a failure.
 //! Neither is an append that finds no room: see `space`.
 //!
@@ -57,6 +58,8 @@ use uuid::Uuid;
 
 #[doc(hidden)]
 pub use self::deleted::Returning;
+#[doc(hidden)]
+pub use self::unopened::has_journal;
 pub use self::{
     calls::Progress,
     flusher::Flushed,
@@ -100,7 +103,8 @@ pub struct Directory {
     /// No log is left that an unclean stop may have damaged and nobody has looked at since.
     is_sound: AtomicBool,
     previous_broker_epoch: Option<i64>,
-    boot_id: String,
+    /// Identifies the page cache. Empty if the system cannot.
+    note: String,
     threads: Mutex<Vec<thread::JoinHandle<()>>>,
     /// Last, so that it is released when all else is done.
     lock: Arc<dyn Lock>,
@@ -135,17 +139,18 @@ impl Directory {
 
         let clean_path = path.join(CLEAN_SHUTDOWN);
         let clean = volume.done("read", &clean_path, read_small(disk, &clean_path))?;
-        let boot_id = disk.boot_id().unwrap_or_default();
+        let note = |boot_id| format!("{boot_id} {}", disk.incarnation(&path.join(LOCK)));
+        let note = disk.boot_id().map(note).unwrap_or_default();
         // If we are killed before the logs have been looked at, the next one must do it.
-        let last_boot_id = volume.done("write", &path.join(LOCK), lock.leave_note(NO_NOTE))?;
+        let last_note = volume.done("write", &path.join(LOCK), lock.leave_note(NO_NOTE))?;
         let shutdown = if clean.is_some() {
             Shutdown::Clean
-        } else if !boot_id.is_empty() && boot_id == last_boot_id {
+        } else if !note.is_empty() && note == last_note {
             Shutdown::Killed
         } else {
             Shutdown::PowerLost
         };
-        group_commit::replay::recover(&volume, &*lock, shutdown)?;
+        let shutdown = group_commit::replay::recover(&volume, &*lock, shutdown, now)?;
         let starting_path = path.join(STARTING);
         if clean.is_some() {
             let renamed = disk.rename(&clean_path, &starting_path);
@@ -176,7 +181,7 @@ impl Directory {
             ignores_case: volume.disk.size(&path.join(META.to_uppercase())).is_ok(),
             shutdown,
             is_sound: AtomicBool::new(shutdown == Shutdown::Clean),
-            boot_id,
+            note,
             previous_broker_epoch: last_clean.as_deref().and_then(properties::broker_epoch),
             threads: Mutex::new(threads),
             volume,
@@ -208,7 +213,7 @@ impl Directory {
 
     fn leave_note(&self) -> Result<(), Error> {
         self.volume.check()?;
-        let left = self.lock.leave_note(&self.boot_id);
+        let left = self.lock.leave_note(&self.note);
         self.volume.done("write", &self.path().join(LOCK), left)?;
         if self.is_offline() {
             // Since we asked.

@@ -16,6 +16,7 @@ use std::{
     },
     path::{Path, PathBuf},
     sync::{Arc, LazyLock, Mutex, PoisonError},
+    time::UNIX_EPOCH,
 };
 
 use nix::{
@@ -91,10 +92,10 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Differs after each start of the machine: what was written under the same value is still in
     /// the page cache, even if the process that wrote it was killed.
     fn boot_id(&self) -> Option<String>;
-    /// When the file was created, in nanoseconds since the epoch. `None` if the file system does not tell.
+    /// Changes when the file is replaced by a copy, or when its file system is mounted again, as far as the system tells.
     #[doc(hidden)]
-    fn created(&self, _path: &Path) -> Option<u128> {
-        None
+    fn incarnation(&self, _path: &Path) -> String {
+        String::new()
     }
     /// Equal for two paths if they are on the same file system. `None` if that is not known.
     #[doc(hidden)]
@@ -258,20 +259,31 @@ impl Disk for RealDisk {
         Some(fs::metadata(path).ok()?.dev())
     }
 
-    fn created(&self, path: &Path) -> Option<u128> {
-        let created = fs::metadata(path).and_then(|it| it.created()).ok()?;
-        Some(
-            created
-                .duration_since(std::time::UNIX_EPOCH)
-                .ok()?
-                .as_nanos(),
-        )
+    fn incarnation(&self, path: &Path) -> String {
+        let Ok(file) = fs::metadata(path) else {
+            return String::new();
+        };
+        let created = file
+            .created()
+            .ok()
+            .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+        let (created, device) = (created.unwrap_or_default().as_nanos(), file.dev());
+        format!("{device} {} {created}", superblock(device).unwrap_or(0))
     }
 
     fn boot_id(&self) -> Option<String> {
         let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
         Some(id.trim().to_owned())
     }
+}
+
+/// A number that is new each time a block device is mounted: the inode of the folder that its file system then gets in sysfs. The id
+/// of a mount would also change with each start of a container.
+fn superblock(device: u64) -> Option<u64> {
+    let (major, minor) = (libc::major(device), libc::minor(device));
+    let link = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
+    let folder = |kind| fs::metadata(Path::new("/sys/fs").join(kind).join(link.file_name()?)).ok();
+    Some(["ext4", "xfs", "f2fs"].into_iter().find_map(folder)?.ino())
 }
 
 #[derive(Debug)]

@@ -119,6 +119,25 @@ fn the_last_of_three_nodes_goes_on_acknowledging_when_the_others_have_exited() {
 }
 
 #[test]
+fn one_of_two_voters_goes_on_acknowledging_when_the_other_falls_silent() {
+    let mut nodes = Nodes::new();
+    nodes.has_default_timeouts = true;
+    let [one, two] = [1, 2].map(|id| nodes.addresses(id)[1]);
+    let voters = format!("controller.quorum.voters=1@{one},2@{two}");
+    let settings = [
+        &voters,
+        "broker.session.timeout.ms=1500",
+        "broker.heartbeat.interval.ms=300",
+    ];
+    (1..=2).for_each(|id| nodes.start_but(id, &settings));
+    nodes.until("two brokers serve", 1, |client| brokers(client) == [1, 2]);
+    nodes.client(1).create_topic_replicated("t", &[1, 2], &[]);
+    Producer::new(&nodes.bootstrap(), "t").write();
+    nodes.signal(2, SIGSTOP);
+    check_acks_1_for(&mut nodes.client(1), Duration::from_secs(3));
+}
+
+#[test]
 fn flush_messages_holds_for_acks_0() {
     let broker = TestBroker::start();
     let mut client = broker.client();
@@ -171,8 +190,6 @@ fn a_real_power_cut_loses_no_synced_record_of_many_partitions() {
         disk.cut_power();
         nodes.kill(1);
         disk.restore_power();
-        // The machine has not been restarted, which the note in this file would tell.
-        File::create(nodes.home(1).join(METADATA).join(".lock")).expect("it is emptied");
         nodes.start_alone(1);
         client = nodes.client(1);
         assert!(end(&mut client, "unsynced", 0) < written);

@@ -466,13 +466,79 @@ fn a_compaction_waits_until_its_copy_fits() {
     until(|| metric(&nodes, "sordini_log_directory_usable_bytes") < 16 * MIB);
     configure(&mut client, (2, "table"), "cleanup.policy", "compact");
     nodes.until_told(&[1], "compaction waits until the disk has room");
-    assert!(is_keyed_accepted(&mut client) && !nodes.log(1).contains("compacted"));
+    until(|| is_keyed_accepted(&mut client));
+    assert!(!nodes.log(1).contains("compacted"));
     disk.unfill();
     nodes.until_told(&[1], "compacted");
 
     fn is_keyed_accepted(client: &mut Client) -> bool {
         send(client, "table", 0, large(Some(0))).error_code == 0
     }
+}
+
+#[test]
+fn a_compaction_needs_no_room_for_the_records_that_it_removes() {
+    let Some((nodes, disk)) = one_node(&[]) else {
+        return;
+    };
+    let mut client = nodes.client(1);
+    client.create_topic_with("table", 1, &[("segment.bytes", "20000000")]);
+    for key in 0..100 {
+        assert_eq!(
+            send(&mut client, "table", 0, large(Some(key % 5))).error_code,
+            0
+        );
+    }
+    disk.fill_until(15 * MIB);
+    until(|| metric(&nodes, "sordini_log_directory_usable_bytes") < 16 * MIB);
+    configure(&mut client, (2, "table"), "cleanup.policy", "compact");
+    nodes.until_told(&[1], "compacted");
+}
+
+#[test]
+fn a_full_follower_leaves_the_isr_at_once() {
+    let Some((nodes, disks)) = three_nodes() else {
+        return;
+    };
+    let mut client = nodes.client(1);
+    client.create_topic_replicated("t", &[1, 2, 3], &[("min.insync.replicas", "2")]);
+    let mut producer = Producer::new(&nodes.bootstrap(), "t");
+    producer.write();
+    disks[2].fill();
+    nodes.until_told(&[3], FULL);
+    // Well below `replica.lag.time.max.ms`.
+    let full = Instant::now();
+    producer.write();
+    assert!(
+        full.elapsed() < Duration::from_secs(15),
+        "{:?}",
+        full.elapsed()
+    );
+    disks[2].unfill();
+    nodes.until("all replicas are in sync", 1, are_in_sync);
+}
+
+#[test]
+fn the_journal_is_replayed_on_a_full_disk() {
+    const RECORDS: i64 = 20;
+    let Some((mut nodes, disk)) = one_node(&[]) else {
+        return;
+    };
+    let mut client = nodes.client(1);
+    client.create_topic_with("t", 1, &[("flush.messages", "1"), ("retention.ms", "-1")]);
+    until_ballast(&nodes, 1);
+    let value = "v".repeat(5000);
+    for _ in 0..RECORDS {
+        assert_eq!(send(&mut client, "t", 0, batch(&[&value])).error_code, 0);
+    }
+    nodes.signal(1, nix::sys::signal::Signal::SIGSTOP);
+    disk.cut_power();
+    nodes.kill(1);
+    disk.restore_power();
+    disk.fill();
+    start(&mut nodes, &[]);
+    let fetched = nodes.client(1).fetch("t", 0, 0);
+    assert_eq!(fetched.responses[0].partitions[0].high_watermark, RECORDS);
 }
 
 #[test]

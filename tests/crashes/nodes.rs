@@ -122,8 +122,6 @@ impl Nodes {
     pub(crate) fn lose_page_cache(&self, id: i32) {
         self.disk(id).cut_power();
         self.disk(id).restore_power();
-        // The note in this file would tell the node that its machine has stayed up.
-        fs::write(self.dir_of(id).join("data/.lock"), "").expect("it is emptied");
     }
 
     fn until_ballast(&self, id: i32) {

@@ -1,7 +1,7 @@
 //! Group commit: one write and one sync make the newest records of many logs durable.
 //!
 //! Segments are written as always. For logs with `flush.messages` or `flush.ms`, a journal gets a copy of the bytes that their active segments
-//! have gained. After a power cut, [`replay`] puts those bytes back before any log is opened. A commit does not move recovery points, so
+//! have gained. Every start that finds a journal [replays](replay) it before any log is opened. A commit does not move recovery points, so
 //! recovery then rebuilds the indexes and the producer state of those records.
 //!
 //! - The journal has two files, which take turns. When one is full, a checkpoint flushes its logs and retires it. Requests that find no room
@@ -24,8 +24,9 @@ use std::{
 
 use uuid::Uuid;
 
+use self::format::BLOCK;
+pub(super) use self::format::FILES;
 pub(crate) use self::format::Frame;
-use self::format::{BLOCK, FILES};
 use super::{Volume, flusher::side_by_side, space::Purpose};
 use crate::{
     disk::{File, Mode, write_all},

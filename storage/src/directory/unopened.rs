@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use uuid::Uuid;
 
-use super::{GIVEN_ID, LOCK, META};
+use super::{GIVEN_ID, LOCK, META, group_commit::FILES};
 use crate::{
     checkpoint,
     disk::Disk,
@@ -40,6 +40,11 @@ pub fn is_in_use(disk: &dyn Disk, path: &Path) -> bool {
         && disk
             .lock(&path)
             .is_err_and(|err| err.kind() == io::ErrorKind::WouldBlock)
+}
+
+/// May the log directory at `path` have records that only [`Directory::open`](super::Directory::open) puts into its segments?
+pub fn has_journal(disk: &dyn Disk, path: &Path) -> bool {
+    FILES.iter().any(|name| disk.size(&path.join(name)).is_ok())
 }
 
 /// Formats the log directory at `path` with this `directory.id`. It must exist, and must not be formatted yet.

@@ -8,7 +8,7 @@ use storage::{
     config::Config,
     directory::{Directory, Registration, State},
     disk::{Disk, Mode},
-    log::Log,
+    log::{Log, Shutdown},
 };
 
 use crate::{
@@ -19,6 +19,8 @@ use crate::{
 const ROOT: &str = "/data";
 const NAME: &str = "t-0";
 const SEGMENT: &str = "/data/t-0/00000000000000000000.log";
+
+const KEPT: &str = ".kept-";
 
 /// A power cut keeps some of what was not synced, so each story runs with several seeds.
 const SEEDS: std::ops::Range<u64> = 0..20;
@@ -67,7 +69,7 @@ fn journal_files(disk: &FaultyDisk) -> usize {
     disk.list(Path::new(ROOT))
         .unwrap()
         .iter()
-        .filter(|it| it.name.starts_with(".sordini_journal"))
+        .filter(|it| it.name.starts_with(".sordini_journal") && !it.name.contains(KEPT))
         .count()
 }
 
@@ -207,6 +209,71 @@ fn a_replay_overwrites_no_records_of_another_program_and_then_claims_nothing() {
         (log.end_offset(), log.size(), directory.registration()),
         (2, size, None)
     );
+    assert!(is_journal_kept(&disk));
+}
+
+fn is_journal_kept(disk: &FaultyDisk) -> bool {
+    let files = disk.list(Path::new(ROOT)).unwrap();
+    files.iter().any(|it| it.name.contains(KEPT))
+}
+
+/// Leaves the segment with the first of its five records.
+fn shorten_segment(disk: &FaultyDisk) {
+    let segment = disk.open(Path::new(SEGMENT), Mode::Open).unwrap();
+    segment.set_size(segment.size().unwrap() / 5).unwrap();
+}
+
+/// Not every system tells that a file system was mounted again.
+#[test]
+fn a_journal_is_replayed_under_the_same_boot_and_shows_that_the_page_cache_is_lost() {
+    for (is_short, shutdown) in [(false, Shutdown::Killed), (true, Shutdown::PowerLost)] {
+        let (disk, directory, log) = committed(1, config());
+        drop((log, directory));
+        if is_short {
+            shorten_segment(&disk);
+        }
+        let directory = open(&disk);
+        let log = directory.open_log(NAME, config(), NOW).unwrap();
+        assert_eq!((log.end_offset(), directory.shutdown()), (5, shutdown));
+        assert!(!is_journal_kept(&disk));
+    }
+}
+
+/// Apache Kafka has run after the power cut, and has stopped cleanly.
+#[test]
+fn a_journal_is_replayed_after_a_clean_stop_but_not_over_a_later_segment() {
+    for (has_rolled, end_offset) in [(false, 5), (true, 1)] {
+        let (disk, directory, log) = committed(1, config());
+        drop((log, directory));
+        shorten_segment(&disk);
+        let create = |name| {
+            drop(
+                disk.open(&Path::new(ROOT).join(name), Mode::Create)
+                    .unwrap(),
+            )
+        };
+        create(".kafka_cleanshutdown");
+        if has_rolled {
+            create("t-0/00000000000000000001.log");
+        }
+        let directory = open(&disk);
+        let log = directory.open_log(NAME, config(), NOW).unwrap();
+        assert_eq!(
+            (log.end_offset(), is_journal_kept(&disk)),
+            (end_offset, has_rolled)
+        );
+    }
+}
+
+#[test]
+fn a_damaged_journal_is_kept() {
+    let (disk, directory, log) = committed(1, config());
+    drop((log, directory));
+    let journal = disk.open(&Path::new(ROOT).join(".sordini_journal_1"), Mode::Open);
+    let junk = std::io::IoSlice::new(b"junk");
+    journal.unwrap().write_at(&[junk], 50).unwrap();
+    drop(open(&disk));
+    assert_eq!((journal_files(&disk), is_journal_kept(&disk)), (0, true));
 }
 
 #[test]

@@ -15,7 +15,7 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut};
 
-pub(super) const FILES: [&str; 2] = [".sordini_journal_0", ".sordini_journal_1"];
+pub(in crate::directory) const FILES: [&str; 2] = [".sordini_journal_0", ".sordini_journal_1"];
 
 pub(super) const BLOCK: usize = 4096;
 

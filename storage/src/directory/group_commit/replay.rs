@@ -1,47 +1,84 @@
 //! Recovery from the journal that the last process has left.
+//!
+//! A journal is replayed however that process seems to have ended, and removed only if all of it is in the segments then.
 
 use std::{
     collections::{BTreeMap, HashMap},
     io,
     io::IoSlice,
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use protocol::batch::{Batch, HEADER_SIZE, Header};
 
 use super::format::{self, BLOCK, Entry, FILES};
 use crate::{
-    directory::{Volume, names::found},
+    directory::{Volume, names::found, space::Class},
     disk::{File, Lock, Mode, write_all},
     error::Error,
     files::{Kind, file_name},
     log::Shutdown,
 };
 
-/// Makes the journal's entries durable in the segments, and removes the journal. No log may be open.
+/// What a replay finds in a segment. Later states are worse.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Found {
+    Whole,
+    /// It lacked bytes of the journal, and has them now.
+    Short,
+    /// It has other records, or the journal is damaged.
+    Unrestored,
+}
+
+/// Makes the journal's entries durable in the segments. No log may be open. Returns how the directory was left, now that the segments
+/// have been compared with the journal.
 pub(in crate::directory) fn recover(
     volume: &Volume,
     lock: &dyn Lock,
     shutdown: Shutdown,
-) -> Result<(), Error> {
+    now: i64,
+) -> Result<Shutdown, Error> {
     let generations = [generation(volume, 0)?, generation(volume, 1)?];
     if generations == [None, None] {
-        return Ok(());
+        return Ok(shutdown);
     }
     let order = if generations[0] < generations[1] {
         [0, 1]
     } else {
         [1, 0]
     };
-    match shutdown {
-        // Another program has used the directory since, because this one removes the journal first.
-        Shutdown::Clean => (),
-        // The page cache still has everything.
-        Shutdown::Killed if lock.reports_failed_writes() => (),
-        Shutdown::Killed | Shutdown::PowerLost => replay(volume, lock, order)?,
-    }
+    let found = replay(volume, lock, order, shutdown)?;
     volume.done("sync", &volume.root, lock.sync_filesystem())?;
-    remove(volume, order)
+    match found {
+        Found::Whole | Found::Short => remove(volume, order)?,
+        Found::Unrestored => {
+            volume.forget_registration()?;
+            keep(volume, order, now)?;
+        }
+    }
+    let has_lost_page_cache = shutdown == Shutdown::Killed && found != Found::Whole;
+    Ok(if has_lost_page_cache {
+        Shutdown::PowerLost
+    } else {
+        shutdown
+    })
+}
+
+/// As [`remove`], but the files only get other names.
+fn keep(volume: &Volume, order: [usize; 2], now: i64) -> Result<(), Error> {
+    for name in order.map(|at| FILES[at]) {
+        let (path, kept) = (
+            volume.root.join(name),
+            volume.root.join(format!("{name}.kept-{now}")),
+        );
+        match volume.disk.rename(&path, &kept) {
+            Err(err) if err.kind() == io::ErrorKind::NotFound => continue,
+            renamed => volume.done("rename", &path, renamed)?,
+        }
+        volume.done("fsync", &volume.root, volume.disk.sync_dir(&volume.root))?;
+        tracing::error!(path = %kept.display(), "the journal could not be replayed whole, and is kept in this file");
+    }
+    Ok(())
 }
 
 /// `order` has the older file first. The newer one may revoke its entries, and so must outlast it.
@@ -72,7 +109,12 @@ fn generation(volume: &Volume, at: usize) -> Result<Option<u64>, Error> {
 }
 
 /// Reads the journal twice, because a later entry may revoke an earlier one.
-fn replay(volume: &Volume, lock: &dyn Lock, order: [usize; 2]) -> Result<(), Error> {
+fn replay(
+    volume: &Volume,
+    lock: &dyn Lock,
+    order: [usize; 2],
+    shutdown: Shutdown,
+) -> Result<Found, Error> {
     // By log, the number of its last revocation.
     let mut revoked: HashMap<String, u64> = HashMap::new();
     let damaged = each_entry(volume, order, |number, entry| {
@@ -85,8 +127,8 @@ fn replay(volume: &Volume, lock: &dyn Lock, order: [usize; 2]) -> Result<(), Err
         tracing::error!(path = %path.display(), "the journal is damaged, so synced records may be lost unless other replicas have them");
     }
 
-    // For each segment, whether all its entries so far have continued it.
-    let mut segments: BTreeMap<PathBuf, bool> = BTreeMap::new();
+    // For each segment its state, and the base offset of the next one.
+    let mut segments: BTreeMap<PathBuf, (Found, i64)> = BTreeMap::new();
     each_entry(volume, order, |number, entry| {
         let is_log = !entry.log.contains('/') && found(entry.log.to_owned()).is_some();
         let path = volume
@@ -94,7 +136,8 @@ fn replay(volume: &Volume, lock: &dyn Lock, order: [usize; 2]) -> Result<(), Err
             .join(entry.log)
             .join(file_name(entry.base_offset, Kind::Log.suffix()));
         let is_revoked = revoked.get(entry.log).is_some_and(|last| number <= *last);
-        if !is_log || is_revoked || segments.get(&path) == Some(&false) {
+        let known = segments.get(&path).copied();
+        if !is_log || is_revoked || matches!(known, Some((Found::Unrestored, _))) {
             return Ok(());
         }
         let file = match volume.open(&path, Mode::Open) {
@@ -102,15 +145,23 @@ fn replay(volume: &Volume, lock: &dyn Lock, order: [usize; 2]) -> Result<(), Err
             Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(()),
             opened => volume.done("open", &path, opened)?,
         };
-        let is_restored = volume.done("write", &path, restore(&*file, entry))?;
-        if !is_restored {
+        let (before, end_offset) = match known {
+            Some(known) => known,
+            None => (
+                Found::Whole,
+                next_base_offset(volume, &path, entry.base_offset)?,
+            ),
+        };
+        let found = restore(volume, &*file, entry, end_offset, shutdown);
+        let found = volume.done("write", &path, found)?;
+        if found == Found::Unrestored {
             tracing::warn!(
                 path = %path.display(),
                 position = entry.position,
                 "a segment has changed since the power cut, so the journal's records are not written to it"
             );
         }
-        segments.insert(path, is_restored);
+        segments.insert(path, (found.max(before), end_offset));
         Ok(())
     })?;
     for path in segments.keys().filter(|_| !lock.reports_failed_writes()) {
@@ -118,10 +169,22 @@ fn replay(volume: &Volume, lock: &dyn Lock, order: [usize; 2]) -> Result<(), Err
         volume.done("fsync", path, file.sync())?;
     }
     tracing::info!(dir = %volume.root.display(), segments = segments.len(), "replayed the journal");
-    match damaged.is_empty() && segments.values().all(|is_restored| *is_restored) {
-        true => Ok(()),
-        false => volume.forget_registration(),
-    }
+    let found = segments.into_values().map(|(found, _)| found);
+    Ok(found
+        .chain(damaged.iter().map(|_| Found::Unrestored))
+        .max()
+        .unwrap_or(Found::Whole))
+}
+
+/// `i64::MAX` if the segment is the last of its log.
+fn next_base_offset(volume: &Volume, segment: &Path, base_offset: i64) -> Result<i64, Error> {
+    let log = segment.parent().unwrap_or(segment);
+    let files = volume.done("list", log, volume.disk.list(log))?.into_iter();
+    let offsets = files.filter_map(|it| it.name.strip_suffix(".log")?.parse().ok());
+    Ok(offsets
+        .filter(|it| base_offset < *it)
+        .min()
+        .unwrap_or(i64::MAX))
 }
 
 /// Shows the entries of both files to `visit`, each with its number. Returns the files that are damaged.
@@ -151,37 +214,50 @@ fn each_entry(
     Ok(damaged)
 }
 
-/// Writes an entry into its segment. False if it does not continue the segment.
-fn restore(file: &dyn File, entry: &Entry<'_>) -> io::Result<bool> {
-    if !continues(file, entry)? {
-        return Ok(false);
+/// Writes an entry into its segment, unless it does not continue the segment below `end_offset`.
+fn restore(
+    volume: &Volume,
+    file: &dyn File,
+    entry: &Entry<'_>,
+    end_offset: i64,
+    shutdown: Shutdown,
+) -> io::Result<Found> {
+    let is_there = read(file, entry.position, entry.bytes.len())? == entry.bytes;
+    if !is_there && !continues(file, entry, end_offset)? {
+        return Ok(Found::Unrestored);
     }
-    // Also if the bytes are there: after a failed sync they may be in the page cache alone.
-    write_all(file, &mut [IoSlice::new(entry.bytes)], entry.position)?;
-    Ok(true)
+    // After a failed sync the bytes may be in the page cache alone.
+    if !is_there || shutdown == Shutdown::PowerLost {
+        let write = || write_all(file, &mut [IoSlice::new(entry.bytes)], entry.position);
+        match &volume.file_system {
+            // The node cannot start without these records, so they may take the ballast.
+            Some(it) => it.retrying(Class::Metadata, entry.bytes.len() as u64, write)?,
+            None => write()?,
+        }
+    }
+    Ok(if is_there { Found::Whole } else { Found::Short })
 }
 
 /// False if Apache Kafka, an older release or an operator has put other records there, knowing nothing of the journal.
-fn continues(file: &dyn File, entry: &Entry<'_>) -> io::Result<bool> {
-    let read = |position: u64, size: usize| {
-        let mut bytes = vec![0; size];
-        let count = file.read_at(&mut bytes, position)?;
-        bytes.truncate(count);
-        io::Result::Ok(bytes)
-    };
-    if read(
-        entry.position - entry.overlap.len() as u64,
-        entry.overlap.len(),
-    )? != entry.overlap
+fn continues(file: &dyn File, entry: &Entry<'_>, end_offset: i64) -> io::Result<bool> {
+    let (overlap, ours) = (entry.overlap, Header::parse(entry.bytes));
+    if read(file, entry.position - overlap.len() as u64, overlap.len())? != overlap
+        || ours.as_ref().is_ok_and(|it| end_offset <= it.base_offset)
     {
         return Ok(false);
     }
-    let (Ok(ours), Ok(there)) = (
-        Header::parse(entry.bytes),
-        Header::parse(&read(entry.position, HEADER_SIZE)?),
-    ) else {
+    let there = Header::parse(&read(file, entry.position, HEADER_SIZE)?);
+    let (Ok(ours), Ok(there)) = (ours, there) else {
         return Ok(true);
     };
     let is_other = there.crc != ours.crc && entry.position + there.size as u64 <= file.size()?;
-    Ok(!is_other || Batch::parse(read(entry.position, there.size)?.into()).is_err())
+    Ok(!is_other || Batch::parse(read(file, entry.position, there.size)?.into()).is_err())
+}
+
+/// Fewer bytes at the end of the file.
+fn read(file: &dyn File, position: u64, size: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; size];
+    let count = file.read_at(&mut bytes, position)?;
+    bytes.truncate(count);
+    Ok(bytes)
 }

@@ -105,7 +105,7 @@ impl Spaces {
 
 impl FileSystem {
     /// Makes a call that needs about `size` bytes, and that changes nothing if it fails.
-    fn retrying<T>(
+    pub(in crate::directory) fn retrying<T>(
         &self,
         class: Class,
         size: u64,
@@ -212,8 +212,8 @@ impl Disk for Spaces {
         self.disk.boot_id()
     }
 
-    fn created(&self, path: &Path) -> Option<u128> {
-        self.disk.created(path)
+    fn incarnation(&self, path: &Path) -> String {
+        self.disk.incarnation(path)
     }
 
     fn device(&self, path: &Path) -> Option<u64> {
