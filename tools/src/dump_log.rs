@@ -12,13 +12,13 @@ mod indexes;
 mod remote_log;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
 };
 
 use clap::Args;
-use storage::{aborted, producers};
+use storage::{aborted, directory, disk, producers};
 
 use self::decoder::Decoder;
 use crate::{Failure, console::Console, required};
@@ -163,6 +163,18 @@ pub(super) fn run(options: &Options, console: &mut Console) -> Result<(), Failur
         }
     }
     problems.tell(console);
+    let log_dirs = files
+        .iter()
+        .filter_map(|it| Some(it.canonicalize().ok()?.ancestors().nth(2)?.to_owned()));
+    for dir in BTreeSet::from_iter(log_dirs) {
+        let disk = disk::real();
+        if directory::has_journal(&*disk, &dir) && !directory::is_in_use(&*disk, &dir) {
+            console.error(&format!(
+                "The journal in {} may have further records. The node's next start puts them into the segments.",
+                dir.display()
+            ));
+        }
+    }
     Ok(())
 }
 

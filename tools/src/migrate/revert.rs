@@ -1,6 +1,6 @@
 //! `sordini migrate revert`: prepares a stopped node for Apache Kafka.
 //!
-//! Only a controller's metadata needs work. But a node of sordini also starts with files and directories that Apache Kafka refuses, so
+//! The journals of its log directories are replayed, and a controller's metadata is rewritten. But a node of sordini also starts with files and directories that Apache Kafka refuses, so
 //! those are named first, while sordini can still be started again.
 
 use std::{
@@ -10,12 +10,17 @@ use std::{
 };
 
 use config::{Config, Origin, Sources};
+use network::clock;
 use replication::controller::{
     Opening,
     migration::{self, Reverted},
     opening,
 };
-use storage::{directory, disk, properties::Identity};
+use storage::{
+    directory::{self, Directory},
+    disk,
+    properties::Identity,
+};
 
 use super::{
     files::names,
@@ -81,11 +86,15 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
         return Err(Failure::Said(1));
     }
 
+    let identity = Identity {
+        cluster_id,
+        node_id: id,
+    };
+    for dir in dirs.iter().filter(|it| directory::has_journal(&*disk, it)) {
+        replay_journal(dir, &identity).map_err(refused)?;
+        console.line(&format!("Replayed the journal in {}.", dir.display()))?;
+    }
     let outcome = if config.is_controller {
-        let identity = Identity {
-            cluster_id,
-            node_id: id,
-        };
         let reverted = migration::revert(
             disk,
             &config.metadata_log_dir,
@@ -112,6 +121,13 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
         ));
     }
     console.line(&format!("{outcome} Start Apache Kafka with the same file."))
+}
+
+/// Apache Kafka does not read the journal, which may have the only copy of acknowledged records.
+fn replay_journal(dir: &Path, identity: &Identity) -> Result<(), storage::error::Error> {
+    const FILES_MAX: usize = 16;
+    let directory = Directory::open(disk::real(), dir, identity, FILES_MAX, clock::now())?;
+    directory.close(directory.previous_broker_epoch().unwrap_or(-1))
 }
 
 fn refused(why: impl ToString) -> Failure {
