@@ -26,6 +26,7 @@ use tempfile::TempDir;
 
 const BLOCK_SIZE: u64 = 4096;
 const IMAGE: &str = "image";
+const COPY: &str = "copy";
 
 /// Holds the files of another program.
 const FOREIGN: &str = "foreign";
@@ -152,12 +153,31 @@ impl SmallDisk {
     pub(crate) fn restore_power(&self) {
         run(Command::new("umount").arg(&self.path)).expect("it is unused");
         // Another mount namespace may still have the stopped file system. `mount` would then take it again, unless the file is new.
-        let (image, copy) = (self.home.path().join(IMAGE), self.home.path().join("copy"));
-        run(Command::new("cp")
-            .arg("--sparse=always")
-            .args([&image, &copy]))
-        .expect("a copy");
-        fs::rename(copy, &image).expect("it replaces the loop file");
+        self.copy_device();
+        self.mount_copy();
+    }
+
+    /// Copies the device, as a snapshot of a volume does.
+    pub(crate) fn take_snapshot(&self) {
+        self.freeze();
+        self.copy_device();
+        self.thaw();
+    }
+
+    /// Mounts the snapshot in the place of the device. No process may have a file of it open.
+    pub(crate) fn restore_snapshot(&self) {
+        run(Command::new("umount").arg(&self.path)).expect("it is unused");
+        self.mount_copy();
+    }
+
+    fn copy_device(&self) {
+        let files = [IMAGE, COPY].map(|name| self.home.path().join(name));
+        run(Command::new("cp").arg("--sparse=always").args(files)).expect("a copy");
+    }
+
+    fn mount_copy(&self) {
+        let image = self.home.path().join(IMAGE);
+        fs::rename(self.home.path().join(COPY), &image).expect("it replaces the loop file");
         run(Command::new("mount")
             .args(["-t", "ext4", "-o", "loop"])
             .args([&image, &self.path]))

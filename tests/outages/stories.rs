@@ -1,0 +1,206 @@
+//! Outages with writes or an operator in between, which the cases do not have.
+
+use std::fs;
+
+use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
+
+use crate::{
+    case::{Case, Disk::*},
+    cluster::{Cluster, Partition, Program},
+    common::{
+        Client, batch,
+        nodes::brokers,
+        produce_request,
+        roaming::{Link, Wanted, are_in_sync},
+        wait::until,
+    },
+    judge::{serves, settle},
+    operator::{self, leader_election},
+};
+
+const UNSYNCED: Partition = ("unsynced", 0);
+const SYNCED: Partition = ("synced", 0);
+
+#[test]
+fn two_voters_without_their_volumes_elect_no_controller_and_work_with_them() {
+    let mut cluster = after(&Case::of(&[Killed; 3]).with_behind(1));
+    let volume = |cluster: &Cluster, id| cluster.nodes.home(id).join("volume");
+    for id in [2, 3] {
+        fs::rename(cluster.data(id), volume(&cluster, id)).expect("unmounted");
+    }
+    (1..=3).for_each(|id| cluster.start(id));
+    for id in [2, 3] {
+        until(|| cluster.has_logged(id, "the controllers [2, 3] have no metadata"));
+    }
+    assert!(!cluster.has_logged(1, "is the active controller"));
+
+    for id in [2, 3] {
+        cluster.kill(id);
+        fs::remove_dir_all(cluster.data(id)).expect("the mount point is hidden");
+        fs::rename(volume(&cluster, id), cluster.data(id)).expect("mounted");
+        cluster.start(id);
+    }
+    until(|| serves(&cluster, UNSYNCED, cluster.acknowledged));
+}
+
+#[test]
+fn revert_replays_the_journal_of_a_directory_without_metadata() {
+    let Some(cluster) = Cluster::after(&Case::of(&[LostPower]), Program::Sordini) else {
+        return;
+    };
+    assert!(cluster.stored(1, SYNCED) < cluster.acknowledged);
+    let segment = cluster.data(1).join("synced-0/00000000000000000000.log");
+    let dumped = operator::sordini(&format!("dump-log --files {}", segment.display()));
+    assert!(
+        dumped
+            .expect("it is read")
+            .contains("may have further records")
+    );
+    let config = operator::config(
+        &cluster,
+        1,
+        "process.roles=broker\nlisteners=PLAINTEXT://:9092\ncontroller.quorum.voters=2@localhost:9093",
+    );
+    operator::sordini(&format!("migrate revert {config}")).expect("it is reverted");
+    assert_eq!(cluster.stored(1, SYNCED), cluster.acknowledged);
+}
+
+/// The last records are seconds old, so no checkpoint of node 3 calls them committed.
+#[test]
+fn what_is_cut_after_a_forced_election_is_kept() {
+    let Some(mut cluster) =
+        Cluster::after(&Case::of(&[LostPower, LostPower, Killed]), Program::Sordini)
+    else {
+        return;
+    };
+    (1..=2).for_each(|id| cluster.start(id));
+    settle(&cluster);
+    assert!(operator::elect(&cluster));
+    cluster.start(3);
+    until(|| cluster.client(3).is_some_and(|mut it| are_in_sync(&mut it)));
+    assert_eq!(
+        cluster.stored(3, UNSYNCED) + kept_records(&cluster, 3, UNSYNCED),
+        cluster.acknowledged
+    );
+}
+
+#[test]
+fn a_late_replica_keeps_committed_records_until_the_operator_chooses() {
+    let case = Case::of(&[Snapshot, Snapshot, Killed]);
+    let checkpoints = "replica.high.watermark.checkpoint.interval.ms=100";
+    let Some(mut cluster) = Cluster::new(&case, Program::Sordini, checkpoints) else {
+        return;
+    };
+    cluster.write();
+    cluster.disks.values().for_each(|it| it.take_snapshot());
+    cluster.write();
+    let checkpoint = cluster.data(3).join("replication-offset-checkpoint");
+    until(|| fs::read_to_string(&checkpoint).is_ok_and(|it| it.contains("\nsynced 0 4\n")));
+    cluster.end(&[1, 2, 3]);
+    (1..=3).for_each(|id| cluster.change_disk(id, 4));
+    (1..=2).for_each(|id| cluster.start(id));
+    settle(&cluster);
+    let mut link = Link::new(
+        &cluster.nodes.bootstrap(),
+        Wanted::Leader(SYNCED.0, SYNCED.1),
+    );
+    link.call(
+        9,
+        &produce_request(SYNCED.0, SYNCED.1, batch(&["new"])),
+        |it| it.responses[0].partition_responses[0].error_code,
+    );
+
+    cluster.start(3);
+    until(|| cluster.has_logged(3, "This replica keeps them, and stops following"));
+    assert_eq!(cluster.stored(3, SYNCED), cluster.acknowledged);
+    let shown =
+        leader_election(&cluster, "--dry-run --topic synced --partition 0").expect("a table");
+    assert!(
+        shown.starts_with("1 partition waits for an operator, because its leader lacks records"),
+        "{shown}"
+    );
+    let late = shown
+        .lines()
+        .find(|it| it.ends_with("out of sync"))
+        .expect("a row");
+    let cells = Vec::from_iter(late.split_whitespace());
+    assert_eq!(
+        (cells[2], cells[3], cells[5]),
+        ("3", &*cluster.acknowledged.to_string(), "1"),
+        "{shown}"
+    );
+
+    leader_election(
+        &cluster,
+        "--election-type unclean --all-topic-partitions --replica 3",
+    )
+    .expect("it is elected");
+    until(|| serves(&cluster, SYNCED, cluster.acknowledged));
+    until(|| (1..=2).all(|id| kept_records(&cluster, id, SYNCED) == 1));
+}
+
+#[test]
+fn one_command_elects_a_replica_of_a_thousand_partitions_and_of_the_internal_topics() {
+    let mut cluster = Cluster::new(
+        &Case::of(&[Killed; 3]),
+        Program::Sordini,
+        "sordini.registry.listener=127.0.0.1:0",
+    )
+    .expect("it needs no file system");
+    let mut client = cluster.nodes.client(2);
+    for (topic, count) in [("many", 1000), ("_schemas", 1)] {
+        let mut request = Client::new_topic(topic, -1, &[("cleanup.policy", "compact")]);
+        let assignment = |index| {
+            CreatableReplicaAssignment::default()
+                .with_partition_index(index)
+                .with_broker_ids(vec![3.into(), 1.into()])
+        };
+        request.topics[0].replication_factor = -1;
+        request.topics[0].assignments = (0..count).map(assignment).collect();
+        assert_eq!(
+            client.call(7, &request.with_timeout_ms(60_000)).topics[0].error_code,
+            0
+        );
+    }
+    cluster.kill(1);
+    cluster
+        .nodes
+        .until("node 1 is fenced", 2, |it| brokers(it) == [2, 3]);
+    cluster.kill(3);
+    cluster.start(1);
+
+    let waits =
+        |text: &str| leader_election(&cluster, "--dry-run").is_ok_and(|it| it.contains(text));
+    until(|| waits("Each of 1001 partitions waits for a broker of [3]"));
+    let refusal = leader_election(
+        &cluster,
+        "--election-type unclean --topic _schemas --partition 0",
+    )
+    .expect_err("it must not lose records");
+    assert!(refusal.contains("--dry-run"), "{refusal}");
+    until(|| {
+        leader_election(
+            &cluster,
+            "--election-type unclean --all-topic-partitions --replica 1",
+        )
+        .is_ok()
+    });
+    assert!(waits("No partition waits for a leader."));
+}
+
+fn after(case: &Case) -> Cluster {
+    Cluster::after(case, Program::Sordini).expect("it needs no file system")
+}
+
+/// How many records a node has in `.cut` files that its log names.
+fn kept_records(cluster: &Cluster, id: i32, (topic, index): Partition) -> i64 {
+    let files = fs::read_dir(cluster.data(id).join(format!("{topic}-{index}"))).expect("a log");
+    let paths = files.map(|it| it.expect("a file").path());
+    let kept = paths.filter(|it| {
+        it.extension().is_some_and(|it| it == "cut")
+            && cluster.has_logged(id, &it.display().to_string())
+    });
+    let records =
+        kept.flat_map(|it| crate::common::values(fs::read(it).expect("it is read").into()));
+    i64::try_from(records.count()).expect("few")
+}
