@@ -147,6 +147,7 @@ impl Problems {
 
 pub(super) fn run(options: &Options, console: &mut Console) -> Result<(), Failure> {
     let files = required(options.files.as_deref(), "files")?;
+    warn_of_journals(files, console);
     let mut problems = Problems::default();
     for file in files {
         console.line(&format!("Dumping {}", file.display()))?;
@@ -163,6 +164,11 @@ pub(super) fn run(options: &Options, console: &mut Console) -> Result<(), Failur
         }
     }
     problems.tell(console);
+    Ok(())
+}
+
+/// It comes first, because the torn end of a segment ends the dump with an error.
+fn warn_of_journals(files: &[PathBuf], console: &mut Console) {
     let log_dirs = files
         .iter()
         .filter_map(|it| Some(it.canonicalize().ok()?.ancestors().nth(2)?.to_owned()));
@@ -175,7 +181,6 @@ pub(super) fn run(options: &Options, console: &mut Console) -> Result<(), Failur
             ));
         }
     }
-    Ok(())
 }
 
 fn dump_producers(file: &Path, console: &mut Console) -> Result<(), Failure> {
