@@ -497,7 +497,7 @@ fn a_compaction_needs_no_room_for_the_records_that_it_removes() {
 
 #[test]
 fn a_full_follower_leaves_the_isr_at_once() {
-    let Some((nodes, disks)) = three_nodes() else {
+    let Some((nodes, disks)) = three_nodes_with("replica.lag.time.max.ms=3600000") else {
         return;
     };
     let mut client = nodes.client(1);
@@ -506,14 +506,11 @@ fn a_full_follower_leaves_the_isr_at_once() {
     producer.write();
     disks[2].fill();
     nodes.until_told(&[3], FULL);
-    // Well below `replica.lag.time.max.ms`.
-    let full = Instant::now();
+    // More than the ballast, in whose place the follower still appends.
+    for _ in 0..32 {
+        assert_eq!(send(&mut client, "t", 0, large(None)).error_code, 0);
+    }
     producer.write();
-    assert!(
-        full.elapsed() < Duration::from_secs(15),
-        "{:?}",
-        full.elapsed()
-    );
     disks[2].unfill();
     nodes.until("all replicas are in sync", 1, are_in_sync);
 }
@@ -617,13 +614,17 @@ fn two_disks() -> Option<(Nodes, [Arc<SmallDisk>; 2])> {
 }
 
 fn three_nodes() -> Option<(Nodes, Vec<Arc<SmallDisk>>)> {
+    three_nodes_with("replica.lag.time.max.ms=3000")
+}
+
+fn three_nodes_with(lag: &str) -> Option<(Nodes, Vec<Arc<SmallDisk>>)> {
     let mut nodes = Nodes::new();
     let disks = nodes
         .ids()
         .map(|id| nodes.small_disk(id, METADATA, DISK_BYTES));
     let disks = disks.collect::<Option<_>>()?;
     let own = [
-        "replica.lag.time.max.ms=3000",
+        lag,
         "min.insync.replicas=2",
         "offsets.topic.num.partitions=3",
         "transaction.state.log.num.partitions=3",

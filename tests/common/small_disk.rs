@@ -157,6 +157,12 @@ impl SmallDisk {
         self.mount_copy();
     }
 
+    /// Writes all that the page cache has to the device.
+    pub(crate) fn write_back(&self) {
+        self.freeze();
+        self.thaw();
+    }
+
     /// Copies the device, as a snapshot of a volume does.
     pub(crate) fn take_snapshot(&self) {
         self.freeze();

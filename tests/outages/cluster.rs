@@ -77,6 +77,8 @@ impl Cluster {
         let mut cluster = Self::new(case, program, "auto.create.topics.enable=false")?;
         let with = |disk| Vec::from_iter(case.ids().filter(|id| case.disk(*id) == disk));
         cluster.write();
+        // As after a minute of running. A disk that has lost the `.lock` of this start shows too easily what has happened.
+        cluster.disks.values().for_each(|it| it.write_back());
         for id in with(Disk::Backup) {
             cluster.back_up(id);
         }

@@ -2,16 +2,21 @@
 
 use std::fs;
 
-use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest,
+    alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+    create_topics_request::CreatableReplicaAssignment,
+};
 
 use crate::{
     case::{Case, Disk::*},
-    cluster::{Cluster, Partition, Program},
+    cluster::{Cluster, Partition, Program, eventually},
     common::{
         Client, batch,
         nodes::brokers,
         produce_request,
         roaming::{Link, Wanted, are_in_sync},
+        topic_name,
         wait::until,
     },
     judge::{serves, settle},
@@ -51,11 +56,9 @@ fn revert_replays_the_journal_of_a_directory_without_metadata() {
     assert!(cluster.stored(1, SYNCED) < cluster.acknowledged);
     let segment = cluster.data(1).join("synced-0/00000000000000000000.log");
     let dumped = operator::sordini(&format!("dump-log --files {}", segment.display()));
-    assert!(
-        dumped
-            .expect("it is read")
-            .contains("may have further records")
-    );
+    // It fails if the power cut has torn the segment.
+    let (Ok(dumped) | Err(dumped)) = dumped;
+    assert!(dumped.contains("may have further records"), "{dumped}");
     let config = operator::config(
         &cluster,
         1,
@@ -148,20 +151,32 @@ fn one_command_elects_a_replica_of_a_thousand_partitions_and_of_the_internal_top
     )
     .expect("it needs no file system");
     let mut client = cluster.nodes.client(2);
-    for (topic, count) in [("many", 1000), ("_schemas", 1)] {
-        let mut request = Client::new_topic(topic, -1, &[("cleanup.policy", "compact")]);
-        let assignment = |index| {
-            CreatableReplicaAssignment::default()
-                .with_partition_index(index)
-                .with_broker_ids(vec![3.into(), 1.into()])
-        };
-        request.topics[0].replication_factor = -1;
-        request.topics[0].assignments = (0..count).map(assignment).collect();
-        assert_eq!(
-            client.call(7, &request.with_timeout_ms(60_000)).topics[0].error_code,
-            0
-        );
-    }
+    let replicas = vec![BrokerId(3), BrokerId(1)];
+    let mut request = Client::new_topic("many", -1, &[]);
+    let assignment = |index| {
+        CreatableReplicaAssignment::default()
+            .with_partition_index(index)
+            .with_broker_ids(replicas.clone())
+    };
+    request.topics[0].replication_factor = -1;
+    request.topics[0].assignments = (0..1000).map(assignment).collect();
+    let created = client.call(7, &request.with_timeout_ms(60_000));
+    assert_eq!(created.topics[0].error_code, 0);
+    let schemas = ReassignableTopic::default()
+        .with_name(topic_name("_schemas"))
+        .with_partitions(vec![
+            ReassignablePartition::default().with_replicas(Some(replicas.clone())),
+        ]);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![schemas]);
+    until(|| client.call(0, &request).responses[0].partitions[0].error_code == 0);
+    let moves = ListPartitionReassignmentsRequest::default().with_topics(None);
+    until(|| client.call(0, &moves).topics.is_empty());
+    // With a minimum of two, node 1 would stay eligible.
+    operator::sordini(&format!(
+        "configs --bootstrap-server {} --alter --topic _schemas --add-config min.insync.replicas=1",
+        cluster.nodes.addresses(2)[0]
+    ))
+    .expect("it is altered");
     cluster.kill(1);
     cluster
         .nodes
@@ -169,9 +184,13 @@ fn one_command_elects_a_replica_of_a_thousand_partitions_and_of_the_internal_top
     cluster.kill(3);
     cluster.start(1);
 
-    let waits =
-        |text: &str| leader_election(&cluster, "--dry-run").is_ok_and(|it| it.contains(text));
-    until(|| waits("Each of 1001 partitions waits for a broker of [3]"));
+    let until_shown = |text: &str| {
+        eventually(|| {
+            let shown = leader_election(&cluster, "--dry-run")?;
+            shown.contains(text).then_some(()).ok_or(shown)
+        })
+    };
+    until_shown("Each of 1001 partitions waits for a broker of [3]");
     let refusal = leader_election(
         &cluster,
         "--election-type unclean --topic _schemas --partition 0",
@@ -185,7 +204,7 @@ fn one_command_elects_a_replica_of_a_thousand_partitions_and_of_the_internal_top
         )
         .is_ok()
     });
-    assert!(waits("No partition waits for a leader."));
+    until_shown("No partition waits for a leader.");
 }
 
 fn after(case: &Case) -> Cluster {

@@ -220,14 +220,15 @@ fn a_leader_without_the_setting_writes_nothing_and_the_client_is_told_why() {
 
 #[test]
 fn a_replica_that_lacks_schemas_is_elected_neither_by_a_default_nor_by_a_request() {
-    let first = TestBroker::start_with_controller(&[
-        REGISTRY,
-        ("unclean.leader.election.enable", "true"),
-        // No broker can create the topic with so many replicas, so the test does it.
-        ("offsets.topic.replication.factor", "9"),
-    ]);
+    // No broker can create the topic with so many replicas, so the test does it.
+    let factor = ("offsets.topic.replication.factor", "9");
+    let unclean = ("unclean.leader.election.enable", "true");
+    let first = TestBroker::start_with_controller(&[REGISTRY, unclean, factor]);
     let mut client = first.client();
-    let (mut second, mut third) = (first.join(&[]), first.join(&[("node.id", "3")]));
+    let (mut second, mut third) = (
+        first.join(&[REGISTRY, factor]),
+        first.join(&[("node.id", "3")]),
+    );
     client.create_topic_replicated(TOPIC, &[2, 3], &[("cleanup.policy", "compact")]);
     third.stop();
     until("the ISR shrinks", || partition(&mut client) == (2, 1));
